@@ -7,10 +7,11 @@ use client::TenantLimits;
 
 use crate::calls::{CallArgs, Form, Trouble, call, shown};
 use crate::output;
+use crate::topic::{Limit, limit};
 
 #[derive(Subcommand)]
 pub(crate) enum TenantCommand {
-    /// Limit the running tasks of a tenant. Options that you omit keep their values, and 0 removes a limit.
+    /// Limit the running tasks of a tenant. Options that you omit keep their values, and `none` removes a limit.
     #[command(
         after_help = "Examples:\n  codeq tenant set acme --max-in-flight 100\n  codeq tenant set acme --claims-per-minute 600 --claim-burst 20"
     )]
@@ -31,14 +32,14 @@ pub(crate) struct OneArgs {
 #[derive(Args)]
 pub(crate) struct SetArgs {
     /// Maximum number of leased tasks at one time, in all queues together.
-    #[arg(long, value_name = "N")]
-    max_in_flight: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_in_flight: Option<Limit>,
     /// Number of tasks that can start in a minute, on average. Requires --claim-burst.
-    #[arg(long, value_name = "N")]
-    claims_per_minute: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    claims_per_minute: Option<Limit>,
     /// Number of tasks that can start at once after a quiet time.
-    #[arg(long, value_name = "N")]
-    claim_burst: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    claim_burst: Option<Limit>,
     #[command(flatten)]
     one: OneArgs,
 }

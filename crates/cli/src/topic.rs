@@ -15,7 +15,8 @@ const TOPICS: &str = "/v1/codeq/admin/topics";
 
 #[derive(Subcommand)]
 pub(crate) enum TopicCommand {
-    /// Set the policy of a queue. Options that you omit keep their values, and 0 returns to the settings of the server.
+    /// Set the policy of a queue. Options that you omit keep their values. `none` removes a limit, and a duration of 0 returns to the
+    /// setting of the server.
     ///
     /// A new policy accepts all priorities and 5 attempts, and the label of its dead letters is the name of the queue with `.dead`.
     #[command(
@@ -56,35 +57,35 @@ pub(crate) struct ListArgs {
 #[derive(Args)]
 pub(crate) struct SetArgs {
     /// Maximum number of leased tasks at one time.
-    #[arg(long, value_name = "N")]
-    max_in_flight: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_in_flight: Option<Limit>,
     /// Maximum number of leased tasks with the same fairness key at one time.
-    #[arg(long, value_name = "N")]
-    max_in_flight_per_key: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_in_flight_per_key: Option<Limit>,
     /// Number of tasks with the same fairness key that can start in a minute, on average. Requires --claim-burst-per-key.
-    #[arg(long, value_name = "N")]
-    claims_per_minute_per_key: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    claims_per_minute_per_key: Option<Limit>,
     /// Number of tasks with the same fairness key that can start at once after a quiet time.
-    #[arg(long, value_name = "N")]
-    claim_burst_per_key: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    claim_burst_per_key: Option<Limit>,
     /// Weight of a fairness key, 1 to 100, for example acme:5; can be repeated. Replaces all weights.
     #[arg(long = "fairness-weight", value_name = "KEY:N", value_parser = weight)]
     fairness_weights: Vec<(String, i64)>,
     /// Maximum number of workers that hold tasks at one time.
-    #[arg(long, value_name = "N")]
-    max_consumers: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_consumers: Option<Limit>,
     /// Number of tasks that can start in a minute, on average. Requires --claim-burst.
-    #[arg(long, value_name = "N")]
-    claims_per_minute: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    claims_per_minute: Option<Limit>,
     /// Number of tasks that can start at once after a quiet time.
-    #[arg(long, value_name = "N")]
-    claim_burst: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    claim_burst: Option<Limit>,
     /// Maximum number of ready and delayed tasks. The server refuses further ones.
-    #[arg(long, value_name = "N")]
-    max_pending: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_pending: Option<Limit>,
     /// Maximum size of a payload in bytes.
-    #[arg(long, value_name = "N")]
-    max_payload_bytes: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_payload_bytes: Option<Limit>,
     /// Priorities that tasks can have, for example 0,5,9. A new task gets the highest one that is not above its own.
     #[arg(long, value_name = "N,…", value_delimiter = ',')]
     priority_tiers: Option<Vec<i64>>,
@@ -132,6 +133,18 @@ pub(crate) struct SetArgs {
     idempotency_window: Option<Duration>,
     #[command(flatten)]
     one: OneArgs,
+}
+
+/// The value of a limit. `None` removes the limit.
+pub(crate) type Limit = Option<i64>;
+
+/// Parses a limit.
+pub(crate) fn limit(text: &str) -> Result<Limit, String> {
+    match text.parse() {
+        Ok(number @ 1..) => Ok(Some(number)),
+        _ if text.eq_ignore_ascii_case("none") => Ok(None),
+        _ => Err("expected at least 1, or none to remove the limit; to stop a queue, run codeq queue pause".into()),
+    }
 }
 
 /// Parses the weight of a key.
@@ -231,7 +244,7 @@ impl SetArgs {
             policy.fairness_weights = self.fairness_weights.iter().cloned().collect();
         }
         put(&mut policy.retention_seconds, whole(self.retention).as_ref());
-        put(&mut policy.max_consumers, self.max_consumers.as_ref());
+        put(&mut policy.max_consumers, self.max_consumers.map(Option::unwrap_or_default).as_ref());
         put(&mut policy.priority_tiers, self.priority_tiers.as_ref());
         put(&mut policy.max_attempts, self.max_attempts.as_ref());
         put(&mut policy.dead_letter_topic_ref, self.dead_letter_topic.as_ref());

@@ -26,8 +26,8 @@ const CONDITIONS: [Named; 17] = [
     ("topic", "--topic", ""),
 ];
 
-/// Fields of the policy of a queue, by their whole paths.
-const POLICY: [Named; 21] = [
+/// Fields of the policy of a queue and of the limits of a tenant, by their whole paths.
+const POLICY: [Named; 27] = [
     ("priorityTiers", "--priority-tiers", ""),
     ("maxAttempts", "--max-attempts", ""),
     ("deadLetterTopicRef", "--dead-letter-topic", ""),
@@ -49,6 +49,12 @@ const POLICY: [Named; 21] = [
     ("limits.claimsPerMinute", "--claims-per-minute", ""),
     ("limits.claimBurst", "--claim-burst", ""),
     ("limits.maxPayloadBytes", "--max-payload-bytes", ""),
+    ("limits.maxInFlightPerKey", "--max-in-flight-per-key", ""),
+    ("limits.claimsPerMinutePerKey", "--claims-per-minute-per-key", ""),
+    ("limits.claimBurstPerKey", "--claim-burst-per-key", ""),
+    ("maxInFlight", "--max-in-flight", ""),
+    ("claimsPerMinute", "--claims-per-minute", ""),
+    ("claimBurst", "--claim-burst", ""),
 ];
 
 /// Other fields.

@@ -59,7 +59,7 @@ impl Client {
     ///     priority_tiers: vec![0, 5, 9],
     ///     max_attempts: 5,
     ///     dead_letter_topic_ref: "mail.dead".into(),
-    ///     limits: TopicLimits { max_in_flight: 10, ..TopicLimits::default() },
+    ///     limits: TopicLimits { max_in_flight: Some(10), ..TopicLimits::default() },
     ///     ..TopicPolicy::default()
     /// };
     /// client.set_topic("mail", &policy, None).await?;

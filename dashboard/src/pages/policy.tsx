@@ -16,7 +16,7 @@ interface Rule {
   label: string;
   /** Flag of `codeq topic set`. */
   flag: string;
-  kind: "count" | "seconds" | "text" | "numbers";
+  kind: "limit" | "count" | "seconds" | "text" | "numbers";
   /** Member that decides without a value. */
   general?: string;
   /** Setting that decides without a value. */
@@ -38,15 +38,15 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
   {
     title: "Limits",
     rules: [
-      rule("limits.maxInFlight", "Leased tasks", "max-in-flight", "count"),
-      rule("maxConsumers", "Workers with tasks", "max-consumers", "count"),
-      rule("limits.maxPending", "Waiting tasks", "max-pending", "count"),
-      rule("limits.claimsPerMinute", "Claims per minute", "claims-per-minute", "count"),
-      rule("limits.claimBurst", "Claims at once", "claim-burst", "count"),
-      rule("limits.maxInFlightPerKey", "Leased tasks per fairness key", "max-in-flight-per-key", "count"),
-      rule("limits.claimsPerMinutePerKey", "Claims per minute per key", "claims-per-minute-per-key", "count"),
-      rule("limits.claimBurstPerKey", "Claims at once per key", "claim-burst-per-key", "count"),
-      rule("limits.maxPayloadBytes", "Bytes of a payload", "max-payload-bytes", "count"),
+      rule("limits.maxInFlight", "Leased tasks", "max-in-flight", "limit"),
+      rule("maxConsumers", "Workers with tasks", "max-consumers", "limit"),
+      rule("limits.maxPending", "Waiting tasks", "max-pending", "limit"),
+      rule("limits.claimsPerMinute", "Claims per minute", "claims-per-minute", "limit"),
+      rule("limits.claimBurst", "Claims at once", "claim-burst", "limit"),
+      rule("limits.maxInFlightPerKey", "Leased tasks per fairness key", "max-in-flight-per-key", "limit"),
+      rule("limits.claimsPerMinutePerKey", "Claims per minute per key", "claims-per-minute-per-key", "limit"),
+      rule("limits.claimBurstPerKey", "Claims at once per key", "claim-burst-per-key", "limit"),
+      rule("limits.maxPayloadBytes", "Bytes of a payload", "max-payload-bytes", "limit"),
     ],
   },
   {
@@ -121,10 +121,11 @@ function textsOf(policy: TopicPolicy | undefined): Texts {
 
 /** Puts the texts into a policy, whose other members stay. */
 function withTexts(policy: TopicPolicy, texts: Texts): object {
-  const changed = structuredClone(policy) as unknown as Record<string, object | Value>;
+  const changed = structuredClone(policy) as unknown as Record<string, object | Value | undefined>;
   for (const { path, kind } of RULES) {
     const text = texts[path] ?? "";
     const value = {
+      limit: () => (text === "" ? undefined : Number(text)),
       count: () => Number(text),
       seconds: () => secondsIn(text),
       text: () => text,
@@ -259,7 +260,7 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
   return (
     <div class="body wide-facts">
       <Facts>
-        {RULES.slice(GROUPS[0]?.rules.length).map((one) => {
+        {RULES.filter((one) => one.kind !== "limit").map((one) => {
           const own = first(texts[one.path], texts[one.general ?? ""]);
           const setting = settings.find(({ name }) => name === one.setting);
           const value = first(own, setting?.value);
@@ -293,12 +294,12 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
   const [texts, setTexts] = useState(before);
   const changed = RULES.filter((one) => texts[one.path] !== before[one.path]);
   const wrong = changed.find((one) => one.kind === "seconds" && Number.isNaN(secondsIn(texts[one.path] ?? "")));
-  const none = { count: "0", seconds: "0s", text: "", numbers: "" };
+  const none = { limit: "none", count: "0", seconds: "0s", text: "", numbers: "" };
   const flags = RULES.filter((one) => texts[one.path] !== base[one.path]).map(
     (one) => ` ${one.flag} ${quoted(first(texts[one.path]) ?? none[one.kind])}`,
   );
   const placeholder = (one: Rule): string => {
-    const setting = settingOf(one) ?? (GROUPS[0]?.rules.includes(one) === true ? "No limit" : "");
+    const setting = settingOf(one) ?? (one.kind === "limit" ? "No limit" : "");
     return one.options === undefined ? setting : `${setting} (setting)`;
   };
   const shown = (one: Rule, text: string | undefined): string => first(text, placeholder(one)) ?? "no value";
@@ -329,8 +330,8 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
               <Field
                 key={one.path}
                 label={one.label}
-                type={one.kind === "count" ? "number" : "text"}
-                min={0}
+                type={one.kind === "limit" || one.kind === "count" ? "number" : "text"}
+                min={1}
                 options={one.options}
                 value={texts[one.path] ?? ""}
                 placeholder={placeholder(one)}

@@ -108,49 +108,49 @@ pub struct TopicLease {
     pub max_seconds: f64,
 }
 
-/// The limits of a queue. 0 means no limit.
+/// The limits of a queue. `None` means no limit; the server refuses 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, expecting = "an object")]
 pub struct TopicLimits {
     /// Maximum number of ready and delayed tasks. The server refuses further ones.
     #[serde(skip_serializing_if = "is_default")]
-    pub max_pending: i64,
+    pub max_pending: Option<i64>,
     /// Maximum number of leased tasks at one time.
     #[serde(skip_serializing_if = "is_default")]
-    pub max_in_flight: i64,
+    pub max_in_flight: Option<i64>,
     /// How many tasks can start in a minute, on average.
     #[serde(skip_serializing_if = "is_default")]
-    pub claims_per_minute: i64,
+    pub claims_per_minute: Option<i64>,
     /// How many tasks can start at once after a quiet time.
     #[serde(skip_serializing_if = "is_default")]
-    pub claim_burst: i64,
+    pub claim_burst: Option<i64>,
     /// Maximum size of a payload in bytes.
     #[serde(skip_serializing_if = "is_default")]
-    pub max_payload_bytes: i64,
+    pub max_payload_bytes: Option<i64>,
     /// Maximum number of leased tasks with the same fairness key at one time.
     #[serde(skip_serializing_if = "is_default")]
-    pub max_in_flight_per_key: i64,
+    pub max_in_flight_per_key: Option<i64>,
     /// How many tasks with the same fairness key can start in a minute, on average.
     #[serde(skip_serializing_if = "is_default")]
-    pub claims_per_minute_per_key: i64,
+    pub claims_per_minute_per_key: Option<i64>,
     /// How many tasks with the same fairness key can start at once after a quiet time.
     #[serde(skip_serializing_if = "is_default")]
-    pub claim_burst_per_key: i64,
+    pub claim_burst_per_key: Option<i64>,
 }
 
-/// The limits of all queues of a tenant together. 0 means no limit.
+/// The limits of all queues of a tenant together. `None` means no limit; the server refuses 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, expecting = "an object")]
 pub struct TenantLimits {
     /// Maximum number of leased tasks at one time.
     #[serde(skip_serializing_if = "is_default")]
-    pub max_in_flight: i64,
+    pub max_in_flight: Option<i64>,
     /// How many tasks can start in a minute, on average.
     #[serde(skip_serializing_if = "is_default")]
-    pub claims_per_minute: i64,
+    pub claims_per_minute: Option<i64>,
     /// How many tasks can start at once after a quiet time.
     #[serde(skip_serializing_if = "is_default")]
-    pub claim_burst: i64,
+    pub claim_burst: Option<i64>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -509,7 +509,7 @@ fn schemas_of_topics() -> Value {
     let time = || json!({"type": "string", "format": "date-time"});
     let reference = |name: &str| json!({"$ref": format!("#/components/schemas/{name}")});
     let retention = || integer(topics::RETENTION_MAX);
-    let limit = || integer(topics::LIMIT_MAX);
+    let limit = || json!({"type": "integer", "minimum": 1, "maximum": topics::LIMIT_MAX});
     let (week, month) = (7 * 86_400, 30 * 86_400);
     json!({
         "TopicPolicy": closed(&[

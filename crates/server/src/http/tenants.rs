@@ -16,7 +16,7 @@ use crate::http::call::{Call, Consistency, Outcome};
 use crate::http::edge::Edge;
 use crate::http::error::{Words, rejected, unavailable};
 use crate::http::queues::check_parameters;
-use crate::http::topics::{LIMIT_MAX, broken, count, read_rate, read_strictly};
+use crate::http::topics::{LIMIT_MAX, broken, limit, read_rate, read_strictly};
 
 impl Edge {
     pub(crate) async fn show_tenant(&self, call: &Call, tenant: &str) -> Outcome<Answer> {
@@ -84,13 +84,13 @@ fn read_limits(limits: &v1::TenantLimits, shards: u16) -> Outcome<TenantLimits> 
     let in_flight = ("maxInFlight", limits.max_in_flight);
     let rate = [("claimsPerMinute", limits.claims_per_minute), ("claimBurst", limits.claim_burst)];
     for (field, value) in [in_flight, rate[0], rate[1]] {
-        if (1..i64::from(shards)).contains(&value) {
+        if value.is_some_and(|value| (1..i64::from(shards)).contains(&value)) {
             let rule =
-                format!("be 0 or at least {shards}, because each of the {shards} shards gets a part of the limit");
+                format!("be at least {shards}, because each of the {shards} shards gets a part of the limit");
             return Err(broken(field, &rule));
         }
     }
-    Ok(TenantLimits { in_flight: count(in_flight.0, in_flight.1, LIMIT_MAX)?, rate: read_rate(rate)? })
+    Ok(TenantLimits { in_flight: limit(in_flight.0, in_flight.1, LIMIT_MAX)?, rate: read_rate(rate)? })
 }
 
 /// Returns the part of the limits that a shard enforces.
@@ -118,9 +118,9 @@ fn whole(parts: &[TenantLimits]) -> TenantLimits {
 /// The inverse of [`read_limits`].
 pub(crate) fn shown(limits: TenantLimits) -> v1::TenantLimits {
     v1::TenantLimits {
-        max_in_flight: limits.in_flight.unwrap_or_default() as i64,
-        claims_per_minute: limits.rate.map_or(0, |rate| rate.per_minute.into()),
-        claim_burst: limits.rate.map_or(0, |rate| rate.burst.into()),
+        max_in_flight: limits.in_flight.map(|limit| limit as i64),
+        claims_per_minute: limits.rate.map(|rate| rate.per_minute.into()),
+        claim_burst: limits.rate.map(|rate| rate.burst.into()),
     }
 }
 
@@ -146,6 +146,7 @@ mod tests {
         for (json, shards, field) in [
             (r#"{"maxInFlight": 2}"#, 3, "maxInFlight"),
             (r#"{"maxInFlight": -1}"#, 1, "maxInFlight"),
+            (r#"{"maxInFlight": 0}"#, 1, "maxInFlight"),
             (r#"{"maxInFlight": 1000000001}"#, 1, "maxInFlight"),
             (r#"{"claimsPerMinute": 60}"#, 1, "claimBurst"),
             (r#"{"claimsPerMinute": 60, "claimBurst": 2}"#, 3, "claimBurst"),

@@ -175,19 +175,19 @@ fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) -> Outcome<
     let max = length("lease.maxSeconds", lease.max_seconds, min.unwrap_or(shortest)..=WEEK)?;
     let default = min.unwrap_or(shortest)..=max.unwrap_or(WEEK);
     let default = length("lease.defaultSeconds", lease.default_seconds, default)?;
-    let limit = |field: &str, value: i64| count(field, value, LIMIT_MAX);
     let rate = [("limits.claimsPerMinute", limits.claims_per_minute), ("limits.claimBurst", limits.claim_burst)];
     let rate_per_key = [
         ("limits.claimsPerMinutePerKey", limits.claims_per_minute_per_key),
         ("limits.claimBurstPerKey", limits.claim_burst_per_key),
     ];
     let limits = QueueLimits {
-        pending: limit("limits.maxPending", limits.max_pending)?,
-        payload_bytes: count("limits.maxPayloadBytes", limits.max_payload_bytes, payload_most as u64)?,
-        in_flight: limit("limits.maxInFlight", limits.max_in_flight)?,
+        pending: limit("limits.maxPending", limits.max_pending, LIMIT_MAX)?,
+        payload_bytes: limit("limits.maxPayloadBytes", limits.max_payload_bytes, payload_most as u64)?,
+        in_flight: limit("limits.maxInFlight", limits.max_in_flight, LIMIT_MAX)?,
+        // codeQ's clients send 0 for no limit.
         consumers: count("maxConsumers", topic.max_consumers, 10_000)?,
         rate: read_rate(rate)?,
-        in_flight_per_key: limit("limits.maxInFlightPerKey", limits.max_in_flight_per_key)?,
+        in_flight_per_key: limit("limits.maxInFlightPerKey", limits.max_in_flight_per_key, LIMIT_MAX)?,
         rate_per_key: read_rate(rate_per_key)?,
     };
     let weight = |(key, weight): (&String, &i64)| {
@@ -218,8 +218,8 @@ fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) -> Outcome<
 }
 
 /// Checks a rate: the fields of its starts per minute and of its burst, with their values.
-pub(crate) fn read_rate([(per_minute, starts), (burst, at_once)]: [(&str, i64); 2]) -> Outcome<Option<Rate>> {
-    match (count(per_minute, starts, LIMIT_MAX)?, count(burst, at_once, LIMIT_MAX)?) {
+pub(crate) fn read_rate([(per_minute, starts), (burst, at_once)]: [(&str, Option<i64>); 2]) -> Outcome<Option<Rate>> {
+    match (limit(per_minute, starts, LIMIT_MAX)?, limit(burst, at_once, LIMIT_MAX)?) {
         (None, None) => Ok(None),
         (Some(starts), Some(at_once)) => Ok(Some(Rate { per_minute: starts as u32, burst: at_once as u32 })),
         (None, _) => Err(broken(per_minute, &format!("be set if {burst} is set"))),
@@ -254,8 +254,17 @@ fn seconds(length: Option<Millis>) -> f64 {
     length.unwrap_or_default().0 as f64 / 1000.0
 }
 
+/// Checks a limit. 0 is refused, because some users would expect it to stop the queue and others to remove the limit.
+pub(crate) fn limit(field: &str, value: Option<i64>, most: u64) -> Outcome<Option<u64>> {
+    let check = |value: i64| {
+        let number = u64::try_from(value).ok().filter(|number| (1..=most).contains(number));
+        number.ok_or_else(|| broken(field, &format!("be between 1 and {most}, or absent for no limit")))
+    };
+    value.map(check).transpose()
+}
+
 /// Checks a number. 0 means that the field is not set.
-pub(crate) fn count(field: &str, value: i64, most: u64) -> Outcome<Option<u64>> {
+fn count(field: &str, value: i64, most: u64) -> Outcome<Option<u64>> {
     let number = u64::try_from(value).ok().filter(|number| *number <= most);
     let number = number.ok_or_else(|| broken(field, &format!("be between 0 and {most}")))?;
     Ok(Some(number).filter(|number| *number > 0))
@@ -290,6 +299,7 @@ pub(crate) fn write_topic(tenant: &str, name: &str, view: &PolicyView, out: &mut
 /// The inverse of [`read_policy`].
 fn shown(policy: &QueuePolicy) -> TopicPolicy {
     let number = |value: Option<u64>| value.unwrap_or_default() as i64;
+    let limit = |value: Option<u64>| value.map(|value| value as i64);
     let whole = |length: Option<Millis>| number(length.map(|length| length.0 / 1000));
     let QueuePolicy { retention, backoff, lease, limits, .. } = policy;
     TopicPolicy {
@@ -312,14 +322,14 @@ fn shown(policy: &QueuePolicy) -> TopicPolicy {
         max_run_seconds: seconds(policy.max_run),
         idempotency_window_seconds: seconds(policy.idempotency_window),
         limits: TopicLimits {
-            max_pending: number(limits.pending),
-            max_in_flight: number(limits.in_flight),
-            claims_per_minute: number(limits.rate.map(|rate| rate.per_minute.into())),
-            claim_burst: number(limits.rate.map(|rate| rate.burst.into())),
-            max_payload_bytes: number(limits.payload_bytes),
-            max_in_flight_per_key: number(limits.in_flight_per_key),
-            claims_per_minute_per_key: number(limits.rate_per_key.map(|rate| rate.per_minute.into())),
-            claim_burst_per_key: number(limits.rate_per_key.map(|rate| rate.burst.into())),
+            max_pending: limit(limits.pending),
+            max_in_flight: limit(limits.in_flight),
+            claims_per_minute: limit(limits.rate.map(|rate| rate.per_minute.into())),
+            claim_burst: limit(limits.rate.map(|rate| rate.burst.into())),
+            max_payload_bytes: limit(limits.payload_bytes),
+            max_in_flight_per_key: limit(limits.in_flight_per_key),
+            claims_per_minute_per_key: limit(limits.rate_per_key.map(|rate| rate.per_minute.into())),
+            claim_burst_per_key: limit(limits.rate_per_key.map(|rate| rate.burst.into())),
         },
         fairness_weights: policy
             .fairness_weights
@@ -390,7 +400,9 @@ mod tests {
             ("maxRunSeconds", json!(0.0001)),
             ("idempotencyWindowSeconds", json!(59)),
             ("limits.maxPending", json!(-1)),
-            ("limits.maxInFlightPerKey", json!(-1)),
+            ("limits.maxInFlight", json!(0)),
+            ("limits.maxInFlightPerKey", json!(0)),
+            ("limits.claimsPerMinute", json!(0)),
             ("fairnessWeights", json!({"a": 0})),
             ("fairnessWeights", json!({"a": 101})),
             ("fairnessWeights", json!({"": 1})),

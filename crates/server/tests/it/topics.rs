@@ -89,9 +89,9 @@ async fn a_policy_has_versions() {
 async fn invalid_policies_are_refused() {
     let server = Running::open().await;
     let client = server.client();
-    let refused = put(&client, "mail", json!({"limits": {"maxPending": -1}})).await.problem(422, "policy_invalid");
+    let refused = put(&client, "mail", json!({"limits": {"maxPending": 0}})).await.problem(422, "policy_invalid");
     assert_eq!(refused["field"], "limits.maxPending");
-    assert_eq!(refused["error"], "invalid limits.maxPending: must be between 0 and 1000000000");
+    assert_eq!(refused["error"], "invalid limits.maxPending: must be between 1 and 1000000000, or absent for no limit");
     assert_eq!(put(&client, "a%20b", json!({})).await.problem(422, "policy_invalid")["field"], "topicName");
     assert_eq!(
         put(&client, "mail", json!({"maxInFlight": 1})).await.problem(400, "invalid_body")["field"],
