@@ -24,7 +24,7 @@ use crate::actions::Right;
 use crate::handle::Handle;
 use crate::http::manifest::FORMAT;
 pub use crate::http::manifest::{Manifest, SavedGroup, Verdict};
-use crate::peer::saves;
+use crate::peer::checkpoint_requests;
 use crate::status::Stage;
 
 const MANIFEST: &str = "manifest.json";
@@ -107,14 +107,15 @@ impl<S: StateMachine> Handle<S> {
     ) -> Result<Vec<(String, Option<BTreeMap<ShardId, Index>>)>, NoBackup> {
         self.actor.check(Right::Operate).map_err(|refused| NoBackup::NotAllowed(refused.to_string()))?;
         let others = self.state.links.all();
-        let asked: Vec<_> = others.iter().map(|link| (link.id, saves::ask(link, &self.actor, first))).collect();
+        let asked: Vec<_> =
+            others.iter().map(|link| (link.id, checkpoint_requests::ask(link, &self.actor, first))).collect();
         let mut answers = vec![(self.identity().node.clone(), Some(self.checkpoint().await?))];
         for (id, saved) in asked {
             let Some(member) = self.member(id) else { continue };
             let saved = match saved {
                 Some(saved) => {
                     let body = tokio::time::timeout(ANSWER_MAX, saved).await.ok().and_then(Result::ok);
-                    body.and_then(|body| saves::read(&body).ok())
+                    body.and_then(|body| checkpoint_requests::read(&body).ok())
                 }
                 None => None,
             };

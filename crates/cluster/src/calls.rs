@@ -10,8 +10,8 @@ use replica::{Event, Freshness, Member, MemberChange, Operations, Reply, Unavail
 use tokio::sync::{oneshot, watch};
 
 use crate::handle::Handle;
-use crate::lane::{LaneId, ReplyTo};
 use crate::peer::links::{Forward, Link};
+use crate::replies::{LaneId, ReplyTo};
 use crate::state::State;
 
 impl<S: StateMachine> Handle<S> {

@@ -35,16 +35,16 @@ use crate::errors::NodeError;
 use crate::events::counts::Standing;
 use crate::events::elections::Elections;
 use crate::events::members::changes;
-use crate::events::story::{Scene, configuration, handed_over, why};
+use crate::events::raft::{Scene, configuration, handed_over, why};
 use crate::events::{Draft, Level, role_name};
 use crate::health::Report;
 use crate::inbox::{Control, Saved};
-use crate::lane::{Replies, ReplyTo};
-use crate::looks::Looks;
 use crate::open::{Opened, lost_log, open};
 use crate::peer::snapshots;
 use crate::readers::{Fail, READERS};
+use crate::replies::{Replies, ReplyTo};
 use crate::rows::Rows;
+use crate::scans::Scans;
 use crate::state::State;
 use crate::status::{NodeStatus, Stage};
 
@@ -144,8 +144,8 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         let inbox = state.inbox.clone();
         let fail: Fail = Arc::new(move |failure| inbox.control(Control::Failed(failure)));
         let [single, quick, slow] = readers;
-        let looks = Looks::start(quick, slow, &fail).map_err(failed)?;
-        let rows = Rows::start(single, folder.map(Path::to_owned), fail, looks).map_err(failed)?;
+        let scans = Scans::start(quick, slow, &fail).map_err(failed)?;
+        let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.rows.lock() = Some(rows);
         let (background, thread) = Background::start(checkpoints, state.inbox.clone()).map_err(failed)?;
         let mut driver = Driver {

@@ -11,8 +11,8 @@ use crate::actions::{self, Actor};
 use crate::events::codec as events;
 use crate::health::Report;
 use crate::peer::admission::Asked;
+use crate::peer::checkpoint_requests;
 use crate::peer::requests;
-use crate::peer::saves;
 use crate::peer::wire::{FrameReader, Frames, Hello, Kind};
 
 /// Sample frames of most kinds, each as its kind and its body.
@@ -56,7 +56,7 @@ fn read_body(kind: Kind, body: &Bytes) {
             let Ok((_, _, body)) = requests::read(body) else { return };
             drop(actions::read(&body));
             drop(Actor::decode(&mut Reader::new(&body)));
-            drop(saves::read(&body));
+            drop(checkpoint_requests::read(&body));
         }
         Kind::Response => {
             drop(actions::decode_outcome(body));

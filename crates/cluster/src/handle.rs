@@ -19,10 +19,10 @@ use crate::events::cursor::Cursor;
 use crate::events::{Draft, Event, Level, timeline};
 use crate::http::view::{About, Inspection};
 use crate::inbox::Control;
-use crate::lane::{Lane, LaneId, Queue};
 use crate::peer::collecting::collect;
 use crate::peer::hearing::Heard;
 use crate::peer::meeting::introduce;
+use crate::replies::{Lane, LaneId, Queue};
 use crate::state::State;
 use crate::status::{Cluster, NodeStatus, Stage};
 

@@ -17,8 +17,8 @@ use replica::{Event, Members, Message, NodeControl, RestoreId};
 use storage::StorageError;
 use storage::checkpoint::RowReader;
 
-use crate::lane::ReplyTo;
 use crate::readers::READERS;
+use crate::replies::ReplyTo;
 
 /// A checkpoint is durable, or shown.
 pub(crate) struct Saved {

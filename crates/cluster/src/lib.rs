@@ -11,8 +11,8 @@
 //! them (one), scan them (two) and run the peer connections (one). No call blocks an async runtime: clients await replies as futures.
 //!
 //! Reading order: `builder` and `simple` (entry points for an application), `handle` and `calls` (requests to a node), `state` (data shared
-//! between threads), `driver` (the main loop), then its parts: `inbox` (requests from other threads), `lane` (replies), `checkpoints`,
-//! `rows` and `looks` (work of other threads). Clusters: [`forming`] and `founding` (forming a cluster), `peer` (connections), `routes`
+//! between threads), `driver` (the main loop), then its parts: `inbox` (requests from other threads), `replies`, `checkpoints`,
+//! `rows` and `scans` (work of other threads). Clusters: [`forming`] and `founding` (forming a cluster), `peer` (connections), `routes`
 //! (current leaders), `conditions` (monitoring), `operate` and `perform` (administrative actions), [`http`] (status and health over HTTP),
 //! [`events`] (event log and election history). Data safety: [`backup`], [`recovery`] and `restoring`. Diagnostics: [`bundle`].
 //!
@@ -42,9 +42,7 @@ mod health;
 mod histogram;
 pub mod http;
 mod inbox;
-mod lane;
 mod lock;
-mod looks;
 mod node;
 mod open;
 mod operate;
@@ -53,9 +51,11 @@ mod perform;
 mod readers;
 mod reading;
 pub mod recovery;
+mod replies;
 mod restoring;
 mod routes;
 mod rows;
+mod scans;
 mod services;
 mod simple;
 mod staging;
@@ -81,8 +81,6 @@ pub use handle::Handle;
 pub use health::{Measured, Missing, NOTES_BYTES_MAX, Report};
 pub use histogram::Histogram;
 pub use http::view;
-pub use lane::{Lane, LaneId};
-pub use looks::{Reader, Readers, Time};
 pub use node::Node;
 pub use readers::RowsUnavailable;
 pub use replica::forming;
@@ -91,7 +89,9 @@ pub use replica::{
     Cause, Configuration, Election, Elections, Fault, Freshness, Member, MemberChange, Members, Operations, Progress,
     Reason, Reply, Role, ShardStatus, Status, Unavailable,
 };
+pub use replies::{Lane, LaneId};
 pub use restoring::{NotRestored, Upload};
+pub use scans::{Reader, Readers, Time};
 pub use simple::{Simple, SimpleMachine};
 pub use status::{Cluster, NodeStatus, Stage};
 pub use storage::StorageError;

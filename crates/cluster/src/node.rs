@@ -18,7 +18,7 @@ use crate::conditions::{Watch, watch_members};
 use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig};
 use crate::driver::{Anew, Driver, Start};
 use crate::errors::{NodeError, StartError};
-use crate::events::{Draft, Events, Level, Who, keep};
+use crate::events::{Draft, Events, Level, Who, file as event_file};
 use crate::founding::{accept, accepted, discard_data, identify, join, leave, random_incarnation};
 use crate::handle::Handle;
 use crate::http::view::About;
@@ -96,11 +96,13 @@ impl<S: StateMachine> Node<S> {
         let listener = config.peers.as_ref().map(|peers| listen(peers.listen)).transpose()?;
         let listens = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let boot = getrandom::u64().expect("the operating system has random numbers");
-        let kept = directory.as_ref().map(|directory| keep::open(directory.path(), config.events_max)).transpose();
+        let kept =
+            directory.as_ref().map(|directory| event_file::open(directory.path(), config.events_max)).transpose();
         let (file, kept) = kept.map_err(StartError::Storage)?.unzip();
         let who = Who { node: me.name.clone(), id: me.id, boot };
         let events = Events::new(who, kept.unwrap_or_default(), config.events_max);
-        let keeper = file.map(|file| keep::start(file, events.to_file())).transpose().map_err(StartError::Thread)?;
+        let keeper =
+            file.map(|file| event_file::start(file, events.to_file())).transpose().map_err(StartError::Thread)?;
         let mut greeting = own_greeting(config.peers.as_ref().unwrap_or(&PeerConfig::alone()), me, identity.shards);
         if let (Some(host), Some(listens)) = (greeting.me.peer.strip_suffix(":0"), listens) {
             greeting.me.peer = format!("{host}:{}", listens.port());

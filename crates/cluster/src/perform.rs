@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use crate::actions::{Action, Actor, Done, Refused, TRANSFER_MAX, Target};
 use crate::guard::{Step, after};
 use crate::inbox::Control;
-use crate::lane::ReplyTo;
 use crate::peer::meeting::introduce;
+use crate::replies::ReplyTo;
 use crate::state::State;
 use crate::status::NodeStatus;
 

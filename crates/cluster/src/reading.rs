@@ -12,8 +12,8 @@ use storage::checkpoint::StoredRow;
 use tokio::sync::oneshot;
 
 use crate::handle::Handle;
-use crate::looks::{Readers, ShownStates, Time};
 use crate::readers::RowsUnavailable;
+use crate::scans::{Readers, ShownStates, Time};
 use crate::status::Stage;
 
 /// Longest time that a reader which accepts a recent state waits for the newest one.
@@ -62,7 +62,7 @@ impl<S: StateMachine> Handle<S> {
         read: impl FnMut(&mut Readers, &Time) -> Result<Option<T>, StorageError> + Send + 'static,
     ) -> Result<T, RowsUnavailable> {
         let rows = self.state.rows.lock().clone();
-        let looked = rows.ok_or(RowsUnavailable::NotRunning)?.looks.look(read).await;
+        let looked = rows.ok_or(RowsUnavailable::NotRunning)?.scans.look(read).await;
         // A thread that has ended sends no answer.
         looked.map_err(|why| if self.stage() == Stage::Stopped { RowsUnavailable::NotRunning } else { why })
     }

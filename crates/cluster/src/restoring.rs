@@ -25,7 +25,7 @@ use crate::backup::{Manifest, inspect, verify};
 use crate::founding::random_incarnation;
 use crate::handle::Handle;
 use crate::inbox::Control;
-use crate::peer::stages;
+use crate::peer::backup_parts;
 use crate::perform::propose_restore;
 use crate::status::{NodeStatus, Stage};
 
@@ -237,7 +237,7 @@ impl<S: StateMachine> Handle<S> {
             .into_iter()
             .map(|link| {
                 let (file, groups) = (file.clone(), manifest.groups.clone());
-                (link.id, tokio::spawn(async move { stages::send(&link, id, &file, &groups).await }))
+                (link.id, tokio::spawn(async move { backup_parts::send(&link, id, &file, &groups).await }))
             })
             .collect();
         own.await.map_err(|_| NotRestored::NotRunning)?.map_err(NotRestored::Failed)?;

@@ -13,8 +13,8 @@ use storage::checkpoint::{RowReader, StoredRow};
 use tokio::sync::oneshot;
 
 use crate::lock::Lock;
-use crate::looks::Looks;
 use crate::readers::{Fail, READERS, RowsUnavailable, checkpoint_name, patiently};
+use crate::scans::Scans;
 
 /// A request for a row.
 struct Wanted {
@@ -37,7 +37,7 @@ pub(crate) struct Rows {
     /// The directory of the checkpoints; `None`: in memory.
     folder: Option<PathBuf>,
     fail: Fail,
-    pub(crate) looks: Looks,
+    pub(crate) scans: Scans,
 }
 
 impl Rows {
@@ -46,20 +46,20 @@ impl Rows {
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
         folder: Option<PathBuf>,
         fail: Fail,
-        looks: Looks,
+        scans: Scans,
     ) -> std::io::Result<Rows> {
         let (sender, receiver) = sync_channel(WANTED_MAX);
         let replaced = Arc::new(Lock::new(Vec::new()));
         let (replacements, failed) = (replaced.clone(), fail.clone());
         let thread = std::thread::Builder::new().name("codeq-rows".into());
         thread.spawn(move || run(readers, &receiver, &replacements, &*failed))?;
-        Ok(Rows { sender, replaced, folder, fail, looks })
+        Ok(Rows { sender, replaced, folder, fail, scans })
     }
 
     /// Reads a shard's rows from its new checkpoint from now on.
     pub(crate) fn replace(&self, shard: ShardId, [single, quick, slow]: [Box<dyn RowReader>; READERS]) {
         self.replaced.lock().push((shard, single));
-        self.looks.replace(shard, quick, slow);
+        self.scans.replace(shard, quick, slow);
     }
 
     /// Stops the node because of a row that has a valid checksum but cannot be decoded.

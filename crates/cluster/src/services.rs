@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::actions::{self, Actor, Right, encode_outcome};
 use crate::bundle;
 use crate::peer::requests::What;
-use crate::peer::{collecting, saves, stages};
+use crate::peer::{backup_parts, checkpoint_requests, collecting};
 use crate::perform::perform;
 use crate::state::State;
 
@@ -20,7 +20,7 @@ pub(crate) async fn answer<S: StateMachine>(state: Arc<State<S>>, what: What, bo
             let (actor, action) = actions::read(&body).ok()?;
             Some(encode_outcome(&perform(&state, &actor, &action).await))
         }
-        What::Stage => stages::take(&state, &body).await,
+        What::Stage => backup_parts::take(&state, &body).await,
         What::Describe => {
             Actor::decode(&mut Reader::new(&body)).ok()?.check(Right::Administer).ok()?;
             Some(bundle::describe(&state).await)
@@ -30,9 +30,9 @@ pub(crate) async fn answer<S: StateMachine>(state: Arc<State<S>>, what: What, bo
         What::Save => {
             let mut reader = Reader::new(&body);
             Actor::decode(&mut reader).ok()?.check(Right::Operate).ok()?;
-            let indexes = saves::save(&state, &saves::read(reader.rest()).ok()?).await?;
+            let indexes = checkpoint_requests::save(&state, &checkpoint_requests::read(reader.rest()).ok()?).await?;
             let mut answer = Vec::new();
-            saves::put(&indexes, &mut answer);
+            checkpoint_requests::put(&indexes, &mut answer);
             Some(answer)
         }
     }

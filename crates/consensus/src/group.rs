@@ -11,8 +11,8 @@ use slog::{Discard, Logger, o};
 
 use crate::codec::{LEAVE, Message, SnapshotOf, from_log, to_log};
 use crate::configuration::{Configuration, MemberChange, decode_changes, encode_changes, to_raft_change};
+use crate::events::{Facts, Story, Told, Trigger};
 use crate::log::Log;
-use crate::story::{Facts, Story, Told, Trigger};
 use crate::timeouts::{Draw, election_ticks};
 
 /// Configuration of a group.

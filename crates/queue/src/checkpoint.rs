@@ -16,11 +16,11 @@ use base::rows::{
 };
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, Stamps};
 
+use crate::bulk;
 use crate::history::Terms;
 use crate::id::TaskKey;
 use crate::idempotency::Binding;
 use crate::machine::QueueMachine;
-use crate::operations;
 use crate::outcome::State;
 use crate::policy::Policy;
 use crate::record;
@@ -453,7 +453,7 @@ impl QueueMachine {
         }
         for (number, operation) in self.operations.take_changed() {
             match operation {
-                Some(operation) => changes.put(OPERATIONS, 0, number as i64, |row| operations::put(operation, row)),
+                Some(operation) => changes.put(OPERATIONS, 0, number as i64, |row| bulk::put(operation, row)),
                 None => changes.delete(OPERATIONS, 0, number as i64),
             }
         }
@@ -554,7 +554,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<Queue
         Ok(())
     })?;
     rows.for_each(OPERATIONS, &mut |_, key, row| {
-        machine.operations.restore(key as u64, operations::read(info.shard, &mut row.reader())?);
+        machine.operations.restore(key as u64, bulk::read(info.shard, &mut row.reader())?);
         Ok(())
     })?;
     rows.for_each(CALLBACKS, &mut |_, number, row| {

@@ -8,12 +8,12 @@ use base::{Index, Millis, ScheduleTime};
 
 use crate::artifacts::Submit;
 use crate::batches::BatchOp;
+use crate::bulk::{BulkKind, BulkState};
 use crate::id::{LeaseToken, TaskKey};
 use crate::op::{
     Amend, Begin, Claim, ClaimOrder, Create, Credential, Delete, Discard, Edit, IdempotencyKey, LeaseRef, Op, Redrive,
     Schedule, SetPolicy, Step,
 };
-use crate::operations::{OperationKind, OperationState};
 use crate::options::TaskOptions;
 use crate::outbox::OutboxOp;
 use crate::outcome_codec::{id, put_id};
@@ -313,7 +313,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         STEP => Op::Step(step(r)?),
         TURN => {
             let (tenant, id) = (r.text()?, r.array()?);
-            let (to, _) = OperationState::NAMES.get(usize::from(r.u8()?)).copied().ok_or(Malformed)?;
+            let (to, _) = BulkState::NAMES.get(usize::from(r.u8()?)).copied().ok_or(Malformed)?;
             Op::Turn { tenant, id, to, error: r.text()? }
         }
         SET_POLICY => Op::SetPolicy(SetPolicy {
@@ -484,7 +484,7 @@ fn begin<'a>(r: &mut Reader<'a>) -> Result<Begin<'a>, Malformed> {
     Ok(Begin {
         tenant: r.text()?,
         id: r.array()?,
-        kind: OperationKind::NAMES.get(usize::from(r.u8()?)).copied().ok_or(Malformed)?.0,
+        kind: BulkKind::NAMES.get(usize::from(r.u8()?)).copied().ok_or(Malformed)?.0,
         commands: (0..r.varint()?).map(|_| r.text()).collect::<Result<_, _>>()?,
         request: r.bytes()?,
         dry_run: flag(r)?,

@@ -13,10 +13,10 @@ use base::codec::{Malformed, Reader, Write};
 use base::rows::{Row, RowWriter};
 use base::{Index, ScheduleTime, ShardId, Term};
 
+use crate::bulk::{self, BulkKind, BulkState, Operation, operation_text};
 use crate::history::{Actor, Entry, Happening};
 use crate::id::TaskId;
 use crate::machine::{QueueMachine, Signal};
-use crate::operations::{self, Operation, OperationKind, OperationState, operation_text};
 use crate::outcome::State;
 use crate::outcome_codec::{id, put_id};
 
@@ -232,25 +232,25 @@ impl QueueMachine {
 impl Telling {
     /// Adds an event for a bulk operation that began on this shard.
     pub(crate) fn started(&mut self, operation: &Operation) {
-        self.put(STARTED, &operation.tenant, "", |bytes| operations::put(operation, &mut RowWriter::new(bytes)));
+        self.put(STARTED, &operation.tenant, "", |bytes| bulk::put(operation, &mut RowWriter::new(bytes)));
     }
 
     /// Adds an event for a bulk operation that made progress, was stopped or was resumed.
     pub(crate) fn progress(&mut self, operation: &Operation) {
-        self.put(PROGRESS, &operation.tenant, "", |bytes| operations::put(operation, &mut RowWriter::new(bytes)));
+        self.put(PROGRESS, &operation.tenant, "", |bytes| bulk::put(operation, &mut RowWriter::new(bytes)));
     }
 
     /// Adds events for a bulk operation that ended, and for the queues that it emptied.
     pub(crate) fn ended(&mut self, operation: &Operation) {
-        let purged = operation.kind == OperationKind::QueuePurge && !operation.dry_run;
-        if purged && operation.state == OperationState::Succeeded {
+        let purged = operation.kind == BulkKind::QueuePurge && !operation.dry_run;
+        if purged && operation.state == BulkState::Succeeded {
             let (at, reason) = (operation.updated_at, operation_text(&operation.id));
             let told = Queue { at, actor: Actor::Admin, by: &operation.by, reason: &reason, until: None };
             for command in &operation.commands {
                 self.put(PURGED, &operation.tenant, command, |bytes| told.put(bytes));
             }
         }
-        self.put(ENDED, &operation.tenant, "", |bytes| operations::put(operation, &mut RowWriter::new(bytes)));
+        self.put(ENDED, &operation.tenant, "", |bytes| bulk::put(operation, &mut RowWriter::new(bytes)));
     }
 }
 
@@ -276,7 +276,7 @@ pub fn read(shard: ShardId, bytes: &[u8]) -> impl Iterator<Item = Result<Event<'
 fn read_one<'a>(shard: ShardId, r: &mut Reader<'a>) -> Result<Event<'a>, Malformed> {
     let kind = r.u8()?;
     let (tenant, command) = (r.text()?, r.text()?);
-    let operation = |r: &Reader<'a>| operations::read(shard, &mut Row(r.rest()).reader()).map(Box::new);
+    let operation = |r: &Reader<'a>| bulk::read(shard, &mut Row(r.rest()).reader()).map(Box::new);
     let body = match kind {
         TASK => {
             let id = id(r)?;

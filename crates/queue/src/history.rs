@@ -13,8 +13,8 @@
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime, Term};
 
+use crate::bulk::BulkId;
 use crate::op::Op;
-use crate::operations::OperationId;
 use crate::outcome::{State, TaskView};
 
 /// Maximum value of a policy's limit of history entries.
@@ -128,7 +128,7 @@ impl Actor {
 pub(crate) struct Acting {
     pub(crate) actor: Actor,
     /// The bulk operation whose step is applied.
-    pub(crate) operation: Option<OperationId>,
+    pub(crate) operation: Option<BulkId>,
 }
 
 impl Acting {

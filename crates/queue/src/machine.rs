@@ -12,6 +12,7 @@ use base::{Incarnation, Index, Millis, ShardId, Stamps, Term};
 
 use crate::artifacts::Attached;
 use crate::batches::Batches;
+use crate::bulk::Operations;
 use crate::changes::RecentChanges;
 use crate::checkpoint::{self, SCHEMA, Saves};
 use crate::codec;
@@ -20,7 +21,6 @@ use crate::history::{Acting, Terms};
 use crate::id::{TaskId, TaskKey};
 use crate::idempotency::Keys;
 use crate::op::{Create, Op};
-use crate::operations::Operations;
 use crate::outbox::{Outbox, OutboxOp};
 use crate::outcome::{Answer, Outcome, Query, Rejection, State, TaskView};
 use crate::outcome_codec;

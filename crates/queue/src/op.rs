@@ -6,9 +6,9 @@ use base::{Millis, ScheduleTime};
 
 use crate::artifacts::Submit;
 use crate::batches::BatchOp;
+use crate::bulk::{BulkId, BulkKind, BulkState};
 use crate::id::{LeaseToken, TaskId, TaskKey};
 use crate::idempotency;
-use crate::operations::{OperationId, OperationKind, OperationState};
 use crate::options::TaskOptions;
 use crate::outbox::OutboxOp;
 use crate::policy::Policy;
@@ -111,9 +111,9 @@ pub enum Op<'a> {
         /// The tenant of the operation.
         tenant: &'a str,
         /// The id of the operation.
-        id: OperationId,
-        /// The new state. [`OperationState::Succeeded`] removes an operation that has ended.
-        to: OperationState,
+        id: BulkId,
+        /// The new state. [`BulkState::Succeeded`] removes an operation that has ended.
+        to: BulkState,
         /// The reason of a failure, otherwise empty.
         error: &'a str,
     },
@@ -378,9 +378,9 @@ pub struct Begin<'a> {
     /// The tenant of the tasks.
     pub tenant: &'a str,
     /// The id of the operation.
-    pub id: OperationId,
+    pub id: BulkId,
     /// The kind of the operation.
-    pub kind: OperationKind,
+    pub kind: BulkKind,
     /// The queues to which the operation is restricted. If empty, all queues of the tenant.
     pub commands: Vec<&'a str>,
     /// The request as sent by the client.
@@ -399,7 +399,7 @@ pub struct Step<'a> {
     /// The tenant of the operation.
     pub tenant: &'a str,
     /// The id of the operation.
-    pub id: OperationId,
+    pub id: BulkId,
     /// The number of steps before this one.
     pub after: u64,
     /// The position at which the next step continues.

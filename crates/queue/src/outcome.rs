@@ -6,9 +6,9 @@ use std::sync::Arc;
 use base::{Index, Millis, ScheduleTime};
 
 use crate::batches::{BatchOf, BatchView};
+use crate::bulk::{BulkId, Operation};
 use crate::history::Terms;
 use crate::id::{LeaseToken, TaskId};
-use crate::operations::{Operation, OperationId};
 use crate::options::TaskOptions;
 use crate::outbox::Dispatch;
 use crate::payload::Payload;
@@ -138,7 +138,7 @@ pub enum Rejection {
     /// An operation of the same kind is in progress on the same queues.
     OperationConflict {
         /// The id of that operation.
-        with: OperationId,
+        with: BulkId,
     },
     /// The operation does not exist.
     NoOperation,

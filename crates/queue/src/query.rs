@@ -6,11 +6,11 @@ use std::sync::Arc;
 use base::machine::WaitKey;
 use base::{Index, Millis, ScheduleTime};
 
+use crate::bulk::BulkState;
 use crate::id::TaskId;
 use crate::lease::Holder;
 use crate::machine::QueueMachine;
 use crate::op::{Credential, LeaseRef};
-use crate::operations::OperationState;
 use crate::outcome::{Answer, Depth, Holding, OwnedCredential, Query, QueueStats, QueuesOf, Since, TaskView, Totals};
 use crate::retention::Recent;
 use crate::task::ready::Queue;
@@ -102,7 +102,7 @@ impl QueueMachine {
             }
             Query::Operations { tenant, running } => {
                 let of = self.operations.of(tenant.as_deref());
-                let asked = of.filter(|operation| !running || operation.state == OperationState::Running);
+                let asked = of.filter(|operation| !running || operation.state == BulkState::Running);
                 (Answer::Operations(asked.cloned().collect()), None)
             }
             Query::OutdatedOperations(now) => {

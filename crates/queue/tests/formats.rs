@@ -13,11 +13,11 @@ use base::rows::RowSource;
 use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::artifacts::{Artifact, Submit};
 use queue::batches::{AddTasks, BatchOp, NewPart, Report, When, new_id};
+use queue::bulk::{BulkKind, BulkState};
 use queue::op::{
     Amend, Begin, Claim, ClaimOrder, Create, Credential, Delete, Discard, Edit, IdempotencyKey, LeaseRef, Redrive,
     Schedule, SetPolicy, Step,
 };
-use queue::operations::{OperationKind, OperationState};
 use queue::options::{BatchPart, Dependency, IdempotencyMode, PayloadEncoding, Progress, Scheduled, TaskOptions};
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Created, Grant};
@@ -247,7 +247,7 @@ fn operations() {
         Op::Begin(Begin {
             tenant: "acme",
             id: [7; 16],
-            kind: OperationKind::QueuePurge,
+            kind: BulkKind::QueuePurge,
             commands: vec!["mail", "print"],
             request: b"{}",
             dry_run: true,
@@ -264,7 +264,7 @@ fn operations() {
             counted: 2,
             samples: vec![TaskId { incarnation: 1, shard: ShardId(2), key: TaskKey(300) }],
         }),
-        Op::Turn { tenant: "acme", id: [7; 16], to: OperationState::Failed, error: "no" },
+        Op::Turn { tenant: "acme", id: [7; 16], to: BulkState::Failed, error: "no" },
         Op::Amend(Amend { tenant: "acme", task: TaskKey(300), ended_at: Index(99), record: &[1, 0, 2] }),
         Op::Create(Create { options: options(), ..mail() }),
         Op::Claim(Claim { count: 300, instance: "host-7", bytes_max: Some(4 << 20), ..claim }),

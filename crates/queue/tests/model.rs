@@ -21,10 +21,11 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use queue::batches::{
     AddTasks, BatchId, BatchOf, BatchOp, BatchView, Counts, NewPart, Report, When, batch_text, new_id,
 };
+use queue::bulk::steps::{Page, Plan};
+use queue::bulk::{BulkId, BulkKind, BulkState};
 use queue::history::{Happening, entries};
 use queue::listing::decode_places;
 use queue::op::{Amend, Claim, ClaimOrder, Create, Credential, Discard, Edit, LeaseRef, Redrive, Schedule, SetPolicy};
-use queue::operations::{OperationId, OperationKind, OperationState};
 use queue::options::{BatchPart, IdempotencyMode, TaskOptions};
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
@@ -32,7 +33,6 @@ use queue::policy::{LeaseBounds, Retention};
 use queue::queue_policy::{OwnBackoff, OwnLease, QueueLimits, QueuePolicy, Rate, TenantLimits};
 use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule};
 use queue::search::Filter;
-use queue::steps::{Page, Plan};
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Payload, Policy, QueueMachine, TaskId, TaskKey, codec, idempotency,
@@ -384,7 +384,7 @@ struct World {
     /// All granted tokens with their tasks, the latest one last.
     tokens: Vec<(TaskId, LeaseToken)>,
     /// Bulk operations with their tenants.
-    many: Vec<(&'static str, OperationId)>,
+    many: Vec<(&'static str, BulkId)>,
     /// The history of each task at the last check, and the entry of that check.
     told: BTreeMap<TaskId, Vec<Line>>,
     /// The number of operations that have arrived from another shard.
@@ -656,7 +656,7 @@ impl World {
                 self.apply(&Op::LimitTenant { tenant: TENANTS[usize::from(*tenant)], limits: *limits }, joined)
             }
             Step::Begin { tenant, command, kind, one_state, attempts, flags } => {
-                let (kind, _) = OperationKind::NAMES[usize::from(*kind)];
+                let (kind, _) = BulkKind::NAMES[usize::from(*kind)];
                 let tenant = TENANTS[usize::from(*tenant)];
                 let mut filter = Filter::of(&tenant.into());
                 filter.commands = command.map(|command| [COMMANDS[usize::from(command)].into()].into());
@@ -676,7 +676,7 @@ impl World {
                     rate: 100,
                     dry_run: *flags >= 14,
                 };
-                let mut id = OperationId::default();
+                let mut id = BulkId::default();
                 id[0] = self.many.len() as u8;
                 id[1] = (self.many.len() >> 8) as u8;
                 self.many.push((tenant, id));
@@ -685,7 +685,7 @@ impl World {
             }
             Step::Turn { which, stop } => {
                 let Some((tenant, id)) = self.some_many(*which) else { return Ok(()) };
-                let to = if *stop { OperationState::Stopped } else { OperationState::Running };
+                let to = if *stop { BulkState::Stopped } else { BulkState::Running };
                 self.apply(&Op::Turn { tenant, id, to, error: "" }, joined)
             }
             Step::Meet { which, limit, twice } => {
@@ -877,7 +877,7 @@ impl World {
     }
 
     /// Selects a bulk operation, mostly a recent one.
-    fn some_many(&self, which: u16) -> Option<(&'static str, OperationId)> {
+    fn some_many(&self, which: u16) -> Option<(&'static str, BulkId)> {
         let recent = &self.many[self.many.len().saturating_sub(3)..];
         recent.get(usize::from(which) % recent.len().max(1)).copied()
     }

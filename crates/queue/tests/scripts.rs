@@ -772,8 +772,7 @@ impl goldenscript::Runner for Script {
             // begin N KIND [QUEUE…] [all=yes]
             "begin" => {
                 let id = operation(args.next_pos())?;
-                let kind =
-                    args.next_pos().and_then(queue::operations::OperationKind::from_name).ok_or("no such kind")?;
+                let kind = args.next_pos().and_then(queue::bulk::BulkKind::from_name).ok_or("no such kind")?;
                 let commands: Vec<&str> = std::iter::from_fn(|| args.next_pos()).collect();
                 let takes_all = args.take_key("all").is_some();
                 let begin =
@@ -785,8 +784,7 @@ impl goldenscript::Runner for Script {
             // turn N STATE [tenant=T] [error=TEXT]
             "turn" => {
                 let id = operation(args.next_pos())?;
-                let to =
-                    args.next_pos().and_then(queue::operations::OperationState::from_name).ok_or("no such state")?;
+                let to = args.next_pos().and_then(queue::bulk::BulkState::from_name).ok_or("no such state")?;
                 let tenant = args.take_key("tenant").unwrap_or("acme");
                 let error = args.take_key("error").unwrap_or("");
                 self.apply(&Op::Turn { tenant, id, to, error }) + &self.operations()

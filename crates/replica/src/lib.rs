@@ -7,7 +7,7 @@
 //! Reading order: [`event`] defines the input and output. `shard` joins the parts, each of which is one file: `batch` forms entries,
 //! `stamp` keeps the clocks, `writes` orders the writes to the log, `deadlines` computes the next wakeup, `waiters` holds requests open,
 //! `reads` confirms linearizable reads, `members` keeps the members of a group, and `elections` its elections. `runner` joins a replica
-//! with its log and its checkpoints, and defines the order of the steps in a turn. `restore` reads a shard's state at start. [`node`]
+//! with its log and its checkpoints, and defines the order of the steps in a turn. `reopen` reads a shard's state at start. [`node`]
 //! combines all of them for the server and the simulator. [`forming`] founds a cluster, [`first_election`] starts its first election,
 //! [`leadership`] distributes the leaders, and [`admission`] admits members. [`whereabouts`] chooses the address of a member. [`recall`]
 //! handles a node that another cluster lists as its member. [`transfer`] sends and receives snapshots in pieces, and `replies` encodes replies for
@@ -25,10 +25,10 @@ pub mod members;
 pub mod node;
 mod reads;
 pub mod recall;
+mod reopen;
 mod replay;
 mod replica;
 mod replies;
-mod restore;
 pub mod restores;
 mod runner;
 mod shard;
@@ -51,9 +51,9 @@ pub use event::{
 };
 pub use members::{Member, Members};
 pub use node::{Node, NodeControl};
+pub use reopen::{first_checkpoint, lost_log, restore};
 pub use replay::replay;
 pub use replica::{Replica, ReplicaConfig, RestoreShard};
-pub use restore::{first_checkpoint, lost_log, restore};
 pub use restores::{RestoreId, RestoreStep, Restores};
 pub use runner::{Arrived, Installed, Job, Jobs, Runner, RunnerConfig, TellSaved, TellShown};
 pub use shard::{Fault, Halt};

@@ -11,11 +11,11 @@ use api::{Code, Problem};
 use base::{Millis, Position, ScheduleTime, ShardId};
 use cluster::view::{BUILD, NodeView};
 use cluster::{Freshness, Handle, Readers, Stage, Time};
+use queue::bulk::steps::{Ahead, Plan};
+use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
 use queue::listing::{Listing, Place, Reached};
 use queue::op::Op;
-use queue::operations::{Operation, OperationId, OperationKind, OperationState};
 use queue::outcome::{Outcome as Applied, State, TaskView};
-use queue::steps::{Ahead, Plan};
 use queue::{Answer as Told, Query, QueueMachine, Signal, codec};
 use serde_json::{Map, Value};
 use tokio::sync::{Notify, oneshot};
@@ -70,13 +70,13 @@ impl Request {
     /// # Errors
     /// The request is invalid.
     pub(crate) fn read(
-        kind: OperationKind,
+        kind: BulkKind,
         tenant: &Arc<str>,
         command: Option<&str>,
         request: &[u8],
         bounds: &Bounds,
     ) -> Outcome<Request> {
-        use OperationKind::{Cancel, DeadPurge, DeadRedrive, QueuePurge};
+        use BulkKind::{Cancel, DeadPurge, DeadRedrive, QueuePurge};
         if request.len() > REQUEST_BYTES_MAX {
             return Err(invalid_body(format!("the request exceeds {REQUEST_BYTES_MAX} bytes")));
         }
@@ -240,9 +240,7 @@ impl<'a> Fields<'a> {
 
 /// The queue in the path of the request that started an operation.
 pub(crate) fn command_of(operation: &Operation) -> Option<&str> {
-    (operation.kind == OperationKind::QueuePurge)
-        .then(|| operation.commands.first().map(|command| &**command))
-        .flatten()
+    (operation.kind == BulkKind::QueuePurge).then(|| operation.commands.first().map(|command| &**command)).flatten()
 }
 
 /// Signals of the state machine for the leader of a shard.
@@ -312,7 +310,7 @@ type Places = BTreeMap<ShardId, Place>;
 
 struct Run {
     node: Handle<QueueMachine>,
-    going: HashMap<(ShardId, OperationId), Going>,
+    going: HashMap<(ShardId, BulkId), Going>,
 }
 
 impl Run {
@@ -338,7 +336,7 @@ impl Run {
             return;
         }
         for Operation { tenant, id, .. } in &outdated {
-            let forget = Op::Turn { tenant, id: *id, to: OperationState::Succeeded, error: "" };
+            let forget = Op::Turn { tenant, id: *id, to: BulkState::Succeeded, error: "" };
             let mut bytes = Vec::new();
             codec::encode(&forget, &mut bytes);
             if !self.propose(shard, &bytes).await {
@@ -357,7 +355,7 @@ impl Run {
                 running.extend(found.into_iter().map(|operation| (applied, operation)));
             }
         }
-        let known: BTreeSet<(ShardId, OperationId)> =
+        let known: BTreeSet<(ShardId, BulkId)> =
             running.iter().map(|(applied, operation)| (applied.shard, operation.id)).collect();
         self.going.retain(|key, _| known.contains(key));
         for (applied, operation) in &running {
@@ -390,7 +388,7 @@ impl Run {
             Ok(request) => request.plan,
             Err(problem) => {
                 // A node with another version accepted the request.
-                let turn = Op::Turn { tenant, id: operation.id, to: OperationState::Failed, error: &problem.detail };
+                let turn = Op::Turn { tenant, id: operation.id, to: BulkState::Failed, error: &problem.detail };
                 let mut bytes = Vec::new();
                 codec::encode(&turn, &mut bytes);
                 return self.propose(shard, &bytes).await;
@@ -431,7 +429,7 @@ impl Run {
 mod tests {
     use super::*;
 
-    fn read(kind: OperationKind, command: Option<&str>, request: &str) -> Result<Request, (Code, String)> {
+    fn read(kind: BulkKind, command: Option<&str>, request: &str) -> Result<Request, (Code, String)> {
         let bounds = Bounds { names: Names::Plain, rate_max: 500, delay_max: Millis(1_000_000) };
         Request::read(kind, &"acme".into(), command, request.as_bytes(), &bounds)
             .map_err(|problem| (problem.code, problem.field.unwrap_or_default()))
@@ -439,29 +437,29 @@ mod tests {
 
     #[test]
     fn requests_are_understood() {
-        let Request { plan, takes_all } = read(OperationKind::DeadRedrive, None, "").expect("everything is asked for");
+        let Request { plan, takes_all } = read(BulkKind::DeadRedrive, None, "").expect("everything is asked for");
         assert!(takes_all && plan.commands().is_empty() && plan.shards(4).len() == 4);
         assert_eq!(plan.rate, 100);
         let request = r#"{"filter": {"command": ["a", "b"], "attempts": 3, "errorContains": "No"}, "attempts": "keep",
             "priority": 9, "delaySeconds": 1.5, "ratePerSecond": 500, "dryRun": true}"#;
-        let Request { plan, takes_all } = read(OperationKind::DeadRedrive, None, request).expect("it is one");
+        let Request { plan, takes_all } = read(BulkKind::DeadRedrive, None, request).expect("it is one");
         assert_eq!(plan.commands(), ["a", "b"]);
         assert_eq!((plan.keep_attempts, plan.priority, plan.delay), (true, Some(9), Millis(1_500)));
         assert_eq!((plan.filter.attempts.clone(), plan.filter.error_part.as_deref()), (Some(3..=3), Some("no")));
         assert_eq!(plan.filter.states, [State::Dead].into());
         assert!(plan.dry_run && !takes_all);
         let request = r#"{"confirm": "a", "states": ["READY"]}"#;
-        let Request { plan, takes_all } = read(OperationKind::QueuePurge, Some("a"), request).expect("it is one");
+        let Request { plan, takes_all } = read(BulkKind::QueuePurge, Some("a"), request).expect("it is one");
         assert_eq!((plan.commands(), plan.filter.states.clone()), (vec!["a"], [State::Ready].into()));
         assert!(!takes_all);
         let request = r#"{"filter": {"command": "a", "state": "LEASED"}}"#;
-        let Request { plan, .. } = read(OperationKind::Cancel, None, request).expect("it is one");
+        let Request { plan, .. } = read(BulkKind::Cancel, None, request).expect("it is one");
         assert_eq!(plan.filter.states, [State::Leased].into());
     }
 
     #[test]
     fn what_cannot_be_carried_out_is_named() {
-        use OperationKind::{Cancel, DeadPurge, DeadRedrive, QueuePurge};
+        use BulkKind::{Cancel, DeadPurge, DeadRedrive, QueuePurge};
         for (kind, command, request, code, field) in [
             (DeadRedrive, None, "[1]", Code::InvalidBody, ""),
             (DeadRedrive, None, r#"{"colour": 1}"#, Code::InvalidField, "colour"),

@@ -7,11 +7,11 @@
 use base::machine::StateMachine;
 use base::{Index, Millis, ShardId};
 use queue::batches::{AddTasks, BatchOp, NewPart, When, new_id};
+use queue::bulk::steps::Ahead;
+use queue::bulk::{BulkId, BulkKind, Operation};
 use queue::op::Create;
-use queue::operations::{Operation, OperationId, OperationKind};
 use queue::outbox::Dispatch;
 use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SetSchedule};
-use queue::steps::Ahead;
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{Answer, Op, Outcome, Query};
 
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// Takes the next step of an operation, and then the one after that.
-    fn take_step(&mut self, n: usize, shard: ShardId, id: OperationId, mut ahead: Ahead) {
+    fn take_step(&mut self, n: usize, shard: ShardId, id: BulkId, mut ahead: Ahead) {
         let leads = self.led(n).contains(&shard);
         let process = self.process(n);
         let mut operations = process.bulk_operations(shard).into_iter();
@@ -99,7 +99,7 @@ impl World {
         let Some(page) = ahead.page(&operation, listing.found, listing.places, &reached) else {
             return self.after_on(n, pace, move |world| world.take_step(n, shard, id, ahead));
         };
-        if plan.kind == OperationKind::Cancel && plan.force {
+        if plan.kind == BulkKind::Cancel && plan.force {
             self.clients.forced.extend(page.tasks.iter().map(|task| task.id));
         }
         let step = plan.step(&operation, &page);

@@ -10,7 +10,7 @@ use base::log::Entry;
 use base::rng::SplitMix;
 use base::{Incarnation, ShardId, Term};
 use queue::QueueMachine;
-use queue::operations::OperationId;
+use queue::bulk::BulkId;
 use replica::forming::{ClusterId, Forming, Proposal};
 use replica::node::JOBS_MAX;
 use replica::transfer::{SnapshotReceiver, SnapshotSender};
@@ -80,7 +80,7 @@ pub(crate) struct Process {
     /// Addresses of other members, by id.
     pub whereabouts: BTreeMap<u64, Whereabouts>,
     /// Bulk operations that it runs.
-    pub going: BTreeSet<(ShardId, OperationId)>,
+    pub going: BTreeSet<(ShardId, BulkId)>,
     pub jobs: JobQueue,
     /// The sync of the current turn is in progress.
     pub syncing: bool,

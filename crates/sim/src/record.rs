@@ -13,14 +13,14 @@ use history::record::{
     ScheduleCall, ScheduleStep, Slots, Stands, State, Stats, Step, Task, Token, Totals, Unique, View,
 };
 use queue::batches::{self, BatchOp, When, batch_id};
+use queue::bulk::steps::Plan;
+use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
 use queue::op::{ClaimOrder, Credential, LeaseRef, Schedule as Start};
-use queue::operations::{Operation, OperationId, OperationKind, OperationState};
 use queue::options::{IdempotencyMode, TaskOptions};
 use queue::outbox::OutboxOp;
 use queue::outcome::QueueStats;
 use queue::queue_policy::{QueuePolicy, Rate};
 use queue::schedules::{Next, ScheduleOp, TaskSchedule};
-use queue::steps::Plan;
 use queue::webhooks::{Callback, CallbackOp};
 use queue::{
     BackoffPolicy, LeaseToken, Op, Outcome, Payload, Rejection as Reason, State as TaskState, TaskId, TaskKey,
@@ -37,7 +37,7 @@ pub struct Names {
     /// Idempotency keys by their scope, each with its tenant and its queue.
     keys: BTreeMap<[u8; 16], (Name, Name, Name)>,
     /// Plans of bulk operations. Their requests in the log are not parsed here.
-    pub plans: BTreeMap<OperationId, Plan>,
+    pub plans: BTreeMap<BulkId, Plan>,
     /// The shard of the operation that is being translated.
     shard: u16,
 }
@@ -140,7 +140,7 @@ told! {
         let suffix = u64::from_le_bytes(*token.suffix.first_chunk().expect("16 bytes have 8"));
         Token { attempt: token.attempt, index: token.index.0, suffix }
     };
-    OperationId => u64: |id, _| u64::from_le_bytes(*id.first_chunk().expect("16 bytes have 8"));
+    BulkId => u64: |id, _| u64::from_le_bytes(*id.first_chunk().expect("16 bytes have 8"));
     ClaimOrder => Order: |order, _| same!(order, _, ClaimOrder => Order: Request Priority Fair);
     Rate => (u32, u32): |rate, _| (rate.per_minute, rate.burst);
     BackoffPolicy => Backoff: |policy, _| {
@@ -149,8 +149,8 @@ told! {
     TaskState => State: |state, _| {
         same!(state, _, TaskState => State: Delayed Ready Leased Completed Failed Dead Cancelled)
     };
-    OperationState => Stands: |state, _| same!(state, _, OperationState => Stands: Running Stopped Succeeded;
-        OperationState::Failed => panic!("the requests of the simulator are valid"));
+    BulkState => Stands: |state, _| same!(state, _, BulkState => Stands: Running Stopped Succeeded;
+        BulkState::Failed => panic!("the requests of the simulator are valid"));
     Start => Schedule: |start, names| same!(start, names, Start => Schedule: Now After(delay) At(time));
     Freshness => Level: |freshness, _| match *freshness {
         Freshness::STALE => Level::Stale,
@@ -193,10 +193,10 @@ told! {
             tenant commands dry_run;
             operation: begin.id.told(names),
             does: match kind {
-                OperationKind::DeadRedrive => Bulk::Redrive { keep_attempts, delay: delay.0, priority },
-                OperationKind::DeadPurge => Bulk::PurgeDead,
-                OperationKind::QueuePurge => Bulk::Purge,
-                OperationKind::Cancel => Bulk::Cancel { reason: reason.as_str().told(names), force },
+                BulkKind::DeadRedrive => Bulk::Redrive { keep_attempts, delay: delay.0, priority },
+                BulkKind::DeadPurge => Bulk::PurgeDead,
+                BulkKind::QueuePurge => Bulk::Purge,
+                BulkKind::Cancel => Bulk::Cancel { reason: reason.as_str().told(names), force },
             },
             states: filter.states.iter().map(|state| state.told(names)).collect(),
             attempts: filter.attempts.map(|range| (*range.start() as u32, *range.end() as u32)),

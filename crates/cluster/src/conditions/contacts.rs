@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base::machine::StateMachine;
 use base::{Millis, Mono};
 
-use crate::events::lasting::{Lasting, Said};
+use crate::events::reminders::{Reminder, Said};
 use crate::events::{Draft, Level};
 use crate::health::is_late;
 use crate::state::State;
@@ -16,7 +16,7 @@ const PATIENCE: Millis = Millis(3_000);
 
 /// One-way connections by member: start time and log state.
 #[derive(Default)]
-pub(super) struct OneWay(BTreeMap<u64, (Mono, Lasting)>);
+pub(super) struct OneWay(BTreeMap<u64, (Mono, Reminder)>);
 
 impl OneWay {
     pub(super) fn look(
@@ -31,8 +31,8 @@ impl OneWay {
             _ => None,
         };
         for id in troubles.keys().filter(|id| text(id).is_some()) {
-            let (since, lasting) = self.0.entry(*id).or_insert((now, Lasting::default()));
-            if let (Some(text), Some(said)) = (text(id), lasting.look(now, now - *since >= PATIENCE)) {
+            let (since, reminder) = self.0.entry(*id).or_insert((now, Reminder::default()));
+            if let (Some(text), Some(said)) = (text(id), reminder.look(now, now - *since >= PATIENCE)) {
                 let name = name(*id);
                 let draft = Draft::new(Level::Warn, "raft.peer.oneway", format!("{name} {text}"));
                 let draft = draft.with("peer", name).with("sinceMs", (now - *since).0);
@@ -45,7 +45,7 @@ impl OneWay {
 }
 
 /// Logs the members whose health reports have stopped or resumed.
-pub(super) fn tell_silent<S: StateMachine>(state: &State<S>, now: Mono, silent: &mut BTreeMap<u64, Lasting>) {
+pub(super) fn tell_silent<S: StateMachine>(state: &State<S>, now: Mono, silent: &mut BTreeMap<u64, Reminder>) {
     let reports = state.reports();
     silent.retain(|id, _| reports.contains_key(id));
     for (id, (age, _)) in reports {

@@ -8,7 +8,7 @@ use replica::leadership::RECORDS;
 use replica::{Members, Progress, Role};
 
 use crate::alarms::AlarmKind;
-use crate::events::lasting::{Lasting, Said};
+use crate::events::reminders::{Reminder, Said};
 use crate::events::{Draft, Level};
 use crate::health::{LAG_MAX, Report, is_late};
 use crate::state::State;
@@ -55,12 +55,12 @@ pub(super) struct Look {
 pub(super) struct Watch {
     /// Whether this node has had a quorum since its start.
     had_quorum: bool,
-    quorum: Lasting,
-    silent: BTreeMap<u64, Lasting>,
-    lagging: BTreeMap<(ShardId, u64), Lasting>,
+    quorum: Reminder,
+    silent: BTreeMap<u64, Reminder>,
+    lagging: BTreeMap<(ShardId, u64), Reminder>,
     /// Learners that this node has observed as the leader, each with the start time.
-    learners: BTreeMap<u64, (Mono, Lasting)>,
-    skewed: BTreeMap<u64, Lasting>,
+    learners: BTreeMap<u64, (Mono, Reminder)>,
+    skewed: BTreeMap<u64, Reminder>,
 }
 
 impl Watch {
@@ -153,15 +153,15 @@ impl Watch {
             // An unreachable member is reported by `contacts`.
             for member in led.progress.iter().filter(|member| member.active) {
                 let lag = last.0 - member.matched.0;
-                let lasting = self.lagging.entry((led.group, member.id)).or_default();
+                let reminder = self.lagging.entry((led.group, member.id)).or_default();
                 // The lag ends below a tenth of the limit, so that it is not reported repeatedly.
-                let lags = lag > if lasting.is_on() { LAG_MAX / 10 } else { LAG_MAX };
+                let lags = lag > if reminder.is_on() { LAG_MAX / 10 } else { LAG_MAX };
                 let peer = look.name(member.id);
                 let why = if member.full { ": its disk is full" } else { "" };
                 let lacks = || {
                     Draft::new(Level::Warn, "raft.replication.lagging", format!("{peer} is {lag} entries behind{why}"))
                 };
-                let draft = lasting.look(look.now, lags).map(|said| match said {
+                let draft = reminder.look(look.now, lags).map(|said| match said {
                     Said::Began => lacks(),
                     Said::Lasts(_) => lacks().unkept(),
                     Said::Ended(age) => {
@@ -189,9 +189,9 @@ impl Watch {
         self.learners.retain(|id, _| waiting.iter().any(|member| member.id == *id));
         let last = led.progress.iter().map(|member| member.matched).max().unwrap_or(Index(0));
         for member in waiting {
-            let (since, lasting) = self.learners.entry(member.id).or_insert((look.now, Lasting::default()));
+            let (since, reminder) = self.learners.entry(member.id).or_insert((look.now, Reminder::default()));
             let is_late = look.now - *since >= JOINING_MAX;
-            if lasting.look(look.now, is_late).is_some() {
+            if reminder.look(look.now, is_late).is_some() {
                 let (name, lag) = (look.name(member.id), last.0 - member.matched.0);
                 let why = if member.active { "" } else { " and not responding" };
                 let text = format!("{name} is still a learner, {lag} entries behind{why}");

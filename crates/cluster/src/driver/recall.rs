@@ -9,7 +9,7 @@ use replica::{Event, Node, Now, Unavailable};
 use storage::disk::Disk;
 
 use crate::events::{Draft, Level};
-use crate::lane::ReplyTo;
+use crate::replies::ReplyTo;
 use crate::state::State;
 
 /// Recalls that this node has received.

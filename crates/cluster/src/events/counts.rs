@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use base::ShardId;
 use replica::{Cause, Happening, Role};
 
-use crate::events::story::cause_name;
+use crate::events::raft::cause_name;
 
 const CAUSES: [Cause; 4] = [Cause::Timeout, Cause::Retry, Cause::Transfer, Cause::Bootstrap];
 

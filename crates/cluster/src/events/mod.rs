@@ -1,20 +1,20 @@
 //! Cluster events: each event has a timestamp and is written to the log, and the most recent events are kept.
 //!
-//! The crates `consensus` and `replica` report what happened, without a time. [`story`] turns these reports into events, and this module
+//! The crates `consensus` and `replica` report what happened, without a time. [`raft`] turns these reports into events, and this module
 //! adds the stamps: wall time, a sequence number that continues after a restart, and a reading of the hybrid logical clock. Every peer
 //! message carries a reading of that clock, so that the events of several nodes can be sorted in causal order.
 //!
 //! Every event is a log line with the target `raft`. The last [`crate::NodeConfig::events_max`] events are kept in memory and in a small
-//! file. A separate thread writes the file ([`keep`]). No other thread waits for it; events that it cannot accept are counted.
+//! file. A separate thread writes the file ([`file`]). No other thread waits for it; events that it cannot accept are counted.
 
 pub(crate) mod codec;
 pub(crate) mod counts;
 pub mod cursor;
 pub(crate) mod elections;
-pub(crate) mod keep;
-pub(crate) mod lasting;
+pub(crate) mod file;
 pub(crate) mod members;
-pub(crate) mod story;
+pub(crate) mod raft;
+pub(crate) mod reminders;
 pub mod timeline;
 pub(crate) mod value;
 
@@ -31,7 +31,7 @@ use replica::Role;
 use replica::forming::ClusterId;
 use tokio::sync::watch;
 
-use crate::events::lasting::Repeats;
+use crate::events::reminders::Repeats;
 pub use crate::events::value::Value;
 use crate::http::values::value_json;
 use crate::lock::Lock;
@@ -286,7 +286,7 @@ impl Events {
         Events { who, hlc, ring, max, last, lost, started }
     }
 
-    /// Opens the queue from which [`keep`] takes the events that it writes to the file.
+    /// Opens the queue from which [`file`] takes the events that it writes to the file.
     pub(crate) fn to_file(&self) -> std::sync::mpsc::Receiver<Arc<Event>> {
         let (sender, receiver) = std::sync::mpsc::sync_channel(UNWRITTEN_MAX);
         self.lock().file = Some(sender);

@@ -5,7 +5,7 @@ use replica::{Cause, Election, Reason};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
-use crate::events::story::{cause_name, reason_name};
+use crate::events::raft::{cause_name, reason_name};
 use crate::events::{Event, role_name};
 use crate::http::values::value_json;
 

@@ -10,9 +10,9 @@ use replica::{Event, Joining, Member, MemberChange, Members, Reply};
 use tokio::sync::oneshot;
 
 use crate::config::PeerConfig;
-use crate::lane::ReplyTo;
 use crate::peer::handshake::{BAD_TOKEN, NO_MAJORITY, NOT_LEADER, REMOVED, Refusal};
 use crate::peer::wire::Hello;
+use crate::replies::ReplyTo;
 use crate::state::State;
 use crate::status::Cluster;
 use crate::tokens::{is_proved, why};

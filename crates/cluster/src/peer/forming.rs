@@ -11,7 +11,7 @@ use storage::StorageError;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::config::PeerConfig;
-use crate::events::lasting::{Lasting, Said};
+use crate::events::reminders::{Reminder, Said};
 use crate::events::{Draft, Level};
 use crate::founding::random_incarnation;
 use crate::peer::hearing::{GREETING_INTERVAL, Heard, Joined};
@@ -52,7 +52,7 @@ async fn form_cluster<S: StateMachine>(
     accept: Accept,
 ) -> Option<Result<Joined, StorageError>> {
     let mut forming = Forming::new(state.greeting());
-    let (begun, mut waiting) = (state.clock.now().mono, Lasting::default());
+    let (begun, mut waiting) = (state.clock.now().mono, Reminder::default());
     let mut greeted = Vec::new();
     let mut asking: Option<tokio::task::JoinHandle<()>> = None;
     let mut interval = tokio::time::interval(GREETING_INTERVAL);

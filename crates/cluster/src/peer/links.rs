@@ -19,12 +19,12 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::actions::{Action, Actor, Done, Refused, decode_outcome};
-use crate::lane::ReplyTo;
 use crate::lock::Lock;
 use crate::peer::outgoing::{Outbox, Writing};
 use crate::peer::requests::{Waiting, What};
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Receipts;
+use crate::replies::ReplyTo;
 use crate::status::Contact;
 
 /// Forwarded requests that may wait for answers from one member; more are refused.

@@ -12,6 +12,8 @@
 
 pub(crate) mod admission;
 pub(crate) mod answers;
+pub(crate) mod backup_parts;
+pub(crate) mod checkpoint_requests;
 pub(crate) mod collecting;
 mod dialling;
 pub(crate) mod forming;
@@ -24,10 +26,8 @@ mod presence;
 mod recall;
 pub(crate) mod reporting;
 pub(crate) mod requests;
-pub(crate) mod saves;
 mod serving;
 pub(crate) mod snapshots;
-pub(crate) mod stages;
 mod stream;
 pub(crate) mod transfer;
 pub(crate) mod wire;

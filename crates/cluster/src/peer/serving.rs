@@ -21,7 +21,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::events::{Draft, Events, Level};
 use crate::health::Report;
-use crate::lane::ReplyTo;
 use crate::lock::Lock;
 use crate::peer::admission::{Asked, admit};
 use crate::peer::answers::Answers;
@@ -34,6 +33,7 @@ use crate::peer::requests::{self, REQUESTS_MAX, What};
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Piece;
 use crate::peer::wire::{Frames, Hello, Kind};
+use crate::replies::ReplyTo;
 use crate::state::State;
 
 /// Limits on connections in the handshake: in total, and from one IP address. Connections beyond the second limit are closed at once, so

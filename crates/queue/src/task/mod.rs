@@ -33,11 +33,11 @@ use base::machine::{Effects, WaitKey};
 use base::map::IdMap;
 use base::{Index, LeaseTime, Millis, ScheduleTime, Stamps};
 
+use crate::bulk::operation_text;
 use crate::history::{Acting, Actor, Entry, Happening, History, REASON_BYTES_MAX};
 use crate::id::{LeaseToken, TaskKey};
 use crate::lease::holder;
 use crate::machine::{QueueMachine, Signal};
-use crate::operations::operation_text;
 use crate::options::{EXPIRED, TaskOptions};
 use crate::outcome::{State, TaskView};
 use crate::payload::Payload;

@@ -11,8 +11,8 @@ use base::codec::{Reader, Write};
 use base::{Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use data_encoding::HEXLOWER_PERMISSIVE;
+use queue::bulk::{BulkId, BulkKind, BulkState, Operation, SAMPLES_MAX, operation_text};
 use queue::op::Begin;
-use queue::operations::{Operation, OperationId, OperationKind, OperationState, SAMPLES_MAX, operation_text};
 use queue::outcome::{Outcome as Applied, Rejection};
 use queue::{Answer as QueryAnswer, Op, Query, codec};
 
@@ -31,7 +31,7 @@ use crate::http::tasks::str_of;
 const LIMIT_DEFAULT: usize = 50;
 
 /// Parses the id of an operation, `op-` and 32 hexadecimal digits.
-fn read_id(text: &str) -> Outcome<OperationId> {
+fn read_id(text: &str) -> Outcome<BulkId> {
     let digits = text.strip_prefix("op-").unwrap_or_default();
     let id = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok().and_then(|id| id.try_into().ok());
     id.ok_or_else(|| rejected(&Rejection::NoOperation, Words::Tasks, None))
@@ -40,16 +40,11 @@ fn read_id(text: &str) -> Outcome<OperationId> {
 /// An operation: the sum of its parts, and the state of each part by shard.
 pub(crate) struct Whole {
     pub(crate) sum: Operation,
-    parts: Vec<(ShardId, OperationState)>,
+    parts: Vec<(ShardId, BulkState)>,
 }
 
 impl Edge {
-    pub(crate) async fn begin_operation(
-        &self,
-        call: &Call,
-        kind: OperationKind,
-        command: Option<&str>,
-    ) -> Outcome<Answer> {
+    pub(crate) async fn begin_operation(&self, call: &Call, kind: BulkKind, command: Option<&str>) -> Outcome<Answer> {
         let command = command.map(|command| self.names().check(command)).transpose()?;
         let (tenant, bounds) = (&call.principal.tenant, self.shared.settings.bulk_bounds());
         let Request { plan, takes_all } = Request::read(kind, tenant, command, &call.body, &bounds)?;
@@ -64,7 +59,7 @@ impl Edge {
         if let Some(other) = known.iter().find(conflicts) {
             return Err(rejected(&Rejection::OperationConflict { with: other.sum.id }, Words::Tasks, None));
         }
-        let mut id = OperationId::default();
+        let mut id = BulkId::default();
         getrandom::fill(&mut id).expect("the operating system has random numbers");
         let begin = Begin {
             tenant,
@@ -99,9 +94,9 @@ impl Edge {
     }
 
     /// Ends the parts of an operation that did not start in all shards. Returns the problem to report.
-    async fn give_up(&self, call: &Call, id: &OperationId, begun: &[Position], problem: Box<Problem>) -> Box<Problem> {
+    async fn give_up(&self, call: &Call, id: &BulkId, begun: &[Position], problem: Box<Problem>) -> Box<Problem> {
         let error = "the operation could not start in all shards";
-        let turn = Op::Turn { tenant: &call.principal.tenant, id: *id, to: OperationState::Failed, error };
+        let turn = Op::Turn { tenant: &call.principal.tenant, id: *id, to: BulkState::Failed, error };
         for position in begun {
             if self.apply_to(position.shard, &turn).await.is_err() {
                 let detail = format!(
@@ -120,12 +115,12 @@ impl Edge {
         for (name, value) in call.parameters().filter(|(name, _)| !is_reading(name)) {
             match &*name {
                 "kind" => {
-                    let known = OperationKind::from_name(&value);
+                    let known = BulkKind::from_name(&value);
                     kind = Some(known.ok_or_else(|| bad(&name, &value, "a kind such as dlq.redrive or queue.purge"))?);
                     list.parameter(&name, &value);
                 }
                 "state" => {
-                    let known = OperationState::from_name(&value);
+                    let known = BulkState::from_name(&value);
                     state = Some(known.ok_or_else(|| bad(&name, &value, "RUNNING, STOPPED, SUCCEEDED or FAILED"))?);
                     list.parameter(&name, &value);
                 }
@@ -174,11 +169,11 @@ impl Edge {
     }
 
     /// Stops or resumes an operation.
-    pub(crate) async fn turn_operation(&self, call: &Call, id: &str, to: OperationState) -> Outcome<Answer> {
+    pub(crate) async fn turn_operation(&self, call: &Call, id: &str, to: BulkState) -> Outcome<Answer> {
         check_parameters(call)?;
         let id = read_id(id)?;
         let (whole, _) = self.operation(call, &id).await?;
-        let has_ended = |state: &OperationState| matches!(state, OperationState::Succeeded | OperationState::Failed);
+        let has_ended = |state: &BulkState| matches!(state, BulkState::Succeeded | BulkState::Failed);
         let open: Vec<ShardId> =
             whole.parts.iter().filter(|(_, state)| !has_ended(state)).map(|(shard, _)| *shard).collect();
         if open.is_empty() {
@@ -199,7 +194,7 @@ impl Edge {
         Ok(Answer::json(200, |out| write_operation(&whole.sum, out)).at_all(positions))
     }
 
-    async fn operation(&self, call: &Call, id: &OperationId) -> Outcome<(Whole, Vec<Position>)> {
+    async fn operation(&self, call: &Call, id: &BulkId) -> Outcome<(Whole, Vec<Position>)> {
         let (all, positions) = self.operations(call, true).await?;
         let found = all.into_iter().find(|whole| whole.sum.id == *id);
         Ok((found.ok_or_else(|| rejected(&Rejection::NoOperation, Words::Tasks, None))?, positions))
@@ -225,7 +220,7 @@ impl Edge {
         freshness: impl Fn(ShardId, u16) -> Outcome<Freshness>,
     ) -> Outcome<(Vec<Whole>, Vec<Position>)> {
         let count = self.node.identity().shards;
-        let (mut wholes, mut positions): (BTreeMap<OperationId, Whole>, _) = (BTreeMap::new(), Vec::new());
+        let (mut wholes, mut positions): (BTreeMap<BulkId, Whole>, _) = (BTreeMap::new(), Vec::new());
         for shard in (0..count).map(ShardId) {
             let query = Query::Operations { tenant: Some(tenant.clone()), running: false };
             let asked = self.node.ask(shard, query, freshness(shard, count)?, None, Some(self.lane)).await;
@@ -258,7 +253,7 @@ impl Edge {
 
 impl Whole {
     fn add(&mut self, shard: ShardId, part: Operation) {
-        use OperationState::{Failed, Running, Stopped, Succeeded};
+        use BulkState::{Failed, Running, Stopped, Succeeded};
         self.parts.push((shard, part.state));
         let sum = &mut self.sum;
         let states = [sum.state, part.state];
@@ -279,11 +274,11 @@ impl Whole {
 }
 
 /// The sort key of an operation in lists.
-fn place_of(operation: &Operation) -> (u64, OperationId) {
+fn place_of(operation: &Operation) -> (u64, BulkId) {
     (operation.started_at.0, operation.id)
 }
 
-fn read_place(bytes: &[u8]) -> Outcome<(u64, OperationId)> {
+fn read_place(bytes: &[u8]) -> Outcome<(u64, BulkId)> {
     let mut reader = Reader::new(bytes);
     let read = reader.u64().and_then(|time| Ok((time, reader.array()?)));
     read.map_err(|_| invalid_cursor())
@@ -329,7 +324,7 @@ mod tests {
 
     #[test]
     fn ids_read_back_and_others_are_unknown() {
-        let id: OperationId = [0xab; 16];
+        let id: BulkId = [0xab; 16];
         assert_eq!(read_id(&operation_text(&id)).ok(), Some(id));
         for other in ["", "op-", "op-1", "abababababababababababababababababab", &format!("op-+{}", "a".repeat(31))] {
             assert_eq!(read_id(other).map_err(|problem| problem.code), Err(Code::OperationNotFound), "{other}");

@@ -4,7 +4,7 @@ use api::{Code, Problem};
 use cluster::{RowsUnavailable, Unavailable};
 use queue::Rejection;
 use queue::batches;
-use queue::operations::{OPERATIONS_MAX, operation_text};
+use queue::bulk::{OPERATIONS_MAX, operation_text};
 use queue::schedules::{OF_TENANT_MAX, SCHEDULES_MAX};
 
 /// Selects the `error` text of a rejection: codeQ's texts differ by route.

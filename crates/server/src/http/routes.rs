@@ -8,7 +8,7 @@ use std::pin::Pin;
 
 use api::{Code, Problem};
 use hyper::Method;
-use queue::operations::{OperationKind, OperationState};
+use queue::bulk::{BulkKind, BulkState};
 
 use crate::auth::Access::{Admin, Any, ClusterAdmin, Join, Metrics, Open, Operator, Producer, Viewer, Worker};
 use crate::auth::{Access, scope};
@@ -102,7 +102,7 @@ routes! {
     POST "/v1/codeq/tasks/{id}/nack" Worker(scope::NACK), "Fail an attempt" [] Optional("Nack") => [(200, Json("Nacked"))] |edge, call, id| Box::pin(edge.nack(call, id));
     POST "/v1/codeq/tasks/{id}/cancel" Producer, "Cancel a task" [] Optional("Cancel") => [(200, Json("Task")), (202, Json("Task"))] |edge, call, id| Box::pin(edge.cancel(call, id));
     PATCH "/v1/codeq/tasks/{id}" Producer, "Edit a waiting or dead task" [] Required("Edit") => [(200, Json("Task"))] |edge, call, id| Box::pin(edge.edit(call, id));
-    POST "/v1/codeq/tasks/cancel" Admin, quota BulkOperation, "Cancel many tasks" [] Required("CancelMany") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, OperationKind::Cancel, None));
+    POST "/v1/codeq/tasks/cancel" Admin, quota BulkOperation, "Cancel many tasks" [] Required("CancelMany") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, BulkKind::Cancel, None));
     POST "/v1/codeq/tasks/{id}/redrive" Admin, "Redrive an ended task" [] Optional("Redrive") => [(200, Json("Task"))] |edge, call, id| Box::pin(edge.redrive(call, id));
     GET "/v1/codeq/tasks/{id}/artifacts/{name*}" Any, "Download an artifact of a result" ["read"] No => [(200, Bytes)] |edge, call, parameter| Box::pin(edge.get_artifact(call, parameter));
     POST "/v1/codeq/tasks/{id}/redeliver" Admin, "Send the result of an ended task to its webhook again" [] Optional("Nothing") => [(202, Json("Callback"))] |edge, call, id| Box::pin(edge.redeliver(call, id));
@@ -125,15 +125,15 @@ routes! {
     DELETE "/v1/codeq/workers/subscriptions/{id}" Worker(scope::SUBSCRIBE), "Delete a subscription" [] No => [(204, Nothing)] |edge, call, id| Box::pin(edge.unsubscribe(call, id));
     GET "/v1/codeq/dlq" Any, "List dead letters" ["filter", "deadOrder", "include", "page", "read"] No => [(200, Json("TaskPage"))] |edge, call, _| Box::pin(edge.list_dead(call));
     GET "/v1/codeq/dlq/groups" Any, "Group dead letters by error" ["filter", "groupLimit", "read"] No => [(200, Json("DeadGroups"))] |edge, call, _| Box::pin(edge.dead_groups(call));
-    POST "/v1/codeq/dlq/redrive" Admin, quota BulkOperation, "Redrive many dead letters" [] Optional("RedriveMany") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, OperationKind::DeadRedrive, None));
-    POST "/v1/codeq/dlq/purge" Admin, quota BulkOperation, "Delete many dead letters" [] Required("PurgeDead") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, OperationKind::DeadPurge, None));
+    POST "/v1/codeq/dlq/redrive" Admin, quota BulkOperation, "Redrive many dead letters" [] Optional("RedriveMany") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, BulkKind::DeadRedrive, None));
+    POST "/v1/codeq/dlq/purge" Admin, quota BulkOperation, "Delete many dead letters" [] Required("PurgeDead") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, BulkKind::DeadPurge, None));
     POST "/v1/codeq/queues/{command}/pause" Admin, "Pause a queue" [] Optional("Pause") => [(200, Json("Queue"))] |edge, call, command| Box::pin(edge.pause_queue(call, command));
     POST "/v1/codeq/queues/{command}/resume" Admin, "Resume a queue" [] Optional("Nothing") => [(200, Json("Queue"))] |edge, call, command| Box::pin(edge.resume_queue(call, command));
-    POST "/v1/codeq/queues/{command}/purge" Admin, quota BulkOperation, "Delete the waiting tasks of a queue" [] Required("PurgeQueue") => [(202, Json("Operation"))] |edge, call, command| Box::pin(edge.begin_operation(call, OperationKind::QueuePurge, Some(command)));
+    POST "/v1/codeq/queues/{command}/purge" Admin, quota BulkOperation, "Delete the waiting tasks of a queue" [] Required("PurgeQueue") => [(202, Json("Operation"))] |edge, call, command| Box::pin(edge.begin_operation(call, BulkKind::QueuePurge, Some(command)));
     GET "/v1/codeq/operations" Admin, "List operations on many tasks" ["operationKind", "operationState", "page", "read"] No => [(200, Json("OperationPage"))] |edge, call, _| Box::pin(edge.list_operations(call));
     GET "/v1/codeq/operations/{id}" Admin, "Read an operation" ["read"] No => [(200, Json("Operation"))] |edge, call, id| Box::pin(edge.show_operation(call, id));
-    POST "/v1/codeq/operations/{id}/stop" Admin, "Stop an operation" [] No => [(200, Json("Operation"))] |edge, call, id| Box::pin(edge.turn_operation(call, id, OperationState::Stopped));
-    POST "/v1/codeq/operations/{id}/resume" Admin, "Resume an operation" [] No => [(200, Json("Operation"))] |edge, call, id| Box::pin(edge.turn_operation(call, id, OperationState::Running));
+    POST "/v1/codeq/operations/{id}/stop" Admin, "Stop an operation" [] No => [(200, Json("Operation"))] |edge, call, id| Box::pin(edge.turn_operation(call, id, BulkState::Stopped));
+    POST "/v1/codeq/operations/{id}/resume" Admin, "Resume an operation" [] No => [(200, Json("Operation"))] |edge, call, id| Box::pin(edge.turn_operation(call, id, BulkState::Running));
     GET "/v1/codeq/queues" Any, "List queues" ["prefix", "nonEmpty", "paused", "queueOrder", "queueInclude", "page", "read"] No => [(200, Json("QueuePage"))] |edge, call, _| Box::pin(edge.list_queues(call));
     GET "/v1/codeq/queues/{command}" Any, "Read a queue" ["queueInclude", "read"] No => [(200, Json("Queue"))] |edge, call, command| Box::pin(edge.show_queue(call, command));
     GET "/v1/codeq/admin/queues" Admin, "Read the depths of all queues, as codeQ shows them" ["read"] No => [(200, Json("AllDepths"))] |edge, call, _| Box::pin(edge.list_depths(call));

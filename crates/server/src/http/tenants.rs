@@ -85,8 +85,7 @@ fn read_limits(limits: &v1::TenantLimits, shards: u16) -> Outcome<TenantLimits> 
     let rate = [("claimsPerMinute", limits.claims_per_minute), ("claimBurst", limits.claim_burst)];
     for (field, value) in [in_flight, rate[0], rate[1]] {
         if value.is_some_and(|value| (1..i64::from(shards)).contains(&value)) {
-            let rule =
-                format!("be at least {shards}, because each of the {shards} shards gets a part of the limit");
+            let rule = format!("be at least {shards}, because each of the {shards} shards gets a part of the limit");
             return Err(broken(field, &rule));
         }
     }

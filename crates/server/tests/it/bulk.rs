@@ -380,7 +380,7 @@ async fn there_is_always_room_for_an_operation() {
         client.post(&path, json!({"confirm": format!("q{number}")})).await.expect(202)
     };
     let first = begin(0).await;
-    for number in 1..=queue::operations::OPERATIONS_MAX {
+    for number in 1..=queue::bulk::OPERATIONS_MAX {
         begin(number).await;
     }
     let path = format!("/v1/codeq/operations/{}", text(&first, "operationId"));

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::rng::{SplitMix, mix_all};
 use base::{Index, Millis, ShardId};
 use history::record::{self as judged, Amend, Call, Redrive};
+use queue::bulk::BulkId;
 use queue::id::shard_of;
-use queue::operations::OperationId;
 use queue::{Op, Outcome, Query, TaskId, codec};
 use replica::{Freshness, Operations};
 
@@ -64,7 +64,7 @@ pub(crate) struct Clients {
     /// Created tasks, with their tenants.
     known: Vec<(String, TaskId)>,
     /// The last bulk operations.
-    bulk: VecDeque<(ShardId, OperationId)>,
+    bulk: VecDeque<(ShardId, BulkId)>,
     /// Number of answered requests.
     pub finished: u64,
     /// End of the period with more requests than usual.

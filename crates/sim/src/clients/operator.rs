@@ -6,11 +6,11 @@ use std::sync::Arc;
 use base::rng::SplitMix;
 use base::{Millis, ScheduleTime, ShardId};
 use history::record::Call;
+use queue::bulk::steps::Plan;
+use queue::bulk::{BulkId, BulkKind, BulkState};
 use queue::op::{Amend, Edit, Redrive, Schedule, SetPolicy};
-use queue::operations::{OperationId, OperationKind, OperationState};
 use queue::queue_policy::{QueueLimits, QueuePolicy, Rate, TenantLimits};
 use queue::search::Filter;
-use queue::steps::Plan;
 use queue::{Answer, Op, Outcome, Payload, Query, State, TaskView};
 use replica::Freshness;
 
@@ -43,7 +43,7 @@ pub(super) fn act(world: &mut World, by: By) -> bool {
             let place = clients.rng.below(clients.bulk.len().max(1) as u64) as usize;
             let Some((shard, id)) = clients.bulk.get(place).copied() else { return false };
             let tenant = &*world.names.plans[&id].filter.tenant.clone();
-            let to = if clients.rng.one_in(3) { OperationState::Stopped } else { OperationState::Running };
+            let to = if clients.rng.one_in(3) { BulkState::Stopped } else { BulkState::Running };
             world.submit(by, shard, &[Op::Turn { tenant, id, to, error: "" }], None, |_, _| ());
         }
         4..6 => {
@@ -96,12 +96,12 @@ fn limits(rng: &mut SplitMix) -> QueuePolicy {
 }
 
 /// Draws a bulk operation.
-fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> OperationId {
+fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
     let rng = &mut world.clients.rng;
-    let (kind, _) = OperationKind::NAMES[rng.below(OperationKind::NAMES.len() as u64) as usize];
+    let (kind, _) = BulkKind::NAMES[rng.below(BulkKind::NAMES.len() as u64) as usize];
     let mut filter = Filter::of(&tenant.into());
     // Only a purge needs a queue. Other operations can process all tasks of the tenant in this shard.
-    if kind == OperationKind::QueuePurge || rng.one_in(2) {
+    if kind == BulkKind::QueuePurge || rng.one_in(2) {
         filter.commands = Some([command.into()].into());
     }
     let states = kind.states();
@@ -120,14 +120,14 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> Operatio
         rate: 20 + rng.below(480),
         dry_run: rng.one_in(5),
     };
-    let mut id = OperationId::default();
+    let mut id = BulkId::default();
     id[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
     world.names.plans.insert(id, plan);
     id
 }
 
 /// Requests a bulk operation, until there is an answer.
-fn begin(world: &mut World, by: By, shard: ShardId, id: OperationId) {
+fn begin(world: &mut World, by: By, shard: ShardId, id: BulkId) {
     let plan = world.names.plans[&id].clone();
     let (filter, request) = (&plan.filter, format!("n={}", by.number));
     let takes_all =

@@ -1,6 +1,6 @@
 //! Rate limiting for lasting conditions: a condition is reported when it begins, then at doubling intervals, and when it ends.
 //!
-//! [`Lasting`] is for a condition that is checked periodically, so that its end is visible. [`Repeats`] is for a condition that is visible
+//! [`Reminder`] is for a condition that is checked periodically, so that its end is visible. [`Repeats`] is for a condition that is visible
 //! only when an operation fails again, such as a connection that is refused at every attempt.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const CONDITIONS_MAX: usize = 256;
 
 /// State of a condition that is checked periodically.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Lasting {
+pub(crate) struct Reminder {
     since: Option<Mono>,
     /// Age at which the condition is reported next.
     again: Millis,
@@ -35,7 +35,7 @@ pub(crate) enum Said {
     Ended(Millis),
 }
 
-impl Lasting {
+impl Reminder {
     /// Whether the condition was true at the last check.
     pub(crate) fn is_on(&self) -> bool {
         self.since.is_some()
@@ -46,7 +46,7 @@ impl Lasting {
         match (self.since, holds) {
             (None, false) => None,
             (None, true) => {
-                *self = Lasting { since: Some(now), again: AGAIN };
+                *self = Reminder { since: Some(now), again: AGAIN };
                 Some(Said::Began)
             }
             (Some(since), true) => {
@@ -76,7 +76,7 @@ pub(crate) struct Repeats(BTreeMap<Condition, Repeated>);
 
 #[derive(Debug, Default)]
 struct Repeated {
-    lasting: Lasting,
+    reminder: Reminder,
     /// Time of the last occurrence.
     last: Mono,
     times: u64,
@@ -107,7 +107,7 @@ impl Repeats {
         let known = self.0.entry(condition).or_default();
         known.last = now;
         known.times += 1;
-        let lasts = match known.lasting.look(now, true)? {
+        let lasts = match known.reminder.look(now, true)? {
             Said::Lasts(lasts) => lasts,
             Said::Began | Said::Ended(_) => Millis(0),
         };
@@ -142,11 +142,11 @@ mod tests {
     /// Goal: a lasting condition is reported at doubling intervals, and once when it ends. Missed reports are not repeated.
     #[test]
     fn a_condition_is_said_at_doubling_intervals() {
-        let mut lasting = Lasting::default();
+        let mut reminder = Reminder::default();
         let mut said: Vec<(u64, Said)> = Vec::new();
         for second in 0..100 {
             let holds = (10..95).contains(&second);
-            said.extend(lasting.look(Mono(second * 1_000), holds).map(|what| (second, what)));
+            said.extend(reminder.look(Mono(second * 1_000), holds).map(|what| (second, what)));
         }
         let at = |ms| Said::Lasts(Millis(ms));
         let expected = [
@@ -158,8 +158,8 @@ mod tests {
             (95, Said::Ended(Millis(85_000))),
         ];
         assert_eq!(said, expected);
-        assert_eq!(lasting.look(Mono(200_000), true), Some(Said::Began));
-        assert_eq!(lasting.look(Mono(300_000), true), Some(at(100_000)));
-        assert_eq!(lasting.look(Mono(310_000), true), None, "missed reports are not repeated");
+        assert_eq!(reminder.look(Mono(200_000), true), Some(Said::Began));
+        assert_eq!(reminder.look(Mono(300_000), true), Some(at(100_000)));
+        assert_eq!(reminder.look(Mono(310_000), true), None, "missed reports are not repeated");
     }
 }

@@ -4,6 +4,8 @@
 //! checkpoint. Each step names the number of steps before it, so that a step proposed twice, or by two leaders, is applied once. An
 //! operation affects only tasks that existed when it began. A task that was already changed no longer matches.
 
+pub mod steps;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,16 +34,16 @@ const KEPT: Millis = Millis(7 * 24 * 3_600_000);
 const DRY_RUN_KEPT: Millis = Millis(10 * 60_000);
 
 /// The id of an operation. The client chooses it at random.
-pub type OperationId = [u8; 16];
+pub type BulkId = [u8; 16];
 
 /// Formats the id of an operation as clients see it.
-pub fn operation_text(id: &OperationId) -> String {
+pub fn operation_text(id: &BulkId) -> String {
     format!("op-{:032x}", u128::from_be_bytes(*id))
 }
 
 /// The kind of a bulk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum OperationKind {
+pub enum BulkKind {
     /// Redrives dead tasks.
     DeadRedrive,
     /// Deletes dead tasks.
@@ -52,13 +54,13 @@ pub enum OperationKind {
     Cancel,
 }
 
-impl OperationKind {
+impl BulkKind {
     /// All kinds in the order of the variants, with their names in the API.
-    pub const NAMES: [(OperationKind, &'static str); 4] = [
-        (OperationKind::DeadRedrive, "dlq.redrive"),
-        (OperationKind::DeadPurge, "dlq.purge"),
-        (OperationKind::QueuePurge, "queue.purge"),
-        (OperationKind::Cancel, "tasks.cancel"),
+    pub const NAMES: [(BulkKind, &'static str); 4] = [
+        (BulkKind::DeadRedrive, "dlq.redrive"),
+        (BulkKind::DeadPurge, "dlq.purge"),
+        (BulkKind::QueuePurge, "queue.purge"),
+        (BulkKind::Cancel, "tasks.cancel"),
     ];
 
     /// Returns the name in the API.
@@ -67,23 +69,23 @@ impl OperationKind {
     }
 
     /// Returns the kind with this name.
-    pub fn from_name(name: &str) -> Option<OperationKind> {
+    pub fn from_name(name: &str) -> Option<BulkKind> {
         Self::NAMES.iter().find(|(_, known)| *known == name).map(|(kind, _)| *kind)
     }
 
     /// Returns the states in which it can change a task.
     pub fn states(self) -> &'static [State] {
         match self {
-            OperationKind::DeadRedrive | OperationKind::DeadPurge => &[State::Dead],
-            OperationKind::QueuePurge => &[State::Ready, State::Delayed],
-            OperationKind::Cancel => &[State::Ready, State::Delayed, State::Leased],
+            BulkKind::DeadRedrive | BulkKind::DeadPurge => &[State::Dead],
+            BulkKind::QueuePurge => &[State::Ready, State::Delayed],
+            BulkKind::Cancel => &[State::Ready, State::Delayed, State::Leased],
         }
     }
 }
 
 /// The state of a bulk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum OperationState {
+pub enum BulkState {
     /// In progress.
     Running,
     /// Stopped by a client. It can be resumed.
@@ -94,13 +96,13 @@ pub enum OperationState {
     Failed,
 }
 
-impl OperationState {
+impl BulkState {
     /// All states in the order of the variants, with their names in the API.
-    pub const NAMES: [(OperationState, &'static str); 4] = [
-        (OperationState::Running, "RUNNING"),
-        (OperationState::Stopped, "STOPPED"),
-        (OperationState::Succeeded, "SUCCEEDED"),
-        (OperationState::Failed, "FAILED"),
+    pub const NAMES: [(BulkState, &'static str); 4] = [
+        (BulkState::Running, "RUNNING"),
+        (BulkState::Stopped, "STOPPED"),
+        (BulkState::Succeeded, "SUCCEEDED"),
+        (BulkState::Failed, "FAILED"),
     ];
 
     /// Returns the name in the API.
@@ -109,7 +111,7 @@ impl OperationState {
     }
 
     /// Returns the state with this name.
-    pub fn from_name(name: &str) -> Option<OperationState> {
+    pub fn from_name(name: &str) -> Option<BulkState> {
         Self::NAMES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state)
     }
 }
@@ -118,11 +120,11 @@ impl OperationState {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation {
     /// The id.
-    pub id: OperationId,
+    pub id: BulkId,
     /// The tenant of the tasks.
     pub tenant: Arc<str>,
     /// The kind.
-    pub kind: OperationKind,
+    pub kind: BulkKind,
     /// The queues to which the operation is restricted. If empty, all queues of the tenant.
     pub commands: Vec<Arc<str>>,
     /// The request as sent by the client.
@@ -132,7 +134,7 @@ pub struct Operation {
     /// The name of the client that requested it.
     pub by: Arc<str>,
     /// The state.
-    pub state: OperationState,
+    pub state: BulkState,
     /// The entry that began the operation.
     pub begun: Index,
     /// The position at which the next step continues, in an encoding that only the creator of the steps reads. Empty at the beginning.
@@ -167,9 +169,9 @@ impl Operation {
 
     /// Returns true if the operation is in progress and has the same kind and a common queue. Empty `commands` means all queues of the
     /// tenant.
-    pub fn overlaps(&self, tenant: &str, kind: OperationKind, commands: &[&str]) -> bool {
+    pub fn overlaps(&self, tenant: &str, kind: BulkKind, commands: &[&str]) -> bool {
         let shares = || commands.iter().any(|command| self.commands.iter().any(|own| **own == **command));
-        self.state == OperationState::Running
+        self.state == BulkState::Running
             && *self.tenant == *tenant
             && self.kind == kind
             && (self.commands.is_empty() || commands.is_empty() || shares())
@@ -181,7 +183,7 @@ impl Operation {
 pub(crate) struct Operations {
     /// Operations in the order in which they began.
     all: BTreeMap<u64, Operation>,
-    numbers: BTreeMap<OperationId, u64>,
+    numbers: BTreeMap<BulkId, u64>,
     /// Ended operations by end time.
     ended: BTreeSet<(ScheduleTime, u64)>,
     /// Operations whose rows in the checkpoint are outdated.
@@ -189,7 +191,7 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
-    fn find(&self, tenant: &str, id: &OperationId) -> Result<u64, Rejection> {
+    fn find(&self, tenant: &str, id: &BulkId) -> Result<u64, Rejection> {
         let number = self.numbers.get(id).filter(|number| *self.all[number].tenant == *tenant);
         number.copied().ok_or(Rejection::NoOperation)
     }
@@ -257,7 +259,7 @@ impl QueueMachine {
             request: begin.request.into(),
             dry_run: begin.dry_run,
             by: self.cut(begin.by).into(),
-            state: OperationState::Running,
+            state: BulkState::Running,
             begun: self.entry.index,
             cursor: Arc::default(),
             steps: 0,
@@ -277,7 +279,7 @@ impl QueueMachine {
         Ok(Outcome::Done)
     }
 
-    fn refuse_conflict(&self, tenant: &str, kind: OperationKind, commands: &[&str]) -> Result<(), Rejection> {
+    fn refuse_conflict(&self, tenant: &str, kind: BulkKind, commands: &[&str]) -> Result<(), Rejection> {
         match self.operations.all.values().find(|operation| operation.overlaps(tenant, kind, commands)) {
             Some(operation) => Err(Rejection::OperationConflict { with: operation.id }),
             None => Ok(()),
@@ -290,9 +292,9 @@ impl QueueMachine {
         let of = |queue: &u32| {
             let depth = self.tasks.queue(*queue).depth();
             match begin.kind {
-                OperationKind::DeadRedrive | OperationKind::DeadPurge => depth.dead,
-                OperationKind::QueuePurge => depth.ready_total() + depth.delayed,
-                OperationKind::Cancel => depth.ready_total() + depth.delayed + depth.leased,
+                BulkKind::DeadRedrive | BulkKind::DeadPurge => depth.dead,
+                BulkKind::QueuePurge => depth.ready_total() + depth.delayed,
+                BulkKind::Cancel => depth.ready_total() + depth.delayed + depth.leased,
             }
         };
         if begin.commands.is_empty() {
@@ -306,7 +308,7 @@ impl QueueMachine {
     pub(crate) fn step(&mut self, step: &Step<'_>, effects: &mut Effects<Self>) -> Result<Outcome, Rejection> {
         let number = self.operations.find(step.tenant, &step.id)?;
         let operation = &self.operations.all[&number];
-        if operation.state != OperationState::Running || operation.steps != step.after {
+        if operation.state != BulkState::Running || operation.steps != step.after {
             return Err(Rejection::OperationState);
         }
         self.acting.operation = Some(step.id);
@@ -331,7 +333,7 @@ impl QueueMachine {
         let is_same_second = operation.updated_at.0 / 1_000 == now.0 / 1_000;
         operation.updated_at = now;
         if step.is_last {
-            operation.state = OperationState::Succeeded;
+            operation.state = BulkState::Succeeded;
             operation.finished_at = Some(now);
             self.telling.ended(operation);
             self.operations.ended.insert((now, number));
@@ -343,14 +345,8 @@ impl QueueMachine {
     }
 
     /// Stops, resumes, fails or forgets an operation. A repeated request has no effect.
-    pub(crate) fn turn(
-        &mut self,
-        tenant: &str,
-        id: &OperationId,
-        to: OperationState,
-        error: &str,
-    ) -> Result<Outcome, Rejection> {
-        use OperationState::{Failed, Running, Stopped, Succeeded};
+    pub(crate) fn turn(&mut self, tenant: &str, id: &BulkId, to: BulkState, error: &str) -> Result<Outcome, Rejection> {
+        use BulkState::{Failed, Running, Stopped, Succeeded};
         let number = self.operations.find(tenant, id)?;
         let operation = &self.operations.all[&number];
         match (operation.state, to) {
@@ -448,8 +444,8 @@ pub(crate) fn put(operation: &Operation, row: &mut RowWriter<'_>) {
 pub(crate) fn read(shard: base::ShardId, r: &mut RowReader<'_>) -> Result<Operation, Malformed> {
     let tenant: Arc<str> = r.text()?.into();
     let id = r.maybe_array()?.ok_or(Malformed)?;
-    let kind = OperationKind::from_name(r.text()?).ok_or(Malformed)?;
-    let state = OperationState::from_name(r.text()?).ok_or(Malformed)?;
+    let kind = BulkKind::from_name(r.text()?).ok_or(Malformed)?;
+    let state = BulkState::from_name(r.text()?).ok_or(Malformed)?;
     let commands = checkpoint::commands(r)?;
     let request = r.maybe_bytes()?.ok_or(Malformed)?.into();
     let dry_run = r.number()? != 0;
@@ -500,14 +496,14 @@ mod tests {
         let mut machine = QueueMachine::new(ShardInfo { shard: ShardId(0), incarnation: Incarnation(1) });
         let id = |number: usize| (number as u128).to_be_bytes();
         let end = |machine: &mut QueueMachine, number: usize, dry_run: bool| {
-            let kind = OperationKind::QueuePurge;
+            let kind = BulkKind::QueuePurge;
             let (id, commands) = (id(number), vec!["a"]);
             let begin =
                 Begin { tenant: "acme", id, kind, commands, request: b"{}", dry_run, takes_all: false, by: "ann" };
             machine.begin(&begin).expect("there is room");
-            machine.turn("acme", &id, OperationState::Failed, "").expect("it is under way");
+            machine.turn("acme", &id, BulkState::Failed, "").expect("it is under way");
         };
-        let outdated = |machine: &QueueMachine, now: Millis| -> Vec<OperationId> {
+        let outdated = |machine: &QueueMachine, now: Millis| -> Vec<BulkId> {
             machine.operations.outdated(ScheduleTime(now.0)).map(|operation| operation.id).collect()
         };
         (0..3).for_each(|number| end(&mut machine, number, number == 1));

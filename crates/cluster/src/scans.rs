@@ -67,32 +67,32 @@ impl Time {
 }
 
 /// A scan. It runs until it has answered its client or its time is over; then it is called again, with the checkpoints as of that moment.
-type Look = Box<dyn FnMut(&mut Readers, &Time) -> Result<ControlFlow<()>, StorageError> + Send>;
+type Scan = Box<dyn FnMut(&mut Readers, &Time) -> Result<ControlFlow<()>, StorageError> + Send>;
 
 /// The queues of scans.
 #[derive(Clone)]
-pub(crate) struct Looks {
+pub(crate) struct Scans {
     quick: Queue,
     slow: Queue,
 }
 
 #[derive(Clone)]
 struct Queue {
-    sender: SyncSender<Look>,
+    sender: SyncSender<Scan>,
     /// New readers for replaced checkpoints.
     replaced: Arc<Lock<Vec<(ShardId, Box<dyn RowReader>)>>>,
 }
 
-impl Looks {
+impl Scans {
     /// Starts the threads. They end when all clones are dropped, or at the first failure.
     pub(crate) fn start(
         quick: BTreeMap<ShardId, Box<dyn RowReader>>,
         slow: BTreeMap<ShardId, Box<dyn RowReader>>,
         fail: &Fail,
-    ) -> std::io::Result<Looks> {
+    ) -> std::io::Result<Scans> {
         let slow = Queue::start("codeq-scans", slow, LOOK_MAX, None, fail.clone())?;
         let quick = Queue::start("codeq-lists", quick, QUICK_MAX, Some(slow.sender.clone()), fail.clone())?;
-        Ok(Looks { quick, slow })
+        Ok(Scans { quick, slow })
     }
 
     /// Reads a shard's rows from its new checkpoint from now on.
@@ -133,10 +133,10 @@ impl Queue {
         name: &str,
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
         longest: Duration,
-        then: Option<SyncSender<Look>>,
+        then: Option<SyncSender<Scan>>,
         fail: Fail,
     ) -> std::io::Result<Queue> {
-        let (sender, receiver): (_, Receiver<Look>) = sync_channel(LOOKS_MAX);
+        let (sender, receiver): (_, Receiver<Scan>) = sync_channel(LOOKS_MAX);
         let replaced: Arc<Lock<Vec<(ShardId, Box<dyn RowReader>)>>> = Arc::default();
         let replacements = replaced.clone();
         let run = move || {
@@ -160,7 +160,7 @@ impl Queue {
     }
 }
 
-fn look_once(readers: &mut Readers, look: &mut Look, time: &Time) -> Result<ControlFlow<()>, StorageError> {
+fn look_once(readers: &mut Readers, look: &mut Scan, time: &Time) -> Result<ControlFlow<()>, StorageError> {
     let mut begun = Ok(());
     for reader in readers.values_mut() {
         begun = begun.and_then(|()| reader.begin());

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use base::{Millis, ShardId};
 
+use crate::bulk::{BulkId, BulkKind, Operation, SAMPLES_MAX};
 use crate::codec;
 use crate::id::shard_of;
 use crate::idempotency;
 use crate::listing::{Listing, Order, Place, Reached, Search, decode_places, encode_places};
 use crate::op::{Begin, Delete, Op, Redrive, Step};
-use crate::operations::{Operation, OperationId, OperationKind, SAMPLES_MAX};
 use crate::outcome::TaskView;
 use crate::record;
 use crate::search::Filter;
@@ -27,7 +27,7 @@ const STEP: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     /// The kind.
-    pub kind: OperationKind,
+    pub kind: BulkKind,
     /// The tasks to change. Contains only states that the kind can process.
     pub filter: Filter,
     /// Whether redriven tasks keep their number of attempts.
@@ -103,7 +103,7 @@ impl Ahead {
 
 impl Plan {
     /// Creates the operation that begins it. `takes_all`: it affects all tasks of its queues that its kind can affect.
-    pub fn begin<'a>(&'a self, id: OperationId, request: &'a [u8], takes_all: bool, by: &'a str) -> Begin<'a> {
+    pub fn begin<'a>(&'a self, id: BulkId, request: &'a [u8], takes_all: bool, by: &'a str) -> Begin<'a> {
         let (tenant, kind, commands, dry_run) = (&self.filter.tenant, self.kind, self.commands(), self.dry_run);
         Begin { tenant, id, kind, commands, request, dry_run, takes_all, by }
     }
@@ -134,10 +134,10 @@ impl Plan {
     /// Creates a list of the next tasks, at most `limit`, from `places`.
     pub fn listing(&self, limit: usize, places: BTreeMap<ShardId, Place>) -> Listing {
         let order = match self.kind {
-            OperationKind::DeadRedrive | OperationKind::DeadPurge => Order::Finished { descending: false },
-            OperationKind::QueuePurge | OperationKind::Cancel => Order::Created { descending: false },
+            BulkKind::DeadRedrive | BulkKind::DeadPurge => Order::Finished { descending: false },
+            BulkKind::QueuePurge | BulkKind::Cancel => Order::Created { descending: false },
         };
-        let with_payload = self.kind == OperationKind::DeadRedrive && !self.dry_run;
+        let with_payload = self.kind == BulkKind::DeadRedrive && !self.dry_run;
         Listing::new(Search { filter: self.filter.clone(), order, limit, with_payload, with_result: false }, places)
     }
 
@@ -167,7 +167,7 @@ impl Plan {
         let (tenant, key) = (&*self.filter.tenant, task.id.key);
         let scope = || idempotency::scope_digest(tenant, &task.command, &task.idempotency_key);
         match self.kind {
-            OperationKind::DeadRedrive => {
+            BulkKind::DeadRedrive => {
                 let mut row = Vec::new();
                 record::encode(task, &mut base::rows::RowWriter::new(&mut row));
                 let redrive = Redrive {
@@ -181,13 +181,13 @@ impl Plan {
                 };
                 codec::encode(&Op::Redrive(redrive), &mut bytes);
             }
-            OperationKind::DeadPurge | OperationKind::QueuePurge => {
+            BulkKind::DeadPurge | BulkKind::QueuePurge => {
                 let key_scope = (!task.idempotency_key.is_empty()).then(scope);
                 let delete = Delete { tenant, task: key, ended_at: task.ended_at, key: key_scope };
                 codec::encode(&Op::Delete(delete), &mut bytes);
             }
-            OperationKind::Cancel if task.cancel_requested && !self.force => return None,
-            OperationKind::Cancel => {
+            BulkKind::Cancel if task.cancel_requested && !self.force => return None,
+            BulkKind::Cancel => {
                 let cancel = Op::Cancel { tenant, task: key, reason: &self.reason, force: self.force };
                 codec::encode(&cancel, &mut bytes);
             }
@@ -236,7 +236,7 @@ mod tests {
     fn shards_share_the_rate() {
         let filter = Filter::of(&"acme".into());
         let plan = Plan {
-            kind: OperationKind::DeadRedrive,
+            kind: BulkKind::DeadRedrive,
             filter,
             keep_attempts: false,
             priority: None,
