@@ -479,7 +479,6 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
                             self.state.follow(*members);
                         }
                     }
-                    Transition::Role { .. } => {}
                 }
             }
             self.publish(self.stage());

@@ -3,7 +3,7 @@
 use base::log::{Entry, HardState};
 use base::machine::{Notice, StateMachine};
 use base::{Index, LeaseTime, Millis, Mono, Position, ScheduleTime, ShardId, Term};
-use consensus::{MemberChange, Message, Role, SnapshotOf, Ticket, Told};
+use consensus::{MemberChange, Message, SnapshotOf, Ticket, Told};
 
 use crate::batch::Operations;
 use crate::elections::{Election, Elections};
@@ -298,17 +298,6 @@ pub struct AfterSync {
 /// A change of state for the log and for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transition {
-    /// This node's role in a group has changed.
-    Role {
-        /// The group.
-        shard: ShardId,
-        /// The previous role.
-        from: Role,
-        /// The new role.
-        to: Role,
-        /// The current term.
-        term: Term,
-    },
     /// A group has a new leader, or this node no longer knows one.
     Leader {
         /// The group.
@@ -363,21 +352,6 @@ pub enum Transition {
         /// The state machine's notice.
         notice: Option<Notice>,
     },
-}
-
-impl Transition {
-    /// Returns the group of the transition.
-    pub fn shard(&self) -> ShardId {
-        match self {
-            Transition::Role { shard, .. }
-            | Transition::Leader { shard, .. }
-            | Transition::Members { shard, .. }
-            | Transition::Told { shard, .. }
-            | Transition::FirstWrite { shard, .. }
-            | Transition::Elections { shard, .. }
-            | Transition::Ready { shard, .. } => *shard,
-        }
-    }
 }
 
 /// The output of a replica. The driver handles the fields in their order.

@@ -819,9 +819,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let status = self.group.status();
         let before = std::mem::replace(&mut self.status, status);
         let (shard, term) = (self.id, status.term);
-        if status.role != before.role {
-            fx.transitions.push(Transition::Role { shard, from: before.role, to: status.role, term });
-        }
         if status.leader != before.leader || (status.leader != 0 && status.term != before.term) {
             fx.transitions.push(Transition::Leader { shard, leader: status.leader, term });
         }
