@@ -39,8 +39,6 @@ pub(super) fn dashboards(bench: &Bench) -> Result<String> {
         let ratio = 2.0 * beside / (before + after);
         Ok((ratio, format!("{before:.0} | {beside:.0} | {after:.0} | {:.0} %", 100.0 * ratio)))
     })?;
-    drop(server);
-    bench.forget("dashboards");
     Ok(format!(
         "### Open dashboards\n\n\
          Cycles per second in {queues} queues with {tasks} waiting tasks, in runs of {:?}: before, while and after a browser shows the \

@@ -73,8 +73,6 @@ pub(super) fn lists(bench: &Bench) -> Result<String> {
         let (ratio, per_second) = (listed / alone, pages.len() as f64 / load.duration.as_secs_f64());
         Ok((ratio, format!("{alone:.0} | {listed:.0} | {per_second:.0} | {:.0} %", 100.0 * ratio)))
     })?;
-    drop(server);
-    bench.forget("lists");
     Ok(format!(
         "### Lists under load\n\n\
          Pages of {LIMIT} with {} waiting tasks and {CYCLES_PER_SECOND} cycles per second for {:?}. One page every {EVERY:?}, the lists \

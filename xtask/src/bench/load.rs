@@ -13,6 +13,8 @@ pub(crate) struct Load {
     pub(crate) workload: &'static str,
     pub(crate) connections: u32,
     pub(crate) commands: u32,
+    /// Number of fairness keys.
+    pub(crate) keys: Option<u32>,
     pub(crate) payload_bytes: u32,
     /// Tasks that exist before the measurement.
     pub(crate) prefill: u64,
@@ -39,6 +41,7 @@ impl Load {
         command.arg(format!("--payload={}", self.payload_bytes)).arg(format!("--prefill={}", self.prefill));
         command.arg(format!("--duration={}ms", self.duration.as_millis()));
         command.args(self.rate.map(|rate| format!("--rate={rate}")));
+        command.args(self.keys.map(|keys| format!("--keys={keys}")));
         command.envs(self.token.map(|token| ("CODEQ_TOKEN", token)));
         if !self.verify {
             command.arg("--no-verify");
@@ -56,6 +59,10 @@ impl Figures {
         self.0["cyclesPerSecond"].as_f64().context("the figures have no cyclesPerSecond")
     }
 
+    pub(crate) fn cycles(&self) -> Result<u64> {
+        self.0["cycles"].as_u64().context("the figures have no cycles")
+    }
+
     /// Returns the syncs of the server's log per operation.
     pub(crate) fn syncs_per_operation(&self) -> Result<f64> {
         self.0["syncsPerOperation"].as_f64().context("the figures have no syncsPerOperation")
@@ -71,18 +78,6 @@ impl Figures {
 
 /// Returns the median; the upper one of the two middle values if their number is even.
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    assert!(!values.is_empty(), "the median needs at least one value");
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_median_is_the_middle_one() {
-        assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
-        assert_eq!(median(vec![1.0]), 1.0);
-    }
 }

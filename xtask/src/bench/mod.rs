@@ -5,6 +5,8 @@
 mod dashboards;
 mod lists;
 mod load;
+mod memory;
+mod pairs;
 mod peers;
 mod redrive;
 mod sections;
@@ -32,6 +34,9 @@ pub(crate) struct BenchArgs {
     /// Use short runs and few tasks, as a smoke test. The figures are not meaningful.
     #[arg(long)]
     quick: bool,
+    /// `codeq` binary of an earlier version, for the sections `earlier` and `memory`.
+    #[arg(long, required_if_eq("only", "earlier"))]
+    earlier: Option<PathBuf>,
     #[command(flatten)]
     program: Program,
 }
@@ -43,11 +48,15 @@ enum Section {
     Ratio,
     /// Compare the SDK's worker and producer with plain connections.
     Sdk,
+    /// Compare this version with an earlier one.
+    Earlier,
+    /// Compare tasks that have limits with tasks that have none.
+    Limits,
     /// Measure by number of connections, queues and shards.
     Table,
     /// Compare claims from a long queue with claims from a short one.
     Backlog,
-    /// Measure the memory per waiting task.
+    /// Measure the memory of waiting and of ended tasks.
     Memory,
     /// Measure the restart after SIGKILL with many waiting tasks.
     Restart,
@@ -72,9 +81,6 @@ enum Section {
 /// Bytes per payload in sections with many waiting tasks.
 const WAITING_PAYLOAD_BYTES: usize = 100;
 
-const EXPLANATION: &str = "Client and server share the machine, and every write is acknowledged after its fsync. A *cycle* creates, claims \
-                           and completes a task. Ratios compare alternating runs.";
-
 /// Prints progress to standard error. Standard output has only the page.
 fn note(text: &str) {
     eprintln!("{text}");
@@ -92,8 +98,8 @@ struct Bench {
 /// # Errors
 /// Fails if a binary does not build or start, or if a run loses a task.
 pub(crate) fn run(args: &BenchArgs) -> Result<()> {
-    let bench = Bench { codeq: args.program.path()?, folder: Folder::new("bench")?, quick: args.quick };
-    println!("{} {EXPLANATION}", machine()?);
+    let codeq = args.program.path()?;
+    println!("{} Client and server share the machine, and every write is synced.", machine()?);
     if args.quick {
         println!("\nThis was a quick run (`--quick`). Its figures are not meaningful.");
     }
@@ -102,12 +108,15 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
         false => args.only.contains(section),
     };
     for section in Section::value_variants().iter().filter(is_chosen) {
+        let bench = Bench { codeq: codeq.clone(), folder: Folder::new("bench")?, quick: args.quick };
         let table = match section {
-            Section::Ratio => sections::ratio(&bench)?,
-            Section::Sdk => sections::sdk(&bench)?,
+            Section::Ratio => pairs::bare(&bench)?,
+            Section::Sdk => pairs::sdk(&bench)?,
+            Section::Earlier => args.earlier.as_ref().map_or(Ok(String::new()), |path| pairs::earlier(&bench, path))?,
+            Section::Limits => pairs::limits(&bench)?,
             Section::Table => sections::table(&bench)?,
             Section::Backlog => sections::backlog(&bench)?,
-            Section::Memory => sections::memory(&bench)?,
+            Section::Memory => memory::memory(&bench, args.earlier.as_deref())?,
             Section::Restart => sections::restart(&bench)?,
             Section::LongPoll => sections::long_poll(&bench)?,
             Section::Lists => lists::lists(&bench)?,
@@ -159,11 +168,6 @@ impl Bench {
             rows += &format!("| {number} | {cells} |\n");
         }
         Ok((median(ratios), rows))
-    }
-
-    fn forget(&self, name: &str) {
-        // Free the disk space early. Ignore errors: the folder is deleted at the end.
-        let _ = std::fs::remove_dir_all(self.folder.within(name));
     }
 
     /// Returns the length of a measurement: `long`, or one second in a quick run.

@@ -50,8 +50,6 @@ pub(super) fn redrive(bench: &Bench) -> Result<String> {
         let (ratio, seconds) = (2.0 * beside / (before + after), took.as_secs_f64());
         Ok((ratio, format!("{seconds:.1} | {before:.0} | {beside:.0} | {after:.0} | {:.0} %", 100.0 * ratio)))
     })?;
-    drop(server);
-    bench.forget("redrive");
     Ok(format!(
         "### Redrive of dead letters under load\n\n\
          {dead} dead letters are redriven at {RATE} per second (`operations.maxRate`), while {} connections run cycles in another queue \

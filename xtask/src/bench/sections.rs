@@ -1,21 +1,20 @@
 //! The sections of the benchmark page. Each function runs a benchmark and returns its text.
 
 use std::fmt::Write;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::{Client, Process, Server};
+use harness::{Client, Server};
 
 use crate::bench::load::{Figures, Load};
 use crate::bench::{Bench, WAITING_PAYLOAD_BYTES, note};
-use crate::programs::build_bare;
 
 /// The default load of the sections.
 pub(crate) const CYCLES: Load = Load {
     workload: "cycle",
     connections: 32,
     commands: 1,
+    keys: None,
     payload_bytes: 16,
     prefill: 0,
     duration: Duration::from_secs(5),
@@ -25,64 +24,10 @@ pub(crate) const CYCLES: Load = Load {
 };
 
 /// Pairs of alternating runs.
-const PAIRS: usize = 7;
+pub(super) const PAIRS: usize = 7;
 
 /// Runs per queue length, alternating.
 const BACKLOG_RUNS: usize = 5;
-
-/// Time from the last creation to the second measurement of the memory: two checkpoints later.
-const SETTLED: Duration = Duration::from_secs(15);
-
-/// Compares codeq with a server that returns fixed responses, in alternating runs under the same conditions.
-pub(super) fn ratio(bench: &Bench) -> Result<String> {
-    let mut command = Command::new(build_bare()?);
-    command.arg("127.0.0.1:0");
-    let bare = Server::listening(Process::start(command, None)?)?;
-    let codeq = bench.start("ratio", &[])?;
-    let load = Load { duration: bench.duration(CYCLES.duration), ..CYCLES };
-    let warm = Load { duration: Duration::from_secs(1), ..CYCLES };
-    for url in [bare.url(), codeq.url()] {
-        warm.run(&bench.codeq, &url)?;
-    }
-    let (ratio, rows) = bench.rounds("ratio", PAIRS, |_| {
-        let canned = load.run(&bench.codeq, &bare.url())?.cycles_per_second()?;
-        let real = load.run(&bench.codeq, &codeq.url())?.cycles_per_second()?;
-        Ok((real / canned, format!("{canned:.0} | {real:.0} | {:.0} %", 100.0 * real / canned)))
-    })?;
-    bench.forget("ratio");
-    Ok(format!(
-        "### Against a bare HTTP server\n\n\
-         Cycles per second with {} connections and one queue, in runs of {:?}. The bare server is hyper with fixed responses of the same \
-         size. Median ratio: **{:.0} %** (target: at least 60 %).\n\n\
-         | pair | bare, cycles/s | codeq, cycles/s | ratio |\n|---|---|---|---|\n{rows}",
-        load.connections,
-        load.duration,
-        100.0 * ratio,
-    ))
-}
-
-/// Compares the SDK with plain connections in alternating runs.
-pub(super) fn sdk(bench: &Bench) -> Result<String> {
-    let server = bench.start("sdk", &[])?;
-    let plain = Load { duration: bench.duration(CYCLES.duration), ..CYCLES };
-    let sdk = Load { workload: "sdk", ..plain };
-    let (ratio, rows) = bench.rounds("sdk", PAIRS, |_| {
-        let connections = plain.run(&bench.codeq, &server.url())?.cycles_per_second()?;
-        let slots = sdk.run(&bench.codeq, &server.url())?.cycles_per_second()?;
-        let ratio = slots / connections;
-        Ok((ratio, format!("{connections:.0} | {slots:.0} | {:.0} %", 100.0 * ratio)))
-    })?;
-    bench.forget("sdk");
-    Ok(format!(
-        "### The SDK against plain connections\n\n\
-         Cycles per second in runs of {:?}: {} connections with one request each at a time, and the SDK's producer and worker with as \
-         many slots, which batch concurrent calls. Median ratio: **{:.0} %** (target: at least 80 %).\n\n\
-         | pair | connections, cycles/s | SDK, cycles/s | ratio |\n|---|---|---|---|\n{rows}",
-        plain.duration,
-        plain.connections,
-        100.0 * ratio,
-    ))
-}
 
 /// Measures by number of connections, queues and shards. Reads every acknowledged task back after each run.
 pub(super) fn table(bench: &Bench) -> Result<String> {
@@ -107,7 +52,6 @@ pub(super) fn table(bench: &Bench) -> Result<String> {
             }
         }
     }
-    bench.forget("table");
     Ok(format!(
         "### By connections, queues and shards\n\n\
          Payloads of 1 KiB, runs of {:?}. Latencies are p50 / p99 / p99.9 in ms. Afterwards every acknowledged unfinished task and up to \
@@ -142,9 +86,6 @@ pub(super) fn shards(bench: &Bench) -> Result<String> {
         let ratio = second / first;
         Ok((ratio, format!("{first:.0} | {first_syncs:.0} | {second:.0} | {syncs:.0} | {:.0} %", 100.0 * ratio)))
     })?;
-    drop((one, four));
-    bench.forget("one-shard");
-    bench.forget("four-shards");
     Ok(format!(
         "### Four shards against one\n\n\
          One node, {} queues, {} connections, runs of {:?}. Median ratio: **{:.0} %** (target: not slower, and not more syncs per \
@@ -175,51 +116,12 @@ pub(super) fn backlog(bench: &Bench) -> Result<String> {
         let long = load.run(&bench.codeq, &servers[1].url())?.millis("claim", "p99")?;
         Ok((long / short, format!("{short:.2} | {long:.2} | {:.2}", long / short)))
     })?;
-    drop(servers);
-    bench.forget("short");
-    bench.forget("long");
     Ok(format!(
         "### Claims from a long queue\n\n\
          Claim p99 in ms with {} and with {} waiting tasks, while {} connections run cycles, in runs of {duration:?}. Median ratio: \
          **{ratio:.2}** (target: at most 1.5).\n\n\
          | run | {} waiting | {} waiting | ratio |\n|---|---|---|---|\n{rows}",
         lengths[0], lengths[1], load.connections, lengths[0], lengths[1],
-    ))
-}
-
-/// Measures the memory per waiting task, without its payload.
-pub(super) fn memory(bench: &Bench) -> Result<String> {
-    let tasks = bench.many();
-    let server = bench.start("memory", &[])?;
-    // Create one task first, so that the measurement excludes memory that is allocated at the first use.
-    Bench::fill(&server, 1)?;
-    let before = server.process.resident_bytes()?;
-    note(&format!("memory: creating {tasks} tasks"));
-    Bench::fill(&server, tasks)?;
-    let at_once = server.process.resident_bytes()?;
-    let wait = bench.duration(SETTLED);
-    std::thread::sleep(wait);
-    let settled = server.process.resident_bytes()?;
-    server.process.kill()?;
-    bench.forget("memory");
-    let per_task = |after: u64| (after as f64 - before as f64) / tasks as f64 - WAITING_PAYLOAD_BYTES as f64;
-    let mebibytes = |bytes: u64| bytes >> 20;
-    Ok(format!(
-        "### Memory of waiting tasks\n\n\
-         Resident memory (VmRSS) with {} waiting tasks and payloads of {} bytes. Per task: minus the payloads and the memory with one \
-         task (target: at most 200 bytes).\n\n\
-         | | resident, MiB | bytes per task |\n|---|---|---|\n\
-         | one task | {} | |\n\
-         | after the last creation | {} | {:.0} |\n\
-         | {:?} later | {} | **{:.0}** |\n",
-        tasks,
-        WAITING_PAYLOAD_BYTES,
-        mebibytes(before),
-        mebibytes(at_once),
-        per_task(at_once),
-        wait,
-        mebibytes(settled),
-        per_task(settled),
     ))
 }
 
@@ -239,7 +141,6 @@ pub(super) fn restart(bench: &Bench) -> Result<String> {
         server.process.kill()?;
         Ok((took.as_secs_f64(), format!("{:.2} | {resident}", took.as_secs_f64())))
     })?;
-    bench.forget("restart");
     Ok(format!(
         "### Restart after SIGKILL\n\n\
          {} waiting tasks with payloads of {} bytes. SIGKILL follows the last acknowledgement. Time from the restart until `/readyz` \
@@ -278,7 +179,6 @@ pub(super) fn long_poll(bench: &Bench) -> Result<String> {
         let (alone, beside) = (latencies(&alone, "hand_over")?, latencies(&beside, "hand_over")?);
         Ok((ratio, format!("{alone} | {rate} | {beside} | {ratio:.1}")))
     })?;
-    bench.forget("long-poll");
     Ok(format!(
         "### Long poll, and a flood from another tenant\n\n\
          Time in ms (p50 / p99 / p99.9) from the acknowledgement of a creation to the response of the waiting worker, for one pair of \

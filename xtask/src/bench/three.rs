@@ -59,7 +59,6 @@ pub(super) fn against_one(bench: &Bench) -> Result<String> {
             100.0 * median(spread)
         )?;
     }
-    bench.forget("one");
     Ok(format!(
         "### Three nodes against one\n\n\
          Cycles per second of one node, and of three nodes on the same machine with the clients at the leader or spread over all nodes. \

@@ -43,6 +43,14 @@ pub(super) struct Shared {
     pub(super) stop: AtomicBool,
 }
 
+impl Shared {
+    /// The JSON of a new task of a connection.
+    fn new_task(&self, command: &str, connection: u32) -> String {
+        let key = self.args.key(connection).map(|key| format!(",\"fairnessKey\":\"{key}\"")).unwrap_or_default();
+        format!("{{\"command\":\"{command}\",\"payload\":{}{key}}}", self.payload)
+    }
+}
+
 impl Log {
     pub(super) fn new() -> Log {
         let histogram = || Histogram::new_with_bounds(1, 60_000_000, 3).expect("the bounds are in order");
@@ -240,8 +248,9 @@ impl Worker {
 
     async fn stream(&mut self) -> Result<()> {
         let command = format!("bench-{}", self.command());
+        let key = self.shared.args.key(self.number).unwrap_or_default();
         while !self.shared.stop.load(Ordering::Relaxed) {
-            if let Err(error) = stream::run(self.target(), &command, &self.shared, &self.log).await {
+            if let Err(error) = stream::run(self.target(), &command, &key, &self.shared, &self.log).await {
                 self.on_error(&error).await;
             }
         }
@@ -264,7 +273,7 @@ impl Worker {
 
     /// Creates a task and returns its id.
     async fn create(&mut self, connection: &mut Connection) -> Result<String> {
-        let body = format!("{{\"command\":\"bench-{}\",\"payload\":{}}}", self.command(), self.shared.payload);
+        let body = self.shared.new_task(&format!("bench-{}", self.command()), self.number);
         let begun = self.begin().await;
         let answer = match connection.post(As::Producer, "/v1/codeq/tasks", body.into()).await {
             Ok(answer) => answer.expect(&[202])?,
@@ -337,7 +346,7 @@ impl Worker {
         let command = format!("poll-{}-{}", self.number, std::process::id());
         let mut producer = self.target().connect().await?;
         let claim = Bytes::from(format!("{{\"commands\":[\"{command}\"],\"waitSeconds\":10}}"));
-        let create = Bytes::from(format!("{{\"command\":\"{command}\",\"payload\":{}}}", self.shared.payload));
+        let create = Bytes::from(self.shared.new_task(&command, self.number));
         let waiting = connection.post(As::Worker, "/v1/codeq/tasks/claim", claim);
         let creating = async {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -383,7 +392,7 @@ async fn prefill(shared: &Arc<Shared>, count: u64) -> Result<Ledger> {
         let tasks: Vec<String> = (made..made + batch)
             .map(|number| {
                 let command = number % u64::from(shared.args.commands);
-                format!("{{\"command\":\"bench-{command}\",\"payload\":{}}}", shared.payload)
+                shared.new_task(&format!("bench-{command}"), number as u32)
             })
             .collect();
         let body = format!("{{\"tasks\":[{}]}}", tasks.join(","));

@@ -45,6 +45,9 @@ pub(crate) struct BenchArgs {
     /// Number of queues.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) commands: u32,
+    /// Number of fairness keys, over which the connections are distributed. Default: tasks have no key.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) keys: Option<u32>,
     /// Send this number of requests per second in total, independent of the responses. Default: each connection waits for its response.
     #[arg(long)]
     pub(crate) rate: Option<u64>,
@@ -66,6 +69,13 @@ pub(crate) struct BenchArgs {
     /// Print the results as JSON.
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+impl BenchArgs {
+    /// The fairness key of the tasks of a connection.
+    fn key(&self, connection: u32) -> Option<String> {
+        self.keys.map(|keys| format!("key-{}", connection % keys))
+    }
 }
 
 /// The steps that each connection repeats.

@@ -35,7 +35,10 @@ pub(super) async fn one_thread(shared: &Arc<Shared>, number: u32) -> Result<Log>
     let (producing, working) = (client(token)?, client(shared.args.worker_token.as_ref().or(token))?);
     let command = format!("bench-sdk-{number}");
     let payload: Box<serde_json::value::RawValue> = serde_json::from_str(&shared.payload)?;
-    let task = NewTask::new(&command, &payload)?;
+    let mut task = NewTask::new(&command, &payload)?;
+    if let Some(key) = shared.args.key(number) {
+        task = task.fairness_key(&key);
+    }
 
     let room = Arc::new(Semaphore::new(slots * AHEAD));
     let done: Arc<Mutex<Vec<String>>> = Arc::default();

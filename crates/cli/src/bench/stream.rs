@@ -72,7 +72,13 @@ impl Stream {
 }
 
 /// Repeats the cycle until the end of the measurement.
-pub(super) async fn run(target: &Target, command: &str, shared: &Shared, log: &RefCell<Log>) -> Result<()> {
+pub(super) async fn run(
+    target: &Target,
+    command: &str,
+    fairness_key: &str,
+    shared: &Shared,
+    log: &RefCell<Log>,
+) -> Result<()> {
     let stream = target.dial().await?;
     let connection = http2::Builder::new(TokioExecutor::new())
         .initial_stream_window_size(WINDOW)
@@ -91,6 +97,7 @@ pub(super) async fn run(target: &Target, command: &str, shared: &Shared, log: &R
     let tasks = (0..shared.args.batch.into()).map(|seq| CreateTask {
         seq,
         command,
+        fairness_key,
         payload: shared.payload.as_bytes(),
         ..CreateTask::default()
     });
