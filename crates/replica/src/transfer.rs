@@ -134,6 +134,15 @@ impl SnapshotSender {
         self.received == Some(self.snapshot().length)
     }
 
+    /// Returns [`Receipt::Refused`] if the receiver has dropped bytes that it had acknowledged, and otherwise the receipt itself. The
+    /// receiver drops them when another node sends a snapshot, such as the previous leader. Only the present leader then tries again.
+    pub fn interpret(&self, receipt: Receipt) -> Receipt {
+        match receipt {
+            Receipt::Arrived(count) if Some(count) < self.received => Receipt::Refused,
+            receipt => receipt,
+        }
+    }
+
     /// Handles [`Receipt::Arrived`]. The first one may be for bytes of an earlier transfer. Returns whether it is the first one.
     pub fn on_arrived(&mut self, count: u64) -> bool {
         self.sent = self.sent.max(count);
@@ -208,7 +217,7 @@ impl SnapshotReceiver {
     ) -> Result<Received<S>, StorageError> {
         let Piece { shard, snapshot, message, offset, bytes } = piece;
         let mut incoming = snapshots.receive(&snapshot, self.0.remove(&shard))?;
-        // An unexpected offset belongs to an earlier attempt. The receipt tells the sender where to continue.
+        // An unexpected offset belongs to an earlier attempt, or another snapshot has interrupted this one.
         if offset == incoming.received() && !bytes.is_empty() {
             incoming.write(offset, &bytes)?;
         }

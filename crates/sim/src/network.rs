@@ -194,7 +194,7 @@ impl World {
                 arrived.done = Box::new(move || drop(done));
                 return self.control(by.to, Control::Arrived(arrived));
             }
-            Err(_) => Receipt::Refused,
+            Err(why) => return self.violate("I5", format!("n{} refuses a snapshot: {why}", by.to + 1)),
         };
         self.send_back(by, move |world| world.on_receipt(by, shard, receipt));
     }
@@ -202,7 +202,7 @@ impl World {
     fn on_receipt(&mut self, by: Connection, shard: ShardId, receipt: Receipt) {
         let (n, member) = (by.from, self.nodes[by.to].directory.id);
         let Some(sending) = self.process(n).sending.get_mut(&(member, shard)) else { return };
-        let Receipt::Arrived(count) = receipt else {
+        let Receipt::Arrived(count) = sending.interpret(receipt) else {
             self.process(n).sending.remove(&(member, shard));
             return self.on_snapshot_sent(n, member, shard, receipt == Receipt::Installed);
         };

@@ -224,7 +224,8 @@ impl World {
         for n in self.running() {
             for status in self.replica(n).map(Replica::status).unwrap_or_default() {
                 let process = self.process(n);
-                let members = process.node.runner.replica.members(status.shard).clone();
+                let replica = &process.node.runner.replica;
+                let members = (replica.members(status.shard).clone(), replica.progress(status.shard));
                 let (stamps, due) = (process.machine(status.shard).stamps(), process.machine(status.shard).next_due());
                 self.trace(|| format!("n{} {status:?} {stamps:?} {due:?} {members:?}", n + 1));
             }

@@ -105,14 +105,15 @@ async fn try_send<S: StateMachine>(
     link.put_chunk(snapshot.first());
     loop {
         let longest = if snapshot.is_complete() { INSTALL_TIMEOUT } else { PROGRESS_TIMEOUT };
-        match timeout(longest, receipts.recv()).await {
-            Ok(Some(Receipt::Arrived(count))) => {
+        let Ok(Some(receipt)) = timeout(longest, receipts.recv()).await else { return Ok(false) };
+        match snapshot.interpret(receipt) {
+            Receipt::Arrived(count) => {
                 if snapshot.on_arrived(count) {
                     begun = (tokio::time::Instant::now(), count);
                 }
             }
-            Ok(Some(Receipt::Installed)) => return Ok(true),
-            Ok(Some(Receipt::Refused) | None) | Err(_) => return Ok(false),
+            Receipt::Installed => return Ok(true),
+            Receipt::Refused => return Ok(false),
         }
         while let Some(piece) = snapshot.next(CHUNK_BYTES, WINDOW_BYTES)? {
             link.put_chunk(piece);
