@@ -34,6 +34,9 @@ impl TaskKey {
 ///
 /// SipHash-2-4 with a fixed key distributes queues evenly, regardless of their names.
 pub fn shard_of(tenant: &str, command: &str, shards: u16) -> ShardId {
+    if shards == 1 {
+        return ShardId(0);
+    }
     let mut hasher = siphasher::sip::SipHasher24::new();
     hasher.write(tenant.as_bytes());
     hasher.write_u8(0);
@@ -67,17 +70,34 @@ impl TaskId {
     pub fn text(&self) -> [u8; 36] {
         let high = self.incarnation << 16 | 0x8000 | u64::from(self.shard.0);
         let low = 0x8000_0000_0000_0000 | self.key.0;
+        let digits = hex((u128::from(high) << 64 | u128::from(low)).to_be_bytes());
         let mut text = [b'-'; 36];
-        let bytes = high.to_be_bytes().into_iter().chain(low.to_be_bytes());
-        for (place, byte) in [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34].into_iter().zip(bytes) {
-            text[place] = HEX[usize::from(byte >> 4)];
-            text[place + 1] = HEX[usize::from(byte & 0xf)];
-        }
+        text[..8].copy_from_slice(&digits[..8]);
+        text[9..13].copy_from_slice(&digits[8..12]);
+        text[14..18].copy_from_slice(&digits[12..16]);
+        text[19..23].copy_from_slice(&digits[16..20]);
+        text[24..].copy_from_slice(&digits[20..]);
         text
     }
 }
 
-const HEX: &[u8; 16] = b"0123456789abcdef";
+/// Encodes bytes as hexadecimal digits in lower case.
+fn hex(bytes: [u8; 16]) -> [u8; 32] {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut digits = [0; 32];
+    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {
+        *pair = [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 0xf)]];
+    }
+    digits
+}
+
+/// Decodes 32 hexadecimal digits in either case. It has no branch on a digit, which the processor could not predict.
+fn unhex(digits: &[u8; 32]) -> Option<[u8; 16]> {
+    let is_digit = |digit: u8| (digit.wrapping_sub(b'0') < 10) | ((digit | 0x20).wrapping_sub(b'a') < 6);
+    let value = |digit: u8| (digit & 0xf) + 9 * (digit >> 6 & 1);
+    let bytes = std::array::from_fn(|place| value(digits[2 * place]) << 4 | value(digits[2 * place + 1]));
+    digits.iter().fold(true, |all, digit| all & is_digit(*digit)).then_some(bytes)
+}
 
 impl fmt::Display for TaskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -95,20 +115,16 @@ impl FromStr for TaskId {
     /// Accepts upper-case digits, because ids are compared as numbers.
     fn from_str(text: &str) -> Result<TaskId, NoTaskId> {
         let bytes = text.as_bytes();
-        if bytes.len() != 36 {
+        if bytes.len() != 36 || [8, 13, 18, 23].iter().any(|place| bytes[*place] != b'-') {
             return Err(NoTaskId);
         }
-        let mut bits = 0u128;
-        for (place, byte) in bytes.iter().enumerate() {
-            if matches!(place, 8 | 13 | 18 | 23) {
-                if *byte != b'-' {
-                    return Err(NoTaskId);
-                }
-            } else {
-                let digit = char::from(*byte).to_digit(16).ok_or(NoTaskId)?;
-                bits = bits << 4 | u128::from(digit);
-            }
-        }
+        let mut digits = [0; 32];
+        digits[..8].copy_from_slice(&bytes[..8]);
+        digits[8..12].copy_from_slice(&bytes[9..13]);
+        digits[12..16].copy_from_slice(&bytes[14..18]);
+        digits[16..20].copy_from_slice(&bytes[19..23]);
+        digits[20..].copy_from_slice(&bytes[24..]);
+        let bits = u128::from_be_bytes(unhex(&digits).ok_or(NoTaskId)?);
         let (high, low) = ((bits >> 64) as u64, bits as u64);
         if (high >> 12) & 0xf != 8 || low >> KEY_BITS != 0b10 {
             return Err(NoTaskId);
@@ -148,10 +164,7 @@ impl LeaseToken {
 /// Formats the token as `<attempt>-<index>-<32 hexadecimal digits>`, at most 64 characters. Clients must treat it as opaque.
 impl fmt::Display for LeaseToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut suffix = [0; 32];
-        for (pair, byte) in suffix.chunks_exact_mut(2).zip(self.suffix) {
-            pair.copy_from_slice(&[HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 0xf)]]);
-        }
+        let suffix = hex(self.suffix);
         let suffix = std::str::from_utf8(&suffix).expect("hexadecimal digits");
         write!(f, "{}-{}-{suffix}", self.attempt, self.index)
     }
@@ -176,18 +189,23 @@ impl FromStr for LeaseToken {
         let mut part = || parts.next().ok_or(NoLeaseToken);
         let attempt = part()?.parse().map_err(|_| NoLeaseToken)?;
         let index = Index(part()?.parse().map_err(|_| NoLeaseToken)?);
-        let suffix = part()?;
-        if suffix.len() != 32 || !suffix.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(NoLeaseToken);
-        }
-        let suffix = u128::from_str_radix(suffix, 16).map_err(|_| NoLeaseToken)?;
-        Ok(LeaseToken { attempt, index, suffix: suffix.to_be_bytes() })
+        let suffix = part()?.as_bytes().try_into().ok().and_then(unhex).ok_or(NoLeaseToken)?;
+        Ok(LeaseToken { attempt, index, suffix })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Goal: every byte is decoded as the standard library decodes it.
+    #[test]
+    fn only_hexadecimal_digits_are_decoded() {
+        for digit in 0..=u8::MAX {
+            let expected = char::from(digit).to_digit(16).map(|value| [value as u8 * 0x11; 16]);
+            assert_eq!(unhex(&[digit; 32]), expected, "{digit}");
+        }
+    }
 
     #[test]
     fn ids_read_back_and_sort_by_creation() {

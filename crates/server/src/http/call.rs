@@ -20,6 +20,7 @@ use serde::de::Deserialize;
 use crate::auth::Principal;
 use crate::http::dialect::{Dialect, codeq_header};
 use crate::http::error::invalid_body;
+use crate::http::headers;
 use crate::http::source::Source;
 
 /// How long a read waits for a position: by default, and at most.
@@ -100,7 +101,7 @@ impl Call {
 
     /// The value of a header, if it is text.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.head.headers.get(name)?.to_str().ok()
+        headers::first(&self.head.headers, name)?.to_str().ok()
     }
 
     /// Whether the client asks for JSON on a route that returns text by default.
@@ -345,7 +346,7 @@ pub(crate) fn request_id(headers: &HeaderMap, random: impl FnOnce() -> [u64; 2])
     let usable = |value: &&HeaderValue| {
         (1..=128).contains(&value.len()) && value.as_bytes().iter().all(|byte| (0x20..0x7f).contains(byte))
     };
-    headers.get("x-request-id").filter(usable).cloned().unwrap_or_else(|| {
+    headers::first(headers, "x-request-id").filter(usable).cloned().unwrap_or_else(|| {
         let mut text = [0; 32];
         let bytes = random().into_iter().flat_map(u64::to_be_bytes);
         for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {

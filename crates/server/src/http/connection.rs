@@ -29,6 +29,9 @@ const LOOK: Duration = Duration::from_millis(1_000);
 /// The server closes a connection if the client does not read a response for this time.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Head and body of a response up to this size are copied together, because the kernel sends one buffer faster than two.
+const JOINED_MAX: usize = 1 << 10;
+
 /// The activity of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Doing {
@@ -389,6 +392,11 @@ impl<T: Socket> Write for WatchedIo<T> {
         context: &mut Context<'_>,
         parts: &[std::io::IoSlice<'_>],
     ) -> Poll<std::io::Result<usize>> {
+        if let [head, body] = parts
+            && head.len() + body.len() <= JOINED_MAX
+        {
+            return self.poll_write(context, &[&**head, &**body].concat());
+        }
         let written = Pin::new(&mut self.io).poll_write_vectored(context, parts);
         self.note(written)
     }

@@ -22,7 +22,7 @@ use crate::http::edge::Edge;
 use crate::http::error::{Words, invalid_body, rejected, unavailable};
 use crate::http::options::{Chosen, write_options};
 use crate::http::tasks::{location, payload_encoding, slot_of, str_of, trace_parent, trace_state, write_task};
-use crate::http::trace;
+use crate::http::{headers, trace};
 use crate::settings::Limits;
 
 /// Maximum length of an idempotency key in bytes.
@@ -73,6 +73,7 @@ impl Edge {
     /// The trace context of a request, as options of the tasks that it creates. Members of an older version cannot store it, so it is
     /// omitted while the cluster has one.
     pub(crate) fn trace(&self, call: &Call) -> Option<Arc<TaskOptions>> {
+        headers::first(&call.head.headers, "traceparent")?;
         let mut options = TaskOptions::default();
         trace::read(&call.head.headers, &mut options);
         options.stored().filter(|_| self.node.behind(codec::SINCE).is_none())
@@ -290,7 +291,7 @@ enum Made<'a> {
 
 /// The key in the header `Idempotency-Key`, with or without quotes. A key of white space counts as absent.
 pub(crate) fn header_key(call: &Call) -> Outcome<Option<String>> {
-    let Some(value) = call.head.headers.get("idempotency-key") else {
+    let Some(value) = headers::first(&call.head.headers, "idempotency-key") else {
         return Ok(None);
     };
     let bad = |detail: &str| Box::new(Problem::new(Code::InvalidIdempotencyKey, detail).field("Idempotency-Key"));

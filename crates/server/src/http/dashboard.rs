@@ -16,6 +16,7 @@ use sha2::{Digest, Sha256};
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Outcome};
 use crate::http::edge::Edge;
+use crate::http::headers;
 use crate::http::source::Source;
 use crate::settings::DashboardMode;
 
@@ -96,7 +97,7 @@ impl Edge {
 
 /// Whether a request comes from the dashboard, which names itself so that it gets no password dialog and its changes are accepted.
 pub(crate) fn is_from_dashboard(headers: &HeaderMap) -> bool {
-    headers.get("x-codeq-ui").is_some_and(|value| value == "1")
+    headers::first(headers, "x-codeq-ui").is_some_and(|value| value == "1")
 }
 
 fn contains(value: &HeaderValue, text: &str) -> bool {

@@ -18,6 +18,7 @@ use serde_json::value::RawValue;
 use crate::auth::Access;
 use crate::http::answer::Answer;
 use crate::http::call::{Outcome, wrong_name};
+use crate::http::headers;
 
 /// The conventions of requests and responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +110,7 @@ pub(crate) fn access_with_role(access: Access, headers: &HeaderMap, trusts_role:
 
 /// A request header of this server. `name` is in lower case and has the prefix `x-`, with which codeQ's clients spell it.
 pub(crate) fn codeq_header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
-    headers.get(name.trim_start_matches("x-")).or_else(|| headers.get(name))
+    headers::first(headers, name.strip_prefix("x-").unwrap_or(name)).or_else(|| headers::first(headers, name))
 }
 
 impl Names {

@@ -282,9 +282,9 @@ impl Edge {
         let changes = !matches!(head.method, Method::GET | Method::HEAD);
         let is_sign_in = head.uri.path().starts_with("/ui/");
         if changes
+            && settings.dashboard.mode == DashboardMode::ReadOnly
             && !is_sign_in
             && is_from_dashboard(&head.headers)
-            && settings.dashboard.mode == DashboardMode::ReadOnly
         {
             let detail = "the dashboard of this node is read-only (ui); use the API or the command line";
             return Err(Box::new(Problem::new(Code::DashboardReadOnly, detail)));

@@ -28,6 +28,7 @@ pub(crate) mod error;
 mod events;
 pub(crate) mod filter;
 mod groups;
+mod headers;
 mod history;
 mod lease;
 mod listener;

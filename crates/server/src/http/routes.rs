@@ -238,6 +238,10 @@ impl Row {
 
     /// The parameter of `path`, or an empty text where the route has none. `None`: `path` belongs to another route.
     fn parameter<'a>(&self, path: &'a str) -> Option<Cow<'a, str>> {
+        // Most rows differ in their last character, which is faster to compare.
+        if !self.path.ends_with('}') && self.path.as_bytes().last() != path.as_bytes().last() {
+            return None;
+        }
         let Some((before, rest)) = self.path.split_once('{') else {
             return (self.path == path).then_some(Cow::Borrowed(""));
         };
