@@ -20,6 +20,8 @@ for (const path of ["", "queues", "tasks"]) {
   page.setDefaultTimeout(120_000);
   await page.goto(`${process.argv[2] ?? "http://127.0.0.1:8080"}/ui/${path}`);
   await page.getByText(/^Live/).waitFor();
+  // Even with the lowest priority, drawing takes a twentieth of two cores. The page sends the same requests without it.
+  await page.evaluate(() => (document.body.style.display = "none"));
 }
 await setTimeout(SETTLE_MS);
 console.log("open");
