@@ -1,6 +1,10 @@
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+
 import type { Locator, Page } from "@playwright/test";
 
-import { create, expect, open, test } from "./support/dashboard";
+import { BINARY, Cluster, TOKENS } from "./support/cluster";
+import { create, expect, open, signIn, test } from "./support/dashboard";
 
 /** Goal: a button moves the leadership, and the page shows the new leader. */
 test("transfer leadership by button @quick", async ({ dashboard, cluster }) => {
@@ -38,7 +42,33 @@ test("demote and promote a member", async ({ dashboard, cluster }) => {
   await expect(dashboard.getByText("All members have written their checkpoints")).toBeVisible();
 });
 
-/** Goal: who looks at the elections while the leader dies sees the whole story without loading the page again. */
+/** Goal: the command line accepts the backup that the browser has saved. */
+test("download a backup", async ({ dashboard, cluster }) => {
+  await open(dashboard, cluster.url, "cluster", "Cluster");
+  const saved = dashboard.waitForEvent("download");
+  await dashboard.getByRole("link", { name: "Download a backup" }).click();
+  const path = await (await saved).path();
+  expect(() => execFileSync(BINARY, ["snapshot", "verify", path])).not.toThrow();
+});
+
+/** Goal: a member is removed after its name was typed. It cannot return, so the test has a cluster of its own. */
+test("remove a member", async ({ page, context }) => {
+  const cluster = await Cluster.start();
+  try {
+    await signIn(context, cluster.url, TOKENS.admin);
+    await open(page, cluster.url, "cluster", "Cluster");
+    const node = page.getByRole("region", { name: "node-c", exact: true });
+    await node.getByRole("button", { name: "Remove" }).click();
+    await page.getByLabel(/to confirm/).fill("node-c");
+    await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
+    await expect(page.getByRole("region", { name: "Health" })).toContainText("2 of 2 voters reachable");
+    await expect(node).toHaveCount(0);
+  } finally {
+    await cluster.stop();
+  }
+});
+
+/** Goal: an operator who watches the elections while the leader dies sees the whole story without loading the page again. */
 test("kill the leader and see the election", async ({ dashboard, cluster }) => {
   const leader = await leaderOf(cluster.url);
   const witness = cluster.nodes.find((node) => node.name !== leader);
@@ -47,10 +77,13 @@ test("kill the leader and see the election", async ({ dashboard, cluster }) => {
   await open(dashboard, witness.url, "elections", "Elections");
   cluster.kill(leader);
   const summary = dashboard.getByRole("region", { name: "Summary", exact: true });
-  await expect(summary).toContainText(`Leader ${leader} stopped or became unreachable`);
+  await expect(summary).toContainText(`Cause: leader ${leader} stopped or became unreachable`);
   await expect(summary).toContainText("without a leader");
   await expect(dashboard.getByRole("img", { name: new RegExp(`${leader} gone.*won.*ready`) })).toBeVisible();
   await expect(dashboard.getByText(`No data from ${leader}`)).toBeVisible();
+  const saved = dashboard.waitForEvent("download");
+  await dashboard.getByRole("button", { name: "JSON" }).click();
+  expect(readFileSync(await (await saved).path(), "utf8")).toContain("raft.leader.elected");
 
   await dashboard.getByRole("link", { name: "Cluster", exact: true }).click();
   await expect(dashboard.getByRole("region", { name: "Health" })).toContainText("2 of 3 voters reachable");

@@ -111,6 +111,26 @@ test("filter tasks and cancel all that match", async ({ dashboard, cluster }) =>
   await expect(dialog).toContainText("2 tasks cancelled");
 });
 
+/** Goal: selected tasks run at once, or are deleted. */
+test("retry and delete selected tasks", async ({ dashboard, cluster }) => {
+  for (const payload of [1, 2]) await create(cluster, { command: "test.chosen", payload, delaySeconds: 3600 });
+  await open(dashboard, cluster.url, "tasks?command=test.chosen", "Tasks");
+  const all = dashboard.getByRole("checkbox", { name: "Select all tasks of this page" });
+  const selected = dashboard.getByRole("region", { name: "Selected tasks" });
+  await expect(dashboard.getByRole("row", { name: /test.chosen.*Delayed/ })).toHaveCount(2);
+  await all.check();
+  await selected.getByRole("button", { name: "Retry now" }).click();
+  await expect(dashboard.getByRole("row", { name: /test.chosen.*Ready/ })).toHaveCount(2);
+
+  await all.check();
+  await selected.getByRole("button", { name: "Delete" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await dialog.getByLabel(/to confirm/).fill("test.chosen");
+  await dialog.getByRole("button", { name: "Delete 2 tasks" }).click();
+  await dialog.getByRole("button", { name: "Start now" }).click();
+  await expect(dialog).toContainText("2 tasks deleted");
+});
+
 /** Goal: a list without tasks shows the first one without a click. */
 test("an empty list shows its first task", async ({ dashboard, cluster }) => {
   await open(dashboard, cluster.url, "tasks?command=test.first", "Tasks");

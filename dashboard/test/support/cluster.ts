@@ -89,6 +89,8 @@ export class Cluster {
       flags.push("--disk-low", "0", "--disk-critical", "0", "--drain-delay", "0", "--queue-backoff-base", "2s");
       // The reverse proxy of the tests.
       flags.push("--http-trusted-proxies", "127.0.0.1/32");
+      // The receivers of the tests.
+      flags.push("--webhook-targets", "127.0.0.1/32", "--webhook-max-attempts", "1");
       if (names.length > 1) flags.push("--raft-addr", `127.0.0.1:${own.raft}`, "--initial-cluster", members);
       flags.push("--log-level", "warn", ...credentials, ...(options.flags ?? []));
       return spawn(BINARY, ["serve", ...flags], {

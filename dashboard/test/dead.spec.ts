@@ -1,0 +1,58 @@
+import { readFileSync } from "node:fs";
+
+import type { Cluster } from "./support/cluster";
+import { create, expect, open, test, work } from "./support/dashboard";
+
+/** Creates dead letters and returns their ids. */
+async function deadLetters(cluster: Cluster, command: string, count: number): Promise<string[]> {
+  const ids = [];
+  for (let payload = 0; payload < count; payload += 1) {
+    ids.push(await create(cluster, { command, payload, maxAttempts: 1 }));
+    await work(cluster, command, { error: "no route" });
+  }
+  return ids;
+}
+
+/** Goal: an operator redrives one dead letter, saves the others with their payloads, and deletes them. */
+test("redrive one dead letter, export and delete the others", async ({ dashboard, cluster }) => {
+  const [first] = await deadLetters(cluster, "test.export", 3);
+  await open(dashboard, cluster.url, `tasks/${first ?? ""}`, "test.export");
+  await dashboard.getByRole("button", { name: "Redrive" }).click();
+  await expect(dashboard.getByRole("heading", { level: 1, name: "test.export Ready" })).toBeVisible();
+
+  await open(dashboard, cluster.url, "dead?command=test.export", "Dead letters");
+  await expect(dashboard.getByRole("heading", { name: "2 dead letters in 1 group" })).toBeVisible();
+  const saved = dashboard.waitForEvent("download");
+  await dashboard.getByRole("button", { name: "Export" }).click();
+  const lines = readFileSync(await (await saved).path(), "utf8");
+  expect(lines.match(/"payload":\d/g)?.sort()).toEqual(['"payload":1', '"payload":2']);
+
+  await dashboard.getByRole("button", { name: "Delete matching" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await dialog.getByLabel(/to confirm/).fill("purge");
+  await dialog.getByRole("button", { name: "Delete 2 tasks" }).click();
+  await dialog.getByRole("button", { name: "Start now" }).click();
+  await expect(dialog).toContainText("2 tasks deleted");
+});
+
+/** Goal: a redrive can be withdrawn before it starts, stopped while it runs, and resumed. */
+test("withdraw, stop and resume a redrive", async ({ dashboard, cluster }) => {
+  await deadLetters(cluster, "test.stopped", 60);
+  await open(dashboard, cluster.url, "dead?command=test.stopped", "Dead letters");
+  await dashboard.getByRole("button", { name: "Redrive matching" }).click();
+  const dialog = dashboard.getByRole("dialog");
+  await dialog.getByLabel("Tasks per second").fill("1");
+  await dialog.getByRole("button", { name: "Redrive 60 tasks" }).click();
+  await dialog.getByRole("button", { name: "Withdraw" }).click();
+  await dialog.getByRole("button", { name: "Redrive 60 tasks" }).click();
+  await dialog.getByRole("button", { name: "Start now" }).click();
+  await dialog.getByRole("button", { name: "Stop" }).click();
+  await expect(dialog).toContainText("Stopped:");
+
+  await open(dashboard, cluster.url, "operations", "Operations");
+  const row = dashboard.getByRole("row", { name: /test.stopped/ });
+  await row.getByRole("button", { name: "Resume" }).click();
+  await expect(row).toContainText("Running");
+  await row.getByRole("button", { name: "Stop" }).click();
+  await expect(row).toContainText("Stopped");
+});
