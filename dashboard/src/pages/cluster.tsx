@@ -138,6 +138,7 @@ function NodeCard({ node, members, status, reload }: CardProps): JSX.Element {
             {node.lag !== null && (
               <small> {node.lag === 0 ? "up to date" : `${plural(node.lag, "entry", "entries")} behind`}</small>
             )}
+            {node.lag === null && node.appliedIndex !== null && !node.self && <small> at its last report</small>}
           </Fact>
           <Fact name="Term" tip="Grows with each election">
             {node.term}

@@ -178,7 +178,7 @@ function List({ causes, shown }: { causes: readonly Cause[]; shown: Told | undef
               <span>{first.sentence}</span>
               <small>
                 {elections.length > 1 && `${elections.length} shards, `}
-                {first.outageMs === null ? `term ${first.term}` : `${duration(worst)} without a leader`}
+                {first.outageMs === null ? `term ${first.term}` : `outage of ${duration(worst)}`}
               </small>
             </a>
             {elections.length > 1 && (
@@ -223,11 +223,7 @@ function Detail({
           <span class="fine">shard {told.group}</span>
         </header>
         <div class="body">
-          <p class="cause">
-            {isRunning
-              ? "Candidates need the votes of a majority."
-              : `${election.sentence.charAt(0).toUpperCase()}${election.sentence.slice(1)}.`}
-          </p>
+          <p class="cause">{isRunning ? "Candidates need the votes of a majority." : `Cause: ${election.sentence}.`}</p>
           {election != null && <Durations election={election} />}
         </div>
       </section>
@@ -287,17 +283,15 @@ function Durations({ election }: { election: Election }): JSX.Element {
   return (
     <div class="durations">
       <p>
-        <b>{election.outageMs === null ? duration(total) : duration(election.outageMs)}</b>
-        <span
-          data-tip={
-            election.basis === "traffic"
-              ? "Measured between the last write before and the first one after"
-              : "No writes arrived then: the sum of the three phases"
-          }
-        >
-          {election.outageMs === null ? "to the first leader" : "without a leader"}
-        </span>
+        <b>{duration(total)}</b>
+        <span>{election.outageMs === null ? "to the first leader" : "without a leader"}</span>
       </p>
+      {election.basis === "traffic" && election.outageMs !== null && (
+        <p data-tip="From the last write before the election to the first one after it">
+          <b>{duration(election.outageMs)}</b>
+          <span>without writes</span>
+        </p>
+      )}
       <ol>
         {parts.map(({ phase, ms }) => (
           <li

@@ -129,7 +129,11 @@ function Condition(): JSX.Element {
       <p>
         <Icon name={isGood ? "completed" : "warning"} />
         <strong>{isGood ? "Healthy" : state.status === "healthy" ? "Needs attention" : capital(state.status)}</strong>
-        <span>{capital(state.summary)}</span>
+        <span>
+          {state.status === "healthy" && !isGood
+            ? `${plural(state.alarms.length, "alarm")}. The cluster is healthy: ${state.summary}`
+            : capital(state.summary)}
+        </span>
         <a href="cluster">{state.leader === undefined ? "No leader" : `Leader: ${state.leader}`}</a>
       </p>
       {state.alarms.length > 0 && (

@@ -130,11 +130,11 @@ function OfServer(): JSX.Element {
     60_000,
   );
   const [search, setSearch] = useState("");
-  const [shown, setShown] = useState<"changed" | "all">("all");
+  const [shown, setShown] = useState<"changed" | "all">("changed");
   const wanted = search.toLowerCase();
   const rows = found.value?.filter(
     (setting) =>
-      (shown === "all" || setting.origin !== "default") &&
+      (shown === "all" || search !== "" || setting.origin !== "default") &&
       `${setting.name} ${setting.meaning}`.toLowerCase().includes(wanted),
   );
   return (

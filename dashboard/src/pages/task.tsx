@@ -494,7 +494,7 @@ function Attempts({ periods }: { periods: readonly Period[] }): JSX.Element | nu
         label="Attempts"
         columns={[
           { name: "Attempt" },
-          { name: "Worker" },
+          { name: "Worker", class: "wide-only" },
           { name: "Started", class: "number wide-only" },
           { name: "Took", class: "number" },
           { name: "Outcome" },
@@ -503,7 +503,7 @@ function Attempts({ periods }: { periods: readonly Period[] }): JSX.Element | nu
         {attempts.map((attempt) => (
           <tr key={attempt.from}>
             <th scope="row">{attempt.attempt}</th>
-            <td class="cut">{attempt.worker}</td>
+            <td class="cut wide-only">{attempt.worker}</td>
             <td class="number wide-only">
               <Time at={attempt.from} />
             </td>

@@ -11,6 +11,7 @@ import type { Operation } from "../types";
 import { Button, Command, Failed, endpoint } from "./basics";
 import { Confirm, Dialog, Field, closeDialog, openDialog } from "./dialog";
 import { Icon } from "./icons";
+import { notify } from "./notices";
 
 export interface Bulk {
   title: string;
@@ -227,7 +228,9 @@ export function StopButton({ operation, onStopped }: { operation: Operation; onS
       isBusy={isBusy}
       onClick={async () => {
         setBusy(true);
-        await request("POST", `v1/codeq/operations/${operation.operationId}/stop`).catch(() => undefined);
+        await request("POST", `v1/codeq/operations/${operation.operationId}/stop`).catch((error: unknown) =>
+          notify(problemOf(error).detail, "bad"),
+        );
         setBusy(false);
         onStopped?.();
       }}
