@@ -130,6 +130,10 @@ func compare() error {
 	if err != nil {
 		return err
 	}
+	// The servers have other working directories.
+	if *folder, err = filepath.Abs(*folder); err != nil {
+		return err
+	}
 	self, err := os.Executable()
 	if err != nil {
 		return err
