@@ -79,11 +79,9 @@ fn rank(task: &Task) -> Rank {
 impl Lane {
     /// Returns the next task to list, if its priority has fewer than `weight` listed ones.
     fn next_to_list(&self, weight: usize) -> Option<Rank> {
-        (0..PRIORITIES as u8).find_map(|rank| {
-            let all = (rank, 0)..=(rank, u64::MAX);
-            let first = self.held.range(all.clone()).next()?;
-            (self.listed.range(all).take(weight).count() < weight).then_some(*first)
-        })
+        let of_next_priority = |(rank, _): &Rank| self.held.range((rank + 1, 0)..).next().copied();
+        std::iter::successors(self.held.first().copied(), of_next_priority)
+            .find(|(rank, _)| self.listed.range((*rank, 0)..=(*rank, u64::MAX)).take(weight).count() < weight)
     }
 
     fn is_empty(&self) -> bool {
