@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use harness::{Process, Signal};
 
+use super::Bench;
 use super::load::Load;
 use super::sections::CYCLES;
-use super::{Bench, note};
 use crate::dashboard::{NEEDS, npm};
 use crate::programs::install;
 use crate::repository::root;
@@ -22,7 +22,6 @@ pub(super) fn dashboards(bench: &Bench) -> Result<String> {
     npm(&bench.codeq, &["ci", "--silent"])?;
     let server = bench.start("dashboards", &[])?;
     let (tasks, queues) = (bench.many(), bench.many() / 100);
-    note(&format!("dashboards: {tasks} tasks"));
     let load = Load { duration: bench.duration(CYCLES.duration * 2), commands: queues as u32, ..CYCLES };
     Load { prefill: tasks, duration: Duration::from_secs(1), ..load }.run(&bench.codeq, &server.url())?;
     let cycles = || load.run(&bench.codeq, &server.url())?.cycles_per_second();
@@ -41,8 +40,8 @@ pub(super) fn dashboards(bench: &Bench) -> Result<String> {
     })?;
     Ok(format!(
         "### Open dashboards\n\n\
-         Cycles per second in {queues} queues with {tasks} waiting tasks, in runs of {:?}: before, while and after a browser shows the \
-         overview, the queues and the tasks. It has the lowest priority. Median ratio: **{:.0} %** (target: at least 95 %).\n\n\
+         Cycles per second in {queues} queues with {tasks} waiting tasks, in runs of {:?}: before, while and after a browser opens the \
+         overview, the queues and the tasks. It has the lowest priority and draws nothing. Median ratio: **{:.0} %** (target: at least 95 %).\n\n\
          | round | before, cycles/s | with dashboards | after | ratio |\n|---|---|---|---|---|\n{rows}",
         load.duration,
         100.0 * ratio,
