@@ -348,10 +348,15 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
     Ok(op)
 }
 
-/// Returns true if the state machine must check an operation before it is proposed. Creations may be rejected, also those of schedules and
-/// batches, and claims may find no task.
+/// Returns true if the state machine must decode an operation before it is proposed: claims may find no task, and the creations of
+/// schedules and batches may be rejected.
 pub(crate) fn is_admitted_by_look(bytes: &[u8]) -> bool {
-    matches!(bytes.first(), Some(&CLAIM | &CLAIM_WITH_OPTIONS | &SCHEDULE | &OUTBOX)) || is_creation(bytes)
+    matches!(bytes.first(), Some(&CLAIM | &CLAIM_WITH_OPTIONS | &SCHEDULE | &OUTBOX))
+}
+
+/// Decodes a creation without its options, which take longer to read than the rest.
+pub(crate) fn plain_creation(bytes: &[u8]) -> Result<Create<'_>, Malformed> {
+    create(&mut Reader::new(bytes.get(1..).ok_or(Malformed)?))
 }
 
 /// Returns whether an operation is a creation.

@@ -1,5 +1,6 @@
 //! Idempotency keys. A repeated creation returns the first task while its key is bound.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
 
 use base::map::DigestMap;
@@ -164,11 +165,8 @@ pub fn body_digest(
         Schedule::After(Millis(delay)) => [1, *delay],
         Schedule::At(ScheduleTime(time)) => [2, *time],
     };
-    let mut numbers = Vec::with_capacity(33);
-    for number in [u64::from(priority), max_attempts.map_or(0, u64::from), schedule[0], schedule[1]] {
-        numbers.extend_from_slice(&number.to_le_bytes());
-    }
-    digest(&[&without_space(payload), webhook.as_bytes(), &numbers])
+    let numbers = [u64::from(priority), max_attempts.map_or(0, u64::from), schedule[0], schedule[1]];
+    digest(&[&without_space(payload), webhook.as_bytes(), numbers.map(u64::to_le_bytes).as_flattened()])
 }
 
 /// Returns the first 128 bits of the SHA-256 of the parts, each preceded by its length.
@@ -182,9 +180,14 @@ fn digest(parts: &[&[u8]]) -> [u8; 16] {
 }
 
 /// Removes white space outside strings from JSON.
-fn without_space(json: &[u8]) -> Vec<u8> {
+fn without_space(json: &[u8]) -> Cow<'_, [u8]> {
+    // Without an early exit, the processor compares many bytes at once.
+    if json.iter().fold(true, |is_dense, byte| is_dense & (*byte > b' ')) {
+        return json.into();
+    }
     let (mut in_string, mut escaped) = (false, false);
-    let keep = |byte: &u8| {
+    let mut kept = json.to_vec();
+    kept.retain(|byte| {
         if in_string {
             in_string = escaped || *byte != b'"';
             escaped = !escaped && *byte == b'\\';
@@ -192,14 +195,8 @@ fn without_space(json: &[u8]) -> Vec<u8> {
         }
         in_string = *byte == b'"';
         !matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
-    };
-    json.iter()
-        .copied()
-        .filter({
-            let mut keep = keep;
-            move |byte| keep(byte)
-        })
-        .collect()
+    });
+    kept.into()
 }
 
 #[cfg(test)]

@@ -375,6 +375,9 @@ impl StateMachine for QueueMachine {
     }
 
     fn admit(&self, operation: &[u8], keys: &mut Vec<WaitKey>) -> Admission<Outcome> {
+        if codec::is_creation(operation) && (self.is_full() || self.tasks.has_policies()) {
+            return codec::plain_creation(operation).map_or(Admission::Propose, |create| self.admit_creation(&create));
+        }
         if !codec::is_admitted_by_look(operation) {
             return Admission::Propose;
         }
@@ -383,7 +386,6 @@ impl StateMachine for QueueMachine {
                 self.claim_keys(&claim, keys);
                 Admission::Nothing(Outcome::Claimed(Vec::new()))
             }
-            Ok(Op::Create(create)) => self.admit_creation(&create),
             Ok(Op::Schedule(ScheduleOp::Step(step))) => match self.created_by(&step) {
                 Some(schedule) => self.admit_creation(&schedule.task()),
                 None => Admission::Propose,

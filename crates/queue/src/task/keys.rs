@@ -79,9 +79,17 @@ fn rank(task: &Task) -> Rank {
 impl Lane {
     /// Returns the next task to list, if its priority has fewer than `weight` listed ones.
     fn next_to_list(&self, weight: usize) -> Option<Rank> {
-        let of_next_priority = |(rank, _): &Rank| self.held.range((rank + 1, 0)..).next().copied();
-        std::iter::successors(self.held.first().copied(), of_next_priority)
-            .find(|(rank, _)| self.listed.range((*rank, 0)..=(*rank, u64::MAX)).take(weight).count() < weight)
+        let mut next = *self.held.first()?;
+        // Searching a range is slow, and most lanes have tasks of one priority.
+        let is_alone =
+            |rank| [self.listed.first(), self.listed.last()].iter().flatten().all(|(other, _)| *other == rank);
+        let listed = |rank| self.listed.range((rank, 0)..=(rank, u64::MAX)).take(weight).count();
+        let is_full = |rank| self.listed.len() >= weight && (is_alone(rank) || listed(rank) == weight);
+        while is_full(next.0) {
+            self.held.last().filter(|(rank, _)| *rank > next.0)?;
+            next = *self.held.range((next.0 + 1, 0)..).next()?;
+        }
+        Some(next)
     }
 
     fn is_empty(&self) -> bool {

@@ -348,9 +348,10 @@ impl QueueMachine {
     /// Wakes the claims that wait for queues whose tasks more workers find since the last call, or for their tenant.
     pub(crate) fn wake_opened(&mut self, effects: &mut Effects<Self>) {
         effects.woken.extend(self.opened_tenants());
-        for queue in std::mem::take(&mut self.tasks.opened) {
-            self.wake_claims(queue, effects);
+        for place in 0..self.tasks.opened.len() {
+            self.wake_claims(self.tasks.opened[place], effects);
         }
+        self.tasks.opened.clear();
         effects.woken.append(&mut self.tasks.moved);
     }
 

@@ -444,7 +444,8 @@ impl<D: Disk> SpareJob<D> {
             move |cause| StorageError::failed(doing, &file, cause)
         };
         let file = self.disk.create(&self.name).map_err(failed("create"))?;
-        let zeros = vec![0; self.length.min(1 << 20) as usize];
+        // Linux caches the file in pieces of the size of these writes, and each later sync visits all blocks of the pieces that changed.
+        let zeros = vec![0; self.length.min(64 << 10) as usize];
         let mut offset = 0;
         while offset < self.length {
             let length = (self.length - offset).min(zeros.len() as u64);
