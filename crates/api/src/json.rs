@@ -16,8 +16,10 @@ pub const DEPTH_MAX: usize = 128;
 
 /// Whether JSON is nested deeper than [`DEPTH_MAX`]. Checked before parsing, because the parser does not limit the depth of skipped values.
 pub fn is_too_deep(json: &[u8]) -> bool {
-    // Each level takes at least one byte.
-    if json.len() <= DEPTH_MAX {
+    // Each level takes a bracket. Counting them is faster than following the strings.
+    let brackets =
+        |part: &[u8]| usize::from(part.iter().fold(0u8, |sum, byte| sum.wrapping_add(u8::from(byte | 0x20 == b'{'))));
+    if json.len() <= DEPTH_MAX || json.chunks(224).map(brackets).sum::<usize>() <= DEPTH_MAX {
         return false;
     }
     let (mut depth, mut in_string, mut escaped) = (0usize, false, false);
@@ -272,6 +274,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a member name, which must not need escapes.
+    #[inline]
     fn name(&mut self, name: &str) {
         self.comma();
         self.out.push(b'"');
@@ -280,12 +283,14 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a string member.
+    #[inline]
     pub fn text(&mut self, name: &str, text: &str) {
         self.name(name);
         write_text(text, self.out);
     }
 
     /// Writes a string member whose value needs no escapes.
+    #[inline]
     pub fn plain(&mut self, name: &str, text: &str) {
         self.name(name);
         self.out.push(b'"');
@@ -294,6 +299,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a number member.
+    #[inline]
     pub fn number(&mut self, name: &str, number: u64) {
         self.name(name);
         write_number(number, self.out);
@@ -305,6 +311,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a time member, given in milliseconds since the Unix epoch.
+    #[inline]
     pub fn time(&mut self, name: &str, ms: u64) {
         self.name(name);
         self.out.push(b'"');
@@ -313,6 +320,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes a member whose value is already JSON.
+    #[inline]
     pub fn raw(&mut self, name: &str, json: &[u8]) {
         self.name(name);
         self.out.extend_from_slice(json);

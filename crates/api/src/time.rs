@@ -20,19 +20,14 @@ pub fn format(ms: u64) -> [u8; 24] {
     let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
     let year = year_of_era + era * 400 + u64::from(month <= 2);
     let mut text = *b"0000-00-00T00:00:00.000Z";
-    let mut put = |start: usize, digits: usize, mut number: u64| {
-        for place in (start..start + digits).rev() {
-            text[place] = b'0' + (number % 10) as u8;
-            number /= 10;
-        }
-    };
-    put(0, 4, year);
-    put(5, 2, month);
-    put(8, 2, day);
-    put(11, 2, of_day / 3_600_000);
-    put(14, 2, of_day / 60_000 % 60);
-    put(17, 2, of_day / 1_000 % 60);
-    put(20, 3, of_day % 1_000);
+    let (hour, minute, second, rest) = (of_day / 3_600_000, of_day / 60_000 % 60, of_day / 1_000 % 60, of_day % 1_000);
+    let date = [(0, year / 100), (2, year % 100), (5, month), (8, day)];
+    let time = [(11, hour), (14, minute), (17, second), (20, rest / 10)];
+    for (place, number) in [date, time].as_flattened() {
+        let number = *number as u8;
+        text[*place..][..2].copy_from_slice(&[b'0' | (number / 10), b'0' | (number % 10)]);
+    }
+    text[22] = b'0' | (rest % 10) as u8;
     text
 }
 

@@ -14,7 +14,7 @@ use crate::auth::{Authenticator, Keeper};
 use crate::backups::Backups;
 use crate::bulk::{Bulk, Due};
 use crate::feed::Feed;
-use crate::http::{Epochs, Listener, STREAMS_MAX, Serves, Shared, Site, Threads, describe, give_back, own_status};
+use crate::http::{Epochs, Listener, STREAMS_MAX, Serves, Services, Site, Threads, describe, give_back, own_status};
 use crate::live::Live;
 use crate::live::times::Observed;
 use crate::metrics::Metrics;
@@ -29,7 +29,7 @@ use tokio::sync::{Semaphore, watch};
 /// A running server.
 pub struct Server {
     node: Node<QueueMachine>,
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
     threads: Option<Threads>,
     backups: Option<Backups>,
     /// Runs bulk operations and schedules, and sends operations between shards.
@@ -140,7 +140,7 @@ impl Server {
         let live = Live::start(node.handle().clone(), observed);
         let live = live.map_err(|cause| Exit::Start(StartError::Thread(cause)))?;
         let is_encrypted = settings.files.http.is_some();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(Services {
             site: Site::new(&settings.node.url, settings.dashboard.trusted_proxies.clone(), is_encrypted),
             auth: Authenticator::new(settings.auth.clone()),
             refusals: Default::default(),

@@ -100,8 +100,8 @@ impl Task<'_> {
         maybe_text(&mut object, "webhook", self.webhook);
         maybe_text(&mut object, "traceParent", self.trace_parent);
         maybe_text(&mut object, "traceState", self.trace_state);
-        object.text("status", self.location.status);
-        object.text("lastKnownLocation", self.location.location);
+        object.plain("status", self.location.status);
+        object.plain("lastKnownLocation", self.location.location);
         if let Some(worker) = self.worker {
             object.text("workerId", worker);
         }
@@ -110,12 +110,12 @@ impl Task<'_> {
         object.number("maxAttempts", u64::from(self.max_attempts));
         maybe_text(&mut object, "error", self.error);
         if self.has_result {
-            object.text("resultKey", "codeq:results");
+            object.plain("resultKey", "codeq:results");
         }
         object.text("tenantId", self.tenant);
         object.time("createdAt", self.created_at);
         object.time("updatedAt", self.updated_at);
-        object.text("state", self.location.state);
+        object.plain("state", self.location.state);
         maybe_time(&mut object, "runAt", self.run_at);
         maybe_text(&mut object, "lastError", self.last_error);
         maybe_time(&mut object, "finishedAt", self.finished_at);
@@ -169,7 +169,7 @@ impl ResultRecord<'_> {
     pub fn write(&self, out: &mut Vec<u8>) {
         let mut object = Writer::object(out);
         object.plain("taskId", self.task_id);
-        object.text("status", self.status);
+        object.plain("status", self.status);
         if let Some(result) = self.result {
             object.raw("result", result);
         }
@@ -183,18 +183,21 @@ impl ResultRecord<'_> {
     }
 }
 
+#[inline]
 fn maybe_text(object: &mut Writer<'_>, name: &str, text: &str) {
     if !text.is_empty() {
         object.text(name, text);
     }
 }
 
+#[inline]
 fn maybe_number(object: &mut Writer<'_>, name: &str, number: u64) {
     if number != 0 {
         object.number(name, number);
     }
 }
 
+#[inline]
 fn maybe_time(object: &mut Writer<'_>, name: &str, time: Option<u64>) {
     if let Some(time) = time {
         object.time(name, time);

@@ -28,9 +28,10 @@ impl OpenMode {
     }
 
     fn is_own(&self, name: &str) -> bool {
-        let address = name.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
+        let address = || name.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
         name.eq_ignore_ascii_case("localhost")
-            || address.is_ok_and(|address| address.is_loopback())
+            || name == "127.0.0.1"
+            || address().is_ok_and(|address| address.is_loopback())
             || self.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 }
@@ -43,10 +44,8 @@ pub(crate) fn is_own_site(host: Option<&str>, origin: Option<&str>) -> bool {
 
 /// The `Host` header without the port.
 fn name_of(host: &str) -> &str {
-    match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) && !name.ends_with(':') => name,
-        _ => host,
-    }
+    let name = host.trim_end_matches(|character: char| character.is_ascii_digit()).strip_suffix(':');
+    name.filter(|name| !name.ends_with(':')).unwrap_or(host)
 }
 
 #[cfg(test)]

@@ -107,6 +107,11 @@ impl Answer {
     pub(crate) fn json(status: u16, write: impl FnOnce(&mut Vec<u8>)) -> Answer {
         let mut body = Vec::with_capacity(512);
         write(&mut body);
+        Answer::of_json(status, body)
+    }
+
+    /// A JSON response with this body.
+    pub(crate) fn of_json(status: u16, body: Vec<u8>) -> Answer {
         Answer::new(status, Kind::Json, body)
     }
 
@@ -292,8 +297,8 @@ impl Answer {
         if self.replayed {
             headers.insert(IDEMPOTENCY_REPLAYED, TRUE);
         }
-        if let Ok(missing) = HeaderValue::try_from(self.missing.join(","))
-            && !self.missing.is_empty()
+        if !self.missing.is_empty()
+            && let Ok(missing) = HeaderValue::try_from(self.missing.join(","))
         {
             headers.insert(CODEQ_MISSING, missing);
         }

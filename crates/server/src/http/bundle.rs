@@ -7,7 +7,7 @@ use cluster::bundle::Parts;
 use crate::config::show::text_of;
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Outcome};
-use crate::http::edge::{Edge, Shared};
+use crate::http::edge::{Edge, Services};
 use crate::http::snapshot::{no_backup, sent};
 use crate::http::status::metrics;
 use crate::log_lines::log_lines;
@@ -33,7 +33,7 @@ impl Edge {
 }
 
 /// This server's own diagnostics. Empty if the server is ending.
-pub(crate) async fn describe(shared: Weak<Shared>) -> Parts {
+pub(crate) async fn describe(shared: Weak<Services>) -> Parts {
     let Some(shared) = shared.upgrade() else { return Parts::new() };
     let mut parts = vec![
         ("settings.txt".to_owned(), text_of(&shared.settings.shown, true).into_bytes()),

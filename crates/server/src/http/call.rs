@@ -164,7 +164,7 @@ impl Call {
 
 /// Names and values of the query parameters, in order and still escaped.
 fn pairs(head: &Parts) -> impl DoubleEndedIterator<Item = (&str, &str)> {
-    let pairs = head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    let pairs = head.uri.query().into_iter().flat_map(|query| query.split('&')).filter(|pair| !pair.is_empty());
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 

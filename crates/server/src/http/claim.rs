@@ -1,6 +1,7 @@
 //! `POST /tasks/claim` and `POST /tasks/claim/batch`.
 
 use std::collections::BTreeSet;
+use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -305,7 +306,9 @@ impl Drop for Undelivered<'_> {
 }
 
 fn write_grant(grant: &Grant, out: &mut Vec<u8>) {
-    let token = grant.token.to_string();
+    // With room for any token, the text is not moved while it grows.
+    let mut token = String::with_capacity(64);
+    write!(token, "{}", grant.token).expect("a string takes any text");
     write_task(&grant.task, Some(Lease { token: &token, ms: grant.length.0 }), out);
 }
 

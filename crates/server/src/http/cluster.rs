@@ -12,7 +12,7 @@ use cluster::{Refused, Stage};
 use crate::auth::{ClusterRole, Principal};
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Outcome};
-use crate::http::edge::{Edge, Shared};
+use crate::http::edge::{Edge, Services};
 use crate::http::operate::problem;
 use crate::http::page::page;
 use crate::http::questions::Asked;
@@ -22,7 +22,7 @@ use crate::http::routes::trimmed;
 const ADDRESSES_MAX: usize = 32;
 
 /// The page `/cluster/status` of this server. `None`: the server is shutting down.
-pub(crate) fn own_status(shared: &Weak<Shared>) -> Option<Vec<u8>> {
+pub(crate) fn own_status(shared: &Weak<Services>) -> Option<Vec<u8>> {
     let shared = shared.upgrade()?;
     let page = cluster::http::get("/cluster/status", &shared.node.inspect(), shared.settings.leader_lease);
     page.map(|answer| answer.body)

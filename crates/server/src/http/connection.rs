@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use futures_util::task::AtomicWaker;
 use hyper::body::Incoming;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper::service::service_fn;
 use hyper::{Request, server};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Notify;
 
 use crate::grpc;
 use crate::http::edge::Edge;
@@ -56,9 +56,30 @@ struct Watched {
     unread: AtomicU64,
     clock: Arc<AtomicU64>,
     /// Closes the connection immediately.
-    close: Notify,
+    close: Order,
     /// Closes the connection after the requests that it serves.
-    finish: Notify,
+    finish: Order,
+}
+
+/// An order to the task of a connection. The task checks it whenever it runs, so this takes no lock, unlike Tokio's `Notify`.
+#[derive(Default)]
+struct Order {
+    is_given: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Order {
+    fn give(&self) {
+        self.is_given.store(true, Ordering::Release);
+        self.task.wake();
+    }
+
+    fn given(&self) -> impl Future<Output = ()> {
+        std::future::poll_fn(|context| {
+            self.task.register(context.waker());
+            if self.is_given.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        })
+    }
 }
 
 impl Watched {
@@ -120,7 +141,7 @@ impl Connections {
                     since != 0 && now.saturating_sub(since) > WRITE_TIMEOUT.as_millis() as u64
                 });
                 if is_unread || now.saturating_sub(since) > longest {
-                    connection.close.notify_one();
+                    connection.close.give();
                 }
             }
         }
@@ -135,7 +156,7 @@ impl Connections {
                     return;
                 }
                 // Repeat this in each round, because a connection that was just accepted may appear late.
-                open.values().for_each(|connection| connection.finish.notify_one());
+                open.values().for_each(|connection| connection.finish.give());
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -148,8 +169,8 @@ impl Connections {
             stuck: AtomicU64::new(0),
             unread: AtomicU64::new(0),
             clock: self.clock.clone(),
-            close: Notify::new(),
-            finish: Notify::new(),
+            close: Order::default(),
+            finish: Order::default(),
         });
         watched.set(Doing::Idle);
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -199,7 +220,7 @@ pub(crate) async fn serve_connection(accepted: Accepted, edge: Arc<Edge>, connec
         let peeked = tokio::select! {
             peeked = stream.peek(&mut first) => peeked,
             // The client has not sent a request.
-            () = watched.finish.notified() => return,
+            () = watched.finish.given() => return,
         };
         match peeked {
             Ok(_) if first == PREFACE => Box::pin(speak_h2(stream, edge.clone(), &watched, client)).await,
@@ -208,8 +229,9 @@ pub(crate) async fn serve_connection(accepted: Accepted, edge: Arc<Edge>, connec
         }
     };
     tokio::select! {
+        biased;
         () = speak => {}
-        () = watched.close.notified() => {}
+        () = watched.close.given() => {}
     }
     connections.open.lock().expect(FREE).remove(&number);
 }
@@ -226,9 +248,10 @@ async fn speak_h1<T: Socket>(stream: T, edge: Arc<Edge>, watched: &Arc<Watched>,
         .serve_connection(io, service_fn(|request| answer(request, edge.clone(), watched.clone(), client)));
     let mut connection = std::pin::pin!(connection);
     let finished = tokio::select! {
+        biased;
         // Errors here are caused by the client: it disconnected, or sent invalid HTTP and received an error.
         _ = connection.as_mut() => true,
-        () = watched.finish.notified() => false,
+        () = watched.finish.given() => false,
     };
     if !finished {
         connection.as_mut().graceful_shutdown();
@@ -252,8 +275,9 @@ async fn speak_h2<T: Socket>(stream: T, edge: Arc<Edge>, watched: &Arc<Watched>,
         .serve_connection(io, service_fn(|request| answer(request, edge.clone(), watched.clone(), client)));
     let mut connection = Box::pin(connection);
     let finished = tokio::select! {
+        biased;
         _ = connection.as_mut() => true,
-        () = watched.finish.notified() => false,
+        () = watched.finish.given() => false,
     };
     if !finished {
         connection.as_mut().graceful_shutdown();

@@ -110,7 +110,10 @@ pub(crate) fn access_with_role(access: Access, headers: &HeaderMap, trusts_role:
 
 /// A request header of this server. `name` is in lower case and has the prefix `x-`, with which codeQ's clients spell it.
 pub(crate) fn codeq_header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
-    headers::first(headers, name.strip_prefix("x-").unwrap_or(name)).or_else(|| headers::first(headers, name))
+    let short = name.strip_prefix("x-").unwrap_or(name);
+    // Most requests have neither spelling.
+    headers.keys().find(|known| known.as_str().ends_with(short))?;
+    headers::first(headers, short).or_else(|| headers::first(headers, name))
 }
 
 impl Names {

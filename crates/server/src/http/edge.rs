@@ -53,7 +53,7 @@ const COPIED_MAX: usize = 4 << 10;
 const EVENTS: &str = "text/event-stream";
 
 /// The state that all threads of the edge share.
-pub(crate) struct Shared {
+pub(crate) struct Services {
     pub(crate) settings: Settings,
     pub(crate) auth: Authenticator,
     pub(crate) refusals: Refusals,
@@ -97,7 +97,7 @@ pub(crate) struct Shared {
     pub(crate) live: Live,
 }
 
-impl Shared {
+impl Services {
     /// Waits until the server begins to shut down.
     pub(crate) fn drained(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut drain = self.drain.subscribe();
@@ -110,7 +110,7 @@ impl Shared {
 
 /// The state of one thread.
 pub(crate) struct Edge {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Services>,
     pub(crate) node: Handle<QueueMachine>,
     /// The lane on which this thread receives its replies.
     pub(crate) lane: LaneId,
@@ -119,7 +119,7 @@ pub(crate) struct Edge {
 }
 
 impl Edge {
-    pub(crate) fn new(shared: Arc<Shared>, lane: LaneId) -> Edge {
+    pub(crate) fn new(shared: Arc<Services>, lane: LaneId) -> Edge {
         let node = shared.node.clone();
         let seed = getrandom::u64().expect("the operating system has random numbers");
         Edge { shared, node, lane, seed, requests: AtomicU64::new(0) }
@@ -451,14 +451,20 @@ fn check_host(head: &Parts) -> Outcome<()> {
 
 /// Whether `value` is `host [":" port]`. The host may be empty, as in a request for a URI without a host.
 fn is_host(value: &[u8]) -> bool {
+    // The usual forms, a name or an IPv4 address, need no parser.
+    let name = value.iter().take_while(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-')).count();
+    if let (1..=253, [] | [b':', ..]) = (name, &value[name..]) {
+        return is_port(value.get(name + 1..).unwrap_or_default());
+    }
     let Ok(authority) = Authority::try_from(value) else { return value.is_empty() };
     let port = authority.as_str().strip_prefix(authority.host());
-    port.is_some_and(|port| port.is_empty() || port.strip_prefix(':').is_some_and(is_port))
+    port.is_some_and(|port| port.is_empty() || port.as_bytes().strip_prefix(b":").is_some_and(is_port))
 }
 
 /// Whether `text` is a port, or empty.
-fn is_port(text: &str) -> bool {
-    text.is_empty() || text.parse::<u16>().is_ok() && text.bytes().all(|byte| byte.is_ascii_digit())
+fn is_port(text: &[u8]) -> bool {
+    let add = |port: u16, digit: &u8| port.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)? as u16);
+    text.iter().try_fold(0, add).is_some()
 }
 
 /// Removes the offer of Basic authentication, for which a browser would open its password dialog over the page whose script asked.

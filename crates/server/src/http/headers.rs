@@ -7,5 +7,5 @@ use hyper::header::HeaderValue;
 
 /// The first value of the header `name`, which is in lower case.
 pub(crate) fn first<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a HeaderValue> {
-    headers.iter().find(|(known, _)| known.as_str() == name).map(|(_, value)| value)
+    headers.get(headers.keys().find(|known| known.as_str() == name)?)
 }

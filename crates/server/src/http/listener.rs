@@ -14,7 +14,7 @@ use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, channel, u
 use tokio::sync::watch;
 
 use crate::http::connection::{Connections, serve_connection};
-use crate::http::edge::{Edge, Shared};
+use crate::http::edge::{Edge, Services};
 
 /// The bound ports of the server, at least one.
 pub(crate) struct Listener {
@@ -102,7 +102,7 @@ impl Listener {
     }
 
     /// Starts the threads that serve connections of the ports and, if given, of the socket in the data directory.
-    pub(crate) fn start(self, shared: &Arc<Shared>, local: Option<LocalSocket>) -> std::io::Result<Threads> {
+    pub(crate) fn start(self, shared: &Arc<Services>, local: Option<LocalSocket>) -> std::io::Result<Threads> {
         let open = Arc::new(AtomicUsize::new(0));
         let (stop, stopped) = watch::channel(false);
         // Each thread holds a sender and never sends.
@@ -198,7 +198,7 @@ async fn accept(
 }
 
 async fn serve_connections(
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
     mut streams: UnboundedReceiver<Dealt>,
     open: Arc<AtomicUsize>,
     mut stopped: watch::Receiver<bool>,

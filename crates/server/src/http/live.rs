@@ -27,7 +27,7 @@ use crate::http::answer::Answer;
 use crate::http::bulk::write_operation;
 use crate::http::call::{Call, Outcome, named_tenant};
 use crate::http::dialect::Names;
-use crate::http::edge::{Edge, Shared};
+use crate::http::edge::{Edge, Services};
 use crate::http::error::Words;
 use crate::http::filter::{bad, unknown_parameter};
 use crate::http::lists::is_reading;
@@ -240,7 +240,7 @@ struct Dashboard {
     hello: Option<Vec<u8>>,
     events: Receiver<Event>,
     place: Place,
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
     _topics: JoinSet<()>,
     _held: Held,
 }
@@ -300,14 +300,14 @@ pub(crate) type Open = std::sync::Mutex<BTreeMap<Arc<str>, usize>>;
 
 /// A place among the streams with the same token, until it is dropped.
 struct Held {
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
     who: Arc<str>,
 }
 
 const NEVER_POISONED: &str = "no thread panics while it holds this lock";
 
 impl Held {
-    fn new(shared: &Arc<Shared>, who: &str) -> Outcome<Held> {
+    fn new(shared: &Arc<Services>, who: &str) -> Outcome<Held> {
         let mut open = shared.open_dashboards.lock().expect(NEVER_POISONED);
         let who: Arc<str> = who.into();
         let count = open.entry(who.clone()).or_default();
@@ -347,7 +347,7 @@ struct Viewer {
     has_listed: bool,
     rows: BTreeMap<Arc<str>, (Row, u64)>,
     health: Option<Told>,
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
 }
 
 /// The parts of the health whose change is an event. Not the times of the alarms, which vary by a few milliseconds.
@@ -735,7 +735,7 @@ async fn follow_viewer(mut viewer: Viewer, events: Sender<Event>) {
 }
 
 /// Sends the events of all members: those of this node at once, those of the others within a second.
-async fn follow_cluster(shared: Arc<Shared>, mut cursor: Cursor, events: Sender<Event>) {
+async fn follow_cluster(shared: Arc<Services>, mut cursor: Cursor, events: Sender<Event>) {
     let (mut own, mut ticks) = (shared.node.event_changes(), shared.live.ticks());
     loop {
         let (new, _) = shared.node.collect_events_behind(&cursor).await;

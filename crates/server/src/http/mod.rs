@@ -71,7 +71,7 @@ pub(crate) use claim::{COMMANDS_MAX, Claimant, Wish, check_instance, give_back, 
 pub(crate) use cluster::own_status;
 pub(crate) use connection::Reader;
 pub(crate) use create::{Checked, check_key, check_payload, check_webhook, is_json, schedule_of};
-pub(crate) use edge::{Edge, Shared};
+pub(crate) use edge::{Edge, Services};
 pub(crate) use epochs::Epochs;
 pub(crate) use error::{Words, rejected, task_not_found, unavailable};
 pub(crate) use listener::{Listener, Serves, Threads};

@@ -98,7 +98,7 @@ impl Edge {
         self.store_artifacts(call, &id, &lease.credential, &mut submission.artifacts).await?;
         let (position, applied) = self.apply_with(&id, |bytes| submission.encode(bytes)).await?;
         match write_submitted(&id, &submission, &applied) {
-            Some(body) => Ok(Answer::json(200, |out| out.extend_from_slice(&body)).at(position)),
+            Some(body) => Ok(Answer::of_json(200, body).at(position)),
             None => Err(self.refusal(call, &id, &applied, &lease.credential, Words::Results).await),
         }
     }

@@ -6,7 +6,7 @@ use queue::{Answer as QueryAnswer, Query};
 
 use crate::http::answer::Answer;
 use crate::http::call::Outcome;
-use crate::http::edge::{Edge, Shared};
+use crate::http::edge::{Edge, Services};
 use crate::metrics::{render_certificates, render_rate_limits, render_traces, render_webhooks};
 
 impl Edge {
@@ -27,7 +27,7 @@ impl Edge {
 }
 
 /// The metrics in Prometheus text format, or `None` if metrics are disabled.
-pub(crate) async fn metrics(shared: &Shared, lane: Option<LaneId>) -> Option<String> {
+pub(crate) async fn metrics(shared: &Services, lane: Option<LaneId>) -> Option<String> {
     if !shared.settings.metrics_enabled {
         return None;
     }

@@ -16,7 +16,7 @@ use tracing::Level;
 use crate::http::answer::Answer;
 use crate::http::body::Pieces;
 use crate::http::call::{Call, Outcome};
-use crate::http::edge::{Edge, Shared};
+use crate::http::edge::{Edge, Services};
 use crate::log_lines::{Watching, log_lines};
 
 /// Maximum number of concurrent streams of one node. It does not include streams of task events.
@@ -164,7 +164,7 @@ impl Edge {
     }
 }
 
-async fn drained(shared: &Arc<Shared>) {
+async fn drained(shared: &Arc<Services>) {
     while !shared.draining.load(Ordering::Relaxed) {
         sleep(NOTICE).await;
     }

@@ -15,7 +15,7 @@ use queue::{Answer, Op, Payload, Query, QueueMachine, Rejection, TaskView, codec
 
 use super::sender::{Message, Sender, trace_headers};
 use super::{Kind, WebhookSettings};
-use crate::http::{Shared, artifacts_json, has_ended, location, trace_parent, trace_state};
+use crate::http::{Services, artifacts_json, has_ended, location, trace_parent, trace_state};
 use crate::rate_limits::{Client, Quota, RetryAfter};
 
 /// Delay before an operation or a read is repeated.
@@ -43,7 +43,7 @@ fn backoff(settings: &WebhookSettings, tries: u32) -> Millis {
 }
 
 /// Tries to deliver a callback once.
-pub(super) async fn deliver(shared: Arc<Shared>, sender: Arc<Sender>, shard: ShardId, id: CallbackId) -> Next {
+pub(super) async fn deliver(shared: Arc<Services>, sender: Arc<Sender>, shard: ShardId, id: CallbackId) -> Next {
     let node = &shared.node;
     let callback = match find(node, shard, id).await {
         Ok(Some(callback)) if !callback.has_failed => callback,
@@ -87,7 +87,7 @@ pub(super) async fn deliver(shared: Arc<Shared>, sender: Arc<Sender>, shard: Sha
 }
 
 /// Records the end of a callback, with an entry in the history of its task.
-async fn end(shared: &Shared, callback: &Callback, is_delivered: bool, reason: &str) -> Next {
+async fn end(shared: &Services, callback: &Callback, is_delivered: bool, reason: &str) -> Next {
     let (node, shard, id) = (&shared.node, callback.task.shard, callback.id());
     for _ in 0..REPEATS_MAX {
         let Ok(task) = ended_task(node, callback).await else {

@@ -32,7 +32,7 @@ use queue::{Answer, Query, Signal, State};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{Id, JoinSet};
 
-use crate::http::Shared;
+use crate::http::Services;
 use crate::http::call::Outcome;
 use crate::rate_limits::{Client, Quota};
 
@@ -278,7 +278,7 @@ impl CallerThread {
     ///
     /// # Errors
     /// The operating system cannot create a thread.
-    pub(crate) fn start(shared: Arc<Shared>) -> std::io::Result<CallerThread> {
+    pub(crate) fn start(shared: Arc<Services>) -> std::io::Result<CallerThread> {
         let (stop, stopped) = oneshot::channel::<()>();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let run = move || {
@@ -316,7 +316,7 @@ enum Job {
 }
 
 struct Caller {
-    shared: Arc<Shared>,
+    shared: Arc<Services>,
     /// The settings of `sender` and `lanes`.
     settings: Arc<WebhookSettings>,
     sender: Arc<Sender>,
@@ -335,7 +335,7 @@ struct Caller {
 }
 
 impl Caller {
-    fn new(shared: Arc<Shared>) -> Caller {
+    fn new(shared: Arc<Services>) -> Caller {
         let settings = shared.webhooks.settings();
         Caller {
             lanes: Lanes::new(settings.calls_max),
@@ -563,7 +563,7 @@ impl Caller {
 }
 
 /// Returns the number of ready tasks of a queue.
-async fn depth(shared: &Shared, tenant: &Arc<str>, command: &Arc<str>) -> u64 {
+async fn depth(shared: &Services, tenant: &Arc<str>, command: &Arc<str>) -> u64 {
     let shard = shard_of(tenant, command, shared.node.identity().shards);
     let query = Query::Queue { tenant: tenant.clone(), command: command.clone() };
     match shared.node.read(shard, query, Freshness::STALE).await {
@@ -573,7 +573,7 @@ async fn depth(shared: &Shared, tenant: &Arc<str>, command: &Arc<str>) -> u64 {
 }
 
 /// Notifies a subscription once. A notification is a hint, so it is not repeated.
-async fn notify(shared: Arc<Shared>, sender: Arc<Sender>, (subscription, command): Notice) -> Next {
+async fn notify(shared: Arc<Services>, sender: Arc<Sender>, (subscription, command): Notice) -> Next {
     let ready = depth(&shared, &subscription.tenant, &command).await;
     let has_token = || shared.rate_limits.take(Quota::QueueReady, || Client::of(&subscription.url)).is_ok();
     if ready == 0 || !has_token() {
