@@ -259,8 +259,8 @@ mod tests {
     #[test]
     fn json_lines_have_their_members() {
         let lines = Arc::new(Mutex::new(Vec::new()));
-        struct Shared(Arc<Mutex<Vec<u8>>>);
-        impl std::io::Write for Shared {
+        struct Captured(Arc<Mutex<Vec<u8>>>);
+        impl std::io::Write for Captured {
             fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
                 self.0.lock().unwrap().extend_from_slice(bytes);
                 Ok(bytes.len())
@@ -271,7 +271,7 @@ mod tests {
         }
         let writer = lines.clone();
         let layer =
-            tracing_subscriber::fmt::layer().with_writer(move || Shared(writer.clone())).event_format(JsonLines);
+            tracing_subscriber::fmt::layer().with_writer(move || Captured(writer.clone())).event_format(JsonLines);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
             tracing::warn!(target: "raft", event = "raft.role", term = 7u64, cause = ?std::fmt::Error, "a \"quote\"\nand {}", 1);
         });

@@ -47,10 +47,10 @@ pub(crate) const AGENT: &str = concat!("codeq-rust/", env!("CARGO_PKG_VERSION"))
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<Session>,
 }
 
-struct Shared {
+struct Session {
     endpoints: Vec<Endpoint>,
     /// The server that answered last.
     preferred: AtomicUsize,
@@ -220,7 +220,7 @@ impl Builder {
             value.set_sensitive(true);
             Ok(value)
         });
-        let shared = Shared {
+        let shared = Session {
             endpoints,
             preferred: AtomicUsize::new(0),
             authorization: authorization.transpose()?,

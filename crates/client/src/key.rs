@@ -1,18 +1,25 @@
 //! Random values: idempotency keys and retry jitter.
 
+use data_encoding::HEXLOWER;
+
 /// Generates an idempotency key: 128 random bits in hexadecimal.
 pub fn draw() -> String {
     let mut bits = [0; 16];
     getrandom::fill(&mut bits).expect("the operating system provides random numbers");
-    let digits = bits.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from_digit(u32::from(digit), 16).expect("it is below 16")).collect()
+    HEXLOWER.encode(&bits)
 }
 
-/// Generates an idempotency key that begins with the time in milliseconds, followed by 80 random bits. The server appends such keys to
-/// its index, while each random key changes another page.
-pub(crate) fn ascending() -> String {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    format!("{now:012x}{}", &draw()[12..])
+/// Generates idempotency keys that begin with the time in milliseconds, followed by 80 random bits. The server appends such keys to its
+/// index, while each random key changes another page.
+pub(crate) fn ascending(count: usize) -> impl Iterator<Item = String> {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis().to_be_bytes();
+    // One system call serves all keys.
+    let mut keys = vec![[0; 16]; count];
+    getrandom::fill(keys.as_flattened_mut()).expect("the operating system provides random numbers");
+    keys.into_iter().map(move |mut key| {
+        key[..6].copy_from_slice(&now[10..]);
+        HEXLOWER.encode(&key)
+    })
 }
 
 /// Returns a random number from 0 to 1.

@@ -78,7 +78,7 @@ impl Producer {
         let place = self.room.clone().acquire_many_owned(kib).await.expect("the semaphore is never closed");
         let (ticket, told) = oneshot::channel();
         // If the runtime is shutting down, the ticket returns an error.
-        let _ = self.queue.send(Queued { task: task.keyed(), ticket, place });
+        let _ = self.queue.send(Queued { task, ticket, place });
         Ticket(told)
     }
 
@@ -119,8 +119,9 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<Queued>) {
         let length = batch_length(&tasks);
         let rest = tasks.drain(length..).zip(tickets.drain(length..));
         waiting.extend(rest.map(|(task, (ticket, place))| Queued { task, ticket, place }));
-        let (client, batch) = (client.clone(), std::mem::take(&mut tasks));
+        let (client, mut batch) = (client.clone(), std::mem::take(&mut tasks));
         tokio::spawn(async move {
+            NewTask::add_keys(&mut batch);
             let results = client.create_some(&batch).await;
             for (result, (ticket, place)) in results.into_iter().zip(tickets) {
                 // The send fails if the caller dropped the ticket.

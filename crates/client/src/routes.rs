@@ -261,8 +261,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`]. `idempotency_conflict` if another task was created with the same key.
-    pub async fn create(&self, task: NewTask) -> Result<Created, Error> {
-        let task = task.keyed();
+    pub async fn create(&self, mut task: NewTask) -> Result<Created, Error> {
+        NewTask::add_keys(std::slice::from_mut(&mut task));
         let mut call = self.post("/v1/codeq/tasks", body(&task), Repeat::Always)?;
         add_trace(&mut call, &[&task]);
         let called = self.call(&call).await;
@@ -273,7 +273,8 @@ impl Client {
     /// Creates many tasks, up to 100 in a call. Returns one result per task, in the given order. Retries tasks that no server accepted or
     /// whose creation is uncertain.
     pub async fn create_all(&self, tasks: impl IntoIterator<Item = NewTask>) -> Vec<Result<Created, Error>> {
-        let tasks: Vec<NewTask> = tasks.into_iter().map(NewTask::keyed).collect();
+        let mut tasks: Vec<NewTask> = tasks.into_iter().collect();
+        NewTask::add_keys(&mut tasks);
         let mut results = Vec::with_capacity(tasks.len());
         while results.len() < tasks.len() {
             let rest = &tasks[results.len()..];

@@ -223,10 +223,12 @@ impl NewTask {
         300 + self.payload.get().len() + labels
     }
 
-    /// Generates an idempotency key if the task has none.
-    pub(crate) fn keyed(mut self) -> NewTask {
-        self.idempotency_key.get_or_insert_with(crate::key::ascending);
-        self
+    /// Generates an idempotency key for each task that has none.
+    pub(crate) fn add_keys(tasks: &mut [NewTask]) {
+        let keys = crate::key::ascending(tasks.len());
+        for (task, key) in tasks.iter_mut().zip(keys) {
+            task.idempotency_key.get_or_insert(key);
+        }
     }
 }
 

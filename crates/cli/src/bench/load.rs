@@ -33,7 +33,7 @@ pub(super) struct Log {
 }
 
 /// State that the threads share.
-pub(super) struct Shared {
+pub(super) struct Measurement {
     targets: Vec<Target>,
     pub(super) args: BenchArgs,
     pub(super) payload: String,
@@ -43,7 +43,7 @@ pub(super) struct Shared {
     pub(super) stop: AtomicBool,
 }
 
-impl Shared {
+impl Measurement {
     /// The JSON of a new task of a connection.
     fn new_task(&self, command: &str, connection: u32) -> String {
         let key = self.args.key(connection).map(|key| format!(",\"fairnessKey\":\"{key}\"")).unwrap_or_default();
@@ -101,7 +101,7 @@ pub(super) fn run(args: &BenchArgs) -> Result<Report> {
     let target = |url: &String| Target::new(url, args.token.as_deref(), args.worker_token.as_deref());
     let targets = args.url.iter().map(target).collect::<Result<Vec<_>>>()?;
     let payload = payload(args.payload);
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(Measurement {
         targets: targets.clone(),
         args: args.clone(),
         payload,
@@ -177,7 +177,7 @@ async fn counters_of(target: &Target) -> Option<(u64, u64)> {
     Some((read("codeq_log_syncs_total")?, read("codeq_operations_total")?))
 }
 
-fn show_progress(shared: &Shared, start: Instant) {
+fn show_progress(shared: &Measurement, start: Instant) {
     let mut before = 0;
     while start.elapsed() < shared.args.duration {
         let left = shared.args.duration - start.elapsed();
@@ -190,7 +190,7 @@ fn show_progress(shared: &Shared, start: Instant) {
     }
 }
 
-async fn one_thread(shared: &Arc<Shared>, number: u32, start: Instant) -> Result<Log> {
+async fn one_thread(shared: &Arc<Measurement>, number: u32, start: Instant) -> Result<Log> {
     if shared.args.workload == Workload::Sdk {
         return sdk::one_thread(shared, number).await;
     }
@@ -212,7 +212,7 @@ async fn one_thread(shared: &Arc<Shared>, number: u32, start: Instant) -> Result
 /// One connection and its workload.
 struct Worker {
     number: u32,
-    shared: Arc<Shared>,
+    shared: Arc<Measurement>,
     log: Rc<RefCell<Log>>,
     /// When the next request is due, in an open loop.
     due: Option<Instant>,
@@ -383,7 +383,7 @@ fn micros(since: Instant) -> u64 {
 }
 
 /// Creates tasks in batches before the measurement.
-async fn prefill(shared: &Arc<Shared>, count: u64) -> Result<Ledger> {
+async fn prefill(shared: &Arc<Measurement>, count: u64) -> Result<Ledger> {
     let mut connection = shared.targets[0].connect().await?;
     let mut ledger = Ledger::default();
     let mut made = 0;

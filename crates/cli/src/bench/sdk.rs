@@ -1,7 +1,5 @@
 //! Runs the workload through the SDK: a producer creates tasks at the rate at which a worker completes them.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,9 +7,9 @@ use std::time::Duration;
 use anyhow::Result;
 use client::{Client, Failure, Job, NewTask};
 use serde::de::IgnoredAny;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 
-use crate::bench::load::{Log, Shared};
+use crate::bench::load::{Log, Measurement};
 
 /// Maximum number of unfinished tasks per slot. Large enough that the worker never waits for the producer.
 const AHEAD: usize = 4;
@@ -20,7 +18,7 @@ const LOOK: Duration = Duration::from_millis(5);
 
 /// Runs a producer and a worker in this thread until the end of the measurement. A cycle is a task that was created, claimed and completed,
 /// with an acknowledged completion.
-pub(super) async fn one_thread(shared: &Arc<Shared>, number: u32) -> Result<Log> {
+pub(super) async fn one_thread(shared: &Arc<Measurement>, number: u32) -> Result<Log> {
     let slots = (number..shared.args.connections).step_by(shared.args.threads as usize).count();
     let mut log = Log::new();
     if slots == 0 {
@@ -51,20 +49,20 @@ pub(super) async fn one_thread(shared: &Arc<Shared>, number: u32) -> Result<Log>
         freed.add_permits(1);
         std::future::ready(Ok::<_, Failure>(()))
     });
-    let created: Rc<RefCell<Vec<String>>> = Rc::default();
-    let made = created.clone();
-    let is_verified = !shared.args.no_verify;
+    let (tickets, mut to_await) = mpsc::unbounded_channel();
     let produce = async {
         let producer = producing.producer();
         loop {
             room.acquire().await.expect("nobody closes it").forget();
-            let ticket = producer.send(task.clone()).await;
-            let made = made.clone();
-            tokio::task::spawn_local(async move {
-                if let (Ok(created), true) = (ticket.await, is_verified) {
-                    made.borrow_mut().push(created.task.id);
-                }
-            });
+            tickets.send(producer.send(task.clone()).await).expect("the receiver lives longer");
+        }
+    };
+    let mut created = Vec::new();
+    let collect = async {
+        while let Some(ticket) = to_await.recv().await {
+            if let (Ok(made), false) = (ticket.await, shared.args.no_verify) {
+                created.push(made.task.id);
+            }
         }
     };
     let over = async {
@@ -74,11 +72,11 @@ pub(super) async fn one_thread(shared: &Arc<Shared>, number: u32) -> Result<Log>
     };
     let summary = tokio::select! {
         summary = worker.run(over) => summary?,
-        () = produce => unreachable!("it ends with the worker"),
+        ((), ()) = async { tokio::join!(produce, collect) } => unreachable!("they end with the worker"),
     };
     log.cycles = summary.completed;
     log.errors = summary.failed + summary.retried + summary.lost;
-    created.borrow().iter().for_each(|id| log.ledger.created(id));
+    created.iter().for_each(|id| log.ledger.created(id));
     done.lock().expect("nothing panics while it holds this lock").iter().for_each(|id| log.ledger.completed(id));
     Ok(log)
 }

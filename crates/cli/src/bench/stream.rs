@@ -19,7 +19,7 @@ use proto::{Frames, framed};
 use tokio::time::timeout;
 
 use crate::bench::connection::{As, Target};
-use crate::bench::load::{Log, Shared};
+use crate::bench::load::{Log, Measurement};
 
 /// Time limit of a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,7 +76,7 @@ pub(super) async fn run(
     target: &Target,
     command: &str,
     fairness_key: &str,
-    shared: &Shared,
+    shared: &Measurement,
     log: &RefCell<Log>,
 ) -> Result<()> {
     let stream = target.dial().await?;
@@ -113,7 +113,12 @@ pub(super) async fn run(
 }
 
 /// Creates a batch of tasks. Returns their number.
-async fn create(stream: &mut Stream, batch: &ProducerEvent<'_>, shared: &Shared, log: &RefCell<Log>) -> Result<usize> {
+async fn create(
+    stream: &mut Stream,
+    batch: &ProducerEvent<'_>,
+    shared: &Measurement,
+    log: &RefCell<Log>,
+) -> Result<usize> {
     shared.requests.fetch_add(1, Ordering::Relaxed);
     let begun = Instant::now();
     let reply = match stream.ask(|out| batch.write(out)).await {
@@ -139,7 +144,13 @@ async fn create(stream: &mut Stream, batch: &ProducerEvent<'_>, shared: &Shared,
 }
 
 /// Claims up to `count` tasks and completes them. Returns their number.
-async fn work(stream: &mut Stream, command: &str, count: usize, shared: &Shared, log: &RefCell<Log>) -> Result<usize> {
+async fn work(
+    stream: &mut Stream,
+    command: &str,
+    count: usize,
+    shared: &Measurement,
+    log: &RefCell<Log>,
+) -> Result<usize> {
     shared.requests.fetch_add(2, Ordering::Relaxed);
     let begun = Instant::now();
     let ready = worker::Ready { commands: vec![command], count: count as i32, ..Default::default() };

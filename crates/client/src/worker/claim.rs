@@ -77,7 +77,7 @@ pub(super) async fn claim(crew: Arc<Crew>) -> Result<(), Error> {
                 crew.heard(None);
                 let received = Instant::now();
                 for (task, place) in tasks.into_iter().zip(places) {
-                    tokio::spawn(job::run(crew.clone(), task, received, place));
+                    tokio::spawn(job::run(crew.clone(), Arc::new(task), received, place));
                 }
             }
             Err(error @ (Error::Refused(_) | Error::Unusable(_))) => return Err(error),

@@ -1,7 +1,6 @@
 //! Runs the handler of one task.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 use api::Code;
 use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
@@ -20,6 +19,7 @@ use crate::routes::{Outcome, RESULT_BYTES_MAX, Report, Settled, Told};
 use crate::task::Task;
 use crate::worker::event::{AfterFailure, WorkerEvent};
 use crate::worker::leases::is_lost;
+use crate::worker::stop::{Signal, Stop};
 use crate::worker::{Crew, Ended, Phase, Verdict, count};
 
 /// Time that a handler may continue after its lease was lost. Then the worker drops it at its next await point.
@@ -30,19 +30,7 @@ const AFTER_LOSS: Duration = Duration::from_secs(5);
 pub struct Job {
     task: Arc<Task>,
     client: Client,
-    stop: watch::Receiver<Option<Stop>>,
-}
-
-/// The reason why a handler should stop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
-    /// The lease has expired, or expires before the worker can extend it. Another worker may already have the task. The handler should
-    /// cause no further effects outside, and the server will most likely refuse its result.
-    LeaseLost,
-    /// A client asked to cancel the task. The handler may still complete it. With any other outcome, the task ends as cancelled.
-    Cancelled,
-    /// The worker is shutting down. It releases tasks whose handlers do not finish in time.
-    WorkerEnds,
+    stop: Arc<Signal>,
 }
 
 impl Job {
@@ -74,21 +62,12 @@ impl Job {
 
     /// Returns why the handler should stop, or `None` if it should continue. For handlers that compute for a long time.
     pub fn should_stop(&self) -> Option<Stop> {
-        *self.stop.borrow()
+        self.stop.get()
     }
 
     /// Waits until the handler should stop. For handlers that wait for other futures, in a `select!`.
     pub async fn stopped(&self) -> Stop {
-        let mut stop = self.stop.clone();
-        loop {
-            if let Some(why) = *stop.borrow_and_update() {
-                return why;
-            }
-            if stop.changed().await.is_err() {
-                // The worker no longer needs this handler and will drop it.
-                std::future::pending::<()>().await;
-            }
-        }
+        self.stop.wait_for(|_| true).await
     }
 }
 
@@ -163,16 +142,15 @@ pub(super) fn verdict(returned: Result<impl Serialize, Failure>) -> Verdict {
 }
 
 /// Processes a task until the server has accepted its outcome, then frees its slot.
-pub(super) async fn run(crew: Arc<Crew>, task: Task, received: Instant, place: OwnedSemaphorePermit) {
-    let (stop, stopped) = watch::channel(None);
-    let held = crew.leases.hold(&task, received, stop.clone());
-    let task = Arc::new(task);
+pub(super) async fn run(crew: Arc<Crew>, task: Arc<Task>, received: Instant, place: OwnedSemaphorePermit) {
+    let stop = Arc::new(Signal::default());
+    let held = crew.leases.hold(task.clone(), received, stop.clone());
     let verdict = match crew.handlers.get(&task.command) {
         Some(handler) => {
-            let job = Job { task: task.clone(), client: crew.client.clone(), stop: stopped.clone() };
+            let job = Job { task: task.clone(), client: crew.client.clone(), stop: stop.clone() };
             // A handler may also panic before it returns its future.
             match catch_unwind(AssertUnwindSafe(|| handler(job))) {
-                Ok(work) => watch_over(&crew, work, stop, stopped).await,
+                Ok(work) => watch_over(&crew, work, &stop).await,
                 Err(panic) => Some(panicked(&*panic)),
             }
         }
@@ -183,7 +161,7 @@ pub(super) async fn run(crew: Arc<Crew>, task: Task, received: Instant, place: O
     settle(&crew, &task, verdict).await;
     crew.leases.forget(held);
     if is_given_back {
-        rest(&crew).await;
+        Box::pin(rest(&crew)).await;
     } else {
         crew.releases_in_a_row.store(0, Ordering::Relaxed);
     }
@@ -202,32 +180,34 @@ async fn rest(crew: &Crew) {
 }
 
 /// Runs a handler to its end. Returns `None` if its lease was lost and it did not stop in time.
-async fn watch_over(
-    crew: &Crew,
-    work: Ended,
-    stop: watch::Sender<Option<Stop>>,
-    mut stopped: watch::Receiver<Option<Stop>>,
-) -> Option<Verdict> {
-    let mut work = pin!(work);
+async fn watch_over(crew: &Crew, mut work: Ended, stop: &Signal) -> Option<Verdict> {
     let work = std::future::poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
         Ok(Poll::Ready(verdict)) => Poll::Ready(verdict),
         Ok(Poll::Pending) => Poll::Pending,
         Err(panic) => Poll::Ready(panicked(&*panic)),
     });
+    tokio::select! {
+        biased;
+        verdict = work => Some(verdict),
+        // A handler that returns at once never needs this.
+        verdict = async { Box::pin(give_up(crew, stop)).await } => verdict,
+    }
+}
+
+/// Returns when the worker no longer waits for a handler.
+async fn give_up(crew: &Crew, stop: &Signal) -> Option<Verdict> {
     let lost = async {
-        // The sender lives as long as this function.
-        let _ = stopped.wait_for(|stop| *stop == Some(Stop::LeaseLost)).await;
+        stop.wait_for(|why| *why == Stop::LeaseLost).await;
         sleep(AFTER_LOSS).await;
     };
     let mut phase = crew.phase.subscribe();
     let dropped = async {
         let _ = phase.wait_for(|phase| *phase >= Phase::Stopping).await;
-        stop.send_if_modified(|stop| stop.is_none() && stop.replace(Stop::WorkerEnds).is_none());
+        stop.raise(Stop::WorkerEnds);
         let _ = phase.wait_for(|phase| *phase >= Phase::Dropping).await;
     };
     tokio::select! {
         biased;
-        verdict = work => Some(verdict),
         () = lost => None,
         () = dropped => Some(Verdict::Release),
     }
@@ -250,7 +230,8 @@ async fn settle(crew: &Crew, task: &Arc<Task>, verdict: Option<Verdict>) {
         None => return lost("the lease was lost and the handler did not stop in time".into()),
         Some(verdict @ (Verdict::Release | Verdict::Snooze(_))) => {
             let delay = if let Verdict::Snooze(delay) = verdict { delay } else { Duration::ZERO };
-            match crew.client.snooze(&task.id, &task.lease_token, delay).await {
+            // Boxed, because the future of an HTTP call is larger than everything else that a task needs.
+            match Box::pin(crew.client.snooze(&task.id, &task.lease_token, delay)).await {
                 Ok(Settled::Cancelled) => ("stopped".into(), AfterFailure::Cancelled),
                 Ok(_) => return count(&counts.released),
                 Err(error) => return lost(error.to_string()),

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::Code;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::warn;
@@ -19,7 +18,7 @@ use crate::routes::Extended;
 use crate::streams::{Line, Working};
 use crate::task::Task;
 use crate::worker::Crew;
-use crate::worker::job::Stop;
+use crate::worker::stop::{Signal, Stop};
 
 /// Limit of leases that are extended together: with one HTTP call each, or in one message of the stream.
 const TOGETHER_MAX: (usize, usize) = (16, 1_000);
@@ -44,26 +43,19 @@ struct Held {
 
 #[derive(Clone, Debug)]
 struct Lease {
-    task: String,
-    token: String,
+    task: Arc<Task>,
     length: Duration,
     since: Instant,
     /// An extension is in flight.
     is_asking: bool,
-    stop: watch::Sender<Option<Stop>>,
+    stop: Arc<Signal>,
 }
 
 impl Leases {
     /// Starts extending the lease of `task`. Returns the key for [`Leases::forget`].
-    pub(super) fn hold(&self, task: &Task, received: Instant, stop: watch::Sender<Option<Stop>>) -> u64 {
-        let lease = Lease {
-            task: task.id.clone(),
-            token: task.lease_token.clone(),
-            length: Duration::from_millis(task.lease_ms),
-            since: received,
-            is_asking: false,
-            stop,
-        };
+    pub(super) fn hold(&self, task: Arc<Task>, received: Instant, stop: Arc<Signal>) -> u64 {
+        let lease =
+            Lease { length: Duration::from_millis(task.lease_ms), task, since: received, is_asking: false, stop };
         let mut held = self.held();
         held.next += 1;
         let key = held.next;
@@ -105,7 +97,7 @@ impl Leases {
                 lease.since = sent;
                 lease.length = Duration::from_millis(lease_ms);
                 if cancel_requested {
-                    lease.stop.send_if_modified(|stop| stop.is_none() && stop.replace(Stop::Cancelled).is_none());
+                    lease.stop.raise(Stop::Cancelled);
                 }
             }
             Err(error) if is_lost(&error) => lose(lease, &error.to_string()),
@@ -121,13 +113,8 @@ impl Leases {
 
 /// Notifies a handler once that its lease is lost.
 fn lose(lease: &Lease, why: &str) {
-    let is_news = lease.stop.send_if_modified(|stop| {
-        let is_news = *stop != Some(Stop::LeaseLost);
-        *stop = Some(Stop::LeaseLost);
-        is_news
-    });
-    if is_news {
-        warn!(name: "worker.lease_lost", task = %lease.task, why, "a lease is lost");
+    if lease.stop.raise(Stop::LeaseLost) {
+        warn!(name: "worker.lease_lost", task = %lease.task.id, why, "a lease is lost");
     }
 }
 
@@ -163,7 +150,7 @@ async fn extend(crew: Arc<Crew>, line: Option<Arc<Line<Working>>>, due: Vec<(u64
     let patience = due.iter().map(|(_, lease)| lease.length / 6).min().unwrap_or_default();
     let mut extended = Vec::new();
     if let Some(line) = line {
-        let leases: Vec<_> = due.iter().map(|(_, lease)| (&*lease.task, &*lease.token)).collect();
+        let leases: Vec<_> = due.iter().map(|(_, lease)| (&*lease.task.id, &*lease.task.lease_token)).collect();
         extended = line.extend(&leases, crew.lease, patience).await.unwrap_or_default();
     }
     let mut answers = extended.into_iter();
@@ -176,7 +163,7 @@ async fn extend(crew: Arc<Crew>, line: Option<Arc<Line<Working>>>, due: Vec<(u64
         let crew = crew.clone();
         calls.spawn(async move {
             let sent = Instant::now();
-            let asked = crew.client.extend_within(&lease.task, &lease.token, Some(crew.lease), patience);
+            let asked = crew.client.extend_within(&lease.task.id, &lease.task.lease_token, Some(crew.lease), patience);
             crew.leases.answered(key, sent, asked.await);
         });
     }

@@ -5,6 +5,7 @@
 //! | `claim` | claims as many tasks as there are free slots; waits at the server while no task is ready |
 //! | `job` | runs one handler and reports its outcome |
 //! | `leases` | extends the leases; notifies a handler that lost its lease |
+//! | `stop` | asks a handler to stop |
 //! | `reports` | sends outcomes to the server in batches |
 //! | `event` | events for the log and the program |
 //!
@@ -18,6 +19,7 @@ mod event;
 mod job;
 mod leases;
 mod reports;
+mod stop;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -39,7 +41,8 @@ use leases::Leases;
 use reports::Reports;
 
 pub use event::{AfterFailure, WorkerEvent};
-pub use job::{Failure, Job, Stop};
+pub use job::{Failure, Job};
+pub use stop::Stop;
 
 /// The future of a running handler.
 type Ended = Pin<Box<dyn Future<Output = Verdict> + Send>>;
