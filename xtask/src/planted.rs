@@ -47,7 +47,7 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     let searches = std::thread::scope(|scope| {
         let mut searches = Vec::new();
         for patch in &chosen {
-            let sim = copy.build(Some(patch))?;
+            let sim = copy.build(patch)?;
             let search = scope.spawn(move || {
                 let found = first_red(&sim, args.seeds)?;
                 let (seeds, id) = found.clone().unwrap_or((args.seeds, "nothing".into()));
@@ -59,7 +59,7 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
         searches.into_iter().map(|search| search.join().expect("a search does not panic")).collect::<Result<Vec<_>>>()
     })?;
     let most = searches.iter().flat_map(|(_, found)| found).map(|(seeds, _)| *seeds).max().unwrap_or(1);
-    let red = first_red(&copy.build(None)?, most)?;
+    let red = first_red(&sim::build(&root())?, most)?;
     ensure!(red.is_none(), "red without any bug: {red:?}");
     println!("{most} seeds without a bug are green");
     let missed: Vec<String> = searches.into_iter().filter(|(_, found)| found.is_none()).map(|(name, _)| name).collect();
@@ -110,13 +110,11 @@ impl Copy {
     }
 
     /// Builds the simulator with a bug and returns its path.
-    fn build(&self, patch: Option<&PathBuf>) -> Result<PathBuf> {
-        if let Some(patch) = patch {
-            self.git(&["apply", &patch.display().to_string()])?;
-        }
+    fn build(&self, patch: &Path) -> Result<PathBuf> {
+        self.git(&["apply", &patch.display().to_string()])?;
         let built = sim::build(&self.0);
         self.git(&["checkout", "--quiet", "--", "."])?;
-        let own = target().join("planted").join(patch.map_or("none".into(), |patch| name(patch)));
+        let own = target().join("planted").join(name(patch));
         std::fs::copy(built?, &own)?;
         Ok(own)
     }

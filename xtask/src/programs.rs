@@ -106,38 +106,32 @@ pub(crate) fn install(needs: &[(&str, &str)]) -> Result<()> {
 }
 
 /// Returns the binary of the server: the one in the variable `CODEQ`, or a new release build.
-///
-/// # Errors
-/// Fails if it does not build.
 pub(crate) fn codeq() -> Result<PathBuf> {
     let release = || built(&root(), &["build", "--release", "--package", "codeq", "--bin", "codeq"], "codeq");
     std::env::var_os("CODEQ").map_or_else(release, |path| Ok(path.into()))
 }
 
 /// Builds the example application `hello-cluster` and returns its path.
-///
-/// # Errors
-/// Fails if it does not build.
 pub(crate) fn build_hello() -> Result<PathBuf> {
     // Like the tests, so that CI builds it once.
     built(&root(), &["test", "--workspace", "--test", "three_nodes", "--no-run"], "hello-cluster")
 }
 
 /// Builds the benchmark server that returns fixed responses, and returns its path.
-///
-/// # Errors
-/// Fails if it does not build.
 pub(crate) fn build_bare() -> Result<PathBuf> {
     built(&root(), &["bench", "--no-run", "--package", "codeq", "--bench", "bare"], "bare")
 }
 
 /// Builds a program from these sources and returns its path.
-///
-/// # Errors
-/// Fails if it does not build.
 pub(crate) fn built(source: &Path, arguments: &[&str], target: &str) -> Result<PathBuf> {
     let mut command = cargo();
     command.env("CARGO_TARGET_DIR", self::target());
+    // A copy with planted bugs is built many times. These settings also keep its files apart from those of the repository.
+    command.envs(
+        [("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_DEV_CODEGEN_UNITS", "256")]
+            .into_iter()
+            .filter(|_| source != root()),
+    );
     command.args(arguments).args(["--locked", "--message-format", "json-render-diagnostics"]);
     // The metric codeq_build_info names the commit. Other builds than releases would be repeated after each commit, and sources without a
     // repository have none.

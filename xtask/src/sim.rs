@@ -17,9 +17,6 @@ pub(crate) struct SimArgs {
 }
 
 /// Builds the simulator from these sources and returns its path. The build is part of the one of `cargo test --workspace`.
-///
-/// # Errors
-/// Fails if it does not build.
 pub(crate) fn build(source: &Path) -> Result<PathBuf> {
     built(source, &["test", "--workspace", "--test", "scenarios", "--no-run"], "sim")
 }

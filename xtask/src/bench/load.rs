@@ -81,3 +81,8 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }
+
+#[test]
+fn the_median_is_the_middle_value() {
+    assert_eq!([vec![3.0, 1.0, 2.0], vec![1.0], vec![4.0, 1.0]].map(median), [2.0, 1.0, 4.0]);
+}

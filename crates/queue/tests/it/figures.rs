@@ -1,7 +1,5 @@
 //! What dashboards read: changed queues, the workers that hold leases, and the ages of ready tasks.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +9,8 @@ use queue::op::{Claim, ClaimOrder, Create, Credential, LeaseRef, Schedule};
 use queue::options::TaskOptions;
 use queue::outcome::{Grant, Outcome, QueueStats, Since};
 use queue::{Answer, Op, Query};
-use support::Shard;
+
+use crate::support::Shard;
 
 fn create<'a>(tenant: &'a str, command: &'a str) -> Op<'a> {
     let (schedule, max_attempts) = (Schedule::Now, Some(9));

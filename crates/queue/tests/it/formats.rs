@@ -2,8 +2,6 @@
 //! a difference requires a new version of the format, not a new golden file. Views are an exception, because they are created anew when a
 //! checkpoint is opened. `UPDATE_GOLDENFILES=1` writes the files.
 
-mod support;
-
 use std::fmt::Write;
 use std::sync::Arc;
 
@@ -31,7 +29,8 @@ use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Outcome, Payload, Policy, QueueMachine, Rejection, State, TaskId, TaskKey,
     TaskView, codec,
 };
-use support::Shard;
+
+use crate::support::Shard;
 
 fn compare(golden: &str, found: &str) {
     let path = format!("testdata/golden/{golden}");

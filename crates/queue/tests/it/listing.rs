@@ -1,7 +1,5 @@
 //! Compares lists with a simple implementation, over random tasks, orders, conditions and page sizes.
 
-mod support;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -17,7 +15,8 @@ use queue::options::TaskOptions;
 use queue::outcome::{Outcome, State, TaskView};
 use queue::search::{Filter, fingerprint};
 use queue::{Op, Payload, TaskId};
-use support::Shard;
+
+use crate::support::Shard;
 
 const START: u64 = 1_700_000_000_000;
 const COMMANDS: [&str; 3] = ["a", "b", "c"];

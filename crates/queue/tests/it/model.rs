@@ -5,8 +5,6 @@
 //! later operations. A run has at least 100,000 operations. `CODEQ_MODEL_SEED=<n>` changes the seed,
 //! `CODEQ_MODEL_CASES=<n>` the number of sequences. A failing sequence is shrunk.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -38,7 +36,8 @@ use queue::{
     Backoff, BackoffPolicy, LeaseToken, Op, Payload, Policy, QueueMachine, TaskId, TaskKey, codec, idempotency,
 };
 use sim::record::{self, Names, Told};
-use support::Shard;
+
+use crate::support::{INFO, Shard};
 
 const START: u64 = 1_000_000;
 
@@ -406,7 +405,7 @@ impl World {
         let run = Run {
             reproduce: String::new(),
             shards: 1,
-            incarnation: support::INFO.incarnation.0,
+            incarnation: INFO.incarnation.0,
             drift_ppm: 0,
             due_per_entry: base::limits::DUE_PER_ENTRY as u32,
             policy: settings.told(&mut names),
@@ -699,7 +698,7 @@ impl World {
                 let places = decode_places(&operation.cursor).expect("it was encoded here");
                 let mut listing = plan.listing(usize::from(*limit), places);
                 let mut look = StoreLook { store: &self.shard.store, schema: queue::schema() };
-                let reached = listing.read(vec![(support::INFO.shard, &mut look)], &|| true);
+                let reached = listing.read(vec![(INFO.shard, &mut look)], &|| true);
                 let reached = reached.expect("rows in memory can be read");
                 let page = Page::of(&operation, listing.found, listing.places, &reached);
                 let step = plan.step(&operation, &page);
@@ -774,7 +773,7 @@ impl World {
             Step::Send { twice } => {
                 let (queue::Answer::Outbox(dispatches), _) = self.shard.query(&Query::Outbox) else { return Ok(()) };
                 for dispatch in dispatches {
-                    if dispatch.to == support::INFO.shard {
+                    if dispatch.to == INFO.shard {
                         for _ in 0..1 + u8::from(*twice) {
                             self.apply(&codec::decode(&dispatch.operation).expect("it was encoded"), joined)?;
                             self.find_created();
@@ -792,7 +791,7 @@ impl World {
                     let Some(started) = self.away(id, number) else { return Ok(()) };
                     let (state, _) = State::NAMES[usize::from(*state) % State::NAMES.len()];
                     let state = Some(state).filter(|state| started && *state > State::Leased);
-                    let task = Some(TaskId::new(support::INFO.incarnation, ShardId(1), TaskKey(7)));
+                    let task = Some(TaskId::new(INFO.incarnation, ShardId(1), TaskKey(7)));
                     Op::Batch(BatchOp::Report(Report { id, number, task, state, result: None }))
                 } else {
                     let id = batch_text(&new_id(ShardId(1), [*which; 16])).into();
@@ -803,7 +802,7 @@ impl World {
                 let mut bytes = Vec::new();
                 codec::encode(&op, &mut bytes);
                 self.arrived += 1;
-                let (from, incarnation, first) = (ShardId(1), support::INFO.incarnation.0, self.arrived);
+                let (from, incarnation, first) = (ShardId(1), INFO.incarnation.0, self.arrived);
                 let delivery = Delivery { from, incarnation, first, operations: vec![&bytes] };
                 self.apply(&Op::Outbox(OutboxOp::Deliver(delivery)), joined)?;
                 self.find_created();
@@ -830,7 +829,7 @@ impl World {
     fn find_created(&mut self) {
         let entry = self.shard.entry();
         let last = self.created.last().filter(|last| last.key.index() == entry).map_or(0, |last| last.key.0 as u16 + 1);
-        let id = |rank| TaskId::new(support::INFO.incarnation, support::INFO.shard, TaskKey::new(entry, rank));
+        let id = |rank| TaskId::new(INFO.incarnation, INFO.shard, TaskKey::new(entry, rank));
         let new = (last..).map(id).take_while(|id| self.shard.task(*id).is_some());
         self.created.extend(new.collect::<Vec<_>>());
     }
@@ -839,7 +838,7 @@ impl World {
     fn away(&self, id: BatchId, number: u32) -> Option<bool> {
         let view = TENANTS.iter().find_map(|tenant| self.batch(tenant, id))?;
         let task = view.tasks.into_iter().find(|task| task.number == number && task.has_started)?;
-        let is_here = task.task.is_some_and(|task| task.shard == support::INFO.shard);
+        let is_here = task.task.is_some_and(|task| task.shard == INFO.shard);
         (!is_here && task.state.is_none()).then_some(task.task.is_some())
     }
 
@@ -921,7 +920,7 @@ impl World {
         let mut copy = Shard::new(START);
         copy.store = self.shard.store.clone();
         copy.catch_up_with(&self.shard);
-        copy.machine = QueueMachine::restore(support::INFO, &mut copy.store).expect("the checkpoint reads back");
+        copy.machine = QueueMachine::restore(INFO, &mut copy.store).expect("the checkpoint reads back");
         let unchanged = frozen.tasks().eq(self.model.tasks()) && frozen.clocks() == self.model.clocks();
         let created = self.created.clone();
         let names = Names::default();
@@ -947,7 +946,7 @@ impl World {
         // If nothing has happened since, the machine continues from its checkpoint.
         if unchanged {
             self.shard.save(usize::MAX, |_| ());
-            self.shard.machine = QueueMachine::restore(support::INFO, &mut self.shard.store).expect("it reads back");
+            self.shard.machine = QueueMachine::restore(INFO, &mut self.shard.store).expect("it reads back");
             self.shard.machine.limit_payload_memory(3);
             self.open = false;
         }
@@ -1053,7 +1052,7 @@ impl World {
 
 /// The id of a batch in this shard.
 fn batch(tenant: u8, which: u8) -> BatchId {
-    new_id(support::INFO.shard, [1 + 2 * which + tenant; 16])
+    new_id(INFO.shard, [1 + 2 * which + tenant; 16])
 }
 
 fn number(variable: &str, default: u64) -> u64 {

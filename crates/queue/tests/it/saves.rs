@@ -1,7 +1,5 @@
 //! A save proceeds in turns of limited size and ends, regardless of the number of changes.
 
-mod support;
-
 use std::sync::Arc;
 
 use base::Millis;
@@ -13,7 +11,8 @@ use queue::outcome::{Outcome, State};
 use queue::policy::Retention;
 use queue::queue_policy::QueuePolicy;
 use queue::{Op, Policy, Query, QueueMachine, checkpoint};
-use support::{INFO, Shard};
+
+use crate::support::{INFO, Shard};
 
 /// Number of rows in a turn.
 const ROWS: usize = 64;

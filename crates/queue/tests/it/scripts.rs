@@ -3,8 +3,6 @@
 //! Each file in `testdata/` is a test. `UPDATE_GOLDENFILES=1 cargo test -p queue` writes the current output to the files. Review the
 //! difference before you commit it. [`Script::run`] explains the commands.
 
-mod support;
-
 use std::error::Error;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -27,7 +25,8 @@ use queue::schedules::{Every, Missed, Next, ScheduleName, ScheduleOp, SchedulesO
 use queue::subscriptions::{Mode, Subscribe, Subscription, SubscriptionOp};
 use queue::webhooks::{CallbackEnd, CallbackId, CallbackOp, CallbacksOf, Resend};
 use queue::{Answer, Backoff, BackoffPolicy, LeaseToken, Op, Payload, TaskId, TaskKey};
-use support::Shard;
+
+use crate::support::{INFO, Shard};
 
 /// Wall time at the start of every script: 2026-01-01T00:00:00Z.
 const START: u64 = 1_767_225_600_000;
@@ -508,7 +507,7 @@ impl Script {
         let outcome = self.shard.apply(op);
         let entry = self.shard.entry();
         for rank in 0.. {
-            let id = TaskId::new(support::INFO.incarnation, support::INFO.shard, TaskKey::new(entry, rank));
+            let id = TaskId::new(INFO.incarnation, INFO.shard, TaskKey::new(entry, rank));
             if self.shard.task(id).is_none() {
                 break;
             }
@@ -1025,7 +1024,7 @@ fn result(task: &TaskView) -> String {
 
 /// The id of a batch in this shard.
 fn batch(id: [u8; 16]) -> BatchId {
-    queue::batches::new_id(support::INFO.shard, id)
+    queue::batches::new_id(INFO.shard, id)
 }
 
 fn operation(number: Option<&str>) -> Result<[u8; 16], Box<dyn Error>> {

@@ -1,7 +1,5 @@
 //! A shard without replication. Each operation is an entry of its own, and the checkpoint is in memory.
 
-#![expect(dead_code, reason = "each test binary uses its part")]
-
 use base::machine::{Effects, EntryInfo, ShardInfo, StateMachine, WaitKey};
 use base::rows::Changes;
 use base::rowstore::RowStore;

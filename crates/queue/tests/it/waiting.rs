@@ -1,7 +1,5 @@
 //! Waiting claims: none waits while there is a task for it, whatever happens to the queues.
 
-mod support;
-
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -12,7 +10,8 @@ use queue::op::{Claim, ClaimOrder, Create, Credential, LeaseRef, SetPolicy};
 use queue::outcome::Outcome;
 use queue::queue_policy::{QueuePolicy, Rate, TenantLimits};
 use queue::{LeaseToken, Op, TaskKey, codec};
-use support::Shard;
+
+use crate::support::Shard;
 
 const QUEUES: [&str; 3] = ["a", "b", "c"];
 const WORKERS: [&str; 3] = ["w1", "w2", "w3"];

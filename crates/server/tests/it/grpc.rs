@@ -642,7 +642,9 @@ async fn new_events_need_a_feature() {
 /// Goal: a worker that stops with the server can report the tasks that it has.
 #[tokio::test]
 async fn a_worker_can_finish_while_the_server_stops() {
-    let server = Running::open().await;
+    let mut settings = settings();
+    settings.grpc.drain_grace = Millis(3_000);
+    let server = Running::start(settings).await;
     let id = server.client().create(mail(&json!(1))).await;
     let mut worker = Call::worker(server.addr(), Hello { features: vec!["drain"], ..Default::default() }).await;
     receive(&mut worker, "mail").await;

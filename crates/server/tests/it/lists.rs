@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use server::settings::Settings;
 
 use crate::client::{Client, text, time};
 use crate::server::{Running, settings, settings_in, settings_with_tokens};
@@ -61,56 +62,58 @@ async fn fill(client: &Client) -> Vec<(&'static str, String)> {
 #[tokio::test]
 async fn every_condition_finds_what_it_says() {
     let directory = tempfile::tempdir().expect("a directory");
-    for settings in [settings(), settings_in(directory.path())] {
-        let server = Running::start(settings).await;
-        let client = server.client();
-        let tasks = fill(&client).await;
-        let by = |states: &[&str]| -> Vec<String> {
-            tasks.iter().rev().filter(|(state, _)| states.contains(state)).map(|(_, id)| id.clone()).collect()
-        };
-        let all: Vec<&str> = tasks.iter().map(|(state, _)| *state).collect();
-        for state in &all {
-            assert_eq!(list(&client, &format!("/tasks?state={state}")).await, by(&[state]), "{state}");
-        }
-        let (dead, first, last) = (&tasks[2].1, &tasks[0].1, &tasks[6].1);
-        let created_at = |id: &str| {
-            let id = id.to_owned();
-            let client = client.clone();
-            async move { text(&client.task(&id).await, "createdAt").to_owned() }
-        };
-        let created = created_at(last).await;
-        for (query, expected) in [
-            ("/tasks", by(&all)),
-            ("/tasks?order=created", by(&all).into_iter().rev().collect()),
-            ("/tasks?status=PENDING", by(&["READY", "DELAYED"])),
-            ("/tasks?state=READY&state=DEAD", by(&["READY", "DEAD"])),
-            ("/tasks?command=mail", by(&["COMPLETED", "FAILED", "DEAD", "CANCELLED"])),
-            ("/tasks?command=sms&command=none", by(&["LEASED", "DELAYED", "READY"])),
-            ("/tasks?command=none", Vec::new()),
-            ("/tasks?priority=1-2", by(&["DELAYED", "READY"])),
-            ("/tasks?attempts=0", by(&["CANCELLED", "DELAYED", "READY"])),
-            ("/tasks?workerId=default", by(&["LEASED"])),
-            ("/tasks?command=sms&idempotencyKey=k1", by(&["DELAYED"])),
-            ("/tasks?command=mail&idempotencyKey=k1", Vec::new()),
-            ("/tasks?errorContains=full", by(&["FAILED"])),
-            (&format!("/tasks?ids={dead},{last}&ids={first}"), by(&["COMPLETED", "DEAD", "READY"])),
-            (&format!("/tasks?createdAfter={created}&ids={last}"), by(&["READY"])),
-            (&format!("/tasks?createdBefore={created}&ids={last}"), Vec::new()),
-            ("/tasks?createdBefore=2000-01-01T00:00:00Z", Vec::new()),
-            ("/tasks?runAfter=2000-01-01T00:00:00Z", by(&["DELAYED"])),
-            ("/tasks?finishedAfter=2000-01-01T00:00:00Z", by(&["COMPLETED", "FAILED", "DEAD", "CANCELLED"])),
-            ("/tasks?finishedBefore=2000-01-01T00:00:00Z", Vec::new()),
-            ("/tasks?order=-finished", by(&["COMPLETED", "FAILED", "DEAD", "CANCELLED"])),
-            ("/tasks?order=queue&command=sms&state=READY", by(&["READY"])),
-            ("/tasks?order=queue&command=sms&state=DELAYED", by(&["DELAYED"])),
-            ("/dlq", by(&["DEAD"])),
-            ("/dlq?order=finished&command=mail", by(&["DEAD"])),
-            ("/dlq?command=sms", Vec::new()),
-        ] {
-            assert_eq!(list(&client, query).await, expected, "{query}");
-        }
-        server.stop().await;
+    tokio::join!(try_conditions(settings()), try_conditions(settings_in(directory.path())));
+}
+
+async fn try_conditions(settings: Settings) {
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let tasks = fill(&client).await;
+    let by = |states: &[&str]| -> Vec<String> {
+        tasks.iter().rev().filter(|(state, _)| states.contains(state)).map(|(_, id)| id.clone()).collect()
+    };
+    let all: Vec<&str> = tasks.iter().map(|(state, _)| *state).collect();
+    for state in &all {
+        assert_eq!(list(&client, &format!("/tasks?state={state}")).await, by(&[state]), "{state}");
     }
+    let (dead, first, last) = (&tasks[2].1, &tasks[0].1, &tasks[6].1);
+    let created_at = |id: &str| {
+        let id = id.to_owned();
+        let client = client.clone();
+        async move { text(&client.task(&id).await, "createdAt").to_owned() }
+    };
+    let created = created_at(last).await;
+    for (query, expected) in [
+        ("/tasks", by(&all)),
+        ("/tasks?order=created", by(&all).into_iter().rev().collect()),
+        ("/tasks?status=PENDING", by(&["READY", "DELAYED"])),
+        ("/tasks?state=READY&state=DEAD", by(&["READY", "DEAD"])),
+        ("/tasks?command=mail", by(&["COMPLETED", "FAILED", "DEAD", "CANCELLED"])),
+        ("/tasks?command=sms&command=none", by(&["LEASED", "DELAYED", "READY"])),
+        ("/tasks?command=none", Vec::new()),
+        ("/tasks?priority=1-2", by(&["DELAYED", "READY"])),
+        ("/tasks?attempts=0", by(&["CANCELLED", "DELAYED", "READY"])),
+        ("/tasks?workerId=default", by(&["LEASED"])),
+        ("/tasks?command=sms&idempotencyKey=k1", by(&["DELAYED"])),
+        ("/tasks?command=mail&idempotencyKey=k1", Vec::new()),
+        ("/tasks?errorContains=full", by(&["FAILED"])),
+        (&format!("/tasks?ids={dead},{last}&ids={first}"), by(&["COMPLETED", "DEAD", "READY"])),
+        (&format!("/tasks?createdAfter={created}&ids={last}"), by(&["READY"])),
+        (&format!("/tasks?createdBefore={created}&ids={last}"), Vec::new()),
+        ("/tasks?createdBefore=2000-01-01T00:00:00Z", Vec::new()),
+        ("/tasks?runAfter=2000-01-01T00:00:00Z", by(&["DELAYED"])),
+        ("/tasks?finishedAfter=2000-01-01T00:00:00Z", by(&["COMPLETED", "FAILED", "DEAD", "CANCELLED"])),
+        ("/tasks?finishedBefore=2000-01-01T00:00:00Z", Vec::new()),
+        ("/tasks?order=-finished", by(&["COMPLETED", "FAILED", "DEAD", "CANCELLED"])),
+        ("/tasks?order=queue&command=sms&state=READY", by(&["READY"])),
+        ("/tasks?order=queue&command=sms&state=DELAYED", by(&["DELAYED"])),
+        ("/dlq", by(&["DEAD"])),
+        ("/dlq?order=finished&command=mail", by(&["DEAD"])),
+        ("/dlq?command=sms", Vec::new()),
+    ] {
+        assert_eq!(list(&client, query).await, expected, "{query}");
+    }
+    server.stop().await;
 }
 
 /// Goal: a list shows the same fields of a task as a read of the task, except for the payload. The payload and the result are included on

@@ -157,7 +157,7 @@ pub(crate) fn settings() -> Settings {
             stream_window: 1 << 20,
             connection_window: 8 << 20,
             ping_interval: Millis(30_000),
-            drain_grace: Millis(3_000),
+            drain_grace: Millis(300),
             enforce_token_expiry: false,
             release: Release::Unsent,
         },

@@ -1,0 +1,10 @@
+//! The tests of the state machine. They are one program, which is built and run faster than several.
+
+mod figures;
+mod formats;
+mod listing;
+mod model;
+mod saves;
+mod scripts;
+mod support;
+mod waiting;
