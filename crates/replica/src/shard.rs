@@ -66,8 +66,8 @@ pub(crate) struct Question<Q, C> {
 enum Claimed<S: StateMachine, C> {
     /// The answer to a query.
     Answer(Question<S::Query, C>),
-    /// The outcome of operations that found no work.
-    Nothing(Position, S::Outcome, C),
+    /// The outcomes of operations that found no work or were refused.
+    Nothing(Position, Vec<S::Outcome>, C),
 }
 
 /// Requests whose entry was proposed but is not applied yet.
@@ -300,12 +300,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         // A refusal of one operation may be invalid once the others are applied. So the request is refused only if all its operations are.
         if refused.len() == operations.len() {
-            let position = self.position();
-            return fx.replies.push((client, Reply::Applied { position, outcomes: refused }));
+            return self.claim(now, Claimed::Nothing(self.position(), refused, client), fx);
         }
         let deadline = wait.map(|Wait { id, up_to }| (id, now.mono + up_to));
         match (nothing.filter(|_| operations.len() == 1), deadline) {
-            (Some(nothing), None) => self.claim(now, Claimed::Nothing(self.position(), nothing, client), fx),
+            (Some(nothing), None) => self.claim(now, Claimed::Nothing(self.position(), vec![nothing], client), fx),
             (Some(nothing), Some((wait, deadline))) => {
                 let rank = self.waiters.new_rank();
                 let wants = Wants::Work { operations, nothing };
@@ -481,8 +480,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     fn settle(&mut self, claimed: Claimed<S, C>, fx: &mut Effects<S, C>) {
         match claimed {
             // Entries that were applied since may have added work.
-            Claimed::Nothing(position, outcome, client) => {
-                fx.replies.push((client, Reply::Applied { position, outcomes: vec![outcome] }));
+            Claimed::Nothing(position, outcomes, client) => {
+                fx.replies.push((client, Reply::Applied { position, outcomes }));
             }
             Claimed::Answer(question) => {
                 let (answer, key) = self.machine.query(&question.query);
@@ -932,7 +931,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                         self.propose_soon(operations, Pending { client: Some(client), count: 1, retry: None });
                         continue;
                     }
-                    Claimed::Nothing(self.position(), nothing, client)
+                    Claimed::Nothing(self.position(), vec![nothing], client)
                 }
                 Wants::Answer(query) => {
                     Claimed::Answer(Question { query, freshness: Freshness::Linearizable, wait: None, client })
