@@ -27,3 +27,21 @@ pub(crate) fn chance() -> f64 {
     let bits = getrandom::u32().expect("the operating system provides random numbers");
     f64::from(bits) / f64::from(u32::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn keys_of_one_call_differ_and_begin_with_the_time() {
+        let now = || std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis();
+        let (before, keys, after) = (now(), ascending(100).collect::<BTreeSet<_>>(), now());
+        assert_eq!(keys.len(), 100);
+        for key in keys {
+            let time = u128::from_str_radix(&key[..12], 16).expect("hexadecimal digits");
+            assert!(key.len() == 32 && (before..=after).contains(&time), "{key}");
+        }
+    }
+}
