@@ -42,7 +42,7 @@ const TESTS_USE: &[(&str, &[&str])] = &[
     // They run on the simulated disk.
     ("crates/storage", &["sim"]),
     ("crates/replica", &["sim"]),
-    ("crates/cluster", &["history", "sim"]),
+    ("crates/cluster", &["harness", "history", "sim"]),
     // They inspect data directories as an operator does.
     ("crates/server", &["client", "history", "storage"]),
     // They run against a real server.

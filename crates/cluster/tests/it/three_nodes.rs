@@ -21,11 +21,9 @@ pub(crate) struct Three {
     pub(crate) nodes: Vec<Option<Node<Register>>>,
 }
 
-/// Returns free loopback addresses. Another process could take a port before the test uses it, which is unlikely.
+/// Returns loopback addresses that stay free until a test uses them.
 pub(crate) fn free_addrs(count: usize) -> Vec<SocketAddr> {
-    let held: Vec<_> =
-        (0..count).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free")).collect();
-    held.iter().map(|listener| listener.local_addr().expect("it is bound")).collect()
+    harness::free_addrs(count).expect("ports are free")
 }
 
 pub(crate) fn config(folder: &Path, place: usize, addrs: &[SocketAddr]) -> NodeConfig {
