@@ -562,7 +562,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         let present = self.stamper.as_mut()?.stamp(now);
         let clocks = Clocks { proposed: self.proposed_stamps, applied: self.applied_stamps, present };
-        next_proposal(self.machine.next_due(), &clocks, now.mono)
+        // Consensus refuses the proposals of a leader that has applied its own removal. Its successor handles what is due.
+        let is_member = || self.members.configuration.members().contains(&self.status.leader);
+        next_proposal(self.machine.next_due(), &clocks, now.mono).filter(|moment| *moment > now.mono || is_member())
     }
 
     /// Returns whether a new proposal could be applied to another state than the one whose clocks stamp it.
