@@ -127,11 +127,9 @@ pub(crate) fn built(source: &Path, arguments: &[&str], target: &str) -> Result<P
     let mut command = cargo();
     command.env("CARGO_TARGET_DIR", self::target());
     // A copy with planted bugs is built many times. These settings also keep its files apart from those of the repository.
-    command.envs(
-        [("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_DEV_CODEGEN_UNITS", "256")]
-            .into_iter()
-            .filter(|_| source != root()),
-    );
+    if source != root() {
+        command.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "256");
+    }
     command.args(arguments).args(["--locked", "--message-format", "json-render-diagnostics"]);
     // The metric codeq_build_info names the commit. Other builds than releases would be repeated after each commit, and sources without a
     // repository have none.
