@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use base::Millis;
 use base::rng::mix;
-use queue::op::{Claim, ClaimOrder, Create, Credential, LeaseRef, Schedule};
+use queue::op::{Create, Schedule};
 use queue::options::TaskOptions;
 use queue::outcome::{Grant, Outcome, QueueStats, Since};
 use queue::{Answer, Op, Query};
 
-use crate::support::Shard;
+use crate::support::{Shard, claim, lease};
 
 fn create<'a>(tenant: &'a str, command: &'a str) -> Op<'a> {
     let (schedule, max_attempts) = (Schedule::Now, Some(9));
@@ -25,25 +25,6 @@ fn create<'a>(tenant: &'a str, command: &'a str) -> Op<'a> {
         key: None,
         options: None,
     })
-}
-
-fn claim(shard: &mut Shard, worker: &str) -> Option<Grant> {
-    let claim = Claim {
-        tenant: "acme",
-        worker,
-        instance: "",
-        commands: vec![],
-        order: ClaimOrder::Fair,
-        count: 1,
-        lease: None,
-        bytes_max: None,
-    };
-    let Outcome::Claimed(mut grants) = shard.apply(&Op::Claim(claim)) else { panic!("a claim is answered") };
-    grants.pop()
-}
-
-fn lease(grant: &Grant) -> LeaseRef<'_> {
-    LeaseRef { tenant: "acme", task: grant.task.id.key, credential: Credential::Token(grant.token) }
 }
 
 /// A copy of a shard's queues that reads only changes.

@@ -6,13 +6,13 @@ use base::Millis;
 use base::machine::StateMachine;
 use base::rows::Changes;
 use queue::idempotency::scope_digest;
-use queue::op::{Claim, ClaimOrder, Create, Credential, IdempotencyKey, LeaseRef, Redrive, Schedule, SetPolicy};
+use queue::op::{Create, IdempotencyKey, Redrive, Schedule, SetPolicy};
 use queue::outcome::{Outcome, State};
 use queue::policy::Retention;
 use queue::queue_policy::QueuePolicy;
 use queue::{Op, Policy, Query, QueueMachine, checkpoint};
 
-use crate::support::{INFO, Shard};
+use crate::support::{INFO, Shard, claim, lease};
 
 /// Number of rows in a turn.
 const ROWS: usize = 64;
@@ -33,20 +33,8 @@ fn create(command: &str) -> Op<'_> {
 
 /// Claims and completes a task.
 fn work(shard: &mut Shard) {
-    let claim = Claim {
-        tenant: "acme",
-        worker: "w",
-        instance: "",
-        commands: vec![],
-        order: ClaimOrder::Fair,
-        count: 1,
-        lease: None,
-        bytes_max: None,
-    };
-    let Outcome::Claimed(grants) = shard.apply(&Op::Claim(claim)) else { panic!("a claim is answered") };
-    let credential = Credential::Token(grants[0].token);
-    let lease = LeaseRef { tenant: "acme", task: grants[0].task.id.key, credential };
-    shard.apply(&Op::Complete { lease, result: b"{}", error: "" });
+    let grant = claim(shard, "w").expect("a task is ready");
+    shard.apply(&Op::Complete { lease: lease(&grant), result: b"{}", error: "" });
 }
 
 /// Saves the current state in turns while `meanwhile` applies further operations. Returns the number of rows in each turn.
@@ -147,19 +135,8 @@ fn an_end_that_was_taken_back_is_not_shown_again() {
         shard.apply(&Op::Configure(Policy { retention, max_attempts: 1, ..shard.policy() }));
         let Outcome::Created(created) = shard.apply(&create("mail")) else { panic!("it is created") };
         let id = created.id;
-        let claim = Claim {
-            tenant: "acme",
-            worker: "w",
-            instance: "",
-            commands: vec![],
-            order: ClaimOrder::Fair,
-            count: 1,
-            lease: None,
-            bytes_max: None,
-        };
-        let Outcome::Claimed(grants) = shard.apply(&Op::Claim(claim)) else { panic!("a claim is answered") };
-        let lease = LeaseRef { tenant: "acme", task: id.key, credential: Credential::Token(grants[0].token) };
-        shard.apply(&Op::Nack { lease, delay: None, reason: "" });
+        let grant = claim(&mut shard, "w").expect("a task is ready");
+        shard.apply(&Op::Nack { lease: lease(&grant), delay: None, reason: "" });
         let dead = shard.task(id).expect("it is kept");
         assert_eq!(dead.state, State::Dead);
         let come_and_go = |shard: &mut Shard| {

@@ -4,7 +4,8 @@ use base::machine::{Effects, EntryInfo, ShardInfo, StateMachine, WaitKey};
 use base::rows::Changes;
 use base::rowstore::RowStore;
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
-use queue::outcome::{Outcome, TaskView};
+use queue::op::{Claim, ClaimOrder, Credential, LeaseRef};
+use queue::outcome::{Grant, Outcome, TaskView};
 use queue::{Answer, Op, Payload, Policy, Query, QueueMachine, TaskId, codec, record};
 
 pub(crate) const INFO: ShardInfo = ShardInfo { shard: ShardId(0), incarnation: Incarnation(0xffff_c0de_c0de_c0de) };
@@ -179,4 +180,25 @@ impl Shard {
         let schema = QueueMachine::schema();
         schema.tables.iter().map(|table| table.name).enumerate().map(count).collect()
     }
+}
+
+/// Claims a task of the tenant `acme` from any queue.
+pub(crate) fn claim(shard: &mut Shard, worker: &str) -> Option<Grant> {
+    let claim = Claim {
+        tenant: "acme",
+        worker,
+        instance: "",
+        commands: vec![],
+        order: ClaimOrder::Fair,
+        count: 1,
+        lease: None,
+        bytes_max: None,
+    };
+    let Outcome::Claimed(mut grants) = shard.apply(&Op::Claim(claim)) else { panic!("a claim is answered") };
+    grants.pop()
+}
+
+/// The lease of a task that [`claim`] has returned.
+pub(crate) fn lease(grant: &Grant) -> LeaseRef<'_> {
+    LeaseRef { tenant: "acme", task: grant.task.id.key, credential: Credential::Token(grant.token) }
 }
