@@ -146,14 +146,17 @@ fn shard_log(
                 let first = by_call.partition_point(|(known, _)| *known < call);
                 let equal = by_call[first..].iter().take_while(|(known, _)| *known == call);
                 let mut free = equal.map(|(_, place)| *place).filter(|place| !places.in_log[*place as usize]);
-                free.next().or_else(|| {
+                let had_begun = |place: &u32| answered_by.get(from).is_none_or(|by| row(*place).t0 <= *by);
+                let unanswered = || {
                     let equal = unplaced.by_call.get(call)?;
                     let taken = taken.entry(call.to_vec()).or_default();
-                    let had_begun = |place: &u32| answered_by.get(from).is_none_or(|by| row(*place).t0 <= *by);
                     let first = equal.get(*taken).copied().filter(had_begun)?;
                     *taken += 1;
                     Some(first)
-                })
+                };
+                // A later operation may have been refused at this position without an entry. It is matched last, so that the check of the
+                // order reports it if no other operation explains the entry.
+                free.clone().find(had_begun).or_else(unanswered).or_else(|| free.next())
             } else {
                 let name = (logged.number, logged.part);
                 let known = here.binary_search_by_key(&name, |place| (row(*place).number, row(*place).part));
