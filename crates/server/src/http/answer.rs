@@ -56,9 +56,16 @@ pub(crate) struct Answer {
     status: u16,
     kind: Kind,
     body: Vec<u8>,
-    /// A streamed body that replaces `body`, with its `Content-Disposition` if it is a file.
-    long: Option<(Option<HeaderValue>, Pieces)>,
     positions: Vec<Position>,
+    /// Boxed, because a response is moved many times on its way to the connection.
+    rare: Option<Box<Rare>>,
+}
+
+/// The parts that most responses lack.
+#[derive(Debug, Default)]
+struct Rare {
+    /// A streamed body that replaces the complete one.
+    pieces: Option<Pieces>,
     replayed: bool,
     /// The age of the data, unless the read was linearizable.
     age: Option<LastContact>,
@@ -97,7 +104,7 @@ impl From<HttpAnswer> for Answer {
             _ => Kind::Text,
         };
         let mut answer = Answer::new(made.status, kind, made.body);
-        answer.missing = made.missing;
+        answer.rare().missing = made.missing;
         answer
     }
 }
@@ -145,7 +152,7 @@ impl Answer {
         let disposition = HeaderValue::try_from(format!("attachment; filename=\"{name}\""));
         let disposition =
             disposition.expect("file names consist of node names and numbers, which are valid in headers");
-        Answer { long: Some((Some(disposition), pieces)), ..Answer::new(200, Kind::Tar, Vec::new()) }
+        Answer::long(Kind::Tar, pieces).headers([(CONTENT_DISPOSITION, disposition)])
     }
 
     /// A stream that has no fixed end.
@@ -154,7 +161,7 @@ impl Answer {
             Form::Lines => Kind::Lines,
             Form::Events => Kind::Events,
         };
-        Answer { long: Some((None, pieces)), ..Answer::new(200, kind, Vec::new()) }
+        Answer::long(kind, pieces)
     }
 
     /// The content of an artifact. Browsers must not interpret it, because a worker chose it.
@@ -172,19 +179,17 @@ impl Answer {
     }
 
     fn new(status: u16, kind: Kind, body: Vec<u8>) -> Answer {
-        Answer {
-            status,
-            kind,
-            body,
-            long: None,
-            positions: Vec::new(),
-            replayed: false,
-            age: None,
-            missing: Vec::new(),
-            next: None,
-            location: None,
-            headers: Vec::new(),
-        }
+        Answer { status, kind, body, positions: Vec::new(), rare: None }
+    }
+
+    fn long(kind: Kind, pieces: Pieces) -> Answer {
+        let mut answer = Answer::new(200, kind, Vec::new());
+        answer.rare().pieces = Some(pieces);
+        answer
+    }
+
+    fn rare(&mut self) -> &mut Rare {
+        self.rare.get_or_insert_default()
     }
 
     /// Adds the log position that the response reflects.
@@ -201,37 +206,39 @@ impl Answer {
 
     /// Marks the response as a replay: it shows the task that an earlier request created.
     pub(crate) fn replayed(mut self) -> Answer {
-        self.replayed = true;
+        self.rare().replayed = true;
         self
     }
 
     /// Adds the age of data that was read without the leader.
     pub(crate) fn age(mut self, age: Option<LastContact>) -> Answer {
-        self.age = age;
+        self.rare().age = age;
         self
     }
 
     /// Adds the path and query of the next page.
     pub(crate) fn link(mut self, next: Option<String>) -> Answer {
-        self.next = next;
+        self.rare().next = next;
         self
     }
 
     /// Moves the link to the next page below the path where the client sees this server.
     pub(crate) fn below<'a>(mut self, prefix: impl FnOnce() -> Cow<'a, str>) -> Answer {
-        self.next = self.next.map(|next| format!("{}{next}", prefix()));
+        if let Some(Rare { next: Some(next), .. }) = self.rare.as_deref_mut() {
+            next.insert_str(0, &prefix());
+        }
         self
     }
 
     /// Adds headers. They replace those that the server sets by itself.
     pub(crate) fn headers(mut self, headers: impl IntoIterator<Item = (HeaderName, HeaderValue)>) -> Answer {
-        self.headers.extend(headers);
+        self.rare().headers.extend(headers);
         self
     }
 
     /// Adds the path of the created resource, or of another page.
     pub(crate) fn location(mut self, path: String) -> Answer {
-        self.location = Some(path);
+        self.rare().location = Some(path);
         self
     }
 
@@ -250,12 +257,7 @@ impl Answer {
 
     /// Builds the HTTP response with all headers. `node` is the name of the node that executed the request.
     pub(crate) fn into_response(self, request_id: HeaderValue, node: &HeaderValue, is_api: bool) -> HttpResponse {
-        let whole = Body::Whole((!self.body.is_empty()).then(|| Bytes::from(self.body)));
-        let (disposition, body) = match self.long {
-            Some((disposition, pieces)) => (disposition, Body::Pieces(pieces)),
-            None => (None, whole),
-        };
-        let mut response = Response::new(body);
+        let mut response = Response::new(Body::Whole((!self.body.is_empty()).then(|| Bytes::from(self.body))));
         *response.status_mut() = hyper::StatusCode::from_u16(self.status).expect("routes use valid status codes");
         let headers = response.headers_mut();
         match self.kind {
@@ -277,15 +279,6 @@ impl Answer {
             }
             Kind::Empty => None,
         };
-        if let Some(link) = self.next.and_then(|next| HeaderValue::try_from(format!("<{next}>; rel=\"next\"")).ok()) {
-            headers.insert(LINK, link);
-        }
-        if let Some(location) = self.location.and_then(|path| HeaderValue::try_from(path).ok()) {
-            headers.insert(LOCATION, location);
-        }
-        if let Some(disposition) = disposition {
-            headers.insert(CONTENT_DISPOSITION, disposition);
-        }
         headers.insert(X_REQUEST_ID, request_id);
         headers.insert(CODEQ_SERVED_BY, node.clone());
         if is_api {
@@ -293,6 +286,25 @@ impl Answer {
         }
         if !self.positions.is_empty() {
             headers.insert(CODEQ_POSITION, joined(&self.positions));
+        }
+        if let Some(rare) = self.rare {
+            rare.add_to(&mut response);
+        }
+        response
+    }
+}
+
+impl Rare {
+    fn add_to(self, response: &mut HttpResponse) {
+        if let Some(pieces) = self.pieces {
+            *response.body_mut() = Body::Pieces(pieces);
+        }
+        let headers = response.headers_mut();
+        if let Some(link) = self.next.and_then(|next| HeaderValue::try_from(format!("<{next}>; rel=\"next\"")).ok()) {
+            headers.insert(LINK, link);
+        }
+        if let Some(location) = self.location.and_then(|path| HeaderValue::try_from(path).ok()) {
+            headers.insert(LOCATION, location);
         }
         if self.replayed {
             headers.insert(IDEMPOTENCY_REPLAYED, TRUE);
@@ -311,7 +323,6 @@ impl Answer {
         for (name, value) in self.headers {
             headers.insert(name, value);
         }
-        response
     }
 }
 

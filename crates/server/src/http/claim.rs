@@ -277,7 +277,7 @@ impl Edge {
         let mut undelivered = Undelivered { edge: self, leases: releases(&grants), shard: position.shard };
         let mut whole = Vec::with_capacity(grants.len());
         for grant in grants {
-            let view = self.with_payload_at(position, Arc::new(grant.task)).await;
+            let view = Box::pin(self.with_payload_at(position, Arc::new(grant.task))).await;
             let view =
                 view.map_err(|why| after_effect("the claim leased tasks, which now return to the queue", &why))?;
             whole.push(Grant { task: Arc::unwrap_or_clone(view), ..grant });

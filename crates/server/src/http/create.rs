@@ -182,14 +182,14 @@ impl Edge {
         let applied = call.dialect.created(applied);
         let (position, applied) = match applied {
             Applied::Rejected(Rejection::KeyConflict { first }) => {
-                self.repeat_as_first(&create, first, position).await?.unwrap_or((position, applied))
+                Box::pin(self.repeat_as_first(&create, first, position)).await?.unwrap_or((position, applied))
             }
             _ => (position, applied),
         };
         match applied {
             Applied::Created(created) => Ok((position, Made::New(create, created))),
             Applied::Replayed(first) => {
-                let (position, view) = self.first_task(call, first, position).await?;
+                let (position, view) = Box::pin(self.first_task(call, first, position)).await?;
                 Ok((position, Made::Known(view)))
             }
             Applied::Rejected(rejection) => Err(rejected(&rejection, Words::Tasks, None)),

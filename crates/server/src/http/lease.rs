@@ -286,7 +286,7 @@ impl Edge {
         words: Words,
     ) -> Box<Problem> {
         let ended = if *rejection == Rejection::NotLive {
-            match self.find_task(tenant, *id, Freshness::Linearizable, None).await {
+            match Box::pin(self.find_task(tenant, *id, Freshness::Linearizable, None)).await {
                 Ok((_, found)) => found.map(|_| Ended { by_token }),
                 Err(problem) => return problem,
             }

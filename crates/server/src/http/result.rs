@@ -84,7 +84,7 @@ impl Edge {
         let settings = &self.shared.settings.artifacts;
         if !artifacts.is_empty() && settings.directory.is_some() {
             self.look_first(call, id, credential).await?;
-            settings.store(id, artifacts).await?;
+            Box::pin(settings.store(id, artifacts)).await?;
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl Edge {
 
     /// Checks whether the task would refuse every result, for example because the lease is lost.
     async fn look_first(&self, call: &Call, id: &TaskId, credential: &Credential<'_>) -> Outcome<()> {
-        self.check_lease(&call.principal.tenant, id, &owned(credential), Words::Results).await
+        Box::pin(self.check_lease(&call.principal.tenant, id, &owned(credential), Words::Results)).await
     }
 
     /// Checks whether the task would refuse every operation on its lease.

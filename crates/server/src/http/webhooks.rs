@@ -58,7 +58,7 @@ impl Edge {
     pub(crate) async fn accept_webhook(&self, shard: ShardId, url: &str) -> Outcome<()> {
         self.check_target(url)?;
         if !url.is_empty() {
-            self.begin_callbacks(shard).await;
+            Box::pin(self.begin_callbacks(shard)).await;
         }
         Ok(())
     }
