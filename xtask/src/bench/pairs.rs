@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::{Client, Process, Server};
@@ -13,12 +14,15 @@ use crate::programs::{self, build_bare};
 
 /// Returns a section: its title and text, the median ratio of the second run to the first one, and a table.
 fn compare(bench: &Bench, title: &str, text: &str, target: u32, runs: [(&str, &Server, Load); 2]) -> Result<String> {
-    let duration = bench.duration(CYCLES.duration);
+    // A shared machine changes its speed within seconds, so a target near 100 % needs many short pairs.
+    let (pairs, duration) = if target >= 90 { (101, Duration::from_secs(1)) } else { (PAIRS, CYCLES.duration) };
+    let duration = bench.duration(duration);
     let speed = |(_, server, load): &(&str, &Server, Load)| {
         Load { duration, ..load.clone() }.run(&bench.codeq, &server.url())?.cycles_per_second()
     };
-    let (ratio, rows) = bench.rounds(title, PAIRS, |_| {
-        let (first, second) = (speed(&runs[0])?, speed(&runs[1])?);
+    let (ratio, rows) = bench.rounds(title, pairs, |number| {
+        let (earlier, later) = (speed(&runs[number % 2])?, speed(&runs[1 - number % 2])?);
+        let (first, second) = if number % 2 == 0 { (earlier, later) } else { (later, earlier) };
         Ok((100.0 * second / first, format!("{first:.0} | {second:.0} | {:.0} %", 100.0 * second / first)))
     })?;
     let [first, second] = runs.map(|(name, ..)| name);
