@@ -20,6 +20,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::error::Error;
+use crate::lock::lock;
 use crate::repeat::Miss;
 
 /// Servers close connections that are idle for two minutes. The client discards them earlier, so that no request is sent on a connection
@@ -187,7 +188,7 @@ impl Endpoint {
             let answer = answer.map_err(|why| Miss::Lost(format!("{}: {why}", self.url)))?;
             if !sender.is_closed() {
                 let idle = Idle { sender, since: Instant::now() };
-                self.idle.lock().expect("nothing panics while it holds this lock").push(idle);
+                lock(&self.idle).push(idle);
             }
             return Ok(answer);
         }
@@ -278,7 +279,7 @@ impl Endpoint {
 
     /// Takes the most recently used idle connection.
     fn take(&self) -> Option<SendRequest<Full<Bytes>>> {
-        let mut idle = self.idle.lock().expect("nothing panics while it holds this lock");
+        let mut idle = lock(&self.idle);
         let last = idle.pop()?;
         if last.since.elapsed() > IDLE_MAX || last.sender.is_closed() {
             // The other connections have been idle for longer.

@@ -36,6 +36,7 @@ mod client;
 mod connection;
 mod error;
 mod key;
+mod lock;
 mod producer;
 mod repeat;
 mod routes;

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use base::{Millis, Mono};
+use parking_lot::Mutex;
 
 use crate::events::{Draft, Events, Level};
-use crate::lock::Lock;
 
 /// A kind of alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +76,7 @@ struct Raised {
 /// The active alarms of this node.
 #[derive(Default)]
 pub(crate) struct Alarms {
-    raised: Lock<BTreeMap<AlarmKind, Raised>>,
+    raised: Mutex<BTreeMap<AlarmKind, Raised>>,
 }
 
 impl Alarms {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use base::ShardId;
 use base::machine::StateMachine;
+use parking_lot::Mutex;
 use replica::node::JOBS_MAX;
 use replica::{Job, Jobs, NodeControl};
 use storage::StorageError;
@@ -15,7 +16,6 @@ use storage::disk::Disk;
 use tokio::sync::Semaphore;
 
 use crate::inbox::{Control, Inbox, Saved};
-use crate::lock::Lock;
 use crate::readers::{patiently, readers};
 use crate::staging;
 
@@ -104,14 +104,14 @@ const BACKUPS_MAX: usize = 1;
 /// The source of copies of the checkpoints, for backups and for other members.
 pub(crate) struct Copies {
     /// The shards' checkpoints, once they are open.
-    snapshots: Lock<Arc<BTreeMap<ShardId, Arc<dyn Snapshots>>>>,
+    snapshots: Mutex<Arc<BTreeMap<ShardId, Arc<dyn Snapshots>>>>,
     /// Limits the backups that run at the same time.
     pub(crate) permits: Arc<Semaphore>,
 }
 
 impl Default for Copies {
     fn default() -> Copies {
-        Copies { snapshots: Lock::default(), permits: Arc::new(Semaphore::new(BACKUPS_MAX)) }
+        Copies { snapshots: Mutex::default(), permits: Arc::new(Semaphore::new(BACKUPS_MAX)) }
     }
 }
 

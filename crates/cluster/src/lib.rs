@@ -42,7 +42,6 @@ mod health;
 mod histogram;
 pub mod http;
 mod inbox;
-mod lock;
 mod node;
 mod open;
 mod operate;

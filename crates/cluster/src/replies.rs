@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use base::machine::StateMachine;
+use parking_lot::Mutex;
 use replica::{Client, Reply};
 use tokio::sync::{Notify, oneshot};
 
-use crate::lock::Lock;
 use crate::peer::answers::Answers;
 
 /// Identifies a lane of a node.
@@ -41,13 +41,13 @@ pub(crate) type Replies<S> = Vec<(oneshot::Sender<Reply<S>>, Reply<S>)>;
 
 /// The queue between the loop and a lane's task.
 pub(crate) struct Queue<S: StateMachine> {
-    waiting: Lock<Replies<S>>,
+    waiting: Mutex<Replies<S>>,
     notify: Notify,
 }
 
 impl<S: StateMachine> Queue<S> {
     pub(crate) fn new() -> Queue<S> {
-        Queue { waiting: Lock::new(Vec::new()), notify: Notify::new() }
+        Queue { waiting: Mutex::new(Vec::new()), notify: Notify::new() }
     }
 
     /// Queues a turn's replies; leaves `replies` empty.

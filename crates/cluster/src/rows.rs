@@ -8,11 +8,11 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
 use base::ShardId;
 use base::rows::TableId;
+use parking_lot::Mutex;
 use storage::StorageError;
 use storage::checkpoint::{RowReader, StoredRow};
 use tokio::sync::oneshot;
 
-use crate::lock::Lock;
 use crate::readers::{Fail, READERS, RowsUnavailable, checkpoint_name, patiently};
 use crate::scans::Scans;
 
@@ -33,7 +33,7 @@ const WANTED_MAX: usize = 10_000;
 pub(crate) struct Rows {
     sender: SyncSender<Wanted>,
     /// New readers for replaced checkpoints.
-    replaced: Arc<Lock<Vec<(ShardId, Box<dyn RowReader>)>>>,
+    replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>>,
     /// The directory of the checkpoints; `None`: in memory.
     folder: Option<PathBuf>,
     fail: Fail,
@@ -49,7 +49,7 @@ impl Rows {
         scans: Scans,
     ) -> std::io::Result<Rows> {
         let (sender, receiver) = sync_channel(WANTED_MAX);
-        let replaced = Arc::new(Lock::new(Vec::new()));
+        let replaced = Arc::new(Mutex::new(Vec::new()));
         let (replacements, failed) = (replaced.clone(), fail.clone());
         let thread = std::thread::Builder::new().name("codeq-rows".into());
         thread.spawn(move || run(readers, &receiver, &replacements, &*failed))?;
@@ -89,7 +89,7 @@ impl Rows {
 fn run(
     mut readers: BTreeMap<ShardId, Box<dyn RowReader>>,
     wanted: &Receiver<Wanted>,
-    replaced: &Lock<Vec<(ShardId, Box<dyn RowReader>)>>,
+    replaced: &Mutex<Vec<(ShardId, Box<dyn RowReader>)>>,
     fail: &(dyn Fn(StorageError) + Send + Sync),
 ) {
     while let Ok(Wanted { shard, tables, key, reply }) = wanted.recv() {

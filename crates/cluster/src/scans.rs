@@ -8,11 +8,11 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
 use base::{Index, Mono, Position, ShardId};
+use parking_lot::Mutex;
 use storage::StorageError;
 use storage::checkpoint::RowReader;
 use tokio::sync::{oneshot, watch};
 
-use crate::lock::Lock;
 use crate::readers::{Fail, RowsUnavailable, patiently};
 
 /// The checkpoints of all shards.
@@ -80,7 +80,7 @@ pub(crate) struct Scans {
 struct Queue {
     sender: SyncSender<Scan>,
     /// New readers for replaced checkpoints.
-    replaced: Arc<Lock<Vec<(ShardId, Box<dyn RowReader>)>>>,
+    replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>>,
 }
 
 impl Scans {
@@ -137,7 +137,7 @@ impl Queue {
         fail: Fail,
     ) -> std::io::Result<Queue> {
         let (sender, receiver): (_, Receiver<Scan>) = sync_channel(LOOKS_MAX);
-        let replaced: Arc<Lock<Vec<(ShardId, Box<dyn RowReader>)>>> = Arc::default();
+        let replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>> = Arc::default();
         let replacements = replaced.clone();
         let run = move || {
             let named = |(shard, rows)| (shard, Reader::new(shard, rows));

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use base::machine::{ShardInfo, StateMachine};
 use base::rows::Unreadable;
 use base::{Incarnation, ShardId};
+use parking_lot::Mutex;
 use replica::leadership::RECORDS;
 use replica::{Members, RestoreId, restores};
 use sha2::{Digest, Sha256};
@@ -17,7 +18,6 @@ use storage::staging::{StagedPart, staged};
 use tokio::sync::Semaphore;
 
 use crate::http::manifest::SavedGroup;
-use crate::lock::Lock;
 
 /// Restores that one node runs at the same time.
 const RESTORES_MAX: usize = 1;
@@ -26,7 +26,7 @@ const RESTORES_MAX: usize = 1;
 pub(crate) struct Staging<S> {
     /// The directory for the parts; `None`: this node keeps its data in memory.
     pub(crate) directory: Option<PathBuf>,
-    parts: Lock<Parts<S>>,
+    parts: Mutex<Parts<S>>,
     /// Limits the restores that this node runs.
     pub(crate) permits: Semaphore,
 }
@@ -68,7 +68,7 @@ pub(crate) enum Progress {
 
 impl<S: StateMachine> Staging<S> {
     pub(crate) fn new(directory: Option<&Path>) -> Staging<S> {
-        let parts = Lock::new(Parts { arriving: BTreeMap::new(), ready: BTreeMap::new() });
+        let parts = Mutex::new(Parts { arriving: BTreeMap::new(), ready: BTreeMap::new() });
         Staging { directory: directory.map(Path::to_owned), parts, permits: Semaphore::new(RESTORES_MAX) }
     }
 
@@ -84,7 +84,7 @@ impl<S: StateMachine> Staging<S> {
             let own = members.get(&part.shard).map(|members| *members.restores()).unwrap_or_default();
             if first.needs(id_of(&part), &own) {
                 let machine = read(&part)?;
-                self.lock().ready.insert(part.shard, (part, machine));
+                self.parts.lock().ready.insert(part.shard, (part, machine));
             } else {
                 storage::aside::discard(&part.path)?;
             }
@@ -92,16 +92,12 @@ impl<S: StateMachine> Staging<S> {
         Ok(())
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Parts<S>> {
-        self.parts.lock()
-    }
-
     /// Writes a piece. After the last piece, stages the part, which takes time in proportion to its size.
     pub(crate) fn take(&self, piece: &Piece<'_>) -> Result<Progress, StorageError> {
         let Some(part) = self.part(piece.id, piece.shard) else {
             return Ok(Progress::Refused("the member keeps its data in memory".into()));
         };
-        let mut parts = self.lock();
+        let mut parts = self.parts.lock();
         if parts.ready.get(&piece.shard).is_some_and(|(ready, _)| *ready == part) {
             return Ok(Progress::Staged);
         }
@@ -152,13 +148,13 @@ impl<S: StateMachine> Staging<S> {
         renew::<S>(file.partial(), &Members::default(), part.incarnation)?;
         file.finish()?;
         let machine = read(&part)?;
-        self.lock().ready.insert(part.shard, (part, machine));
+        self.parts.lock().ready.insert(part.shard, (part, machine));
         Ok(())
     }
 
     /// Takes the staged state of a shard, with the path of its file. The file remains until it is installed.
     pub(crate) fn claim(&self, id: RestoreId, shard: ShardId) -> Option<(PathBuf, S)> {
-        let mut parts = self.lock();
+        let mut parts = self.parts.lock();
         let is_it = parts.ready.get(&shard).is_some_and(|(part, _)| id_of(part) == id);
         let (part, machine) = if is_it { parts.ready.remove(&shard)? } else { return None };
         Some((part.path, machine))
@@ -166,7 +162,7 @@ impl<S: StateMachine> Staging<S> {
 
     /// Deletes the parts that are no longer needed. Returns their states, because dropping them takes time.
     pub(crate) fn forget(&self, needs: impl Fn(RestoreId, ShardId) -> bool) -> Result<Vec<S>, StorageError> {
-        let mut parts = self.lock();
+        let mut parts = self.parts.lock();
         parts.arriving.retain(|shard, arriving| needs(id_of(&arriving.part), *shard));
         let gone: Vec<(StagedPart, S)> =
             parts.ready.extract_if(.., |shard, (part, _)| !needs(id_of(part), *shard)).map(|(_, gone)| gone).collect();

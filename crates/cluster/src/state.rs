@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use base::machine::StateMachine;
 use base::{Incarnation, Millis, Mono, ShardId};
+use parking_lot::Mutex;
 use replica::forming::{ClusterId, Greeting};
 use replica::{Elections, Event, Member, Members, NodeControl, Reply, Unavailable, Wait};
 use storage::identity::Identity;
@@ -24,7 +25,6 @@ use crate::counters::Counters;
 use crate::events::{Draft, Events, Level};
 use crate::health::{Measured, Report};
 use crate::inbox::Inbox;
-use crate::lock::Lock;
 use crate::peer::handshake::Refusal;
 use crate::peer::hearing::Hearing;
 use crate::peer::links::{Forward, Link, Links};
@@ -50,30 +50,30 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) peers: PeerConfig,
     pub(crate) routes: Routes,
     /// The cluster that this node belongs to, with its first incarnation.
-    cluster: Lock<Option<Cluster>>,
+    cluster: Mutex<Option<Cluster>>,
     /// The incarnation that the last restore began; 0: no restore yet.
     pub(crate) restored: AtomicU64,
     /// The greeting that this node sends to others.
-    pub(crate) own: Lock<Greeting>,
+    pub(crate) own: Mutex<Greeting>,
     /// Why the node has not founded or joined a cluster yet, as text.
-    pub(crate) waiting: Lock<String>,
+    pub(crate) waiting: Mutex<String>,
     /// Messages for the task that founds or joins a cluster.
     pub(crate) heard: Hearing,
     /// The members of group 0, as of the last entry applied here.
-    members: Lock<Members>,
+    members: Mutex<Members>,
     /// Counts changes of the members.
     changes: watch::Sender<u64>,
     pub(crate) links: Links<S>,
     /// The last health report of each member, and when it arrived.
-    reports: Lock<BTreeMap<u64, (Mono, Report)>>,
+    reports: Mutex<BTreeMap<u64, (Mono, Report)>>,
     /// How far the members' clocks are ahead of this node's, in milliseconds.
-    skews: Lock<BTreeMap<u64, i64>>,
+    skews: Mutex<BTreeMap<u64, i64>>,
     /// The versions of the other members.
     pub(crate) versions: Versions,
     /// Copies of checkpoints that are being sent to other members.
     pub(crate) sending: Sending,
     /// Receives the pieces of snapshots.
-    pub(crate) pieces: Lock<Option<std::sync::mpsc::Sender<Piece>>>,
+    pub(crate) pieces: Mutex<Option<std::sync::mpsc::Sender<Piece>>>,
     /// The runtime of the thread that carries the connections.
     pub(crate) runtime: OnceLock<tokio::runtime::Handle>,
     /// Limits the actions that this node performs at the same time.
@@ -83,20 +83,20 @@ pub(crate) struct State<S: StateMachine> {
     /// A member may be short of disk space: new tasks must be checked.
     pub(crate) lacks_room: AtomicBool,
     /// Disk space at the last check.
-    pub(crate) space: Lock<Space>,
+    pub(crate) space: Mutex<Space>,
     /// Other measurements of the disk at the last check.
-    pub(crate) measured: Lock<Measured>,
+    pub(crate) measured: Mutex<Measured>,
     /// Staged parts of a backup that is being restored.
     pub(crate) staging: Staging<S>,
     pub(crate) copies: Copies,
     pub(crate) inbox: Arc<Inbox<S>>,
-    pub(crate) lanes: Lock<Vec<Arc<Queue<S>>>>,
-    pub(crate) rows: Lock<Option<Rows>>,
+    pub(crate) lanes: Mutex<Vec<Arc<Queue<S>>>>,
+    pub(crate) rows: Mutex<Option<Rows>>,
     pub(crate) shown: Shown,
     pub(crate) counters: Counters,
     pub(crate) events: Events,
     /// The recorded elections of the groups, as of the last entry applied here.
-    pub(crate) elections: Lock<BTreeMap<ShardId, Elections>>,
+    pub(crate) elections: Mutex<BTreeMap<ShardId, Elections>>,
     /// The diagnostics that the server adds.
     pub(crate) describing: OnceLock<Describe>,
     /// Returns what the application tells the other members in each health report.
@@ -133,34 +133,34 @@ impl<S: StateMachine> State<S> {
             is_alone: config.peers.is_none(),
             peers: config.peers.clone().unwrap_or_else(PeerConfig::alone),
             routes: Routes::new(config.shards),
-            cluster: Lock::new(cluster_of(identity)),
+            cluster: Mutex::new(cluster_of(identity)),
             restored: AtomicU64::new(0),
-            own: Lock::new(own),
-            waiting: Lock::default(),
+            own: Mutex::new(own),
+            waiting: Mutex::default(),
             heard: Hearing::default(),
-            members: Lock::default(),
+            members: Mutex::default(),
             changes: watch::Sender::new(0),
             links: Links::default(),
-            reports: Lock::default(),
-            skews: Lock::default(),
+            reports: Mutex::default(),
+            skews: Mutex::default(),
             versions: Versions::new(config.peers.is_none()),
             sending: Sending::default(),
-            pieces: Lock::default(),
+            pieces: Mutex::default(),
             runtime: OnceLock::new(),
             actions: Semaphore::new(ACTIONS_MAX),
             alarms: Alarms::default(),
             lacks_room: AtomicBool::new(false),
-            space: Lock::default(),
-            measured: Lock::default(),
+            space: Mutex::default(),
+            measured: Mutex::default(),
             staging: Staging::new(directory),
             copies: Copies::default(),
             inbox: Arc::new(Inbox::new(config.shards, config.inbox_depth)),
-            lanes: Lock::default(),
-            rows: Lock::default(),
+            lanes: Mutex::default(),
+            rows: Mutex::default(),
             shown: Shown::default(),
             counters: Counters::default(),
             events,
-            elections: Lock::default(),
+            elections: Mutex::default(),
             describing: OnceLock::new(),
             notes: OnceLock::new(),
             status_page: OnceLock::new(),

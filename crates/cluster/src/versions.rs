@@ -3,9 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::machine::StateMachine;
+use parking_lot::Mutex;
 use replica::{Operations, Unavailable};
-
-use crate::lock::Lock;
 
 /// A program version: major and minor. Releases that differ only in the third number know the same operations.
 pub(crate) type Version = (u32, u32);
@@ -15,13 +14,13 @@ pub(crate) struct Versions {
     /// The oldest one, in one number, because every request reads it.
     oldest: AtomicU64,
     /// The name of each member with its version. `None`: it is connected and has not reported its version yet.
-    members: Lock<Vec<(String, Option<String>)>>,
+    members: Mutex<Vec<(String, Option<String>)>>,
 }
 
 impl Versions {
     /// Assumes the oldest version until the members are known. A node without a peer address has no other members.
     pub(crate) fn new(is_alone: bool) -> Versions {
-        Versions { oldest: AtomicU64::new(if is_alone { u64::MAX } else { 0 }), members: Lock::default() }
+        Versions { oldest: AtomicU64::new(if is_alone { u64::MAX } else { 0 }), members: Mutex::default() }
     }
 
     /// Replaces the versions of all members.

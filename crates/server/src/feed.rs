@@ -5,10 +5,11 @@
 //! stream that starts before it gets a gap.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use base::codec::{Reader, Write};
 use base::{Index, Millis, ScheduleTime, ShardId, Term};
+use parking_lot::Mutex;
 use queue::events::Told;
 use queue::{Signal, Stopping};
 use tokio::sync::futures::Notified;
@@ -82,8 +83,6 @@ pub(crate) enum Behind {
     Gap,
 }
 
-const NEVER_POISONED: &str = "no thread panics while it holds this lock";
-
 impl Feed {
     /// Keeps at most `events_max` events per shard, for at most `kept_for`.
     pub(crate) fn new(events_max: usize, kept_for: Millis) -> Feed {
@@ -93,7 +92,7 @@ impl Feed {
 
     /// Stores the events among the signals of the state machine.
     pub(crate) fn take(&self, signals: &[Signal]) {
-        let mut rings = self.rings();
+        let mut rings = self.rings.lock();
         let mut has_grown = false;
         for signal in signals {
             match signal {
@@ -129,21 +128,17 @@ impl Feed {
 
     /// The events after a position. `None` if this node has not applied an entry of the shard yet.
     pub(crate) fn behind(&self, shard: ShardId, event: At) -> Option<Behind> {
-        self.rings().get(&shard).map(|ring| ring.after(event))
+        self.rings.lock().get(&shard).map(|ring| ring.after(event))
     }
 
     /// The position after which the events of a shard are complete. `None` if this node has not applied an entry of the shard yet.
     pub(crate) fn oldest(&self, shard: ShardId) -> Option<At> {
-        self.rings().get(&shard).map(|ring| ring.forgotten)
+        self.rings.lock().get(&shard).map(|ring| ring.forgotten)
     }
 
     /// The position of the last event of a shard. `None` if this node has not applied an entry of the shard yet.
     pub(crate) fn last(&self, shard: ShardId) -> Option<At> {
-        self.rings().get(&shard).map(Ring::last)
-    }
-
-    fn rings(&self) -> MutexGuard<'_, BTreeMap<ShardId, Ring>> {
-        self.rings.lock().expect(NEVER_POISONED)
+        self.rings.lock().get(&shard).map(Ring::last)
     }
 }
 

@@ -4,9 +4,9 @@
 //! The latest lines of level info and above are kept for later requests. More verbose lines are formatted only while a client follows them.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -51,19 +51,15 @@ pub fn log_lines() -> &'static LogLines {
 }
 
 impl LogLines {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Watchers> {
-        self.0.lock().expect("no thread panics while it holds this lock")
-    }
-
     /// The most verbose level that is needed: info, or the level of the most verbose watcher.
     pub fn level(&self) -> LevelFilter {
-        let finest = self.lock().all.iter().map(|watcher| watcher.level).max();
+        let finest = self.0.lock().all.iter().map(|watcher| watcher.level).max();
         LevelFilter::from_level(finest.unwrap_or(Level::INFO).max(Level::INFO))
     }
 
     /// Stores a line, and sends it to the watchers of its level.
     pub fn put(&self, level: Level, line: &str) {
-        let mut lines = self.lock();
+        let mut lines = self.0.lock();
         if level <= Level::INFO {
             lines.keep(line);
         }
@@ -76,14 +72,14 @@ impl LogLines {
 
     /// The kept lines, oldest first, each followed by a newline.
     pub(crate) fn kept(&self) -> Vec<u8> {
-        self.lock().kept.iter().flat_map(|line| [line.as_bytes(), b"\n"]).flatten().copied().collect()
+        self.0.lock().kept.iter().flat_map(|line| [line.as_bytes(), b"\n"]).flatten().copied().collect()
     }
 
     /// Subscribes to new lines of this level and above.
     pub(crate) fn watch(&self, level: Level) -> Watching {
         let (lines, receiver) = channel(LINES_MAX);
         let lost = std::sync::Arc::new(AtomicU64::new(0));
-        let mut watchers = self.lock();
+        let mut watchers = self.0.lock();
         watchers.next += 1;
         let number = watchers.next;
         watchers.all.push(Watcher { number, level, lines, lost: lost.clone() });
@@ -114,7 +110,7 @@ impl Watching {
 
 impl Drop for Watching {
     fn drop(&mut self) {
-        LINES.lock().all.retain(|watcher| watcher.number != self.number);
+        LINES.0.lock().all.retain(|watcher| watcher.number != self.number);
         tracing::callsite::rebuild_interest_cache();
     }
 }

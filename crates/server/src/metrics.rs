@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::Millis;
 use cluster::view::{Contact, Inspection};
 use cluster::{AlarmKind, Handle, Histogram, Role};
+use parking_lot::Mutex;
 use queue::outcome::QueueStats;
 use queue::{QueueMachine, Signal, State};
 
@@ -70,7 +71,7 @@ impl Metrics {
 
     /// Updates the metrics from the signals of applied entries.
     pub fn observe(&self, signals: &mut Vec<Signal>) {
-        let mut commands = self.commands.lock().expect("no thread panics while it holds this lock");
+        let mut commands = self.commands.lock();
         for signal in signals.drain(..) {
             match signal {
                 Signal::Created { tenant, command } => self.counts(&mut commands, tenant, command).created += 1,
@@ -141,7 +142,7 @@ impl Metrics {
     }
 
     fn render_commands(&self, out: &mut String) {
-        let commands = self.commands.lock().expect("no thread panics while it holds this lock");
+        let commands = self.commands.lock();
         let mut counter = |family: &Family, value: &dyn Fn(&Counts) -> u64| {
             head(out, family);
             for (queue, counts) in commands.iter() {

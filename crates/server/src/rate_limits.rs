@@ -4,12 +4,12 @@
 //! three nodes can make up to three times as many requests.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use api::problem::RateLimit;
 use api::{Code, Problem};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 /// Maximum number of buckets for each limit. Beyond it, new clients share one.
@@ -183,7 +183,7 @@ impl Buckets {
     }
 
     fn take(&self, client: Client, now: Instant) -> Result<(), RetryAfter> {
-        let mut known = self.known.lock().expect("no thread panics while it holds this lock");
+        let mut known = self.known.lock();
         if known.buckets.len() >= known.sweep_at {
             known.buckets.retain(|_, bucket| bucket.full_at > now && now - bucket.used_at < IDLE);
             known.sweep_at = (2 * known.buckets.len()).clamp(SWEEP_MIN, BUCKETS_MAX);
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn the_number_of_buckets_is_limited() {
         let (buckets, start) = limit(1, 1);
-        let count = || buckets.known.lock().expect("it is free").buckets.len();
+        let count = || buckets.known.lock().buckets.len();
         let take = |client: usize, later: Duration| buckets.take(Client::of(&client.to_string()), start + later);
         for client in 0..BUCKETS_MAX {
             assert_eq!(take(client, Duration::ZERO), Ok(()));

@@ -5,11 +5,12 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use cluster::{AlarmKind, Handle};
+use parking_lot::{Mutex, RwLock};
 use queue::QueueMachine;
 use tls::{Facts, PeerPem, PeerTls, ServerTls, Unusable};
 
@@ -119,7 +120,7 @@ impl Reload {
     /// # Errors
     /// A message for each item that could not be reloaded. The others are reloaded.
     pub fn now(&self) -> Result<Vec<&'static str>, Vec<String>> {
-        let mut seen = self.seen.lock().expect("no thread panics while it holds this lock");
+        let mut seen = self.seen.lock();
         *seen = self.files.state();
         let read = self.files.reload();
         let also = self.also.get().map(|(what, read)| (*what, read()));
@@ -156,7 +157,7 @@ impl Reload {
 
     /// Reloads the files if one of them has changed.
     fn look(&self) {
-        let has_changed = *self.seen.lock().expect("no thread panics while it holds this lock") != self.files.state();
+        let has_changed = *self.seen.lock() != self.files.state();
         if has_changed {
             // `now` has logged the error.
             let _ = self.now();
@@ -238,7 +239,7 @@ impl TokensFile {
 
     fn reload(&self) -> Result<(), String> {
         let next = read_tokens(&self.path)?;
-        *self.tokens.write().expect("no thread panics while it holds this lock") = next;
+        *self.tokens.write() = next;
         Ok(())
     }
 }

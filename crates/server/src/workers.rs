@@ -2,9 +2,10 @@
 //! leases, and only their names. Health reports tell the other members, so that every node can list all workers.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use cluster::NOTES_BYTES_MAX;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::live::now;
@@ -95,14 +96,14 @@ impl Workers {
 
     /// The workers of a tenant.
     pub(crate) fn of(&self, tenant: &str) -> OfTenant {
-        let (all, now) = (self.all(), now());
+        let (all, now) = (self.0.lock(), now());
         let listed = all.get(tenant).into_iter().flatten().filter(|(_, worker)| worker.is_listed(now));
         listed.map(|(name, worker)| (name.to_string(), worker.clone())).collect()
     }
 
     /// The workers with the latest requests, as a health report contains them.
     pub(crate) fn notes(&self) -> Vec<u8> {
-        let (all, now) = (self.all(), now());
+        let (all, now) = (self.0.lock(), now());
         let workers = all
             .iter()
             .flat_map(|(tenant, workers)| workers.iter().map(move |(name, worker)| (&**tenant, &**name, worker)));
@@ -121,7 +122,7 @@ impl Workers {
     }
 
     fn update(&self, tenant: &Arc<str>, name: &Arc<str>, change: impl FnOnce(&mut Worker)) {
-        let mut all = self.all();
+        let mut all = self.0.lock();
         if let Some(worker) = all.get_mut(tenant).and_then(|workers| workers.get_mut(name)) {
             return change(worker);
         }
@@ -129,10 +130,6 @@ impl Workers {
             forget(&mut all);
         }
         change(all.entry(tenant.clone()).or_default().entry(name.clone()).or_default());
-    }
-
-    fn all(&self) -> MutexGuard<'_, HashMap<Arc<str>, HashMap<Arc<str>, Worker>>> {
-        self.0.lock().expect("no thread panics while it holds this lock")
     }
 }
 

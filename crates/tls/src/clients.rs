@@ -1,8 +1,9 @@
 //! TLS connections between clients and servers. The server can require a client certificate.
 
 use std::io::{Error, ErrorKind};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::ServerName;
@@ -46,12 +47,12 @@ impl ServerTls {
     /// As [`ServerTls::new`]. The previous configuration stays in use.
     pub fn replace(&self, certificate: &[u8], key: &[u8], authorities: Option<&[u8]>) -> Result<(), Unusable> {
         let next = Arc::new(Current::new(certificate, key, authorities)?);
-        *self.current.write().expect("nothing panics while it holds this lock") = next;
+        *self.current.write() = next;
         Ok(())
     }
 
     fn current(&self) -> Arc<Current> {
-        self.current.read().expect("nothing panics while it holds this lock").clone()
+        self.current.read().clone()
     }
 
     /// Returns the properties of the server's certificate.

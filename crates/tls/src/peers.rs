@@ -1,8 +1,9 @@
 //! TLS connections between members. Both sides show a certificate signed by the cluster's certificate authority.
 
 use std::io::{Error, ErrorKind};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -62,12 +63,12 @@ impl PeerTls {
     /// As [`PeerTls::new`]. The previous configuration stays in use.
     pub fn replace(&self, pem: PeerPem<'_>) -> Result<(), Unusable> {
         let next = Arc::new(Current::new(pem)?);
-        *self.current.write().expect("nothing panics while it holds this lock") = next;
+        *self.current.write() = next;
         Ok(())
     }
 
     fn current(&self) -> Arc<Current> {
-        self.current.read().expect("nothing panics while it holds this lock").clone()
+        self.current.read().clone()
     }
 
     /// Returns the properties of the member's own certificate.

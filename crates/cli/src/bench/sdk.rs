@@ -1,11 +1,12 @@
 //! Runs the workload through the SDK: a producer creates tasks at the rate at which a worker completes them.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
 use client::{Client, Failure, Job, NewTask};
+use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -43,7 +44,7 @@ pub(super) async fn one_thread(shared: &Arc<Measurement>, number: u32) -> Result
     let (freed, noted, counting) = (room.clone(), done.clone(), shared.clone());
     let worker = working.worker().slots(slots).handle(&command, move |_: IgnoredAny, job: Job| {
         if !counting.args.no_verify {
-            noted.lock().expect("nothing panics while it holds this lock").push(job.task().id.clone());
+            noted.lock().push(job.task().id.clone());
         }
         counting.requests.fetch_add(3, Ordering::Relaxed);
         freed.add_permits(1);
@@ -77,6 +78,6 @@ pub(super) async fn one_thread(shared: &Arc<Measurement>, number: u32) -> Result
     log.cycles = summary.completed;
     log.errors = summary.failed + summary.retried + summary.lost;
     created.iter().for_each(|id| log.ledger.created(id));
-    done.lock().expect("nothing panics while it holds this lock").iter().for_each(|id| log.ledger.completed(id));
+    done.lock().iter().for_each(|id| log.ledger.completed(id));
     Ok(log)
 }

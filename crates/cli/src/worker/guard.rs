@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{ChildStdin, Command, ExitCode, Stdio};
-use std::sync::Mutex;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 
 /// The worker's end of the pipe. `None` if the guard process could not be started.
 pub(super) struct Guard(Option<Mutex<ChildStdin>>);
@@ -39,7 +39,7 @@ impl Guard {
     fn write(&self, line: &str) {
         if let Some(pipe) = &self.0 {
             // The worker also runs without a guard.
-            let _ = pipe.lock().expect("nothing panics while it holds this lock").write_all(line.as_bytes());
+            let _ = pipe.lock().write_all(line.as_bytes());
         }
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::connection::ANSWER_BYTES_MAX;
-use crate::streams::lock;
+use crate::lock::lock;
 
 /// A gRPC service of the server: its messages, and how replies belong to requests.
 pub(crate) trait Service: Sized + Send + 'static {

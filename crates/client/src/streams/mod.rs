@@ -10,12 +10,13 @@ mod line;
 mod producing;
 mod working;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::lock::lock;
 pub(crate) use line::{Line, Service};
 pub(crate) use producing::Producing;
 pub(crate) use working::Working;
@@ -85,8 +86,4 @@ impl<S: Service> Stream<S> {
             _ => None,
         }
     }
-}
-
-pub(crate) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().expect("nothing panics while it holds this lock")
 }

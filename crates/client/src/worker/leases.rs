@@ -14,6 +14,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tracing::warn;
 
 use crate::error::Error;
+use crate::lock::lock;
 use crate::routes::Extended;
 use crate::streams::{Line, Working};
 use crate::task::Task;
@@ -56,7 +57,7 @@ impl Leases {
     pub(super) fn hold(&self, task: Arc<Task>, received: Instant, stop: Arc<Signal>) -> u64 {
         let lease =
             Lease { length: Duration::from_millis(task.lease_ms), task, since: received, is_asking: false, stop };
-        let mut held = self.held();
+        let mut held = lock(&self.held);
         held.next += 1;
         let key = held.next;
         held.leases.insert(key, lease);
@@ -65,17 +66,17 @@ impl Leases {
 
     /// Stops extending the lease `key`.
     pub(super) fn forget(&self, key: u64) {
-        self.held().leases.remove(&key);
+        lock(&self.held).leases.remove(&key);
     }
 
     pub(super) fn count(&self) -> usize {
-        self.held().leases.len()
+        lock(&self.held).leases.len()
     }
 
     /// Returns up to `most` leases to extend now. Notifies the handlers of expired leases.
     fn due(&self, now: Instant, most: usize) -> Vec<(u64, Lease)> {
         let mut due = Vec::new();
-        for (key, lease) in &mut self.held().leases {
+        for (key, lease) in &mut lock(&self.held).leases {
             let age = now.saturating_duration_since(lease.since);
             if age >= lease.length.mul_f64(0.9) {
                 lose(lease, "the worker could not extend it in time");
@@ -88,7 +89,7 @@ impl Leases {
     }
 
     fn answered(&self, key: u64, sent: Instant, answer: Result<Extended, Error>) {
-        let mut held = self.held();
+        let mut held = lock(&self.held);
         // The task may have ended in the meantime.
         let Some(lease) = held.leases.get_mut(&key) else { return };
         lease.is_asking = false;
@@ -104,10 +105,6 @@ impl Leases {
             // The next check retries until the lease expires.
             Err(_) => {}
         }
-    }
-
-    fn held(&self) -> std::sync::MutexGuard<'_, Held> {
-        self.held.lock().expect("nothing panics while it holds this lock")
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use tokio::sync::Notify;
 
-use crate::streams::lock;
+use crate::lock::lock;
 
 /// The reason why a handler should stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

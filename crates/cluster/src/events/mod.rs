@@ -27,6 +27,7 @@ use std::sync::mpsc::{SyncSender, TrySendError};
 use std::time::{Instant, SystemTime};
 
 use base::{Incarnation, Mono, ShardId, Term};
+use parking_lot::Mutex;
 use replica::Role;
 use replica::forming::ClusterId;
 use tokio::sync::watch;
@@ -34,7 +35,6 @@ use tokio::sync::watch;
 use crate::events::reminders::Repeats;
 pub use crate::events::value::Value;
 use crate::http::values::value_json;
-use crate::lock::Lock;
 
 /// Maximum number of events that wait to be written to the file. Further events are only counted.
 const UNWRITTEN_MAX: usize = 1_024;
@@ -231,7 +231,7 @@ pub(crate) struct Who {
 pub(crate) struct Events {
     who: Who,
     pub(crate) hlc: Hlc,
-    ring: Lock<Ring>,
+    ring: Mutex<Ring>,
     /// Maximum number of events to keep.
     max: usize,
     /// Sequence number of the last event. Streams subscribe to it.
@@ -281,7 +281,7 @@ impl Events {
         let hlc = Hlc::default();
         hlc.0.store(kept.iter().map(|event| event.hlc).max().unwrap_or_default(), Ordering::Relaxed);
         let kept = kept.into_iter().map(Arc::new).collect();
-        let ring = Lock::new(Ring { next_seq, kept, ..Ring::default() });
+        let ring = Mutex::new(Ring { next_seq, kept, ..Ring::default() });
         let (last, lost, started) = (watch::Sender::new(next_seq - 1), AtomicU64::new(0), Instant::now());
         Events { who, hlc, ring, max, last, lost, started }
     }
@@ -289,27 +289,23 @@ impl Events {
     /// Opens the queue from which [`file`] takes the events that it writes to the file.
     pub(crate) fn to_file(&self) -> std::sync::mpsc::Receiver<Arc<Event>> {
         let (sender, receiver) = std::sync::mpsc::sync_channel(UNWRITTEN_MAX);
-        self.lock().file = Some(sender);
+        self.ring.lock().file = Some(sender);
         receiver
     }
 
     /// Closes the queue of the file. The thread that writes the file then ends.
     pub(crate) fn close(&self) {
-        self.lock().file = None;
+        self.ring.lock().file = None;
     }
 
     pub(crate) fn joined(&self, cluster: ClusterId) {
-        self.lock().cluster = Some(cluster);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Ring> {
-        self.ring.lock()
+        self.ring.lock().cluster = Some(cluster);
     }
 
     /// Stamps an event, logs it and, if `kept` is set, keeps it. Never waits for the disk.
     pub(crate) fn tell(&self, mut draft: Draft) {
         let at_micros = wall_micros();
-        let mut ring = self.lock();
+        let mut ring = self.ring.lock();
         if let Some(subject) = draft.repeats.take() {
             let now = Mono(self.started.elapsed().as_millis() as u64);
             let seq = if draft.kept { ring.next_seq } else { 0 };
@@ -356,7 +352,7 @@ impl Events {
 
     /// Returns the last `max` events after `seq` that match `wanted`, oldest first.
     pub(crate) fn after(&self, seq: u64, max: usize, wanted: impl Fn(&Event) -> bool) -> Vec<Arc<Event>> {
-        let ring = self.lock();
+        let ring = self.ring.lock();
         let newest = ring.kept.iter().rev().take_while(|event| event.seq > seq);
         let mut found: Vec<Arc<Event>> = newest.filter(|event| wanted(event)).take(max).cloned().collect();
         drop(ring);
@@ -366,7 +362,7 @@ impl Events {
 
     /// Returns the events after the reading `after` of the hybrid logical clock, oldest first.
     pub(crate) fn later(&self, after: u64) -> Vec<Arc<Event>> {
-        let ring = self.lock();
+        let ring = self.ring.lock();
         // The lock guarantees that the readings in the ring increase.
         let mut found: Vec<Arc<Event>> =
             ring.kept.iter().rev().take_while(|event| event.hlc > after).cloned().collect();

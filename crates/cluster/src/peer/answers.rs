@@ -5,16 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::ShardId;
 use base::machine::StateMachine;
+use parking_lot::Mutex;
 use replica::Reply;
 use tokio::sync::Notify;
 
-use crate::lock::Lock;
-
 /// The answers that go back on one connection.
 pub(crate) struct Answers<S: StateMachine> {
-    waiting: Lock<Vec<(u64, Reply<S>)>>,
+    waiting: Mutex<Vec<(u64, Reply<S>)>>,
     /// Claims that wait for a task, by request number: the shard, and the id of the wait there.
-    parked: Lock<BTreeMap<u64, (ShardId, u64)>>,
+    parked: Mutex<BTreeMap<u64, (ShardId, u64)>>,
     pub(crate) wake: Notify,
     closed: AtomicBool,
 }
@@ -22,8 +21,8 @@ pub(crate) struct Answers<S: StateMachine> {
 impl<S: StateMachine> Answers<S> {
     pub(crate) fn new() -> Answers<S> {
         Answers {
-            waiting: Lock::new(Vec::new()),
-            parked: Lock::new(BTreeMap::new()),
+            waiting: Mutex::new(Vec::new()),
+            parked: Mutex::new(BTreeMap::new()),
             wake: Notify::new(),
             closed: AtomicBool::new(false),
         }

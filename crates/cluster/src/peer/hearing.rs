@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use replica::forming::{Greeting, Proposal};
 use tokio::sync::mpsc;
 
-use crate::lock::Lock;
 use crate::status::Cluster;
 
 /// Interval between greetings while the node has no cluster.
@@ -32,7 +32,7 @@ pub(crate) enum Heard {
 
 /// The channel to the task that founds or joins a cluster; closed once the node belongs to one.
 #[derive(Default)]
-pub(crate) struct Hearing(Lock<Option<mpsc::UnboundedSender<Heard>>>);
+pub(crate) struct Hearing(Mutex<Option<mpsc::UnboundedSender<Heard>>>);
 
 impl Hearing {
     /// Passes a message to that task.

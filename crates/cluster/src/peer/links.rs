@@ -2,8 +2,8 @@
 //! task of the peers' thread writes the rest.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use base::codec::Malformed;
 use base::machine::StateMachine;
 use base::{Millis, Mono, ShardId};
 use bytes::Bytes;
+use parking_lot::Mutex;
+use parking_lot::MutexGuard;
 use replica::transfer::Receipt;
 use replica::whereabouts::Whereabouts;
 use replica::{Member, Message, Operations, Unavailable};
@@ -19,7 +21,6 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::actions::{Action, Actor, Done, Refused, decode_outcome};
-use crate::lock::Lock;
 use crate::peer::outgoing::{Outbox, Writing};
 use crate::peer::requests::{Waiting, What};
 use crate::peer::stream::Sink;
@@ -54,14 +55,14 @@ struct Pending<S: StateMachine> {
 /// The queue to one member.
 pub(crate) struct Link<S: StateMachine> {
     pub(crate) id: u64,
-    outbox: Lock<Outbox>,
+    outbox: Mutex<Outbox>,
     /// The socket; `None` without a connection.
-    writing: Lock<Option<Writing>>,
-    pending: Lock<BTreeMap<u64, Pending<S>>>,
+    writing: Mutex<Option<Writing>>,
+    pending: Mutex<BTreeMap<u64, Pending<S>>>,
     /// Where receipts of running snapshot transfers go, by shard.
-    transfers: Lock<BTreeMap<ShardId, UnboundedSender<Receipt>>>,
+    transfers: Mutex<BTreeMap<ShardId, UnboundedSender<Receipt>>>,
     /// Requests to the member that wait for answers.
-    waiting: Lock<Waiting>,
+    waiting: Mutex<Waiting>,
     pub(crate) wake: Notify,
     /// Notified when the member connects to this node or another address of it becomes known: it is dialled at once.
     pub(crate) called: Notify,
@@ -78,18 +79,18 @@ pub(crate) struct Link<S: StateMachine> {
     /// The member's record; `None` stops dialling it.
     pub(crate) target: watch::Sender<Option<Member>>,
     /// The addresses at which the member may answer.
-    whereabouts: Lock<Whereabouts>,
+    whereabouts: Mutex<Whereabouts>,
 }
 
 impl<S: StateMachine> Link<S> {
     pub(crate) fn new(member: Member) -> Link<S> {
         Link {
             id: member.id,
-            outbox: Lock::default(),
-            writing: Lock::new(None),
-            pending: Lock::new(BTreeMap::new()),
-            transfers: Lock::new(BTreeMap::new()),
-            waiting: Lock::default(),
+            outbox: Mutex::default(),
+            writing: Mutex::new(None),
+            pending: Mutex::new(BTreeMap::new()),
+            transfers: Mutex::new(BTreeMap::new()),
+            waiting: Mutex::default(),
             wake: Notify::new(),
             called: Notify::new(),
             up: AtomicBool::new(false),
@@ -99,7 +100,7 @@ impl<S: StateMachine> Link<S> {
             answered: AtomicU64::new(0),
             rtt: AtomicU64::new(0),
             target: watch::Sender::new(Some(member)),
-            whereabouts: Lock::default(),
+            whereabouts: Mutex::default(),
         }
     }
 
@@ -399,14 +400,14 @@ impl<S: StateMachine> Link<S> {
 
 /// The links of a node, by member id.
 pub(crate) struct Links<S: StateMachine> {
-    by_id: Lock<BTreeMap<u64, Arc<Link<S>>>>,
+    by_id: Mutex<BTreeMap<u64, Arc<Link<S>>>>,
     /// Notified when links are added or removed.
     pub(crate) changed: Notify,
 }
 
 impl<S: StateMachine> Default for Links<S> {
     fn default() -> Self {
-        Links { by_id: Lock::new(BTreeMap::new()), changed: Notify::new() }
+        Links { by_id: Mutex::new(BTreeMap::new()), changed: Notify::new() }
     }
 }
 

@@ -12,6 +12,7 @@ use base::codec::{Malformed, Reader, Write};
 use base::machine::StateMachine;
 use base::{Millis, ShardId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use replica::transfer::Receipt;
 use replica::{Event, Message, Operations, Reply, Unavailable, Wait};
 use tokio::net::TcpListener;
@@ -21,7 +22,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::events::{Draft, Events, Level};
 use crate::health::Report;
-use crate::lock::Lock;
 use crate::peer::admission::{Asked, admit};
 use crate::peer::answers::Answers;
 use crate::peer::dialling::SILENCE_MAX;
@@ -90,7 +90,7 @@ fn tell_refused(refusal: &Refusal, from: IpAddr, events: &Events) {
 
 /// Connections that have not finished their handshake, by the address that they come from.
 #[derive(Default)]
-struct Unfinished(Lock<BTreeMap<IpAddr, usize>>);
+struct Unfinished(Mutex<BTreeMap<IpAddr, usize>>);
 
 /// A slot in [`Unfinished`], released on drop.
 struct Place {

@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use base::{Index, ShardId};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use replica::transfer::Receipt;
 use storage::StorageError;
 use storage::checkpoint::{Outgoing, Snapshots};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
-use crate::lock::Lock;
-
 /// Copies of checkpoints. A copy made for one member is reused for another one, or after a broken connection.
 #[derive(Default)]
-pub(crate) struct Sending(Lock<BTreeMap<ShardId, Arc<Outgoing>>>);
+pub(crate) struct Sending(Mutex<BTreeMap<ShardId, Arc<Outgoing>>>);
 
 impl Sending {
     /// A copy of the shard's checkpoint that the log, which starts at `first`, continues.

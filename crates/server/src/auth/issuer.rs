@@ -8,11 +8,12 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use base::Millis;
 use hyper::Uri;
+use parking_lot::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
 
@@ -42,8 +43,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Maximum of `clockSkew`.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(600);
-
-const FREE: &str = "no thread panics while it holds this lock";
 
 /// The configuration of a `jwks` provider.
 #[derive(serde::Deserialize)]
@@ -172,13 +171,13 @@ impl Issuer {
         let keys = self.keys().ok_or(Wrong::Other("the issuer's keys are not available"))?;
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |now| now.as_secs());
         let digest = Sha256::digest(token.as_bytes()).into();
-        if let Some(known) = keys.verified.lock().expect(FREE).get(&digest).filter(|known| now < known.until) {
+        if let Some(known) = keys.verified.lock().get(&digest).filter(|known| now < known.until) {
             return Ok(read(&known.accepted));
         }
         let verified = jwt::verify(token, &self.expected, &keys.keys, now)?;
         let accepted = Accepted::of(&verified.claims, &self.rules);
         let result = read(&accepted);
-        let mut remembered = keys.verified.lock().expect(FREE);
+        let mut remembered = keys.verified.lock();
         if remembered.len() >= TOKENS_MAX {
             remembered.clear();
         }
@@ -211,7 +210,7 @@ impl Issuer {
 
     /// Whether a fetch is running, or can run now because of an unknown key.
     fn begins_fetch(&self, now: Instant) -> bool {
-        let mut fetches = self.fetches.lock().expect(FREE);
+        let mut fetches = self.fetches.lock();
         if !fetches.is_running && fetches.asked.is_none_or(|asked| now - asked >= ASK) {
             (fetches.is_running, fetches.asked) = (true, Some(now));
             self.wanted.notify_one();
@@ -225,13 +224,13 @@ impl Issuer {
     }
 
     fn keys_at(&self, now: Instant) -> Option<Arc<Keys>> {
-        let keys = self.keys.read().expect(FREE);
+        let keys = self.keys.read();
         keys.as_ref().filter(|keys| now.saturating_duration_since(keys.since) < LAST_GOOD).cloned()
     }
 
     /// Fetches the keys once, and then waits until they are needed again.
     pub(super) async fn fetch(&self) {
-        self.fetches.lock().expect(FREE).is_running = true;
+        self.fetches.lock().is_running = true;
         let begun = Instant::now();
         let fetched = tokio::time::timeout(self.timeout, fetch::get(&self.url, SET_BYTES_MAX)).await;
         let fetched = fetched.unwrap_or_else(|_| Err(format!("no complete response within {:?}", self.timeout)));
@@ -239,7 +238,7 @@ impl Issuer {
     }
 
     fn on_fetched(&self, fetched: Result<Vec<Key>, String>, begun: Instant) {
-        let mut fetches = self.fetches.lock().expect(FREE);
+        let mut fetches = self.fetches.lock();
         fetches.is_running = false;
         match fetched {
             Ok(keys) => {
@@ -247,7 +246,7 @@ impl Issuer {
                     tracing::info!(event = "auth.keys_fetched", issuer = %self.expected.issuer, "the key server answers again");
                 }
                 let keys = Keys { keys, since: begun, verified: Mutex::default() };
-                *self.keys.write().expect(FREE) = Some(Arc::new(keys));
+                *self.keys.write() = Some(Arc::new(keys));
             }
             Err(why) => {
                 fetches.failures = fetches.failures.saturating_add(1);
@@ -269,12 +268,12 @@ impl Issuer {
     }
 
     fn pause(&self) -> Duration {
-        if self.fetches.lock().expect(FREE).failures > 0 { RETRY } else { REFRESH }
+        if self.fetches.lock().failures > 0 { RETRY } else { REFRESH }
     }
 
     /// The text of the alarm while the key server is away.
     pub(super) fn alarm(&self) -> Option<String> {
-        let fetches = self.fetches.lock().expect(FREE);
+        let fetches = self.fetches.lock();
         let (issuer, why) = (&self.expected.issuer, &fetches.failure);
         (fetches.failures > 0).then(|| match self.keys() {
             Some(keys) => {

@@ -15,10 +15,11 @@ mod throttle;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use api::{Code, Problem};
 use data_encoding::BASE64;
+use parking_lot::RwLock;
 use queue::search::ALL_TENANTS;
 use sha2::{Digest, Sha256};
 
@@ -327,7 +328,7 @@ impl Authenticator {
     fn role_of(&self, token: &str) -> Option<Arc<Principal>> {
         let roles = self.settings.roles.as_ref()?;
         let digest = Sha256::digest(token.as_bytes()).into();
-        roles.read().expect("no thread panics while it holds this lock").find(&digest)
+        roles.read().find(&digest)
     }
 
     fn with_role(

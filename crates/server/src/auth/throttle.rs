@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Number of refused tokens within a minute that blocks an address.
 const REFUSALS_MAX: u32 = 50;
@@ -44,7 +45,7 @@ impl Throttle {
         if self.known.load(Ordering::Relaxed) == 0 {
             return false;
         }
-        let mut addresses = self.addresses.lock().expect("no thread panics while it holds this lock");
+        let mut addresses = self.addresses.lock();
         let Some(address) = addresses.get(&from) else { return false };
         if address.since.elapsed() >= MINUTE {
             addresses.remove(&from);
@@ -57,7 +58,7 @@ impl Throttle {
     /// Counts a refused token. Logs the reason for the first one of an address, and then at doubling counts.
     pub(crate) fn on_refused(&self, from: IpAddr, why: impl FnOnce() -> String) {
         let now = Instant::now();
-        let mut addresses = self.addresses.lock().expect("no thread panics while it holds this lock");
+        let mut addresses = self.addresses.lock();
         let address = addresses.entry(from).or_insert(Address { since: now, refusals: 0 });
         if now - address.since >= MINUTE {
             *address = Address { since: now, refusals: 0 };
@@ -150,6 +151,6 @@ mod tests {
         for number in 0..ADDRESSES_MAX as u32 + 100 {
             throttle.on_refused(IpAddr::V4(number.into()), String::new);
         }
-        assert_eq!(throttle.addresses.lock().expect("it is free").len(), ADDRESSES_MAX);
+        assert_eq!(throttle.addresses.lock().len(), ADDRESSES_MAX);
     }
 }

@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use hyper::HeaderMap;
 use hyper::body::{Body as _, Frame, Incoming};
+use parking_lot::Mutex;
 use proto::Frames;
 
 use crate::grpc::status::{Kind, Status};
@@ -86,15 +87,13 @@ pub(super) struct Replies(Arc<Mutex<VecDeque<Piece>>>);
 impl Replies {
     /// Appends complete messages.
     pub(super) fn send(&self, messages: impl Into<Piece>) {
-        self.0.lock().expect(FREE).push_back(messages.into());
+        self.0.lock().push_back(messages.into());
     }
 
     fn take(&self) -> Option<Piece> {
-        self.0.lock().expect(FREE).pop_front()
+        self.0.lock().pop_front()
     }
 }
-
-const FREE: &str = "nothing panics while it holds this lock";
 
 /// A running service, as the body of its response.
 pub(crate) struct Exchange {

@@ -2,12 +2,13 @@
 //! has the requests of other routes that were refused because a token lacks a right.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{Code, Problem};
 use cluster::AdminAction;
 use hyper::http::request::Parts;
+use parking_lot::Mutex;
 
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Outcome};
@@ -28,7 +29,7 @@ pub(crate) struct Refusals(Mutex<Option<(Instant, HashMap<(Arc<str>, usize), u64
 impl Refusals {
     /// Counts a refusal. Returns the count if it must be recorded: the first one, and then at doubling counts.
     fn count(&self, subject: &Arc<str>, route: usize, now: Instant) -> Option<u64> {
-        let mut counts = self.0.lock().expect("no thread panics while it holds this lock");
+        let mut counts = self.0.lock();
         let (_, counts) = match &mut *counts {
             Some(known) if now - known.0 < PERIOD => known,
             old => old.insert((now, HashMap::new())),

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -17,6 +16,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper::service::service_fn;
 use hyper::{Request, server};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::grpc;
@@ -107,8 +107,6 @@ pub(crate) struct Connections {
     clock: Arc<AtomicU64>,
 }
 
-const FREE: &str = "nothing panics while it holds this lock";
-
 impl Connections {
     pub(crate) fn new() -> Connections {
         Connections {
@@ -129,7 +127,7 @@ impl Connections {
             tokio::time::sleep(look).await;
             let now = 1 + self.began.elapsed().as_millis() as u64;
             self.clock.store(now, Ordering::Relaxed);
-            for connection in self.open.lock().expect(FREE).values() {
+            for connection in self.open.lock().values() {
                 let (doing, since) = connection.get();
                 let longest = match doing {
                     Doing::Idle => http.idle_timeout.0,
@@ -151,7 +149,7 @@ impl Connections {
     pub(crate) async fn close_all(&self) {
         loop {
             {
-                let open = self.open.lock().expect(FREE);
+                let open = self.open.lock();
                 if open.is_empty() {
                     return;
                 }
@@ -174,7 +172,7 @@ impl Connections {
         });
         watched.set(Doing::Idle);
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        self.open.lock().expect(FREE).insert(number, watched.clone());
+        self.open.lock().insert(number, watched.clone());
         (number, watched)
     }
 }
@@ -233,7 +231,7 @@ pub(crate) async fn serve_connection(accepted: Accepted, edge: Arc<Edge>, connec
         () = speak => {}
         () = watched.close.given() => {}
     }
-    connections.open.lock().expect(FREE).remove(&number);
+    connections.open.lock().remove(&number);
 }
 
 /// Bytes that the parsers accept beyond `http.maxHeaderBytes`, so that `check_head` can refuse the request with an explanation.

@@ -296,7 +296,7 @@ fn event_without_id(name: &str, data: &[u8]) -> Vec<u8> {
 }
 
 /// The dashboards by token.
-pub(crate) type Open = std::sync::Mutex<BTreeMap<Arc<str>, usize>>;
+pub(crate) type Open = parking_lot::Mutex<BTreeMap<Arc<str>, usize>>;
 
 /// A place among the streams with the same token, until it is dropped.
 struct Held {
@@ -304,11 +304,9 @@ struct Held {
     who: Arc<str>,
 }
 
-const NEVER_POISONED: &str = "no thread panics while it holds this lock";
-
 impl Held {
     fn new(shared: &Arc<Services>, who: &str) -> Outcome<Held> {
-        let mut open = shared.open_dashboards.lock().expect(NEVER_POISONED);
+        let mut open = shared.open_dashboards.lock();
         let who: Arc<str> = who.into();
         let count = open.entry(who.clone()).or_default();
         if *count >= STREAMS_PER_TOKEN_MAX && !shared.auth.is_open() {
@@ -323,7 +321,7 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let mut open = self.shared.open_dashboards.lock().expect(NEVER_POISONED);
+        let mut open = self.shared.open_dashboards.lock();
         if let Some(count) = open.get_mut(&self.who) {
             *count -= 1;
             if *count == 0 {

@@ -1,10 +1,10 @@
 //! Counts HTTP requests by route and status, and measures their duration.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use cluster::Histogram;
+use parking_lot::Mutex;
 
 use crate::families;
 use crate::http::routes::ALL;
@@ -29,7 +29,7 @@ impl Traffic {
     /// Counts a request. `row`: its row in the table of routes, if a route has its path and method.
     pub(crate) fn record(&self, row: Option<usize>, status: u16, took: Duration) {
         let route = &self.0[row.unwrap_or(ALL.len())];
-        *route.statuses.lock().expect("nothing panics while it holds this lock").entry(status).or_default() += 1;
+        *route.statuses.lock().entry(status).or_default() += 1;
         route.time.record_duration(took);
     }
 
@@ -40,7 +40,7 @@ impl Traffic {
             names.zip(&self.0).filter(|(_, route)| route.time.totals().0 > 0).collect();
         head(out, &families::HTTP_REQUESTS);
         for ([path, method], route) in &routes {
-            for (status, count) in route.statuses.lock().expect("nothing panics while it holds this lock").iter() {
+            for (status, count) in route.statuses.lock().iter() {
                 line(out, &families::HTTP_REQUESTS, &[path, method, &status.to_string()], *count as f64);
             }
         }

@@ -1,10 +1,11 @@
 //! Counts the requests that wait on this node: in total, for each tenant, and for each queue.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use api::{Code, Problem};
+use parking_lot::Mutex;
 
 use crate::http::call::Outcome;
 
@@ -49,7 +50,7 @@ impl Waiting {
         all_max: usize,
         tenant_max: usize,
     ) -> Outcome<Place<'a>> {
-        let mut tenants = self.tenants.lock().expect("nothing panics while it holds this lock");
+        let mut tenants = self.tenants.lock();
         if self.all.load(Ordering::Relaxed) >= all_max {
             let problem =
                 Problem::new(Code::Overloaded, "this node has reached limits.waiters; retry without a wait time");
@@ -77,7 +78,7 @@ impl Waiting {
 
     /// Number of waiting claims that a task of this queue could serve.
     pub(crate) fn for_work_of(&self, tenant: &str, queue: &str) -> usize {
-        let tenants = self.tenants.lock().expect("nothing panics while it holds this lock");
+        let tenants = self.tenants.lock();
         tenants.get(tenant).map_or(0, |of| of.of_any_queue + of.by_queue.get(queue).copied().unwrap_or_default())
     }
 
@@ -89,7 +90,7 @@ impl Waiting {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        let mut tenants = self.waiting.tenants.lock().expect("nothing panics while it holds this lock");
+        let mut tenants = self.waiting.tenants.lock();
         self.waiting.all.fetch_sub(1, Ordering::Relaxed);
         let of_tenant = tenants.get_mut(&self.tenant).expect("a waiting request is counted");
         of_tenant.all -= 1;
@@ -132,6 +133,6 @@ mod tests {
         assert_eq!(code(&a), Ok(()));
         drop(third);
         assert_eq!(waiting.len(), 0);
-        assert!(waiting.tenants.lock().expect("it is free").is_empty());
+        assert!(waiting.tenants.lock().is_empty());
     }
 }

@@ -2,9 +2,10 @@
 //! of a histogram is at most a quarter longer than the one before.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base::{Millis, ShardId};
+use parking_lot::Mutex;
 use queue::Signal;
 
 /// Number of steps: 0 ms to 99 days.
@@ -95,12 +96,10 @@ pub(crate) struct Recent {
     last: usize,
 }
 
-const NEVER_POISONED: &str = "no thread panics while it holds this lock";
-
 impl Observed {
     /// Observes the signals of applied entries.
     pub(crate) fn observe(&self, signals: &[Signal]) {
-        let mut recent = self.0.lock().expect(NEVER_POISONED);
+        let mut recent = self.0.lock();
         for signal in signals {
             match signal {
                 Signal::Claimed { tenant, waited, .. } => recent.of(tenant).waited.record(*waited),
@@ -113,7 +112,7 @@ impl Observed {
 
     /// Returns what was observed since the previous call.
     pub(crate) fn take(&self) -> Recent {
-        std::mem::take(&mut self.0.lock().expect(NEVER_POISONED))
+        std::mem::take(&mut self.0.lock())
     }
 }
 

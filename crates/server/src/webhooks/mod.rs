@@ -14,8 +14,8 @@ mod signature;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,7 @@ use api::{Code, Problem};
 use base::{Millis, ShardId};
 use cluster::{Freshness, Stage};
 use hyper::HeaderMap;
+use parking_lot::{Mutex, RwLock};
 use queue::events::{self, Body, Told};
 use queue::id::shard_of;
 use queue::subscriptions::HOME;
@@ -52,8 +53,6 @@ const PAGE: usize = 500;
 
 /// Minimum time between two reads of all subscriptions.
 const REFRESH: Duration = Duration::from_secs(1);
-
-const NEVER_POISONED: &str = "no thread panics while it holds this lock";
 
 /// Settings of outgoing calls and subscriptions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,12 +134,12 @@ pub(crate) struct CallCounts {
 
 impl CallCounts {
     fn add(&self, kind: Kind, command: &Arc<str>, is_delivered: bool) {
-        *self.calls.lock().expect(NEVER_POISONED).entry((kind, command.clone(), is_delivered)).or_default() += 1;
+        *self.calls.lock().entry((kind, command.clone(), is_delivered)).or_default() += 1;
     }
 
     /// Returns the finished calls: kind, queue, outcome and number.
     pub(crate) fn calls(&self) -> Vec<(&'static str, Arc<str>, &'static str, u64)> {
-        let calls = self.calls.lock().expect(NEVER_POISONED);
+        let calls = self.calls.lock();
         let row = |((kind, command, is_delivered), count): (&(Kind, Arc<str>, bool), &u64)| {
             let kind = if *kind == Kind::TaskResult { "task_result" } else { "queue_ready" };
             (kind, command.clone(), if *is_delivered { "success" } else { "failure" }, *count)
@@ -150,7 +149,7 @@ impl CallCounts {
 
     /// Returns the number of subscriptions by queue.
     pub(crate) fn subscriptions(&self) -> BTreeMap<Arc<str>, u64> {
-        self.subscriptions.lock().expect(NEVER_POISONED).clone()
+        self.subscriptions.lock().clone()
     }
 }
 
@@ -186,20 +185,16 @@ impl Webhooks {
 
     /// The current settings.
     pub(crate) fn settings(&self) -> Arc<WebhookSettings> {
-        self.settings.read().expect(NEVER_POISONED).clone()
+        self.settings.read().clone()
     }
 
     /// Replaces the settings. Calls in progress keep the previous ones.
     pub(crate) fn set_settings(&self, settings: &WebhookSettings) {
-        let mut current = self.settings.write().expect(NEVER_POISONED);
+        let mut current = self.settings.write();
         if **current != *settings {
             *current = Arc::new(settings.clone());
             self.wake.notify_one();
         }
-    }
-
-    fn news(&self) -> MutexGuard<'_, News> {
-        self.news.lock().expect(NEVER_POISONED)
     }
 
     /// Receives the signals of applied entries, on the thread of the shards.
@@ -209,19 +204,19 @@ impl Webhooks {
         for signal in signals {
             match signal {
                 Signal::Callback(callback) => {
-                    let mut news = self.news();
+                    let mut news = self.news.lock();
                     if news.led.contains(&callback.task.shard) {
                         news.callbacks.push(callback.clone());
                         has_news = true;
                     }
                 }
                 Signal::Subscriptions => {
-                    self.news().subscriptions = true;
+                    self.news.lock().subscriptions = true;
                     has_news = true;
                 }
                 // The state was replaced.
                 Signal::Begun { shard, .. } => {
-                    let mut news = self.news();
+                    let mut news = self.news.lock();
                     news.led.remove(shard);
                     news.begun.remove(shard);
                     news.subscriptions = true;
@@ -237,7 +232,7 @@ impl Webhooks {
 
     /// Notes the queues in which tasks became ready.
     fn find_ready(&self, told: &Told) -> bool {
-        let mut news = self.news();
+        let mut news = self.news.lock();
         if !news.led.contains(&told.shard) {
             return false;
         }
@@ -257,12 +252,12 @@ impl Webhooks {
 
     /// Whether a shard is known to record callbacks.
     pub(crate) fn has_begun(&self, shard: ShardId) -> bool {
-        self.news().begun.contains(&shard)
+        self.news.lock().begun.contains(&shard)
     }
 
     /// Notes that a shard records callbacks.
     pub(crate) fn begun(&self, shard: ShardId) {
-        self.news().begun.insert(shard);
+        self.news.lock().begun.insert(shard);
     }
 }
 
@@ -396,16 +391,16 @@ impl Caller {
         for shard in (0..node.identity().shards).map(ShardId) {
             let leads = node.stage() == Stage::Running && node.leader(shard) == node.id();
             if !leads {
-                shared.webhooks.news().led.remove(&shard);
+                shared.webhooks.news.lock().led.remove(&shard);
                 continue;
             }
             // From now on, new callbacks arrive as signals.
-            let is_new = shared.webhooks.news().led.insert(shard);
+            let is_new = shared.webhooks.news.lock().led.insert(shard);
             if !is_new {
                 continue;
             }
             if self.read_callbacks(shard).await.is_none() {
-                shared.webhooks.news().led.remove(&shard);
+                shared.webhooks.news.lock().led.remove(&shard);
             }
         }
     }
@@ -440,7 +435,7 @@ impl Caller {
     async fn note_ready(&self, shard: ShardId) {
         if let Ok((_, Answer::Queues(queues))) = self.shared.node.read(shard, Query::Queues, Freshness::STALE).await {
             let full = queues.into_iter().filter(|queue| queue.depth.ready_total() > 0);
-            self.shared.webhooks.news().ready.extend(full.map(|queue| (queue.tenant, queue.command)));
+            self.shared.webhooks.news.lock().ready.extend(full.map(|queue| (queue.tenant, queue.command)));
         }
     }
 
@@ -463,7 +458,7 @@ impl Caller {
     async fn take_news(&mut self) {
         let shared = self.shared.clone();
         let (callbacks, ready) = {
-            let mut news = shared.webhooks.news();
+            let mut news = shared.webhooks.news.lock();
             if std::mem::take(&mut news.subscriptions) {
                 self.refresh.get_or_insert(self.refreshed + REFRESH);
             }
@@ -500,9 +495,9 @@ impl Caller {
         self.refreshed = Instant::now();
         let webhooks = &self.shared.webhooks;
         webhooks.has_subscriptions.store(!self.ready.is_empty(), Ordering::Relaxed);
-        *webhooks.counts.subscriptions.lock().expect(NEVER_POISONED) = self.ready.by_command();
+        *webhooks.counts.subscriptions.lock() = self.ready.by_command();
         if was_empty && !self.ready.is_empty() {
-            let led: Vec<ShardId> = webhooks.news().led.iter().copied().collect();
+            let led: Vec<ShardId> = webhooks.news.lock().led.iter().copied().collect();
             for shard in led {
                 self.note_ready(shard).await;
             }
