@@ -212,13 +212,17 @@ impl Answer {
 
     /// Adds the age of data that was read without the leader.
     pub(crate) fn age(mut self, age: Option<LastContact>) -> Answer {
-        self.rare().age = age;
+        if age.is_some() {
+            self.rare().age = age;
+        }
         self
     }
 
     /// Adds the path and query of the next page.
     pub(crate) fn link(mut self, next: Option<String>) -> Answer {
-        self.rare().next = next;
+        if next.is_some() {
+            self.rare().next = next;
+        }
         self
     }
 

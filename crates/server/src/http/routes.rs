@@ -19,7 +19,7 @@ use crate::http::error::invalid_body;
 use crate::http::{openapi, questions};
 use crate::rate_limits::Quota;
 
-/// The answer of a handler, when it is there.
+/// The answer of a handler, when it is there. Each request allocates and copies this future, so busy routes box their rare branches.
 pub(crate) type Serving<'a> = Pin<Box<dyn Future<Output = Outcome<Answer>> + Send + 'a>>;
 
 /// A row of the table.
