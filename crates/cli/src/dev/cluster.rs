@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::process::{ExitCode, ExitStatus, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use client::{AnyRequest, Client};
@@ -18,6 +18,9 @@ use crate::serve::Signals;
 
 /// Interval between two readiness checks of a starting node.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
+
+/// Longest wait for new nodes to become voters. A node that the user has demoted never becomes one.
+const VOTERS_MAX: Duration = Duration::from_secs(15);
 
 /// The addresses and arguments of a node.
 struct Plan {
@@ -158,13 +161,27 @@ async fn pass_on(name: String, from: impl AsyncRead + Unpin) {
     }
 }
 
+/// Waits until all nodes are ready and know each other as voters. Before that, the loss of one node can stop the cluster.
 async fn all_ready(plans: &[Plan]) {
-    for plan in plans {
-        let client = Client::new(&plan.http.to_string()).expect("an address is one of a server");
+    let client = |plan: &Plan| Client::new(&plan.http.to_string()).expect("an address is one of a server");
+    let clients: Vec<Client> = plans.iter().map(client).collect();
+    for client in &clients {
         while !client.first_answer(AnyRequest::get("/readyz")).await.is_ok_and(|answer| answer.status == 200) {
             tokio::time::sleep(ASK_AGAIN).await;
         }
     }
+    let begun = Instant::now();
+    for client in &clients {
+        while voters(client).await < Some(plans.len() as u64) && begun.elapsed() < VOTERS_MAX {
+            tokio::time::sleep(ASK_AGAIN).await;
+        }
+    }
+}
+
+/// The number of voters that a node knows.
+async fn voters(client: &Client) -> Option<u64> {
+    let answer = client.first_answer(AnyRequest::get("/cluster/nodes")).await.ok()?;
+    serde_json::from_slice::<serde_json::Value>(&answer.body).ok()?["quorum"]["voters"].as_u64()
 }
 
 /// Waits until a node ends. Returns its index and exit status.

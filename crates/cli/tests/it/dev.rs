@@ -139,6 +139,8 @@ fn one_node_becomes_three_and_one_of_them_may_be_killed() {
     for (line, addr) in lines.iter().zip(&three.addrs) {
         assert!(line.contains(&format!("http://{addr}/v1/codeq/tasks")), "{line}");
     }
+    let nodes = request(&three.addrs[2], "/cluster/nodes", None, None).unwrap().json();
+    assert_eq!(nodes["quorum"]["voters"], 3, "the commands appear when any node may be killed");
     let id = create(&three.addrs[0], "new");
     for addr in &three.addrs {
         for id in [&old, &id] {
