@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -283,7 +284,11 @@ fn own() -> Vec<String> {
 /// # Errors
 /// The runtime cannot be created.
 pub(crate) fn on_a_runtime<T>(work: impl Future<Output = T>) -> Result<T> {
-    Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work))
+    // With one type of future, the runtime's code is compiled once and not for each command.
+    let mut output = None;
+    let work: Pin<Box<dyn Future<Output = ()>>> = Box::pin(async { output = Some(work.await) });
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work);
+    Ok(output.expect("the work has ended"))
 }
 
 /// Reports that no server responded, or why no request could be sent.

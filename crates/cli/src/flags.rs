@@ -1,13 +1,14 @@
 //! The flags of settings, generated from the table of settings. The `server` crate validates their values together with the other sources.
 
 use std::ffi::OsString;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use server::config::Inputs;
 use server::config::kinds::Kind;
 use server::config::show::explain;
-use server::config::table::{Default, FLAG_ALIASES, SECTIONS, Setting, by_flag, setting, settings};
+use server::config::table::{Default, FLAG_ALIASES, SECTIONS, Section, Setting, by_flag, setting, settings};
 
 /// Adds the second dash to long flags of `codeq serve` that have only one, as in Go programs: `-data-dir PATH`.
 pub(crate) fn with_two_dashes(mut args: Vec<OsString>) -> Vec<OsString> {
@@ -50,22 +51,25 @@ impl FromArgMatches for SettingFlags {
 }
 
 impl Args for SettingFlags {
-    fn augment_args(mut command: Command) -> Command {
-        for section in SECTIONS {
-            for setting in section.settings {
-                command = command.arg(flag(setting).help_heading(section.title));
-            }
-        }
-        for (alias, name) in FLAG_ALIASES {
-            let meant = setting(name).expect("aliases lead to settings");
-            command = command.arg(flag(meant).id(*alias).long(*alias).hide(true));
-        }
-        command
+    fn augment_args(command: Command) -> Command {
+        // Several commands have these flags, and their help texts take much of the time of a start.
+        static FLAGS: LazyLock<Vec<Arg>> = LazyLock::new(all_flags);
+        command.args(FLAGS.iter())
     }
 
     fn augment_args_for_update(command: Command) -> Command {
         SettingFlags::augment_args(command)
     }
+}
+
+fn all_flags() -> Vec<Arg> {
+    let of_section =
+        |section: &'static Section| section.settings.iter().map(|one| flag(one).help_heading(section.title));
+    let aliases = FLAG_ALIASES.iter().map(|(alias, name)| {
+        let meant = setting(name).expect("aliases lead to settings");
+        flag(meant).id(*alias).long(*alias).hide(true)
+    });
+    SECTIONS.iter().flat_map(of_section).chain(aliases).collect()
 }
 
 fn flag(setting: &'static Setting) -> Arg {
