@@ -60,8 +60,7 @@ impl DocumentsArgs {
     }
 }
 
-/// The documents to run. Tests of `crates/cli` also run the tutorial and the guides, without comparing their output. `cargo xtask tidy`
-/// checks that no document is missing.
+/// The documents to run. `cargo xtask tidy` checks that no document is missing.
 pub(crate) const DOCUMENTS: &[&str] = &[
     "README.md",
     "docs/start.md",

@@ -1,7 +1,6 @@
 //! Rules about documents: the paths and links in them must exist.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
@@ -25,14 +24,11 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         name: "shell-lines",
-        instead: "add the document to DOCUMENTS in xtask/src/documents/mod.rs, or add a test to crates/cli/tests/it/documents.rs; for an \
-                  SDK, run its commands in xtask/src/sdks/languages.rs and list it there",
+        instead: "add the document to DOCUMENTS in xtask/src/documents/mod.rs; for an SDK, run its commands in \
+                  xtask/src/sdks/languages.rs and list it there",
         check: Other(shell_lines),
     },
 ];
-
-/// The tests that run the remaining documents.
-const SESSIONS: &str = "crates/cli/tests/it/documents.rs";
 
 /// The parts of a document that the rules check.
 #[derive(Default)]
@@ -50,8 +46,9 @@ impl Document {
         let mut document = Document::default();
         let mut heading: Option<String> = None;
         let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH;
+        let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
         for (event, range) in Parser::new_ext(text, options).into_offset_iter() {
-            let line = line_of(text, &range);
+            let line = line_ends.partition_point(|end| *end < range.start) + 1;
             match event {
                 Event::Start(Tag::Heading { .. }) => heading = Some(String::new()),
                 Event::End(TagEnd::Heading(_)) => {
@@ -75,10 +72,6 @@ impl Document {
         }
         document
     }
-}
-
-fn line_of(text: &str, range: &Range<usize>) -> usize {
-    text[..range.start].matches('\n').count() + 1
 }
 
 /// Returns the anchor of a heading.
@@ -213,11 +206,9 @@ fn test_command(repository: &Repository) -> Vec<Violation> {
 
 /// Finds shell commands in documents that no test runs.
 fn shell_lines(repository: &Repository) -> Vec<Violation> {
-    let sessions = repository.text(SESSIONS).unwrap_or_default();
     let mut violations = Vec::new();
     for (path, text) in repository.texts(".md") {
-        let is_run =
-            DOCUMENTS.contains(&path) || SDK_DOCUMENTS.contains(&path) || sessions.contains(&format!("\"{path}\""));
+        let is_run = DOCUMENTS.contains(&path) || SDK_DOCUMENTS.contains(&path);
         let shell = ["```sh", "```bash", "```shell", "```console"];
         let line = text.lines().position(|line| shell.contains(&line.trim()));
         if let Some(line) = line.filter(|_| !is_run) {
@@ -229,7 +220,6 @@ fn shell_lines(repository: &Repository) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::tidy::planted::{check, planted};
 
     #[test]
@@ -289,13 +279,8 @@ mod tests {
     #[test]
     fn a_document_that_nothing_runs_is_found() {
         let shell = "# A\n\n```sh\nls\n```\n";
-        let files = planted(&[
-            ("README.md", shell),
-            ("docs/session.md", shell),
-            ("docs/forgotten.md", shell),
-            ("docs/words.md", "```text\nls\n```\n"),
-            (SESSIONS, "//! check(\"docs/session.md\");"),
-        ]);
+        let files =
+            planted(&[("README.md", shell), ("docs/forgotten.md", shell), ("docs/words.md", "```text\nls\n```\n")]);
         check("shell-lines", &files, &["docs/forgotten.md:3: has shell commands that no test runs"]);
     }
 }

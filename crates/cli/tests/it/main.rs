@@ -10,7 +10,6 @@ mod cluster;
 mod codeq;
 mod config;
 mod dev;
-mod documents;
 mod events;
 mod followers;
 mod forming;
