@@ -53,12 +53,9 @@ type order struct {
 
 func main() {
 	var err error
-	switch {
-	case len(os.Args) > 1 && os.Args[1] == "nats-server":
-		err = natsServer(os.Args[2:])
-	case len(os.Args) == 3 && os.Args[1] == "run-one":
+	if len(os.Args) == 3 && os.Args[1] == "run-one" {
 		err = runOne(os.Args[2])
-	default:
+	} else {
 		err = compare()
 	}
 	if err != nil {

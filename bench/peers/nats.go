@@ -2,37 +2,18 @@ package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
-	natsd "github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
-// natsServer runs this process as nats-server: `peers nats-server -c FILE`.
-func natsServer(args []string) error {
-	options, err := natsd.ConfigureOptions(flag.NewFlagSet("nats-server", flag.ExitOnError), args, nil, nil, nil)
-	if err != nil {
-		return err
-	}
-	s, err := natsd.NewServer(options)
-	if err != nil {
-		return err
-	}
-	s.ConfigureLogger()
-	if err := natsd.Run(s); err != nil {
-		return err
-	}
-	s.WaitForShutdown()
-	return nil
-}
-
+// startNats runs the nats-server in the folder of this program. go.mod names its version.
 func startNats(s setup) (string, error) {
 	ports, err := freePorts(2 * s.nodes)
 	if err != nil {
@@ -63,7 +44,7 @@ func startNats(s setup) (string, error) {
 		if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 			return "", err
 		}
-		if _, err := launch(s.dir, name, nil, self, "nats-server", "-c", path); err != nil {
+		if _, err := launch(s.dir, name, nil, filepath.Join(filepath.Dir(self), "nats-server"), "-c", path); err != nil {
 			return "", err
 		}
 	}

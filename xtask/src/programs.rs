@@ -50,13 +50,16 @@ pub(crate) fn spawn(codeq: &Path, data: &Path, options: &[&str]) -> Result<Proce
 
 /// A folder in the build folder. Dropping it deletes the folder. The system's temporary folder may be in memory, which would make fsync
 /// meaningless.
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {
-    /// # Errors
-    /// Fails if the folder cannot be created.
     pub(crate) fn new(name: &str) -> Result<Folder> {
-        let path = target().join(format!("xtask-{name}-{}", std::process::id()));
+        Folder::below(&target(), name)
+    }
+
+    /// Creates the folder elsewhere than in the build folder.
+    pub(crate) fn below(parent: &Path, name: &str) -> Result<Folder> {
+        let path = parent.join(format!("xtask-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Folder(path))
     }
@@ -69,7 +72,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // Ignore errors: files that remain are in the build folder.
+        // Ignore errors: files that remain are in the build folder or the temporary one.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
@@ -90,6 +93,9 @@ pub(crate) fn is_missing(test: &str) -> bool {
 /// # Errors
 /// Fails if a program is missing and `apt-get` cannot install it.
 pub(crate) fn install(needs: &[(&str, &str)]) -> Result<()> {
+    // Checks that run side by side take turns.
+    let turn = std::fs::File::create(target().join("install.lock"))?;
+    turn.lock()?;
     let missing = needs.iter().filter(|(test, _)| is_missing(test)).flat_map(|(_, packages)| packages.split(' '));
     let missing: Vec<&str> = missing.collect();
     if missing.is_empty() {

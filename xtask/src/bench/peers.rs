@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::bench::Bench;
 use crate::programs::install;
-use crate::repository::{output, root};
+use crate::repository::output;
 
 /// The programs that the comparison starts, as a test and Debian's packages. NATS is built with the load generator.
 const NEEDS: &[(&str, &str)] = &[
@@ -21,7 +21,8 @@ const NEEDS: &[(&str, &str)] = &[
 pub(super) fn peers(bench: &Bench) -> Result<String> {
     install(NEEDS)?;
     let program = bench.folder.within("peers");
-    output(Command::new("go").args(["build", "-o"]).arg(&program).arg(".").current_dir(root().join("bench/peers")))?;
+    let folder = bench.folder.0.canonicalize()?;
+    output(Command::new("go").args(["-C", "bench/peers", "build", "-o"]).arg(folder).args([".", "tool"]))?;
     let [seconds, rounds] = if bench.quick { ["1", "1"] } else { ["5", "5"] };
     let mut text = String::from("### Against other task queues\n");
     for nodes in ["1", "3"] {

@@ -127,9 +127,9 @@ pub(super) const SDKS: &[Sdk] = &[
         programs: &[("sdks/python/README.md", "mail.py"), (GUIDES[0], "producer.py"), (GUIDES[1], "worker.py")],
         steps: &[
             ("build", "python3 -m venv venv; venv/bin/pip wheel --quiet --no-deps --wheel-dir dist \"$SDK\""),
-            ("install", "venv/bin/pip install --quiet dist/*.whl"),
+            ("install", "venv/bin/pip install --quiet --no-compile dist/*.whl"),
             ("readme", "venv/bin/python mail.py"),
-            ("tools", "venv/bin/pip install --quiet \"$(echo dist/*.whl)[dev]\""),
+            ("tools", "venv/bin/pip install --quiet --no-compile \"$(echo dist/*.whl)[dev]\""),
             (
                 "lint",
                 "cd \"$SDK\"; tools=$OLDPWD/venv/bin

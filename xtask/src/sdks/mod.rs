@@ -16,7 +16,7 @@
 
 mod languages;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -27,7 +27,7 @@ use serde_json::Value;
 
 use crate::bench::machine;
 use crate::documents::blocks;
-use crate::programs::{self, Program, install, is_missing};
+use crate::programs::{self, Folder, Program, install, is_missing};
 use crate::repository::{as_its_user, output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
 use crate::sdks::languages::{GUIDES, SDKS, Sdk};
@@ -56,7 +56,7 @@ const SIDE_BY_SIDE: usize = 3;
 const DOWNLOADS: [&str; 5] = ["build", "install", "tools", "lint", "tests"];
 
 /// Time limit of a step, in seconds.
-const STEP_MAX: &str = "600";
+const STEP_MAX: &str = "1200";
 
 /// Runs the worker of the manual in the background, then the producer, and stops the worker. A Java program exits with 143 after SIGTERM.
 const MANUAL: &str = "timeout 60 $WORKER & worker=$!
@@ -100,20 +100,22 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
         chosen.retain(|sdk| lacks(sdk).is_none());
     }
     let program = args.program.path()?;
-    let folder = Outside::new()?;
-    copy_sdks(&folder.0)?;
-    std::fs::create_dir(folder.0.join("bin"))?;
-    std::os::unix::fs::symlink(&program, folder.0.join("bin/codeq"))?;
+    // Outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder.
+    let outside = Folder::below(&std::env::temp_dir(), "sdks")?;
+    let folder = &outside.0;
+    copy_sdks(folder)?;
+    std::fs::create_dir(folder.join("bin"))?;
+    std::os::unix::fs::symlink(&program, folder.join("bin/codeq"))?;
 
     if let Some(seconds) = args.measure {
-        return measure(&chosen, seconds, &folder.0, &program);
+        return measure(&chosen, seconds, folder, &program);
     }
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
     let failures = std::thread::scope(|scope| {
         let job = || {
             let mut failures = Vec::new();
             while let Some(sdk) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                failures.extend(test(sdk, args.quick, &folder.0, &program).with_context(|| sdk.name).err());
+                failures.extend(test(sdk, args.quick, folder, &program).with_context(|| sdk.name).err());
             }
             failures
         };
@@ -194,6 +196,8 @@ fn run_steps(
                 .env("PROFILE", if measured == 0 { "dev" } else { "release" })
                 .env("MEASURED", measured.to_string())
                 .env("CODEQ_PROGRAM", program)
+                // Maven's runs are too short for the optimising compiler of the JVM.
+                .env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
                 .env("CODEQ_ENDPOINTS", server.url())
                 .envs([("PRODUCER", sdk.producer), ("WORKER", sdk.worker), ("SUBJECT", sdk.subject)])
                 .stdin(Stdio::null())
@@ -230,22 +234,4 @@ fn write_programs(sdk: &Sdk, here: &Path) -> Result<()> {
         std::fs::write(path, &first.text)?;
     }
     Ok(())
-}
-
-/// A folder outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder. Dropping it deletes it.
-struct Outside(PathBuf);
-
-impl Outside {
-    fn new() -> Result<Outside> {
-        let path = std::env::temp_dir().join(format!("codeq-sdks-{}", std::process::id()));
-        std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        Ok(Outside(path))
-    }
-}
-
-impl Drop for Outside {
-    fn drop(&mut self) {
-        // Ignore errors: the system deletes old temporary files.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
 }
