@@ -172,8 +172,13 @@ impl History {
     /// # Errors
     /// Fails if the writer fails.
     pub fn write(&self, mut file: impl Write) -> io::Result<()> {
+        self.write_to(&mut file)
+    }
+
+    /// Not generic, so that the large code that decodes and prints lines is compiled once, and not in each caller.
+    fn write_to(&self, file: &mut dyn Write) -> io::Result<()> {
         for line in self.lines() {
-            serde_json::to_writer(&mut file, &line)?;
+            file.write_all(serde_json::to_string(&line)?.as_bytes())?;
             file.write_all(b"\n")?;
         }
         Ok(())
