@@ -46,7 +46,7 @@ pub(super) fn tar(release: &Release, files: &[File], dist: &Path) -> Result<Path
     write(files, &folder.within(&name), |file| file.portable.clone())?;
     let to = dist.join(format!("{name}.tar.gz"));
     let mut command = Command::new("tar");
-    command.args(["--sort=name", "--owner=root:0", "--group=root:0", "--use-compress-program=gzip -n9"]);
+    command.args(["--sort=name", "--owner=root:0", "--group=root:0", "--use-compress-program=gzip -n"]);
     command.arg(format!("--mtime=@{}", release.seconds)).arg("-C").arg(folder.within("")).arg("-cf").arg(&to);
     printed(command.arg(name))?;
     Ok(to)
@@ -81,8 +81,8 @@ pub(super) fn deb(release: &Release, files: &[File], binary: &Binary, dist: &Pat
         printed(Command::new("chmod").arg("755").arg(about.join(name)))?;
     }
     let mut command = Command::new("dpkg-deb");
-    command.env("SOURCE_DATE_EPOCH", release.seconds.to_string()).args(["--build", "--root-owner-group", "-Zgzip"]);
-    printed(command.arg(folder.within("")).arg(&to))?;
+    command.env("SOURCE_DATE_EPOCH", release.seconds.to_string()).args(["--build", "--root-owner-group"]);
+    printed(command.args(["-Zgzip", "-z6"]).arg(folder.within("")).arg(&to))?;
     Ok(to)
 }
 
@@ -113,7 +113,7 @@ pub(super) fn rpm(release: &Release, files: &[File], dist: &Path) -> Result<Path
         ("_rpmdir", dist.display().to_string()),
         ("_rpmfilename", rpm_name(release)),
         ("_buildhost", "localhost".into()),
-        ("_binary_payload", "w9.gzdio".into()),
+        ("_binary_payload", "w6.gzdio".into()),
         ("use_source_date_epoch_as_buildtime", "1".into()),
         ("clamp_mtime_to_source_date_epoch", "1".into()),
         // The files are installed as they are.
