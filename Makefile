@@ -16,7 +16,7 @@ build: ## Build bin/codeq
 	@mkdir -p bin
 	@cp "$${CARGO_TARGET_DIR:-target}/release/codeq" bin/codeq
 
-test: ## Run all tests that need no other software
+test: ## Run the quick tests, which need no other software
 	cargo test --workspace --locked
 
 test-unit: ## Run the tests that use no network

@@ -84,8 +84,8 @@ enum Chore {
 fn main() -> ExitCode {
     let done = match Arguments::parse().chore {
         Chore::Ci(args) => ci::run(&args),
-        Chore::Fix => ci::fix(),
-        Chore::Reference => ci::reference(),
+        Chore::Fix => ci::shell(ci::FIX),
+        Chore::Reference => ci::shell(ci::REFERENCE),
         Chore::Tidy => tidy::run(),
         Chore::Faults(args) => faults::run(&args),
         Chore::Fuzz(args) => fuzz::run(&args),

@@ -78,7 +78,7 @@ pub(crate) fn run(args: &OpenApiArgs) -> Result<()> {
 /// Installs Schemathesis into a new virtual environment. Returns `None` if that fails.
 fn install(environment: &Path) -> Option<PathBuf> {
     let succeeds = |command: &mut Command| command.output().is_ok_and(|output| output.status.success());
-    let pip = ["install", "--quiet", "--disable-pip-version-check", SCHEMATHESIS];
+    let pip = ["install", "--quiet", "--no-compile", "--disable-pip-version-check", SCHEMATHESIS];
     let is_installed = succeeds(Command::new("python3").args(["-m", "venv"]).arg(environment))
         && succeeds(Command::new(environment.join("bin/pip")).args(pip));
     is_installed.then(|| environment.join("bin/schemathesis"))

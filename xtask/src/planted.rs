@@ -11,7 +11,7 @@ use clap::Args;
 
 use crate::programs::target;
 use crate::repository::{output, root};
-use crate::sim;
+use crate::sim::{self, OPTIMISED};
 
 #[derive(Args)]
 pub(crate) struct PlantedArgs {
@@ -20,6 +20,9 @@ pub(crate) struct PlantedArgs {
     /// Report a bug as not found after this many seeds.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
+    /// Build the bugs without optimisation. This is faster for a few bugs that the first seeds find.
+    #[arg(long)]
+    unoptimised: bool,
 }
 
 /// Folder of the patches.
@@ -47,7 +50,7 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     let searches = std::thread::scope(|scope| {
         let mut searches = Vec::new();
         for patch in &chosen {
-            let sim = copy.build(patch)?;
+            let sim = copy.build(patch, if args.unoptimised { &[] } else { OPTIMISED })?;
             let search = scope.spawn(move || {
                 let found = first_red(&sim, args.seeds)?;
                 let (seeds, id) = found.clone().unwrap_or((args.seeds, "nothing".into()));
@@ -59,7 +62,7 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
         searches.into_iter().map(|search| search.join().expect("a search does not panic")).collect::<Result<Vec<_>>>()
     })?;
     let most = searches.iter().flat_map(|(_, found)| found).map(|(seeds, _)| *seeds).max().unwrap_or(1);
-    let red = first_red(&sim::build(&root())?, most)?;
+    let red = first_red(&sim::build(&root(), OPTIMISED)?, most)?;
     ensure!(red.is_none(), "red without any bug: {red:?}");
     println!("{most} seeds without a bug are green");
     let missed: Vec<String> = searches.into_iter().filter(|(_, found)| found.is_none()).map(|(name, _)| name).collect();
@@ -110,9 +113,9 @@ impl Copy {
     }
 
     /// Builds the simulator with a bug and returns its path.
-    fn build(&self, patch: &Path) -> Result<PathBuf> {
+    fn build(&self, patch: &Path, options: &[&str]) -> Result<PathBuf> {
         self.git(&["apply", &patch.display().to_string()])?;
-        let built = sim::build(&self.0);
+        let built = sim::build(&self.0, options);
         self.git(&["checkout", "--quiet", "--", "."])?;
         let own = target().join("planted").join(name(patch));
         std::fs::copy(built?, &own)?;

@@ -16,9 +16,12 @@ pub(crate) struct SimArgs {
     arguments: Vec<String>,
 }
 
-/// Builds the simulator from these sources and returns its path. The build is part of the one of `cargo test --workspace`.
-pub(crate) fn build(source: &Path) -> Result<PathBuf> {
-    built(source, &["test", "--workspace", "--test", "scenarios", "--no-run"], "sim")
+/// Options of cargo that make the simulator several times faster.
+pub(crate) const OPTIMISED: &[&str] = &["--config", "crates/sim/optimised.toml"];
+
+/// Builds the simulator from these sources and returns its path. It shares most dependencies with `cargo test --workspace`.
+pub(crate) fn build(source: &Path, options: &[&str]) -> Result<PathBuf> {
+    built(source, &[&["test", "--workspace", "--test", "scenarios", "--no-run"], options].concat(), "sim")
 }
 
 /// Runs the simulator.
@@ -26,7 +29,7 @@ pub(crate) fn build(source: &Path) -> Result<PathBuf> {
 /// # Errors
 /// The simulator cannot be built, or a seed fails.
 pub(crate) fn run(args: &SimArgs) -> Result<()> {
-    let status = Command::new(build(&root())?).args(&args.arguments).status()?;
+    let status = Command::new(build(&root(), OPTIMISED)?).args(&args.arguments).status()?;
     ensure!(status.success(), "a simulated cluster failed; see the output above");
     Ok(())
 }
@@ -39,7 +42,7 @@ const TWICE: &str = "10";
 /// # Errors
 /// The digests differ, or the simulator cannot be built.
 pub(crate) fn compare() -> Result<()> {
-    let sim = build(&root())?;
+    let sim = build(&root(), OPTIMISED)?;
     let digest = |threads: &str| -> Result<Option<String>> {
         let mut command = Command::new(&sim);
         command.args(["--seeds", TWICE, "--go-on", "--threads", threads]);

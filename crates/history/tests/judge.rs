@@ -40,9 +40,19 @@ fn good_histories_are_green() {
 /// Goal: the checker finds every kind of server fault and names the right property. Method: break one history in each of the known ways.
 #[test]
 fn broken_histories_are_red() {
+    break_half(0);
+}
+
+#[test]
+fn the_other_half_of_the_broken_histories_is_red() {
+    break_half(1);
+}
+
+/// Tries every second way, so that two cores share them.
+fn break_half(half: usize) {
     let whole = lines(19, 3_500);
     let mut wrong = Vec::new();
-    for (what, id, breaks) in broken::WAYS {
+    for (what, id, breaks) in broken::WAYS.iter().skip(half).step_by(2) {
         let mut lines = whole.clone();
         if !breaks(&mut lines) {
             wrong.push(format!("the history has no operation to apply this fault to: {what}"));

@@ -1,18 +1,18 @@
-//! Plays each scenario of `crates/sim/scenarios/` in a cluster of its own. `sim::script` explains the lines.
+//! Plays each scenario of `crates/sim/scenarios/` whose name contains `CODEQ_SCENARIOS`. The default is two; CI plays all, optimised.
 
-use std::fs::{read_dir, read_to_string};
+use std::fs::{DirEntry, read_dir, read_to_string};
 
 /// Goal: every scenario has its expected result.
 #[test]
 fn scenarios_hold() {
-    let folder = read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).expect("it exists");
+    let part = std::env::var("CODEQ_SCENARIOS").unwrap_or("paused-leader".into());
+    let is_chosen = |file: &DirEntry| file.file_name().to_string_lossy().contains(&part);
+    let files = read_dir("scenarios").expect("it exists").map(|file| file.expect("it can be read")).filter(is_chosen);
+    let play = |file: &DirEntry| sim::script::play(&read_to_string(file.path()).expect("it can be read"));
     let failures: Vec<String> = std::thread::scope(|scope| {
-        let play = |entry: std::io::Result<std::fs::DirEntry>| {
-            let path = entry.expect("it can be read").path();
-            let played = sim::script::play(&read_to_string(&path).expect("it can be read"));
-            played.err().map(|why| format!("{}: {why}", path.display()))
-        };
-        let threads: Vec<_> = folder.map(|entry| scope.spawn(move || play(entry))).collect();
+        let failure = move |file: DirEntry| play(&file).err().map(|why| format!("{}: {why}", file.path().display()));
+        let threads: Vec<_> = files.map(|file| scope.spawn(move || failure(file))).collect();
+        assert!(!threads.is_empty(), "no scenario has `{part}` in its name");
         threads.into_iter().filter_map(|thread| thread.join().expect("a scenario does not panic")).collect()
     });
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));

@@ -2,7 +2,7 @@
 
 use std::net::ToSocketAddrs;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 pub(crate) use harness::{End, Signal};
@@ -138,8 +138,15 @@ pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
 
 /// Repeats `look` until it returns a value. For state that a process does not report.
 pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    harness::eventually(LONG, || ask().ok_or_else(|| anyhow::anyhow!("it never came to this: {what}")))
-        .unwrap_or_else(|error| panic!("{error:#}"))
+    let attempt = || {
+        let begun = Instant::now();
+        ask().ok_or_else(|| {
+            // A question may start a process. Leave most of the time to the servers and the other tests.
+            std::thread::sleep((begun.elapsed() * 3).min(Duration::from_millis(250)));
+            anyhow::anyhow!("it never came to this: {what}")
+        })
+    };
+    harness::eventually(LONG, attempt).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// Waits until a server is ready.

@@ -3,7 +3,6 @@
 mod figures;
 mod formats;
 mod listing;
-mod model;
 mod saves;
 mod scripts;
 mod support;

@@ -16,8 +16,8 @@ const ENDED: [u8; 3] = [queue::checkpoint::COMPLETED, queue::checkpoint::FAILED,
 pub(crate) struct Shard {
     pub(crate) machine: QueueMachine,
     pub(crate) store: RowStore,
-    stamps: Stamps,
-    next: Index,
+    pub(crate) stamps: Stamps,
+    pub(crate) next: Index,
     pub(crate) effects: Effects<QueueMachine>,
 }
 
@@ -30,11 +30,6 @@ impl Shard {
         let mut shard = Shard { machine, store, stamps, next: Index(2), effects: Effects::default() };
         shard.tick();
         shard
-    }
-
-    /// Continues at the time and the entry of another shard.
-    pub(crate) fn catch_up_with(&mut self, other: &Shard) {
-        (self.stamps, self.next) = (other.stamps, other.next);
     }
 
     /// Applies one operation in a separate entry.
@@ -81,12 +76,6 @@ impl Shard {
     pub(crate) fn advance(&mut self, by: Millis) {
         self.stamps.lease = self.stamps.lease + by;
         self.stamps.schedule = self.stamps.schedule + by;
-    }
-
-    /// Advances the two clocks by different amounts.
-    pub(crate) fn advance_clocks(&mut self, lease: Millis, schedule: Millis) {
-        self.stamps.lease = self.stamps.lease + lease;
-        self.stamps.schedule = self.stamps.schedule + schedule;
     }
 
     /// Advances only the wall clock.

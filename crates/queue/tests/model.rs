@@ -2,8 +2,12 @@
 //! their outcomes must be equal. The history of each task must lead to its state.
 //!
 //! Sometimes the state machine writes a checkpoint while operations continue, and restarts from the checkpoint and the
-//! later operations. A run has at least 100,000 operations. `CODEQ_MODEL_SEED=<n>` changes the seed,
-//! `CODEQ_MODEL_CASES=<n>` the number of sequences. A failing sequence is shrunk.
+//! later operations. `CODEQ_MODEL_SEED=<n>` changes the seed, `CODEQ_MODEL_CASES=<n>` the number of sequences. CI runs 400
+//! sequences, which have at least 100,000 operations, with an optimised build. A failing sequence is shrunk.
+
+#[expect(dead_code, reason = "the other tests use all of it")]
+#[path = "it/support.rs"]
+mod support;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -437,7 +441,9 @@ impl World {
     fn run(&mut self, step: &Step, joined: bool) -> Result<(), TestCaseError> {
         match step {
             Step::Advance { lease, schedule } => {
-                self.shard.advance_clocks(Millis(u64::from(*lease)), Millis(u64::from(*schedule)));
+                let stamps = &mut self.shard.stamps;
+                stamps.lease = stamps.lease + Millis(u64::from(*lease));
+                stamps.schedule = stamps.schedule + Millis(u64::from(*schedule));
                 self.begin();
             }
             Step::Save { rows } => {
@@ -919,7 +925,7 @@ impl World {
         drop(self.shard.machine.saved());
         let mut copy = Shard::new(START);
         copy.store = self.shard.store.clone();
-        copy.catch_up_with(&self.shard);
+        (copy.stamps, copy.next) = (self.shard.stamps, self.shard.next);
         copy.machine = QueueMachine::restore(INFO, &mut copy.store).expect("the checkpoint reads back");
         let unchanged = frozen.tasks().eq(self.model.tasks()) && frozen.clocks() == self.model.clocks();
         let created = self.created.clone();
@@ -1072,7 +1078,7 @@ fn they_agree_in_the_other_half_of_the_cases() {
 /// Runs half of the cases, so that two cores share them.
 fn run_half(half: u8) {
     let seed = number("CODEQ_MODEL_SEED", 1);
-    let cases = number("CODEQ_MODEL_CASES", 400) as u32;
+    let cases = number("CODEQ_MODEL_CASES", 24) as u32;
     let mut bytes = [half; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let config = Config { cases: cases.div_ceil(2), failure_persistence: None, ..Config::default() };
