@@ -196,8 +196,6 @@ fn run_steps(
                 .env("PROFILE", if measured == 0 { "dev" } else { "release" })
                 .env("MEASURED", measured.to_string())
                 .env("CODEQ_PROGRAM", program)
-                // Maven's runs are too short for the optimising compiler of the JVM.
-                .env("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
                 .env("CODEQ_ENDPOINTS", server.url())
                 .envs([("PRODUCER", sdk.producer), ("WORKER", sdk.worker), ("SUBJECT", sdk.subject)])
                 .stdin(Stdio::null())
