@@ -1,7 +1,7 @@
 //! Runs several nodes as processes: starts and stops them together and merges their logs.
 
 use std::fmt::Write;
-use std::net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::{ExitCode, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::dev::{DevArgs, ROOM, begin, for_commands, hide_from_git, name, nodes, peers};
+use crate::dev::ports::{self, Addresses};
+use crate::dev::{DevArgs, ROOM, begin, for_commands, hide_from_git, name, nodes};
 use crate::output;
 use crate::serve::Signals;
 
@@ -63,27 +64,12 @@ fn plan(args: &DevArgs) -> Result<Vec<Plan>> {
             "--http-addr {first} is not a loopback address; a test cluster needs no token, so it must be accessible only from this machine"
         );
     }
-    let port = |number: u16| match first.port() {
-        0 => peers::free_port(),
-        port => port
-            .checked_add(number - 1)
-            .context("the port in --http-addr is too high for this number of nodes; choose a lower port"),
-    };
-    let ports = (1..=args.nodes).map(port).collect::<Result<Vec<u16>>>()?;
     hide_from_git(&args.data_dir).with_context(|| format!("cannot create {}", args.data_dir.display()))?;
-    let peers = peers::addresses(&args.data_dir.join("peers"), &ports, first.port() != 0)?;
-    for (port, peer) in ports.iter().zip(&peers) {
-        check_free(first.ip(), *port, "choose other ports with --http-addr")?;
-        check_free(
-            peer.ip(),
-            peer.port(),
-            "or choose another --data-dir and --http-addr; the nodes connect to each other through this port",
-        )?;
-    }
+    let Addresses { http, peers } = ports::select(&args.data_dir.join("peers"), first, args.nodes)?;
     let list = (1..).zip(&peers).map(|(number, peer)| format!("{}={peer}", name(number)));
     let list = list.collect::<Vec<_>>().join(",");
-    let plan = |(number, port): (u16, &u16)| {
-        let (name, http) = (name(number), SocketAddr::new(first.ip(), *port));
+    let plan = |(number, http): (u16, SocketAddr)| {
+        let name = name(number);
         let directory = args.data_dir.join(&name).display().to_string();
         let settings = [
             ("node-id", name.clone()),
@@ -98,17 +84,7 @@ fn plan(args: &DevArgs) -> Result<Vec<Plan>> {
         let flags = settings.into_iter().chain(room).flat_map(|(flag, value)| [format!("--{flag}"), value]);
         Plan { name, http, args: std::iter::once("serve".into()).chain(flags).collect() }
     };
-    Ok((1..).zip(&ports).map(plan).collect())
-}
-
-fn check_free(ip: IpAddr, port: u16, otherwise: &str) -> Result<()> {
-    match TcpListener::bind((ip, port)) {
-        Err(cause) if cause.kind() == std::io::ErrorKind::AddrInUse => {
-            bail!("port {port} is in use ({ip}:{port}); stop the program that listens there, {otherwise}")
-        }
-        Err(cause) => Err(cause).with_context(|| format!("cannot listen on {ip}:{port}")),
-        Ok(_) => Ok(()),
-    }
+    Ok((1..).zip(http).map(plan).collect())
 }
 
 async fn until_stopped(args: &DevArgs, plans: &[Plan]) -> Result<ExitCode> {
@@ -172,7 +148,12 @@ async fn all_ready(plans: &[Plan]) {
     }
     let begun = Instant::now();
     for client in &clients {
-        while voters(client).await < Some(plans.len() as u64) && begun.elapsed() < VOTERS_MAX {
+        while voters(client).await < Some(plans.len() as u64) {
+            if begun.elapsed() >= VOTERS_MAX {
+                return output::note(
+                    "warning: not all nodes are voters, so one failure can stop the cluster; run codeq members",
+                );
+            }
             tokio::time::sleep(ASK_AGAIN).await;
         }
     }

@@ -5,7 +5,7 @@
 
 mod cluster;
 mod nodes;
-mod peers;
+mod ports;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
