@@ -297,8 +297,9 @@ func start(t *testing.T) cluster {
 	}
 	addresses := map[string][2]string{}
 	var list []string
-	for _, name := range names {
-		addresses[name] = [2]string{free(t), free(t)}
+	unused := free(t, 2*len(names))
+	for place, name := range names {
+		addresses[name] = [2]string{unused[2*place], unused[2*place+1]}
 		list = append(list, name+"="+addresses[name][1])
 	}
 	started := cluster{map[string]string{}, map[string]*exec.Cmd{}}
@@ -319,12 +320,16 @@ func start(t *testing.T) cluster {
 	return started
 }
 
-// Returns a free address on this machine.
-func free(t *testing.T) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	defer listener.Close()
-	return listener.Addr().String()
+// Returns free addresses on this machine. All listeners stay open until the end, so that the addresses differ.
+func free(t *testing.T, count int) []string {
+	addresses := make([]string, count)
+	for place := range addresses {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		check(t, err)
+		defer listener.Close()
+		addresses[place] = listener.Addr().String()
+	}
+	return addresses
 }
 
 func (c cluster) kill(t *testing.T, name string) {
