@@ -128,7 +128,7 @@ pub enum Happening {
         /// Id of the previous leader. 0 if there was none.
         previous: u64,
     },
-    /// The node no longer knows a leader because another member is campaigning.
+    /// The node no longer knows a leader because another member is campaigning, or because this learner receives no heartbeats.
     LeaderLost {
         /// Id of the previous leader.
         leader: u64,

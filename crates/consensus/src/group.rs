@@ -273,6 +273,10 @@ impl Group {
         self.leave_it_to_others();
         self.watched(&Trigger::Tick, |node| {
             node.tick();
+            // The `raft` crate forgets a silent leader only when it campaigns, which a member without a vote never does.
+            if node.raft.state == StateRole::Follower && !node.raft.promotable() && node.raft.pass_election_timeout() {
+                node.raft.leader_id = 0;
+            }
         });
     }
 

@@ -391,6 +391,28 @@ fn members_come_and_go() {
     }
 }
 
+/// Goal: a learner names no leader after the leader has stepped down, although it never campaigns. It follows the next leader.
+#[test]
+fn a_learner_forgets_a_silent_leader() {
+    let mut all = restored(&[1, 2]);
+    all.configuration.learners = vec![3];
+    let mut cluster = Cluster::of(1, &[all.clone(), all.clone(), all]);
+    cluster.tick(100);
+    let leader = cluster.leader().expect("both voters are present") as u64 + 1;
+    assert_eq!(cluster.members[2].group.status().leader, leader);
+    assert!(!told(&mut cluster.members[2]).contains(&"LeaderLost".into()));
+
+    cluster.cut_off = Some(3 - leader);
+    cluster.tick(60);
+    assert_eq!((cluster.leader(), cluster.members[2].group.status().leader), (None, 0));
+    assert_eq!(told(&mut cluster.members[2]).iter().filter(|name| *name == "LeaderLost").count(), 1);
+
+    cluster.cut_off = None;
+    cluster.tick(60);
+    let leader = cluster.leader().expect("both voters are present again") as u64 + 1;
+    assert_eq!(cluster.members[2].group.status().leader, leader);
+}
+
 /// Goal: a leader that removes itself handles late acknowledgements without a panic, and the other members keep all its proposals.
 #[test]
 fn a_leader_that_has_removed_itself_counts_nothing_more() {

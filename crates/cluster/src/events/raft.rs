@@ -194,9 +194,13 @@ impl Scene<'_> {
             }
             Happening::LeaderLost { leader } => {
                 let leader = self.name(*leader);
-                Draft::new(Warn, "raft.leader.lost", format!("leader {leader} lost, another node started an election"))
-                    .with("leader", leader)
-                    .with("lastContactMs", self.since_contact.unwrap_or_default().0)
+                Draft::new(
+                    Warn,
+                    "raft.leader.lost",
+                    format!("leader {leader} lost: it sends no heartbeats, or an election has started"),
+                )
+                .with("leader", leader)
+                .with("lastContactMs", self.since_contact.unwrap_or_default().0)
             }
             Happening::FirstAppend { from, index } => {
                 let from = self.name(*from);
