@@ -136,7 +136,11 @@ async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u
 pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream) -> Result<Met, Failure> {
     stream.set_nodelay(true)?;
     let secured = secure(state.peers.tls.as_deref(), stream, Side::Accepted).await;
-    let (reader, mut writer, facts) = secured.map_err(|error| not_encrypted(&error))?;
+    let (reader, mut writer, facts) = secured.map_err(|error| match error.kind() {
+        // A node that stops, or a TCP health check, has shown no wrong certificate.
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Failure::Network(error),
+        _ => not_encrypted(&error),
+    })?;
     let mut reader = FrameReader::new(reader);
     let theirs = Hello::decode(&expect(&mut reader, Kind::Hello).await?)?;
     if let Err(refusal) = check_certificate(facts.as_ref(), &theirs) {

@@ -129,6 +129,27 @@ async fn a_clients_certificate_opens_nothing_at_the_port_for_peers() {
     founder.shut_down().await.expect("it stops");
 }
 
+/// Goal: a connection that closes during the handshake, like that of a stopping node or a TCP health check, is not reported as a wrong
+/// certificate. Method: a second connection sends plain text, and its rejection must be the only one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_closed_connection_is_not_a_rejection() {
+    crate::log();
+    let ours = authority();
+    let addr = free_addrs(1)[0];
+    let founder = node("first", addr, None, Some(tls(&member(&ours, "first", NOW), &ours)));
+    for sent in ["", "GET / HTTP/1.1\r\n\r\n"] {
+        let mut stream = TcpStream::connect(addr).await.expect("the node listens");
+        stream.write_all(sent.as_bytes()).await.expect("the node waits for a handshake");
+        // The node may have closed or reset the connection already.
+        let _ = stream.shutdown().await;
+        let _ = stream.read_to_end(&mut Vec::new()).await;
+    }
+    let rejections = || founder.handle().events(0, usize::MAX, |event| event.name == "raft.peer.rejected");
+    until("plain text is rejected", || rejections().iter().any(|event| event.text.contains("corrupt message"))).await;
+    assert_eq!(rejections().len(), 1, "{:?}", rejections());
+    founder.shut_down().await.expect("it stops");
+}
+
 /// Goal: authority and certificates can be rotated on running nodes in the documented order without losing a connection. Afterwards a node
 /// that restarts with an old certificate is rejected, and one with a new certificate is accepted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
