@@ -2,6 +2,7 @@
 //! a restart.
 
 use std::hash::{BuildHasher, RandomState};
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::path::Path;
@@ -51,7 +52,7 @@ fn read(file: &Path) -> Result<Vec<SocketAddr>> {
             let addresses: Result<_, _> = text.lines().map(str::parse).collect();
             addresses.with_context(|| format!("{shown} must contain one address per line"))
         }
-        Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(cause) => Err(cause).with_context(|| format!("cannot read {shown}")),
     }
 }
@@ -101,13 +102,16 @@ fn consecutive(first: u16, count: u16) -> Result<Vec<u16>> {
 /// Lists each free port of [`SELECTED`] once. The first one is random, so that clusters can start at the same time.
 fn free_ports(http_ip: IpAddr) -> impl Iterator<Item = u16> {
     let start = RandomState::new().hash_one(()) as usize % SELECTED.len();
-    let is_free = move |port: &u16| [http_ip, PEER_IP].iter().all(|ip| TcpListener::bind((*ip, *port)).is_ok());
+    // `check_free` reports all other errors.
+    let is_used =
+        |ip: IpAddr, port: u16| TcpListener::bind((ip, port)).is_err_and(|cause| cause.kind() == ErrorKind::AddrInUse);
+    let is_free = move |port: &u16| !is_used(http_ip, *port) && !is_used(PEER_IP, *port);
     SELECTED.cycle().skip(start).take(SELECTED.len()).filter(is_free)
 }
 
 fn check_free(address: SocketAddr, otherwise: &str) -> Result<()> {
     match TcpListener::bind(address) {
-        Err(cause) if cause.kind() == std::io::ErrorKind::AddrInUse => {
+        Err(cause) if cause.kind() == ErrorKind::AddrInUse => {
             bail!("port {} is in use ({address}); stop the program that listens there, {otherwise}", address.port())
         }
         Err(cause) => Err(cause).with_context(|| format!("cannot listen on {address}")),
