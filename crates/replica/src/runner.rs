@@ -170,6 +170,8 @@ pub struct Runner<S: StateMachine, C, D: Disk> {
     asked: [Asked; 2],
     last_checkpoint: Mono,
     log_bytes_at_checkpoint: u64,
+    /// [`Replica::applied_entries`] at the start of the last durable round.
+    applied_at_checkpoint: u64,
     /// The first entry of each shard that the log must keep.
     kept_from: BTreeMap<ShardId, Index>,
     /// Whether a round of checkpoints has begun since the node was asked to stop.
@@ -205,6 +207,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             asked: Default::default(),
             last_checkpoint: now.mono,
             log_bytes_at_checkpoint: 0,
+            applied_at_checkpoint: 0,
             kept_from,
             saved_since_stop: false,
         }
@@ -365,10 +368,13 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             let due = now.mono - self.last_checkpoint >= self.config.checkpoint_interval;
             let wanted = self.replica.wants_checkpoint();
             let worth = due || wanted || written >= self.config.checkpoint_log_bytes || stopping;
-            self.is_durable = asked || (written > 0 && worth);
+            // An entry can be applied without another write. If it adds a member, that member waits for this round.
+            let is_awaited = wanted && self.replica.applied_entries() != self.applied_at_checkpoint;
+            self.is_durable = asked || is_awaited || (written > 0 && worth);
             if self.is_durable {
                 self.last_checkpoint = now.mono;
                 self.log_bytes_at_checkpoint += written;
+                self.applied_at_checkpoint = self.replica.applied_entries();
                 self.to_save = self.replica.shards();
                 self.saved_since_stop |= stopping;
                 self.asked.swap(0, 1);

@@ -162,6 +162,25 @@ impl Three {
     }
 }
 
+/// Goal: a new member gets its snapshots from an idle cluster, even if a checkpoint began after the entry that adds the member was written
+/// but before it was applied. Method: a checkpoint is due at every write. About one run in ten has this order.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_checkpoint_without_the_new_member_is_followed_by_another() {
+    let mut three = Three { shards: 2, ..Three::prepare() };
+    let eager = |config| Some(start(NodeConfig { checkpoint_interval: Millis(1), ..config }));
+    three.nodes = (0..3).map(|place| eager(three.config(place))).collect();
+    three.ready().await;
+    let leader = three.leader();
+    for place in [(leader + 1) % 3, (leader + 2) % 3] {
+        three.stop(place).await;
+        three.wipe(place);
+        three.nodes[place] = eager(three.config(place));
+        let (node, new) = (three.node(leader), three.node(place).id());
+        eventually("it votes in every group", node, || node.status().voters.values().all(|all| all.contains(&new)))
+            .await;
+    }
+}
+
 /// Goal: any node accepts a write and returns it in the next read. After the leader stops, the other two nodes continue. The stopped node
 /// catches up after its restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
