@@ -163,7 +163,7 @@ impl Three {
 }
 
 /// Goal: a new member gets its snapshots from an idle cluster, even if a checkpoint began after the entry that adds the member was written
-/// but before it was applied. Method: a checkpoint is due at every write. About one run in ten has this order.
+/// but before it was applied. Method: a checkpoint is due at every write. Only some runs have this order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_checkpoint_without_the_new_member_is_followed_by_another() {
     let mut three = Three { shards: 2, ..Three::prepare() };
