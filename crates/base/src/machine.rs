@@ -145,6 +145,11 @@ pub trait StateMachine: Sized + Send + 'static {
         (0, 0)
     }
 
+    /// Returns a version that can apply every operation. While no member is older, [`StateMachine::since`] is not called.
+    fn newest() -> (u32, u32) {
+        (u32::MAX, u32::MAX)
+    }
+
     /// Returns a number for the originator of an operation, such as its tenant. If more operations wait than fit into the next entry, their
     /// originators take turns. Operations with the same number keep their order. 0 stands for the server itself.
     fn originator(operation: &[u8]) -> u64 {

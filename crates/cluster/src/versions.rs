@@ -54,7 +54,7 @@ impl Versions {
     pub(crate) fn check<S: StateMachine>(&self, operations: &Operations) -> Result<(), Unavailable> {
         let oldest = self.oldest();
         let are_known = || operations.iter().all(|operation| S::since(operation) <= oldest);
-        if oldest == (u32::MAX, u32::MAX) || are_known() { Ok(()) } else { Err(Unavailable::Upgrading) }
+        if oldest >= S::newest() || are_known() { Ok(()) } else { Err(Unavailable::Upgrading) }
     }
 }
 

@@ -21,6 +21,7 @@ use crate::policy::Policy;
 use crate::queue_policy::{QueuePolicy, Rate, TenantLimits};
 use crate::schedules::ScheduleOp;
 use crate::subscriptions::SubscriptionOp;
+use crate::version::{self, Version};
 use crate::webhooks::CallbackOp;
 
 const CREATE: u8 = 1;
@@ -57,15 +58,12 @@ const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
 
-/// The first program version, major and minor, that can apply all operations.
-pub const SINCE: (u32, u32) = (0, 3);
+/// The first program version that can store the options of tasks.
+pub const SINCE: Version = version::V0_3;
 
-/// Returns the first program version that can apply an operation. Those of the first release need no check.
-pub(crate) fn since(bytes: &[u8]) -> (u32, u32) {
-    match bytes.first() {
-        Some(CREATE..=AMEND) => (0, 0),
-        _ => SINCE,
-    }
+/// Returns the first program version that can apply an encoded operation.
+pub(crate) fn since(bytes: &[u8]) -> Version {
+    decode(bytes).map_or(version::NEWEST, |op| op.since())
 }
 
 /// Appends the encoded `op` to `bytes`.

@@ -41,6 +41,7 @@ pub mod schedules;
 pub mod search;
 pub mod subscriptions;
 mod task;
+pub mod version;
 pub mod webhooks;
 
 pub use backoff::{Backoff, BackoffPolicy};

@@ -31,6 +31,7 @@ use crate::schedules::{ScheduleOp, Schedules};
 use crate::subscriptions::Subscriptions;
 use crate::task::ready::work_of;
 use crate::task::{Ending, Tasks, change_of};
+use crate::version;
 use crate::webhooks::{Callback, Callbacks};
 
 /// The queues of a shard: a deterministic state machine. See the documentation of the crate for the reading order.
@@ -348,6 +349,10 @@ impl StateMachine for QueueMachine {
         self.wake_opened(effects);
         effects.woken.extend(self.changes.take_untold().map(change_of));
         Ok(outcome)
+    }
+
+    fn newest() -> (u32, u32) {
+        version::NEWEST
     }
 
     fn since(operation: &[u8]) -> (u32, u32) {
