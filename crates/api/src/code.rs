@@ -65,7 +65,7 @@ codes! {
     InvalidResult "invalid_result" 400 "invalid result";
     /// The name or the content of an artifact is invalid.
     InvalidArtifact "invalid_artifact" 400 "invalid artifact";
-    /// The batch has more items than the server allows. Split it.
+    /// The request has more items or bytes than a batch can ever have. Split it.
     BatchTooLarge "batch_too_large" 400 "batch too large";
     /// The idempotency key is too long, or the header and the body have different keys.
     InvalidIdempotencyKey "invalid_idempotency_key" 400 "invalid idempotency key";
@@ -232,6 +232,8 @@ codes! {
     Draining "draining" 503 "server shutting down";
     /// The node did not reach the requested position or freshness in time.
     TooStale "too_stale" 503 "state too old";
+    /// The data that this node stores for the task is damaged. Use another node. The server's log names the file and the next step.
+    DataDamaged "data_damaged" 503 "data damaged";
     /// The request may have taken effect. Check the state, or repeat the request with the same idempotency key.
     OutcomeUnknown "outcome_unknown" 504 "outcome unknown";
     /// The limit for live tasks or disk space is reached.
