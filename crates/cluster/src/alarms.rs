@@ -32,11 +32,14 @@ pub enum AlarmKind {
     CertExpiry = 8,
     /// The member cannot fetch the keys with which it verifies tokens.
     KeysAway = 9,
+    /// A checkpoint of the member is damaged. The member gives up leadership, and requests a snapshot from a member
+    /// without damage.
+    Damaged = 10,
 }
 
 impl AlarmKind {
     /// All kinds of alarms.
-    pub const ALL: [AlarmKind; 9] = [
+    pub const ALL: [AlarmKind; 10] = [
         AlarmKind::SpaceLow,
         AlarmKind::SpaceCritical,
         AlarmKind::SlowStorage,
@@ -46,6 +49,7 @@ impl AlarmKind {
         AlarmKind::LearnerStuck,
         AlarmKind::CertExpiry,
         AlarmKind::KeysAway,
+        AlarmKind::Damaged,
     ];
 
     /// Name of the alarm in the API and in events.
@@ -60,6 +64,7 @@ impl AlarmKind {
             AlarmKind::LearnerStuck => "learner-stuck",
             AlarmKind::CertExpiry => "cert-expiry",
             AlarmKind::KeysAway => "keys-away",
+            AlarmKind::Damaged => "data-damaged",
         }
     }
 
