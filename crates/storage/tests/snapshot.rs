@@ -277,7 +277,7 @@ fn a_snapshot_of_another_build_or_kind_is_refused_by_name() {
         bytes(&take(&sender))
     };
     for (sql, refused) in [
-        ("UPDATE format SET value = 3", "use a newer program"),
+        ("UPDATE format SET value = 4", "use a newer program"),
         ("DROP TABLE format", "the file is a database of another program"),
     ] {
         let bytes = changed_by(sql);

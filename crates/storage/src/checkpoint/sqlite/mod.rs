@@ -46,12 +46,12 @@ pub(super) use snapshot::StagedFile;
 use snapshot::{SqliteSnapshots, Temporary};
 
 /// The highest format that this program reads.
-const FORMAT_MAX: i64 = 2;
+const FORMAT_MAX: i64 = 3;
 
-/// Returns the format of files with this schema: 2 if the schema has grown, otherwise 1.
+/// Returns the format of files with this schema: [`FORMAT_MAX`] if the schema has grown, otherwise 1.
 fn format_of(schema: &Schema) -> i64 {
     let has_grown = schema.tables.iter().any(|table| table.original_columns() < table.columns.len());
-    if has_grown { 2 } else { 1 }
+    if has_grown { FORMAT_MAX } else { 1 }
 }
 
 /// Definitions of the tables that every checkpoint has.
@@ -196,7 +196,6 @@ impl SqliteCheckpoint {
         }
         let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         missing.iter().try_for_each(|sql| transaction.execute_batch(sql))?;
-        transaction.execute("UPDATE format SET value = ?", [format_of(&self.schema)])?;
         transaction.commit()
     }
 
@@ -366,7 +365,7 @@ fn open_read_only(path: &Path) -> Result<Connection, StorageError> {
 struct Found {
     /// As in [`SqliteCheckpoint::tables`].
     tables: BTreeSet<(TableId, u32)>,
-    /// The statements that add the tables and columns that an earlier version did not have.
+    /// The statements that add the tables and columns that an earlier version did not have, and raise its format.
     missing: Vec<String>,
 }
 
@@ -410,6 +409,10 @@ fn check_tables(connection: &Connection, path: &Path, schema: &Schema) -> Result
         let columns = versions.find(is_found).ok_or_else(|| differs(&name))?;
         let added = definition.columns[columns..].iter();
         missing.extend(added.map(|column| format!("ALTER TABLE {name} ADD COLUMN {} {}", column.name, column.kind)));
+    }
+    // A version may differ from the one before only in sliced tables, which are created with their first row.
+    if format < format_of(schema) {
+        missing.push(format!("UPDATE format SET value = {}", format_of(schema)));
     }
     Ok(Found { tables, missing })
 }
