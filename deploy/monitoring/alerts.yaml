@@ -67,3 +67,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the latest automatic backup is older than two intervals: look for backup.failed in the leader's log"
+      - alert: CodeqDataDamaged
+        expr: max by (job) (codeq_alarms{kind="data-damaged"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "a member has damaged data: find it with `codeq status`, and follow docs/operate/failures.md#data-is-damaged"
+      - alert: CodeqMemberRebuilt
+        expr: sum by (instance) (increase(codeq_rebuilds_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has replaced a damaged checkpoint: check its disk"
+      - alert: CodeqScheduleBlocked
+        expr: sum by (job) (codeq_schedules_blocked) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a schedule cannot create its tasks: read the reason in the leader's log"

@@ -60,6 +60,8 @@ families! {
     DLQ_DEPTH Gauge "codeq_dlq_depth" ["command"] "Dead letters.";
     OLDEST_READY Gauge "codeq_oldest_ready_seconds" ["command"]
         "Time for which the oldest ready task has waited. Absent for queues without ready tasks.";
+    SCHEDULES_BLOCKED Gauge "codeq_schedules_blocked" []
+        "Schedules that cannot create a due task, in the shards that this node leads.";
     HTTP_REQUESTS Counter "codeq_http_requests_total" ["route", "method", "status"]
         "HTTP requests. The route is other if no route has the path and method.";
     HTTP_TIME Histogram "codeq_http_request_seconds" ["route", "method"]
@@ -82,6 +84,10 @@ families! {
     GRPC_STREAMS Gauge "codeq_grpc_streams" [] "Open gRPC streams of producers and workers.";
     STORAGE Gauge "codeq_storage_bytes" ["kind"] "Bytes on disk.";
     CHECKPOINT Histogram "codeq_checkpoint_seconds" [] "Duration of writing a checkpoint.";
+    SCRUBBED Counter "codeq_scrub_bytes_total" [] "Bytes of stored rows that the background check has verified.";
+    SCRUB_PASSES Counter "codeq_scrub_passes_total" [] "Finished background checks of all stored rows.";
+    DAMAGE_FOUND Counter "codeq_damage_found_total" [] "Times that a checkpoint of this node was found to be damaged.";
+    REBUILDS Counter "codeq_rebuilds_total" [] "Damaged checkpoints that this node has replaced.";
     COMMIT Histogram "codeq_raft_commit_seconds" [] "Time from the proposal of an entry at this node until its commit.";
     APPLY Histogram "codeq_raft_apply_seconds" [] "Duration of the event loop iterations that applied entries.";
     SYNC Histogram "codeq_wal_sync_seconds" [] "Duration of writing and syncing the log.";

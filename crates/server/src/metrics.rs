@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -29,6 +30,8 @@ pub struct Metrics {
     /// Maximum number of queues. Further ones are counted as `other`.
     commands_max: usize,
     by_tenant: bool,
+    /// Number of schedules that cannot create a due task, in the shards that this node leads.
+    pub(crate) schedules_blocked: AtomicU64,
 }
 
 /// The label values that identify a queue.
@@ -66,7 +69,7 @@ struct Latency {
 impl Metrics {
     /// Creates metrics for at most `commands_max` queues. `by_tenant`: they have the label `tenant`.
     pub fn new(commands_max: usize, by_tenant: bool) -> Metrics {
-        Metrics { commands: Mutex::new(BTreeMap::new()), commands_max, by_tenant }
+        Metrics { commands: Mutex::new(BTreeMap::new()), commands_max, by_tenant, schedules_blocked: AtomicU64::new(0) }
     }
 
     /// Updates the metrics from the signals of applied entries.
@@ -126,6 +129,7 @@ impl Metrics {
         let mut out = String::with_capacity(16 << 10);
         self.render_commands(&mut out);
         self.render_depths(&mut out, queues);
+        one(&mut out, &families::SCHEDULES_BLOCKED, self.schedules_blocked.load(Relaxed) as f64);
         render_node(&mut out, node, waiting);
         one(&mut out, &families::EVENT_STREAMS, event_streams as f64);
         one(&mut out, &families::GRPC_STREAMS, grpc_streams as f64);
@@ -250,7 +254,7 @@ pub(crate) fn render_webhooks(out: &mut String, counts: &CallCounts, commands_ma
 
 fn render_node(out: &mut String, node: &Handle<QueueMachine>, waiting: usize) {
     let counters = node.counters();
-    let read = |counter: &std::sync::atomic::AtomicU64| counter.load(Relaxed) as f64;
+    let read = |counter: &AtomicU64| counter.load(Relaxed) as f64;
     one(out, &families::OPERATIONS, read(&counters.operations));
     one(out, &families::ENTRIES, read(&counters.entries));
     one(out, &families::SYNCS, read(&counters.log_syncs));
@@ -263,6 +267,10 @@ fn render_node(out: &mut String, node: &Handle<QueueMachine>, waiting: usize) {
     line(out, &families::STORAGE, &["log"], read(&counters.log_size));
     let seconds = |micros: u64| micros as f64 / 1e6;
     histogram(out, &families::CHECKPOINT, &counters.checkpoint_time, &seconds);
+    one(out, &families::SCRUBBED, read(&counters.scrubbed_bytes));
+    one(out, &families::SCRUB_PASSES, read(&counters.scrub_passes));
+    one(out, &families::DAMAGE_FOUND, read(&counters.damage_found));
+    one(out, &families::REBUILDS, read(&counters.rebuilds));
     let count = |count: u64| count as f64;
     histogram(out, &families::COMMIT, &counters.commit_time, &seconds);
     histogram(out, &families::APPLY, &counters.apply_time, &seconds);

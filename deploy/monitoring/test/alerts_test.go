@@ -104,6 +104,15 @@ func TestAlerts(t *testing.T) {
 	refusals := metric("codeq_requests_refused_total", func(_ labels.Labels, value float64, scrape int) float64 {
 		return value + float64(scrape)
 	})
+	// Sets a metric of the node b to 1.
+	raise := func(name string) change {
+		return func(node string, labels labels.Labels, value float64, _ int) float64 {
+			if labels.Get(model.MetricNameLabel) == name && node == "b" {
+				return 1
+			}
+			return value
+		}
+	}
 	behind := func(node string, labels labels.Labels, value float64, _ int) float64 {
 		if labels.Get(model.MetricNameLabel) == "codeq_raft_applied_index" && node != "b" {
 			return value + 20_000
@@ -147,6 +156,11 @@ func TestAlerts(t *testing.T) {
 		}},
 		{"a disk is full", stage{1, all, alarm("space-low")}, []string{`CodeqSpaceLow{job="queues"}`}},
 		{"backups are old", stage{10, all, alarm("backup-old")}, []string{`CodeqBackupOld{job="queues"}`}},
+		{"data is damaged", stage{1, all, alarm("data-damaged")}, []string{`CodeqDataDamaged{job="queues"}`}},
+		{"a member was rebuilt", stage{5, all, raise("codeq_rebuilds_total")}, []string{`CodeqMemberRebuilt{instance="b"}`}},
+		{"a schedule is blocked", stage{10, all, raise("codeq_schedules_blocked")}, []string{
+			`CodeqScheduleBlocked{job="queues"}`,
+		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			firing := evaluate(t, stage{20, all, nil}, test.then)

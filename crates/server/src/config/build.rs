@@ -299,6 +299,7 @@ fn node_of(values: &Values, meeting: Meeting) -> NodeConfig {
         },
         segment_bytes: values.number("storage.segmentBytes"),
         checkpoint_interval: values.duration("storage.checkpointInterval"),
+        scrub_interval: values.duration("storage.scrubInterval"),
         checkpoint_log_bytes: values.number("storage.checkpointLogBytes"),
         inbox_depth: values.count("limits.inboxDepth"),
         leader_wait: values.duration("cluster.leaderWait"),

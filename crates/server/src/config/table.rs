@@ -413,6 +413,8 @@ pub static SECTIONS: &[Section] = sections! {
         Node "storage.checkpointInterval": Duration(500, 10 * MINUTE), Is("5s"), "Maximum time between checkpoints";
         Node "storage.checkpointLogBytes": Size(MIB, 8 * GIB), Is("64MiB"),
             "Log size since the last checkpoint that triggers the next one";
+        Node "storage.scrubInterval": Duration(0, 365 * DAY), Is("6h"),
+            "Time between two background checks of all stored rows. The first one begins at the start. 0 disables them";
         Node "storage.payloadCacheBytes": Size(8 * MIB, TIB), Is("256MiB"), "Memory for the payloads of waiting tasks";
         Node "storage.trailingLogBytes": Size(0, 64 * GIB), Is("256MiB"),
             "Log per shard that is kept after a checkpoint, for members that lag behind";
