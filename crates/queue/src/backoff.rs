@@ -38,8 +38,19 @@ pub struct Backoff {
     pub policy: BackoffPolicy,
     /// The delay after the first failure, before jitter.
     pub base: Millis,
-    /// The maximum delay. Also limits delays that a worker requests.
+    /// The maximum delay.
     pub max: Millis,
+}
+
+/// The delay after a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RetryDelay {
+    /// The delay of the backoff.
+    Backoff,
+    /// This delay, or the maximum of the backoff if that is shorter.
+    Limited(Millis),
+    /// This delay.
+    Exact(Millis),
 }
 
 impl Backoff {

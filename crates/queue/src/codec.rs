@@ -54,6 +54,7 @@ const SUBSCRIPTION: u8 = 31;
 const SUBMIT: u8 = 32;
 const SNOOZE: u8 = 33;
 const PROGRESS: u8 = 34;
+const RETRY: u8 = 35;
 const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
@@ -110,6 +111,12 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(NACK);
             put_lease(lease, bytes);
             put_millis(*delay, bytes);
+            bytes.put_bytes(reason.as_bytes());
+        }
+        Op::Retry { lease, delay, reason } => {
+            bytes.put_u8(RETRY);
+            put_lease(lease, bytes);
+            bytes.put_varint(delay.0);
             bytes.put_bytes(reason.as_bytes());
         }
         Op::Complete { lease, result, error } => {
@@ -266,6 +273,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         SNOOZE => Op::Snooze { lease: lease(r)?, delay: Millis(r.varint()?) },
         PROGRESS => Op::Progress { lease: lease(r)?, length: millis(r)?, percent: r.u8()?, text: r.text()? },
         NACK => Op::Nack { lease: lease(r)?, delay: millis(r)?, reason: r.text()? },
+        RETRY => Op::Retry { lease: lease(r)?, delay: Millis(r.varint()?), reason: r.text()? },
         COMPLETE => Op::Complete { lease: lease(r)?, result: r.bytes()?, error: r.text()? },
         FAIL => {
             let lease = lease(r)?;

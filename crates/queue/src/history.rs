@@ -145,6 +145,7 @@ impl Acting {
             | Op::Snooze { .. }
             | Op::Progress { .. }
             | Op::Nack { .. }
+            | Op::Retry { .. }
             | Op::Complete { .. }
             | Op::Fail { .. }
             | Op::Submit(_)

@@ -6,6 +6,7 @@ use base::machine::Effects;
 use base::map::IdMap;
 use base::{LeaseTime, Millis, ScheduleTime};
 
+use crate::backoff::RetryDelay;
 use crate::history::Happening;
 use crate::id::LeaseToken;
 use crate::machine::{QueueMachine, Signal};
@@ -244,7 +245,7 @@ impl QueueMachine {
     pub(crate) fn nack(
         &mut self,
         lease: &LeaseRef<'_>,
-        delay: Option<Millis>,
+        delay: RetryDelay,
         reason: &str,
         effects: &mut Effects<Self>,
     ) -> Result<Outcome, Rejection> {

@@ -11,6 +11,7 @@ use base::rows::{Changes, RowSource, Schema, Unreadable};
 use base::{Incarnation, Index, Millis, ShardId, Stamps, Term};
 
 use crate::artifacts::Attached;
+use crate::backoff::RetryDelay;
 use crate::batches::Batches;
 use crate::bulk::Operations;
 use crate::changes::RecentChanges;
@@ -227,7 +228,7 @@ impl QueueMachine {
         TaskId::new(base::Incarnation(self.incarnation_of(key)), self.shard, TaskKey(key))
     }
 
-    fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.live_tasks_max > 0 && self.tasks.len() as u64 >= self.live_tasks_max
     }
 
@@ -253,7 +254,10 @@ impl QueueMachine {
             Op::Release { lease } => self.release(lease, Millis(0), effects),
             Op::Snooze { lease, delay } => self.release(lease, *delay, effects),
             Op::Progress { lease, length, percent, text } => self.report(lease, *length, *percent, text),
-            Op::Nack { lease, delay, reason } => self.nack(lease, *delay, reason, effects),
+            Op::Nack { lease, delay, reason } => {
+                self.nack(lease, delay.map_or(RetryDelay::Backoff, RetryDelay::Limited), reason, effects)
+            }
+            Op::Retry { lease, delay, reason } => self.nack(lease, RetryDelay::Exact(*delay), reason, effects),
             Op::Complete { lease, result, error } => self.end(lease, &Ending::Completed { result, error }, effects),
             Op::Fail { lease, result, error } => self.end(lease, &Ending::Failed { result: *result, error }, effects),
             Op::Cancel { tenant, task, reason, force } => self.cancel(tenant, *task, reason, *force, effects),

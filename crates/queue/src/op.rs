@@ -58,8 +58,17 @@ pub enum Op<'a> {
     Nack {
         /// The task and the proof that the caller holds its lease.
         lease: LeaseRef<'a>,
-        /// Delay until the next attempt. `None` uses the policy's backoff.
+        /// Delay until the next attempt, limited to the maximum of the backoff. `None` uses the backoff.
         delay: Option<Millis>,
+        /// The reason, for people.
+        reason: &'a str,
+    },
+    /// The same as [`Op::Nack`], with a delay that the backoff does not limit.
+    Retry {
+        /// The task and the proof that the caller holds its lease.
+        lease: LeaseRef<'a>,
+        /// Delay until the next attempt.
+        delay: Millis,
         /// The reason, for people.
         reason: &'a str,
     },

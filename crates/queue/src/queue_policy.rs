@@ -77,6 +77,9 @@ pub struct OwnBackoff {
     /// The maximum delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<Millis>,
+    /// An inherited maximum is raised to `base`. Versions before 0.4 stored none of this, and let the maximum win.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_base: bool,
 }
 
 /// The length of a queue's leases.
@@ -156,11 +159,9 @@ pub struct PolicyView {
 impl OwnBackoff {
     /// Returns the delays between attempts. `general` has those that this value does not set.
     pub(crate) fn over(&self, general: Backoff) -> Backoff {
-        Backoff {
-            policy: self.policy.unwrap_or(general.policy),
-            base: self.base.unwrap_or(general.base),
-            max: self.max.unwrap_or(general.max),
-        }
+        let base = self.base.unwrap_or(general.base);
+        let inherited = if self.keeps_base { general.max.max(base) } else { general.max };
+        Backoff { policy: self.policy.unwrap_or(general.policy), base, max: self.max.unwrap_or(inherited) }
     }
 }
 
@@ -179,14 +180,14 @@ impl QueuePolicy {
     }
 
     /// Returns the priority of a new task: the highest tier that is not above `asked`, or else the lowest tier. Tier 10 acts as 9.
-    pub(crate) fn priority(&self, asked: u8) -> u8 {
+    pub fn priority(&self, asked: u8) -> u8 {
         let tiers = || self.priority_tiers.iter().map(|tier| (*tier).min(9));
         let tier = tiers().filter(|tier| *tier <= asked).max().or_else(|| tiers().min());
         tier.unwrap_or(asked)
     }
 
     /// Returns the maximum number of attempts of a new task.
-    pub(crate) fn attempts(&self, asked: Option<u32>, general: &Policy) -> u32 {
+    pub fn attempts(&self, asked: Option<u32>, general: &Policy) -> u32 {
         let most = self.max_attempts.unwrap_or(ATTEMPTS_MAX);
         asked.or(self.max_attempts).unwrap_or(general.max_attempts).min(most)
     }

@@ -57,6 +57,7 @@ impl Op<'_> {
             | Op::Submit(_)
             | Op::Callback(_)
             | Op::Subscription(_) => V0_3,
+            Op::Retry { .. } => V0_4,
             Op::Create(create) => create.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),
@@ -136,9 +137,10 @@ impl TaskOptions {
 }
 
 impl OwnBackoff {
-    fn since(self) -> Version {
-        let OwnBackoff { policy: _, base: _, max: _ } = self;
-        V0_3
+    /// Returns the first version that can follow these delays.
+    pub fn since(self) -> Version {
+        let OwnBackoff { policy: _, base: _, max: _, keeps_base } = self;
+        if keeps_base { V0_4 } else { V0_3 }
     }
 }
 

@@ -294,7 +294,12 @@ fn step() -> impl Strategy<Value = Step> {
 fn options() -> impl Strategy<Value = TaskOptions> {
     let ms = |most: u64| proptest::option::weighted(0.3, (1..most).prop_map(Millis));
     let policy = proptest::option::weighted(0.5, (0..5usize).prop_map(|place| BackoffPolicy::NAMES[place].0));
-    let retry = (policy, ms(9_000), ms(20_000)).prop_map(|(policy, base, max)| OwnBackoff { policy, base, max });
+    let retry = (policy, ms(9_000), ms(20_000)).prop_map(|(policy, base, max)| OwnBackoff {
+        policy,
+        base,
+        max,
+        keeps_base: false,
+    });
     let mode = proptest::option::weighted(0.5, (0..2usize).prop_map(|place| IdempotencyMode::NAMES[place].0));
     let key = || proptest::option::weighted(0.5, (0..2usize).prop_map(|place| KEYS[place].into()));
     let rare = (proptest::option::weighted(0.3, retry), ms(20_000), ms(9_000), mode);
@@ -333,7 +338,7 @@ fn queue_policy() -> impl Strategy<Value = QueuePolicy> {
             fairness_weights: weight.into_iter().map(|weight| (KEYS[0].into(), weight)).collect(),
             priority_tiers: tiers.into_iter().collect(),
             max_attempts,
-            backoff: OwnBackoff { policy, base, max },
+            backoff: OwnBackoff { policy, base, max, keeps_base: false },
             lease: OwnLease { min: lease.min.filter(|min| lease.max.is_none_or(|max| *min <= max)), ..lease },
             max_run,
             limits,

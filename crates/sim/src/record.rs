@@ -379,6 +379,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             items: delivery.operations.iter().map(|item| call(names, shard, &decode(item))).collect()
         }),
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
+        Op::Retry { .. } => panic!("the workers of the simulator nack"),
         Op::Subscription(_) | Op::Submit(_) => panic!("no client of the simulator subscribes or has artifacts")
     )
 }

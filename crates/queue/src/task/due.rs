@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use base::machine::{Effects, NextDue, Notice};
 use base::{LeaseTime, ScheduleTime, Stamps};
 
+use crate::backoff::RetryDelay;
 use crate::history::Happening;
 use crate::machine::{QueueMachine, Signal};
 use crate::outcome::State;
@@ -180,7 +181,7 @@ impl QueueMachine {
                     queue.counters.totals.expired += 1;
                     let (tenant, command) = (queue.tenant.clone(), queue.command.clone());
                     effects.signals.push(Signal::LeaseExpired { tenant, command });
-                    self.end_attempt(slot, None, LEASE_EXPIRED, effects);
+                    self.end_attempt(slot, RetryDelay::Backoff, LEASE_EXPIRED, effects);
                 }
                 Stage::Ready { .. } | Stage::Held => panic!("a ready task has no deadline"),
             }

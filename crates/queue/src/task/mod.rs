@@ -33,6 +33,7 @@ use base::machine::{Effects, WaitKey};
 use base::map::IdMap;
 use base::{Index, LeaseTime, Millis, ScheduleTime, Stamps};
 
+use crate::backoff::RetryDelay;
 use crate::bulk::operation_text;
 use crate::history::{Acting, Actor, Entry, Happening, History, REASON_BYTES_MAX};
 use crate::id::{LeaseToken, TaskKey};
@@ -483,14 +484,13 @@ impl QueueMachine {
         }
     }
 
-    /// Ends a failed attempt of a leased task. Retries the task after `delay`, or makes it a dead letter after the last attempt. `None`
-    /// uses the policy's backoff.
+    /// Ends a failed attempt of a leased task. Retries the task after `delay`, or makes it a dead letter after the last attempt.
     ///
     /// Returns the delay, or `None` if the task has ended.
     pub(crate) fn end_attempt(
         &mut self,
         slot: Slot,
-        delay: Option<Millis>,
+        delay: RetryDelay,
         error: &str,
         effects: &mut Effects<Self>,
     ) -> AttemptEnd {
@@ -511,7 +511,11 @@ impl QueueMachine {
         let of_task = task.options().and_then(|options| options.retry.as_ref());
         let own = of_queue.into_iter().chain(of_task);
         let backoff = own.fold(self.policy.backoff, |general, own| own.over(general));
-        let delay = delay.map_or_else(|| backoff.delay(attempts, random), |delay| delay.min(backoff.max));
+        let delay = match delay {
+            RetryDelay::Backoff => backoff.delay(attempts, random),
+            RetryDelay::Limited(delay) => delay.min(backoff.max),
+            RetryDelay::Exact(delay) => delay,
+        };
         self.leave_stage(slot);
         let worker = self.tasks.get(slot).lease().map(|lease| lease.worker.clone()).unwrap_or_default();
         self.tasks.slab.get_mut(slot).attempts = attempts;

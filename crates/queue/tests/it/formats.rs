@@ -83,7 +83,7 @@ fn options() -> Option<Arc<TaskOptions>> {
 fn rare_options() -> Option<Arc<TaskOptions>> {
     let some = |ms| Some(Millis(ms));
     let options = TaskOptions {
-        retry: Some(OwnBackoff { policy: Some(BackoffPolicy::Fixed), base: some(1), max: some(2) }),
+        retry: Some(OwnBackoff { policy: Some(BackoffPolicy::Fixed), base: some(1), max: some(2), keeps_base: false }),
         expires_at: Some(ScheduleTime(1_767_225_600_000)),
         expires_in: some(3),
         attempt_timeout: some(4),
@@ -133,7 +133,7 @@ fn queue_policy() -> QueuePolicy {
         max_attempts: Some(3),
         dead_letter_topic: "letters".into(),
         retention: OwnRetention { all: some(1), completed: some(2), failed: some(3), dead: some(4) },
-        backoff: OwnBackoff { policy: Some(BackoffPolicy::ExpFullJitter), base: some(5), max: some(6) },
+        backoff: OwnBackoff { policy: Some(BackoffPolicy::ExpFullJitter), base: some(5), max: some(6), keeps_base: false },
         lease: OwnLease { default: some(7), min: some(8), max: some(9) },
         max_run: some(10),
         idempotency_window: some(11),

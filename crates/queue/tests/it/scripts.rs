@@ -725,6 +725,12 @@ impl goldenscript::Runner for Script {
                 let delay = args.take_key("delay").map(millis).transpose()?;
                 self.apply(&Op::Nack { lease, delay, reason: args.take_key("reason").unwrap_or("") })
             }
+            // retry tN [token=N | worker=W] delay=D
+            "retry" => {
+                let lease = self.lease(&mut args)?;
+                let delay = millis(args.take_key("delay").ok_or("which delay?")?)?;
+                self.apply(&Op::Retry { lease, delay, reason: "" })
+            }
             // complete tN [token=N | worker=W] [result=JSON] [error=TEXT]
             "complete" => {
                 let lease = self.lease(&mut args)?;
@@ -1086,7 +1092,7 @@ scripts! {
     lifecycle { create, delay, run_at, claim, complete, fail, nack, release, snooze, expiry, cancel, redrive, redrive_keep, options }
     keys { ordering, fairness, limits, rate }
     options { expiry, attempt_timeout, retry, progress }
-    backoff { fixed, linear, exponential, exp_equal_jitter, exp_full_jitter, explicit_delay }
+    backoff { fixed, linear, exponential, exp_equal_jitter, exp_full_jitter, explicit_delay, kept_delay }
     lease { length, extend, late_completion, tokens, workers, holders, tenants, outage, wall_jump }
     order { priority, fifo, several_queues, all_queues, returns_go_to_the_tail, size }
     topic { new_tasks, attempts, leases, in_flight, consumers, rate, turns, retention, keys, versions, restart, tenant }

@@ -236,7 +236,7 @@ pub(crate) fn read_backoff(part: &str, backoff: &TopicBackoff) -> Outcome<OwnBac
     }
     let base = length(&format!("{part}.baseSeconds"), backoff.base_seconds, Millis(1)..=WEEK)?;
     let max = length(&format!("{part}.maxSeconds"), backoff.max_seconds, base.unwrap_or(Millis(1))..=WEEK)?;
-    Ok(OwnBackoff { policy, base, max })
+    Ok(OwnBackoff { policy, base, max, keeps_base: false })
 }
 
 /// The inverse of [`read_backoff`].

@@ -25,7 +25,7 @@ fn rare(rng: &mut SplitMix, is_keyed: bool) -> Option<Arc<TaskOptions>> {
     let (ordering_key, fairness_key) = (key(&["a", "b"]), key(&["a", "b", "c"]));
     let mode = IdempotencyMode::NAMES.get(rng.below(8) as usize).filter(|_| is_keyed);
     let options = TaskOptions {
-        retry: base.map(|_| OwnBackoff { policy: Some(BackoffPolicy::Linear), base, max: None }),
+        retry: base.map(|_| OwnBackoff { policy: Some(BackoffPolicy::Linear), base, max: None, keeps_base: false }),
         expires_in,
         attempt_timeout: timeout.map(|longest| longest + Millis(1_000)),
         idempotency_mode: mode.map(|(mode, _)| *mode),
