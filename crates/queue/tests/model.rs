@@ -1084,6 +1084,11 @@ fn they_agree_in_the_other_half_of_the_cases() {
 fn run_half(half: u8) {
     let seed = number("CODEQ_MODEL_SEED", 1);
     let cases = number("CODEQ_MODEL_CASES", 24) as u32;
+    if cases < 400 && half == 0 {
+        // The test harness would hide the output of `eprintln!`.
+        let note = format!("sample: {cases} of 400 cases; CODEQ_MODEL_CASES=400 runs all\n");
+        std::io::Write::write_all(&mut std::io::stderr(), note.as_bytes()).expect("standard error is open");
+    }
     let mut bytes = [half; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let config = Config { cases: cases.div_ceil(2), failure_persistence: None, ..Config::default() };
