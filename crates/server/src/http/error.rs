@@ -226,9 +226,11 @@ pub(crate) fn rows_unavailable(why: &RowsUnavailable) -> Box<Problem> {
     })
 }
 
-/// The problem for damaged data on this node. The node stops and logs the cause.
+/// The problem for damaged data on this node, which raises the alarm `data-damaged`.
 pub(crate) fn damaged() -> Problem {
-    Problem::new(Code::Internal, "this server cannot read its data and is stopping; see the server's log")
+    let detail = "the requested data is damaged on this server; send the request to another server, and see the alarm \
+                  data-damaged";
+    Problem::new(Code::DataDamaged, detail).retry_after(1000)
 }
 
 /// The problem for an invalid request body.

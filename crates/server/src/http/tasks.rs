@@ -222,6 +222,8 @@ impl Edge {
                         last = Some(position);
                         continue;
                     }
+                    // The state machine has answered twice that the checkpoint has the payload.
+                    Err(Unread::Missing(_)) => return Err(self.damaged_row(id, PAYLOADS)),
                     whole => return Ok((position, Some(whole?))),
                 },
                 Answer::NotLive { dropped } => dropped,
