@@ -1,11 +1,10 @@
-//! Small file systems, each backed by a file. Tests fill them up or freeze them.
-//!
-//! Mounting requires root. Without it, `Disk::mount` returns `None` and the caller continues without a separate disk.
+//! Small file systems, each backed by a file. Tests fill them up, freeze them or cut their power. Mounting
+//! requires root.
 
 use std::fs::File;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 use nix::sys::statvfs::statvfs;
@@ -15,6 +14,9 @@ use crate::docker::printed;
 /// Bytes per write.
 const PIECE: usize = 64 << 10;
 
+/// The program that [`Disk::cut_power`] needs, with its Debian package.
+pub(crate) const CUTS_POWER: (&str, &str) = ("xfs_io -V", "xfsprogs");
+
 /// A mounted file system. Dropping it unmounts and deletes it.
 pub(crate) struct Disk {
     mounted_at: PathBuf,
@@ -22,20 +24,24 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Creates a file system of `bytes` bytes and mounts it at `folder`. Returns `None` if this process may not mount.
+    /// Creates a file system of `bytes` bytes and mounts it at `folder`.
     ///
     /// # Errors
-    /// Fails if there is no space for the file, or if `mkfs.ext4` or `mount` is missing.
-    pub(crate) fn mount(folder: PathBuf, bytes: u64) -> Result<Option<Disk>> {
+    /// Fails if there is no space for the file, if `mkfs.ext4` is missing, or if this process may not mount.
+    pub(crate) fn mount(folder: PathBuf, bytes: u64) -> Result<Disk> {
         std::fs::create_dir_all(&folder)?;
         let image = folder.with_extension("img");
         File::create(&image)?.set_len(bytes)?;
         // Reserve no blocks for root, and remount read-only on errors instead of panicking the kernel.
         let mut make = Command::new("mkfs.ext4");
         printed(make.args(["-q", "-m", "0", "-e", "remount-ro"]).arg(&image))?;
-        let mut mount = Command::new("mount");
-        mount.args(["-o", "loop"]).arg(&image).arg(&folder).stderr(Stdio::null());
-        Ok(mount.status().is_ok_and(|status| status.success()).then_some(Disk { mounted_at: folder, image }))
+        let disk = Disk { mounted_at: folder, image };
+        disk.attach().context("cannot mount a file system; this requires root and loop devices")?;
+        Ok(disk)
+    }
+
+    fn attach(&self) -> Result<()> {
+        printed(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(&self.mounted_at)).map(drop)
     }
 
     /// The mount point.
@@ -80,6 +86,24 @@ impl Disk {
     pub(crate) fn freeze(&self) -> Result<Frozen<'_>> {
         printed(Command::new("fsfreeze").arg("--freeze").arg(&self.mounted_at))?;
         Ok(Frozen(self))
+    }
+
+    /// Drops the writes that have not reached the disk, as a power loss does. Requires [`CUTS_POWER`].
+    ///
+    /// # Errors
+    /// Fails if `xfs_io` fails.
+    pub(crate) fn cut_power(&self) -> Result<()> {
+        // ext4 has the same ioctl as XFS. Without `-f`, it flushes neither data nor the journal.
+        printed(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&self.mounted_at)).map(drop)
+    }
+
+    /// Mounts the file system again after [`Disk::cut_power`], which replays its journal.
+    ///
+    /// # Errors
+    /// Fails if a process still uses the file system.
+    pub(crate) fn restore_power(&self) -> Result<()> {
+        printed(Command::new("umount").arg(&self.mounted_at))?;
+        self.attach()
     }
 }
 

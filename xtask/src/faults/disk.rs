@@ -23,10 +23,9 @@ const STORAGE_FAILED: i32 = 9;
 /// Fills the leader's disk, then frees the space and restarts the leader.
 pub(super) fn disk_full(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "disk-full", false)?;
-    let disks = mounted(&mut cluster)?;
-    if disks.is_none() {
-        println!("cannot mount file systems on this machine; limiting the file size instead");
-    }
+    let disks =
+        mounted(&mut cluster, DISK_BYTES).inspect_err(|why| println!("limiting the file size instead: {why:#}"));
+    let disks = disks.ok();
     let mut rng = run.rng();
     for place in 0..NODES {
         spawn(&mut cluster, place, disks.is_some())?;
@@ -68,11 +67,11 @@ pub(super) fn disk_full(run: &Run) -> Result<()> {
     })
 }
 
-/// Gives each node a disk of its own. Returns `None` if this process may not mount file systems.
-fn mounted(cluster: &mut Cluster) -> Result<Option<Vec<Disk>>> {
+/// Gives each node a disk of its own.
+pub(super) fn mounted(cluster: &mut Cluster, bytes: u64) -> Result<Vec<Disk>> {
     let folder = |place: usize| cluster.folder().within(&format!("{}-disk", NAMES[place]));
-    let disks = (0..NODES).map(|place| Disk::mount(folder(place), DISK_BYTES)).collect::<Result<Option<Vec<_>>>>()?;
-    for (place, disk) in disks.iter().flatten().enumerate() {
+    let disks = (0..NODES).map(|place| Disk::mount(folder(place), bytes)).collect::<Result<Vec<_>>>()?;
+    for (place, disk) in disks.iter().enumerate() {
         cluster.keeps_data_in(place, disk.folder().join("data"));
     }
     Ok(disks)
@@ -81,10 +80,7 @@ fn mounted(cluster: &mut Cluster) -> Result<Option<Vec<Disk>>> {
 /// Freezes the leader's disk. Another node must take over, and the old leader must report that it is not alive until the disk responds.
 pub(super) fn disk_frozen(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "disk-frozen", false)?;
-    let Some(disks) = mounted(&mut cluster)? else {
-        println!("skipped: cannot mount file systems on this machine");
-        return Ok(());
-    };
+    let disks = mounted(&mut cluster, DISK_BYTES)?;
     run.under_load(&mut cluster, |cluster, shared| {
         for round in 1..=run.rounds(1, 10) {
             cluster.wait_until_whole()?;

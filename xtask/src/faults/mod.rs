@@ -1,5 +1,5 @@
 //! `cargo xtask faults`: runs three real nodes with real fsyncs under load and injects faults: killed, stopped and paused processes, cut
-//! connections, a full disk, a lost disk.
+//! connections, a full disk, a lost disk, power loss.
 //!
 //! `docs/internals/faults.md` lists what each scenario asserts. Measured figures are printed, not asserted; only generous deadlines are, so
 //! that a slow machine does not fail a run. The same seed gives the same plan, not the same run.
@@ -8,13 +8,14 @@ mod addresses;
 pub(crate) mod cluster;
 mod disk;
 mod elections;
-mod figures;
+pub(crate) mod figures;
 mod idle;
 mod links;
 mod members;
 mod netsplits;
 mod newcomer;
 mod pauses;
+mod power;
 mod samples;
 mod single;
 mod starts;
@@ -75,8 +76,6 @@ pub(crate) enum Scenario {
     Addresses,
     /// Fill the leader's disk.
     DiskFull,
-    /// Freeze the leader's disk.
-    DiskFrozen,
     /// Kill the leader while tasks are ready, delayed and leased, and no worker runs.
     TakeOver,
     /// Replace a node that lost its disk while the cluster holds many tasks.
@@ -92,6 +91,10 @@ pub(crate) enum Scenario {
     Transfers,
     /// Leave the cluster idle and check that it writes nothing.
     Idle,
+    /// Freeze the leader's disk. Requires root.
+    DiskFrozen,
+    /// Cut the power of all nodes at once, on real file systems. Requires root.
+    PowerLoss,
 }
 
 /// Settings that all scenarios share.
@@ -160,7 +163,6 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
         Scenario::Links => netsplits::links(run).map(nothing),
         Scenario::Addresses => addresses::addresses(run).map(nothing),
         Scenario::DiskFull => disk::disk_full(run).map(nothing),
-        Scenario::DiskFrozen => disk::disk_frozen(run).map(nothing),
         Scenario::TakeOver => takeover::take_over(run).map(nothing),
         Scenario::Snapshot => newcomer::snapshot(run).map(nothing),
         Scenario::Elections => stories::elections(run),
@@ -168,6 +170,8 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
         Scenario::Members => members::members_at_random(run).map(nothing),
         Scenario::Transfers => members::transfers(run),
         Scenario::Idle => idle::idle(run).map(nothing),
+        Scenario::DiskFrozen => disk::disk_frozen(run).map(nothing),
+        Scenario::PowerLoss => power::power_loss(run).map(nothing),
     };
     let figures = done.with_context(|| {
         let logs = Cluster::logs(&name);

@@ -1,6 +1,6 @@
 //! Kills a single server again and again, also while it starts.
 //!
-//! SIGKILL loses the process's memory but not data in the page cache. Tests on a simulated disk cover power failures.
+//! SIGKILL loses the process's memory but not data in the page cache. The scenario `power-loss` loses both.
 
 use std::time::{Duration, Instant};
 
