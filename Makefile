@@ -1,6 +1,6 @@
 # Shortcuts for the commands in CONTRIBUTING.md. `make help` lists them.
 .DEFAULT_GOAL := help
-.PHONY: help install run build test test-unit test-e2e test-rules lint fmt clean
+.PHONY: help install run build test test-unit test-e2e test-rules lint audit fmt clean
 
 help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "%-10s %s\n", $$1, $$2 }'
@@ -16,7 +16,7 @@ build: ## Build bin/codeq
 	@mkdir -p bin
 	@cp "$${CARGO_TARGET_DIR:-target}/release/codeq" bin/codeq
 
-test: ## Run the quick tests, which need no other software
+test: ## Run the tests of all crates, which need no other software
 	cargo test --workspace --locked
 
 test-unit: ## Run the tests that use no network
@@ -32,6 +32,9 @@ lint: ## Check the format, the lints and the repository rules
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 	cargo xtask tidy
+
+audit: ## Check the dependencies against the RustSec advisories (requires cargo-deny)
+	cargo deny --locked check advisories
 
 fmt: ## Format the sources
 	cargo fmt --all

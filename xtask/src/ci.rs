@@ -1,8 +1,11 @@
-//! `cargo xtask ci`: everything that must hold before a change is landed. Each step is a command that also runs alone.
+//! `cargo xtask ci`: the one definition of what a change must pass. Each step is a command that also runs alone.
+//!
+//! No step is optional: a step that lacks a program or a right fails.
 
 use std::fs::File;
+use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -12,87 +15,128 @@ use crate::repository::{as_its_user, root};
 
 #[derive(Args)]
 pub(crate) struct CiArgs {
-    /// Leave out the tests and clippy.
-    #[arg(long)]
-    after_tests: bool,
-    /// Lanes to run: 0 starts clusters, 1 tests clients, 2 computes.
-    #[arg(long, value_delimiter = ',', default_value = "0,1,2", value_parser = clap::value_parser!(u8).range(..3))]
-    lanes: Vec<u8>,
+    /// Run only the steps whose command contains one of these texts. Default: all steps.
+    only: Vec<String>,
 }
 
-const TESTS: &[&str] =
-    &["cargo test --workspace --locked", "cargo clippy --workspace --all-targets --locked -- -D warnings"];
+/// The README's command.
+pub(crate) const TEST: &str = "cargo test --workspace";
 
-/// The steps after the tests. The lanes run side by side, and the steps of a lane in their order.
-const LANES: [&[&str]; 3] = [
-    // These start clusters and wait for elections, so the other lanes have a lower priority. The documents test the image.
+/// Steps that run in their order.
+type Lane = &'static [&'static str];
+
+/// Lanes that run side by side.
+type Stage = &'static [Lane];
+
+/// A stage begins when the one before it has ended, so that no compiler runs beside a cluster that elects a leader.
+const STAGES: &[Stage] = &[SOURCES, TESTS, COMPILERS, CLUSTERS];
+
+const SOURCES: Stage = &[&[
+    "cargo fmt --all --check",
+    "cargo xtask tidy",
+    // This package is outside the workspace, so no other step checks it.
+    "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml",
+    // Advisories change without a commit and need a download, so `make audit` checks them.
+    "cargo deny --locked check bans licenses sources",
+    "cargo clippy --workspace --all-targets --locked -- -D warnings",
+]];
+
+/// The later stages use the program that this one builds.
+const TESTS: Stage = &[&[TEST]];
+
+/// These compile, and start single servers at most.
+const COMPILERS: Stage = &[
     &[
-        "cargo xtask faults --quick",
-        "cargo xtask documents",
-        "cargo xtask dashboard @quick",
-        "cargo xtask bench --quick --only table",
+        "cargo xtask sdks --quick",
+        "cargo xtask openapi",
+        "go -C deploy/monitoring/test test -count=1 .",
         "cargo xtask dist --check --no-image",
-        // What `cargo test --workspace` leaves out, to stay quick.
-        "CODEQ_FUZZ_CASES=2000 cargo test --workspace --locked --lib --bins --test definitions --test seeded",
-        "cargo test --workspace --locked --doc",
     ],
-    // These wait for downloads and for single servers.
     &[
-        "nice -n 5 cargo xtask sdks --quick",
-        "nice -n 5 cargo xtask openapi",
-        "nice -n 5 go -C deploy/monitoring/test test -count=1 .",
-    ],
-    // These only compute. The builds lock the build folder, so they come early. The seeds use the time that the other steps leave.
-    &[
-        "nice -n 5 cargo fmt --all --check",
-        "nice -n 5 cargo xtask tidy",
-        // This package is outside the workspace, so no other step checks it.
-        "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml",
-        // `cargo xtask tidy` checks the rest of deny.toml, without a network.
-        "if cargo deny fetch db; then cargo deny --locked check; else echo 'skipped: no cargo-deny, or no advisories'; fi",
-        "CODEQ_SCENARIOS=.txt CODEQ_MODEL_CASES=400 nice -n 5 cargo test --workspace --config crates/sim/optimised.toml \
-            --test scenarios --test model",
-        "nice -n 5 cargo xtask planted votes-are-not-synced dead-workers-use-up-limits --seeds 100 --unoptimised",
-        "nice -n 5 cargo xtask twice",
-        "nice -n 15 cargo xtask sim --regress --seed 1000 --seeds 200 --go-on --covered",
+        "CODEQ_SCENARIOS=.txt CODEQ_MODEL_CASES=400 nice -n 19 cargo test --workspace \
+            --config crates/sim/optimised.toml --test scenarios --test model",
+        "nice -n 19 cargo xtask planted votes-are-not-synced dead-workers-use-up-limits --seeds 100 --unoptimised",
     ],
 ];
 
-/// Runs all steps, also after a failed one. Until a step ends, its output is in `ci-LANE.log` in the build folder.
+/// Real clusters run one at a time. The simulator, which is built by now and uses no disk, gets the idle time.
+const CLUSTERS: Stage = &[
+    &[
+        "cargo xtask faults --quick",
+        "cargo xtask documents",
+        "cargo xtask dashboard",
+        "cargo xtask bench --quick --only table",
+    ],
+    &["nice -n 19 cargo xtask twice", "nice -n 19 cargo xtask sim --regress --seed 1000 --seeds 200 --go-on --covered"],
+];
+
+/// A step that has run.
+struct Report {
+    step: &'static str,
+    took: Duration,
+    passed: bool,
+}
+
+/// Runs the steps, also after a failed one, and prints a summary. Until a step ends, its output is in `ci-LANE.log` in
+/// the build folder.
 ///
 /// # Errors
-/// A step fails.
+/// A step fails, or a text of `only` selects none.
 pub(crate) fn run(args: &CiArgs) -> Result<()> {
+    let all = || STAGES.iter().copied().flatten().copied().flatten();
+    for text in &args.only {
+        ensure!(all().any(|step| step.contains(text)), "no step contains {text:?}");
+    }
+    let is_chosen = |step: &&str| args.only.is_empty() || args.only.iter().any(|text| step.contains(text));
+    let xtask = std::env::current_exe()?;
+    let run_lane = |number: usize, lane: Lane| -> Vec<Report> {
+        let log = target().join(format!("ci-{number}.log"));
+        lane.iter().copied().filter(is_chosen).map(|step| run_step(step, &xtask, &log)).collect()
+    };
+
     let begun = Instant::now();
-    let mut failed = if args.after_tests { Vec::new() } else { failures(TESTS, 0) };
-    std::thread::scope(|scope| {
-        let start = |&lane: &u8| scope.spawn(move || failures(LANES[usize::from(lane)], lane));
-        let lanes: Vec<_> = args.lanes.iter().map(start).collect();
-        failed.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("a lane does not panic")));
-    });
-    println!("== all steps: {:.1} s", begun.elapsed().as_secs_f64());
-    ensure!(failed.is_empty(), "these steps failed; see their output above:\n{}", failed.join("\n"));
+    let mut reports = Vec::new();
+    for stage in STAGES {
+        std::thread::scope(|scope| {
+            let start = |(number, lane): (usize, &'static Lane)| scope.spawn(move || run_lane(number, lane));
+            let lanes: Vec<_> = stage.iter().enumerate().map(start).collect();
+            reports.extend(lanes.into_iter().flat_map(|lane| lane.join().expect("a lane does not panic")));
+        });
+    }
+
+    println!("== summary");
+    for Report { step, took, passed } in &reports {
+        println!("{:6} {:6.0} s  {step}", if *passed { "ok" } else { "FAILED" }, took.as_secs_f64());
+    }
+    println!("ran {} of {} steps in {:.1} min", reports.len(), all().count(), begun.elapsed().as_secs_f64() / 60.0);
+    let failed = reports.iter().filter(|report| !report.passed).count();
+    ensure!(failed == 0, "{failed} of the steps failed; see their output above");
     Ok(())
 }
 
-/// Runs steps in their order and returns the failed ones.
-fn failures<'a>(steps: &[&'a str], lane: u8) -> Vec<&'a str> {
-    steps.iter().copied().filter(|step| !succeeds(step, lane).unwrap_or(false)).collect()
+/// Runs a step, then prints its output.
+fn run_step(step: &'static str, xtask: &Path, log: &Path) -> Report {
+    let begun = Instant::now();
+    println!("== started: {step}");
+    let (passed, printed) = execute(step, xtask, log).unwrap_or_else(|error| (false, format!("{error:#}")));
+    println!("== {}: {step}\n{printed}", if passed { "passed" } else { "FAILED" });
+    Report { step, took: begun.elapsed(), passed }
 }
 
-/// Runs a step and prints its time and its output.
-fn succeeds(step: &str, lane: u8) -> Result<bool> {
-    let (begun, log) = (Instant::now(), target().join(format!("ci-{lane}.log")));
-    let printed = File::create(&log)?;
+/// Returns whether the step passed, and its output.
+fn execute(step: &str, xtask: &Path, log: &Path) -> Result<(bool, String)> {
+    let printed = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
     let mut command = as_its_user(Command::new("bash"));
-    // The tests have built both programs, and releases run the same code. The free disk space of this machine must not matter.
-    command.arg("-c").arg(step.replace("cargo xtask", "\"$XTASK\"")).env("XTASK", std::env::current_exe()?);
-    command.env("CODEQ", target().canonicalize()?.join("debug/codeq"));
-    command.envs([("CODEQ_DISK_LOW", "0"), ("CODEQ_DISK_CRITICAL", "0"), ("CODEQ_DRAIN_DELAY", "0")]);
+    // Through cargo, a step would wait for the builds of another lane.
+    command.arg("-c").arg(step.replace("cargo xtask", "\"$XTASK\"")).env("XTASK", xtask);
+    // The README's command runs as its readers run it.
+    if step != TEST {
+        command.env("CODEQ", target().canonicalize()?.join("debug/codeq"));
+        // The free disk space of this machine must not matter.
+        command.envs([("CODEQ_DISK_LOW", "0"), ("CODEQ_DISK_CRITICAL", "0"), ("CODEQ_DRAIN_DELAY", "0")]);
+    }
     let status = command.current_dir(root()).stdout(printed.try_clone()?).stderr(printed).status()?;
-    let printed = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
-    println!("== {step}: {:.1} s, {status}\n{printed}", begun.elapsed().as_secs_f64());
-    Ok(status.success())
+    Ok((status.success(), String::from_utf8_lossy(&std::fs::read(log)?).into_owned()))
 }
 
 /// Formats, and applies what clippy can repair by itself.

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::programs::{Program, install, is_missing, target};
+use crate::programs::{Program, install, target};
 use crate::repository::{as_its_user, root};
 
 #[derive(Args)]
@@ -31,10 +31,6 @@ pub(crate) const NEEDS: &[(&str, &str)] = &[
 /// A check or a test fails.
 pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
     install(NEEDS)?;
-    if is_missing(NEEDS[0].0) {
-        println!("skipped: the tests require Node.js 20 or later, which this system does not offer");
-        return Ok(());
-    }
     let program = args.program.path()?;
     npm(&program, &["ci", "--no-audit", "--no-fund"])?;
     npm(&program, &["run", "check"])?;

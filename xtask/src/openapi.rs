@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use crate::docker::printed;
 use crate::programs::{self, Folder};
 
 #[derive(Args)]
@@ -49,17 +50,14 @@ def before_call(context, case, **kwargs):
     strip(case.body)
 ";
 
-/// Tests a server against its description. Skips the test if Schemathesis cannot be installed.
+/// Tests a server against its description.
 ///
 /// # Errors
-/// Fails if a response does not match the description.
+/// Fails if Schemathesis cannot be installed, or if a response does not match the description.
 pub(crate) fn run(args: &OpenApiArgs) -> Result<()> {
     let codeq = programs::codeq()?;
     let folder = Folder::new("openapi")?;
-    let Some(schemathesis) = install(&folder.within("python")) else {
-        println!("skipped: cannot install {SCHEMATHESIS}; it requires python3 with venv and pip");
-        return Ok(());
-    };
+    let schemathesis = install(&folder.within("python")).with_context(|| format!("cannot install {SCHEMATHESIS}"))?;
     std::fs::write(folder.within("hooks.py"), HOOKS).context("cannot write hooks.py")?;
     let server = programs::start(&codeq, &folder.within("data"), &[])?;
     let ran = Command::new(schemathesis)
@@ -75,11 +73,11 @@ pub(crate) fn run(args: &OpenApiArgs) -> Result<()> {
     server.process.kill()
 }
 
-/// Installs Schemathesis into a new virtual environment. Returns `None` if that fails.
-fn install(environment: &Path) -> Option<PathBuf> {
-    let succeeds = |command: &mut Command| command.output().is_ok_and(|output| output.status.success());
+/// Installs Schemathesis into a new virtual environment and returns its path.
+fn install(environment: &Path) -> Result<PathBuf> {
+    programs::install(&[programs::PYTHON])?;
+    printed(Command::new("python3").args(["-m", "venv"]).arg(environment))?;
     let pip = ["install", "--quiet", "--no-compile", "--disable-pip-version-check", SCHEMATHESIS];
-    let is_installed = succeeds(Command::new("python3").args(["-m", "venv"]).arg(environment))
-        && succeeds(Command::new(environment.join("bin/pip")).args(pip));
-    is_installed.then(|| environment.join("bin/schemathesis"))
+    printed(Command::new(environment.join("bin/pip")).args(pip))?;
+    Ok(environment.join("bin/schemathesis"))
 }

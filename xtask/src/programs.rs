@@ -82,8 +82,11 @@ pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
+/// Python with virtual environments, for [`install`].
+pub(crate) const PYTHON: (&str, &str) = ("python3 -c 'import ensurepip, venv'", "python3-venv");
+
 /// Whether the shell command `test`, which looks for a program, fails.
-pub(crate) fn is_missing(test: &str) -> bool {
+fn is_missing(test: &str) -> bool {
     let status = Command::new("bash").args(["-c", test]).stdout(Stdio::null()).stderr(Stdio::null()).status();
     !status.is_ok_and(|status| status.success())
 }
@@ -91,7 +94,7 @@ pub(crate) fn is_missing(test: &str) -> bool {
 /// Installs the programs that this machine lacks. `needs`: a command that looks for the program, and the Debian packages that contain it.
 ///
 /// # Errors
-/// Fails if a program is missing and `apt-get` cannot install it.
+/// Fails if a program is missing and `apt-get` cannot install it, or installs a version that is too old.
 pub(crate) fn install(needs: &[(&str, &str)]) -> Result<()> {
     // Checks that run side by side take turns.
     let turn = std::fs::File::create(target().join("install.lock"))?;
@@ -107,6 +110,9 @@ pub(crate) fn install(needs: &[(&str, &str)]) -> Result<()> {
         command.arg("--quiet=2").args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null());
         let status = command.status().context("apt-get is not available; install the packages above")?;
         ensure!(status.success(), "apt-get {} failed", arguments.join(" "));
+    }
+    for (test, packages) in needs {
+        ensure!(!is_missing(test), "`{test}` fails with this system's {packages}; install a newer version");
     }
     Ok(())
 }

@@ -10,8 +10,8 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Default number of inputs for each parser. CI tries 2,000.
-const CASES: u64 = 500;
+/// Default number of inputs for each parser.
+const CASES: u64 = 2000;
 
 /// Parsers that run in other threads, so that their allocations cannot be attributed. Each input takes at least one request.
 const SERVED: &[&str] = &["request"];

@@ -180,7 +180,7 @@ docker() {
 
 const NOTHING_LEFT: &str = "at_end() { docker compose down --volumes --remove-orphans; }";
 
-/// Runs the blocks that need containers, with an image of `program`. Skips them if Docker is not available.
+/// Runs the blocks that need containers, with an image of `program`.
 fn with_containers(args: &DocumentsArgs, program: &Path) -> Result<()> {
     let is_one = |block: &&Block| block.how == CONTAINERS;
     let documents: Vec<(&str, Vec<Block>)> =
@@ -188,13 +188,7 @@ fn with_containers(args: &DocumentsArgs, program: &Path) -> Result<()> {
     if !documents.iter().any(|(_, blocks)| blocks.iter().any(|block| is_one(&block))) {
         return Ok(());
     }
-    let _engine = match Engine::running() {
-        Ok(engine) => engine,
-        Err(why) => {
-            println!("skipped the blocks that need containers: {why:#}");
-            return Ok(());
-        }
-    };
+    let _engine = Engine::running().context("the blocks that need containers cannot run")?;
     image::build(program)?;
     let first = format!("{}{NOTHING_LEFT}", if has_compose_plugin() { "" } else { OLDER_COMPOSE });
     // A separate project name protects the containers and volumes of a user of the same files.

@@ -1,5 +1,7 @@
 //! The SDKs and the commands that build, install and test them.
 
+use crate::programs::PYTHON;
+
 /// The pages of the manual that show all languages side by side: a producer and a worker.
 pub(super) const GUIDES: [&str; 2] = ["docs/use/producers.md", "docs/use/workers.md"];
 
@@ -35,9 +37,7 @@ pub(super) struct Sdk {
     pub(super) subject: &'static str,
 }
 
-/// Runs the conformance scenarios, and the Python SDK.
-const PYTHON: (&str, &str) = ("python3 -c 'import ensurepip, venv'", "python3-venv");
-
+/// Each SDK needs Python, which runs the conformance scenarios.
 pub(super) const SDKS: &[Sdk] = &[
     // `cargo test` and clippy check the rest of this SDK, and the programs of the manual, as of any crate.
     // `--workspace` selects the features with which `cargo test --workspace` has built the dependencies.
@@ -168,8 +168,10 @@ pub(super) const SDKS: &[Sdk] = &[
                 "lint",
                 "cd \"$SDK\"; test -z \"$(gofmt -l .)\"; go vet ./...
                 go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
-                cd \"$CHECKOUT/bench/peers\"; test -z \"$(gofmt -l .)\"; go vet .
-                go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 .",
+                for module in bench/peers deploy/monitoring/test; do
+                    cd \"$CHECKOUT/$module\"; test -z \"$(gofmt -l .)\"; go vet .
+                    go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 .
+                done",
             ),
             ("tests", "cd \"$SDK\"; go test ./..."),
         ],

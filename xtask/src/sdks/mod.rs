@@ -27,7 +27,7 @@ use serde_json::Value;
 
 use crate::bench::machine;
 use crate::documents::blocks;
-use crate::programs::{self, Folder, Program, install, is_missing};
+use crate::programs::{self, Folder, Program, install};
 use crate::repository::{as_its_user, output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
 use crate::sdks::languages::{GUIDES, SDKS, Sdk};
@@ -90,15 +90,8 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
         bail!("unknown language {unknown}; expected one of {}", names().collect::<Vec<_>>().join(", "));
     }
     let is_chosen = |sdk: &&Sdk| args.languages.is_empty() || args.languages.iter().any(|name| name == sdk.name);
-    let mut chosen: Vec<&Sdk> = SDKS.iter().filter(is_chosen).collect();
+    let chosen: Vec<&Sdk> = SDKS.iter().filter(is_chosen).collect();
     install(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
-    // A distribution may have only older versions. Without a choice of languages, the others are still tested.
-    let lacks = |sdk: &Sdk| sdk.needs.iter().map(|(test, _)| *test).find(|test| is_missing(test));
-    if let Some((sdk, test)) = chosen.iter().find_map(|sdk| lacks(sdk).map(|test| (sdk.name, test))) {
-        ensure!(args.languages.is_empty(), "{sdk} needs a newer program than this system has: `{test}` fails");
-        println!("skipped: languages whose programs are too old on this system, among them {sdk}: `{test}` fails");
-        chosen.retain(|sdk| lacks(sdk).is_none());
-    }
     let program = args.program.path()?;
     // Outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder.
     let outside = Folder::below(&std::env::temp_dir(), "sdks")?;

@@ -19,7 +19,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule { name: "links", instead: "link to an existing file or heading", check: Other(links) },
     Rule {
         name: "test-command",
-        instead: "use the same `cargo test …` line in README.md and .ci/run, so that contributors run the same tests as CI",
+        instead: "name the test command of `cargo xtask ci` in README.md, so that contributors run the same tests as CI",
         check: Other(test_command),
     },
     Rule {
@@ -191,12 +191,7 @@ fn resolve(document: &str, target: &str) -> Option<String> {
 }
 
 fn test_command(repository: &Repository) -> Vec<Violation> {
-    let Some(script) = repository.text(".ci/run") else {
-        return vec![Violation::new(".ci/run", "does not exist")];
-    };
-    let Some(command) = script.lines().find(|line| line.starts_with("cargo test")) else {
-        return vec![Violation::new(".ci/run", "has no line that starts with `cargo test`")];
-    };
+    let command = crate::ci::TEST;
     let Some(readme) = repository.text("README.md") else {
         return vec![Violation::new("README.md", "does not exist")];
     };
@@ -268,12 +263,11 @@ mod tests {
 
     #[test]
     fn a_readme_with_another_test_command_is_found() {
-        let script = "#!/usr/bin/env bash\ncargo test --workspace\n";
-        let said = planted(&[(".ci/run", script), ("README.md", "```sh\ncargo test --workspace\n```")]);
+        let said = planted(&[("README.md", "```sh\ncargo test --workspace\n```")]);
         check("test-command", &said, &[]);
-        let other = planted(&[(".ci/run", script), ("README.md", "`cargo test --all`")]);
+        let other = planted(&[("README.md", "`cargo test --all`")]);
         check("test-command", &other, &["README.md: does not contain `cargo test --workspace`"]);
-        check("test-command", &planted(&[]), &[".ci/run: does not exist"]);
+        check("test-command", &planted(&[]), &["README.md: does not exist"]);
     }
 
     #[test]
