@@ -145,7 +145,7 @@ pub(crate) struct WaitArgs {
     /// Wait until the server can handle requests.
     #[arg(long)]
     ready: bool,
-    /// Wait until the cluster has exactly N voters and all are reachable.
+    /// Wait until the cluster has exactly N voters and all are reachable and have caught up.
     #[arg(long, value_name = "N")]
     voters: Option<usize>,
     /// Maximum time to wait.
@@ -370,7 +370,13 @@ fn lacks_voters(endpoint: &EndpointArgs, wanted: usize) -> Missing {
     let count = |field: &str| nodes["quorum"][field].as_u64();
     let there = count("voters") == Some(wanted as u64) && count("reachable") == Some(wanted as u64);
     let summary = || nodes["quorum"]["summary"].as_str().map_or_else(|| answer.reason(), str::to_owned);
-    (!there).then(|| (UNAVAILABLE, summary()))
+    if !there {
+        return Some((UNAVAILABLE, summary()));
+    }
+    let mut voters = nodes["nodes"].as_array().into_iter().flatten().filter(|node| node["voter"] == true);
+    let unhealthy = voters.find(|node| node["healthy"] == false)?;
+    let text = |field: &str| unhealthy[field].as_str().unwrap_or_default();
+    Some((UNAVAILABLE, format!("{}: {}", text("name"), text("message"))))
 }
 
 /// Prints the server to which the other commands connect.

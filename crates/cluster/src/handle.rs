@@ -94,11 +94,11 @@ impl<S: StateMachine> Handle<S> {
         if leader == self.state.me { shard.ready } else { self.state.is_up()(leader) }
     }
 
-    /// Whether this node can serve requests for every shard.
+    /// Whether this node has caught up in every shard and can serve its requests.
     pub fn is_ready(&self) -> bool {
         let status = self.state.status.borrow();
         let running = status.stage == Stage::Running && !status.shards.is_empty();
-        running && status.shards.iter().all(|shard| self.serves(shard))
+        running && status.shards.iter().all(|shard| self.serves(shard) && !shard.behind)
     }
 
     /// Raises an alarm of this node, or clears it.
@@ -122,12 +122,21 @@ impl<S: StateMachine> Handle<S> {
         self.state.versions.behind(version)
     }
 
+    /// Like [`Handle::behind`], but only for a member that has reported an older version, never for one whose version is
+    /// not known yet.
+    pub fn older(&self, version: (u32, u32)) -> Option<String> {
+        self.state.versions.older(version)
+    }
+
     /// A consistent view of this node and of what it knows about the others.
     pub fn inspect(&self) -> Inspection {
         let NodeStatus { stage, shards, progress, leader_since, at, .. } = self.state.status.borrow().clone();
         let now = self.state.clock.now().mono;
         let own = self.state.greeting().me;
         let confirmed = shards.iter().filter_map(|shard| Some((shard.shard, now - shard.confirmed?))).collect();
+        // Before the reports, so that a report which arrives in between is not missed.
+        let links = self.state.links.all();
+        let unreported = links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
         Inspection {
             id: self.state.me,
             name: self.identity.node.clone(),
@@ -139,6 +148,7 @@ impl<S: StateMachine> Handle<S> {
             progress,
             members: self.members(),
             reports: self.state.reports(),
+            unreported,
             report_interval: self.state.peers.health_interval,
             zone: self.state.peers.zone.clone(),
             alarms: self.state.alarms.all(now),
@@ -171,7 +181,7 @@ impl<S: StateMachine> Handle<S> {
         let _ = self.state.status.subscribe().changed().await;
     }
 
-    /// Waits until this node can serve requests for every shard, or stops.
+    /// Waits until this node [is ready](Handle::is_ready), or stops.
     pub async fn ready(&self) {
         let (mut status, mut changes) = (self.state.status.subscribe(), self.state.routes.changes());
         while !self.is_ready() && self.stage() != Stage::Stopped {

@@ -1,21 +1,26 @@
-//! Health reports. Every member sends its state to every other member over the peer connection: at an interval, when a connection opens,
-//! and when its set of unreachable members changes. Each node can therefore show the state of all members. Health reports do not enter the
-//! Raft log.
+//! Health reports. Every member sends its state to every other member over the peer connection: at an interval, when a
+//! connection opens, and when an [`Urgent`] part changes. Each node can therefore show the state of all members. Health
+//! reports do not enter the Raft log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::codec::{Malformed, Reader, Write};
-use base::{Incarnation, Index, Millis, ScheduleTime, Term};
-use replica::{Configuration, Member};
+use base::{Incarnation, Index, Millis, ScheduleTime, ShardId, Term};
+use replica::{Configuration, Member, Progress, ShardStatus};
 
 use crate::alarms::AlarmKind;
+use crate::peer::since::REPORT_MEASUREMENTS;
+use crate::status::Stage;
+use crate::versions::Version;
 
 /// Maximum length of a list in a report. A report with a longer list is malformed.
 const LIST_MAX: u64 = 1_024;
 
-/// Kind number that marks an unreachable member in the list of alarms. No alarm uses it, and versions that do not know it skip the item.
+/// Kind numbers that mark an unreachable member and a member that is behind in the list of alarms. No alarm uses them.
+/// Every release skips the items that it does not know, so a report has them before the receiver's version is known.
 const MISSING: u8 = 0;
+const BEHIND: u8 = u8::MAX;
 
 /// Maximum number of entries that a healthy member may be behind.
 pub(crate) const LAG_MAX: u64 = 10_000;
@@ -54,6 +59,9 @@ pub struct Report {
     pub moved: Vec<Member>,
     /// Members without two-way traffic with the sender.
     pub missing: Vec<Missing>,
+    /// Members that the sender knows to be behind, each with the reason: the sender itself, and members that need a
+    /// snapshot of a shard that it leads.
+    pub behind: Vec<(u64, String)>,
     /// What the member has measured on its disk.
     pub measured: Measured,
     /// What the member's application tells the others, see [`crate::Handle::report_with`]. At most [`NOTES_BYTES_MAX`] bytes.
@@ -83,13 +91,28 @@ pub struct Missing {
     pub why: String,
 }
 
+/// The parts of a report on which other members base decisions. A change is reported at once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Urgent {
+    missing: Vec<(u64, String)>,
+    behind: Vec<(u64, String)>,
+}
+
+impl Urgent {
+    pub(crate) fn new(missing: &[Missing], behind: &[(u64, String)]) -> Urgent {
+        let missing = missing.iter().map(|missing| (missing.id, missing.why.clone())).collect();
+        Urgent { missing, behind: behind.to_vec() }
+    }
+}
+
 impl Report {
     /// Whether `alarm` is active on the member.
     pub(crate) fn has(&self, alarm: AlarmKind) -> bool {
         self.alarms.iter().any(|(kind, ..)| *kind == alarm)
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// Encodes the parts of the report that a member of version `receiver` reads.
+    pub(crate) fn encode(&self, receiver: Version) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_bytes(self.build.as_bytes());
         bytes.put_u16(self.protocol);
@@ -104,7 +127,7 @@ impl Report {
         bytes.put_bytes(self.zone.as_bytes());
         bytes.put_varint(self.wall.0);
         bytes.put_varint(self.free_bytes);
-        bytes.put_varint((self.alarms.len() + self.missing.len()) as u64);
+        bytes.put_varint((self.alarms.len() + self.missing.len() + self.behind.len()) as u64);
         for (kind, text, since) in &self.alarms {
             bytes.put_u8(*kind as u8);
             bytes.put_bytes(text.as_bytes());
@@ -116,8 +139,16 @@ impl Report {
             // 0: no two-way traffic yet.
             bytes.put_varint(heard.map_or(0, |heard| heard.0 + 1));
         }
+        for (id, why) in &self.behind {
+            bytes.put_u8(BEHIND);
+            bytes.put_bytes(why.as_bytes());
+            bytes.put_varint(*id);
+        }
         bytes.put_varint(self.moved.len() as u64);
         self.moved.iter().for_each(|member| member.put(&mut bytes));
+        if receiver < REPORT_MEASUREMENTS {
+            return bytes;
+        }
         let mut more = Vec::new();
         more.put_option(self.measured.checkpoint_bytes);
         more.put_option(self.measured.sync_p99_micros);
@@ -135,13 +166,16 @@ impl Report {
         let applied = (0..count(&mut reader)?).map(|_| reader.varint().map(Index)).collect::<Result<_, _>>()?;
         let zone = reader.text()?.to_owned();
         let (wall, free_bytes) = (ScheduleTime(reader.varint()?), reader.varint()?);
-        let (mut alarms, mut missing) = (Vec::new(), Vec::new());
+        let (mut alarms, mut missing, mut behind) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..count(&mut reader)? {
             let (kind, text, since) = (reader.u8()?, reader.text()?.to_owned(), reader.varint()?);
             if kind == MISSING {
                 let (id, why) = text.split_once(' ').ok_or(Malformed)?;
                 let id = u64::from_str_radix(id, 16).map_err(|_| Malformed)?;
                 missing.push(Missing { id, heard: since.checked_sub(1).map(Millis), why: why.to_owned() });
+            }
+            if kind == BEHIND {
+                behind.push((since, text.clone()));
             }
             // Skips alarms of newer versions.
             alarms.extend(AlarmKind::of_number(kind).map(|kind| (kind, text, Millis(since))));
@@ -170,6 +204,7 @@ impl Report {
             alarms,
             moved,
             missing,
+            behind,
             measured,
             notes: notes.into(),
         })
@@ -178,6 +213,32 @@ impl Report {
 
 fn count(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     reader.varint().and_then(|count| if count <= LIST_MAX { Ok(count) } else { Err(Malformed) })
+}
+
+/// Returns [`Report::behind`] of the member `me`. `progress`: that of the shards that it leads.
+pub(crate) fn behind(
+    me: u64,
+    stage: &Stage,
+    shards: &[ShardStatus],
+    progress: &BTreeMap<ShardId, Vec<Progress>>,
+) -> Vec<(u64, String)> {
+    let mut waiting: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for shard in shards {
+        let needs_snapshot = |member: &&Progress| member.snapshot.is_some() || member.next < shard.consensus.first;
+        let others = progress.get(&shard.shard).into_iter().flatten().filter(|member| member.id != me);
+        for member in others.filter(needs_snapshot) {
+            waiting.entry(member.id).or_default().push(shard.shard.to_string());
+        }
+    }
+    let late: Vec<String> = shards.iter().filter(|shard| shard.behind).map(|shard| shard.shard.to_string()).collect();
+    let own = match stage {
+        Stage::Starting(_) | Stage::Unjoined(_) => Some("still starting".into()),
+        Stage::Draining | Stage::Stopped => Some("shutting down".into()),
+        Stage::Running => (!late.is_empty()).then(|| format!("not caught up in shard {}", late.join(", "))),
+    };
+    let waiting =
+        waiting.into_iter().map(|(id, shards)| (id, format!("waiting for a snapshot of shard {}", shards.join(", "))));
+    own.map(|why| (me, why)).into_iter().chain(waiting).collect()
 }
 
 /// Whether a report of this age is outdated.
@@ -219,15 +280,19 @@ mod tests {
                 Missing { id: 7, heard: None, why: "a cannot reach it at b:7000: Connection refused".into() },
                 Missing { id: u64::MAX, heard: Some(Millis(0)), why: String::new() },
             ],
+            behind: vec![(u64::MAX, "waiting for a snapshot of shard 0".into())],
             measured: Measured { checkpoint_bytes: Some(1 << 30), sync_p99_micros: None },
             notes: (*b"workers").into(),
         };
-        let bytes = report.encode();
+        let bytes = report.encode(REPORT_MEASUREMENTS);
         assert_eq!(Report::decode(&bytes).as_ref(), Ok(&report));
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later).as_ref(), Ok(&report), "a newer version may append fields");
         let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
-        let older = Report { measured: Measured::default(), notes: Arc::default(), ..report };
+        let older = Report { measured: Measured::default(), notes: Arc::default(), ..report.clone() };
+        let for_first_release = report.encode((0, 1));
+        assert_eq!(Report::decode(&for_first_release).as_ref(), Ok(&older));
+        assert!(Report::decode(&for_first_release[..for_first_release.len() - 1]).is_err(), "it has nothing appended");
         assert_eq!(read.collect::<Vec<_>>(), [older], "only the report of an older version is shorter");
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));
     }

@@ -143,7 +143,8 @@ impl<S: StateMachine> Handle<S> {
         self.act(Action::StepDown { hold }).await
     }
 
-    /// The quorum numbers of the cluster if this member stopped, as this node knows them.
+    /// The quorum numbers of the cluster if this member stopped, as this node knows them. A member that is behind or
+    /// has damaged data does not count as available.
     ///
     /// # Errors
     /// The member does not exist, or this node has no groups yet.
@@ -154,7 +155,8 @@ impl<S: StateMachine> Handle<S> {
         if groups.is_empty() {
             return Err(Refused::NoLeader);
         }
-        Ok(after(&groups, Step::Stop(member.id), |id| self.state.is_present(id)))
+        let look = self.inspect();
+        Ok(after(&groups, Step::Stop(member.id), |id| look.is_fit(id)))
     }
 
     fn in_cluster(&self) -> Result<(), Refused> {

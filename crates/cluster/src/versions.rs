@@ -13,7 +13,7 @@ pub(crate) type Version = (u32, u32);
 pub(crate) struct Versions {
     /// The oldest one, in one number, because every request reads it.
     oldest: AtomicU64,
-    /// The name of each member with its version. `None`: it is connected and has not reported its version yet.
+    /// The name of each member with its version. `None`: it may be running and has not reported its version yet.
     members: Mutex<Vec<(String, Option<String>)>>,
 }
 
@@ -41,13 +41,23 @@ impl Versions {
         if self.oldest() >= version {
             return None;
         }
-        let members = self.members.lock();
-        let is_older = |build: &Option<String>| build.as_deref().is_none_or(|build| parse(build) < version);
-        Some(match members.iter().find(|(_, build)| is_older(build)) {
-            Some((name, Some(build))) => format!("member {name} runs version {build}"),
-            Some((name, None)) => format!("member {name} has not reported its version yet"),
+        let unknown = || match self.members.lock().iter().find(|(_, build)| build.is_none()) {
+            Some((name, _)) => format!("member {name} has not reported its version yet"),
             None => "this node does not know the members yet".into(),
-        })
+        };
+        Some(self.older(version).unwrap_or_else(unknown))
+    }
+
+    /// Like [`Versions::behind`], but only for a member that has reported its version.
+    pub(crate) fn older(&self, version: Version) -> Option<String> {
+        if self.oldest() >= version {
+            return None;
+        }
+        let members = self.members.lock();
+        let mut known = members.iter().filter_map(|(name, build)| Some((name, build.as_deref()?)));
+        known
+            .find(|(_, build)| parse(build) < version)
+            .map(|(name, build)| format!("member {name} runs version {build}"))
     }
 
     /// Refuses operations that a member of an older version could not apply.
@@ -59,7 +69,7 @@ impl Versions {
 }
 
 /// Reads a version such as `0.3.0`. An unknown format counts as the oldest version.
-fn parse(build: &str) -> Version {
+pub(crate) fn parse(build: &str) -> Version {
     let mut parts = build.split('.').map(|part| part.parse().ok());
     match (parts.next(), parts.next()) {
         (Some(Some(major)), Some(Some(minor))) => (major, minor),
@@ -89,6 +99,8 @@ mod tests {
         assert_eq!(versions.behind((0, 2)), None);
         versions.set(vec![member("b", None), member("c", Some("0.3.0"))]);
         assert_eq!(versions.behind((0, 3)).as_deref(), Some("member b has not reported its version yet"));
+        assert_eq!(versions.older((0, 3)), None);
+        assert_eq!(versions.older((0, 4)).as_deref(), Some("member c runs version 0.3.0"));
         versions.set(vec![member("c", Some("0.3.0"))]);
         assert_eq!(versions.behind((0, 3)), None);
         versions.set(Vec::new());

@@ -196,7 +196,7 @@ pub enum Unavailable {
     Overloaded,
     /// The node is stopping.
     Draining,
-    /// This node did not apply the requested entry in time.
+    /// This node did not apply the entries that the answer must reflect in time.
     TooStale,
     /// A restore is replacing all data.
     Restoring,
@@ -416,6 +416,8 @@ pub struct ShardStatus {
     pub confirmed: Option<Mono>,
     /// Whether no other node can lead.
     pub alone: bool,
+    /// Whether this node has not caught up since its start, or has lacked committed entries for several seconds.
+    pub behind: bool,
     /// Whether a snapshot is being installed.
     pub installing: bool,
     /// Whether a member needs a snapshot that is newer than the last checkpoint.

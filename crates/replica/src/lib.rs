@@ -15,6 +15,7 @@
 
 pub mod admission;
 mod batch;
+mod catch_up;
 mod deadlines;
 pub mod elections;
 pub mod event;

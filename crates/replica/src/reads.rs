@@ -44,6 +44,8 @@ pub(crate) struct Reads<R> {
     asked: Mono,
     /// Start of the latest round that a quorum has confirmed.
     confirmed: Option<Mono>,
+    /// Start of the latest round whose confirmed index is applied.
+    completed: Option<Mono>,
     /// Requests that wait for an entry to be applied and need no confirmation, with their deadlines.
     behind: BTreeMap<(Index, u64), (Mono, R)>,
     next_number: u64,
@@ -58,6 +60,7 @@ impl<R> Reads<R> {
             rounds: Vec::new(),
             asked: Mono(0),
             confirmed: None,
+            completed: None,
             behind: BTreeMap::new(),
             next_number: 1,
             process,
@@ -85,6 +88,16 @@ impl<R> Reads<R> {
     /// Returns when the latest confirmed round began.
     pub(crate) fn confirmed(&self) -> Option<Mono> {
         self.confirmed
+    }
+
+    /// Returns a time at which every committed entry is one that this node has applied by now.
+    pub(crate) fn completed(&self) -> Option<Mono> {
+        self.completed
+    }
+
+    /// Returns whether a round waits for its confirmation or for entries.
+    pub(crate) fn has_open_round(&self) -> bool {
+        !self.rounds.is_empty()
     }
 
     /// Returns whether no confirmation was requested for this time.
@@ -125,6 +138,7 @@ impl<R> Reads<R> {
     pub(crate) fn take_ready(&mut self, applied: Index) -> Vec<R> {
         let confirmed =
             self.rounds.iter().take_while(|round| round.index.is_some_and(|index| index <= applied)).count();
+        self.completed = self.completed.max(self.rounds[..confirmed].last().map(|round| round.begun));
         let confirmed = self.rounds.drain(..confirmed).flat_map(|round| round.requests);
         let mut ready: Vec<R> = confirmed.map(|waiting| waiting.request).collect();
         let later = self.behind.split_off(&(applied.next(), 0));
@@ -142,9 +156,11 @@ impl<R> Reads<R> {
     pub(crate) fn take_late(&mut self, now: Mono) -> Vec<Late<R>> {
         let behind = self.behind.extract_if(.., |_, (deadline, _)| *deadline <= now);
         let mut late: Vec<Late<R>> = behind.map(|(_, (_, request))| Late::Behind(request)).collect();
-        for requests in self.rounds.iter_mut().map(|round| &mut round.requests).chain([&mut self.gathered]) {
-            let unconfirmed = requests.extract_if(.., |waiting| waiting.deadline <= now);
-            late.extend(unconfirmed.map(|waiting| Late::Unconfirmed(waiting.request)));
+        let rounds = self.rounds.iter_mut().map(|round| (round.index.is_some(), &mut round.requests));
+        for (is_confirmed, requests) in rounds.chain([(false, &mut self.gathered)]) {
+            let cause = if is_confirmed { Late::Behind } else { Late::Unconfirmed };
+            let expired = requests.extract_if(.., |waiting| waiting.deadline <= now);
+            late.extend(expired.map(|waiting| cause(waiting.request)));
         }
         late
     }
@@ -183,6 +199,19 @@ mod tests {
         assert_eq!(reads.take_ready(Index(5)), [1, 2]);
         reads.on_confirmed(&second, Index(6));
         assert_eq!(reads.take_ready(Index(9)), [3]);
+    }
+
+    /// Goal: a read that the leader has confirmed fails for the lag of this node, not for a lack of a leader.
+    #[test]
+    fn a_confirmed_round_is_late_because_this_node_is_behind() {
+        let mut reads = Reads::new(7);
+        reads.gather(LATER, 1);
+        let round = reads.begin_round(Mono(10));
+        reads.on_confirmed(&round, Index(5));
+        assert!(reads.take_ready(Index(4)).is_empty());
+        assert_eq!((reads.take_late(LATER), reads.completed()), (vec![Late::Behind(1)], None));
+        assert!(reads.take_ready(Index(5)).is_empty());
+        assert_eq!((reads.completed(), reads.has_open_round()), (Some(Mono(10)), false));
     }
 
     #[test]

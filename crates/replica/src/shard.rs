@@ -16,6 +16,7 @@ use consensus::{
 };
 
 use crate::batch::{Batch, Operations, Pending, Retry, operations, read_entry};
+use crate::catch_up::{CatchUp, PROBE_INTERVAL};
 use crate::deadlines::{Clocks, next_proposal};
 use crate::elections::Election;
 use crate::event::{
@@ -126,6 +127,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     unapplied_bytes: u64,
     waiters: Waiters<S::Query, S::Outcome, C>,
     reads: Reads<Claimed<S, C>>,
+    catch_up: CatchUp,
     /// Set while this node leads and accepts writes.
     stamper: Option<Stamper>,
     status: Status,
@@ -185,6 +187,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             unapplied_bytes: 0,
             waiters: Waiters::default(),
             reads: Reads::new(config.seed),
+            catch_up: CatchUp::default(),
             stamper: None,
             status,
             hard_state,
@@ -236,6 +239,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             ready: self.takes_writes(),
             confirmed: self.reads.confirmed().filter(|_| self.status.role == Role::Leader),
             alone: self.group.is_alone(),
+            behind: self.catch_up.is_behind() || self.installing.is_some(),
             installing: self.installing.is_some(),
             wants_checkpoint: self.group.wants_checkpoint(),
             waiting: self.waiters.len(),
@@ -527,6 +531,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         for claimed in self.reads.take_ready(self.applied) {
             self.settle(claimed, fx);
         }
+        let current_at = if self.stamper.is_some() { Some(now.mono) } else { self.reads.completed() };
+        self.catch_up.update(now.mono, current_at);
         self.wake(now, fx);
         self.give_up_late(now, fx);
         self.propose(now, seeds, fx);
@@ -888,7 +894,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // A leader also confirms its leadership without reads, so that it knows until when it certainly leads.
         let leads = self.status.role == Role::Leader && !self.group.is_alone();
         let renews = leads && self.reads.is_idle_for(self.config.lease_renewal, now.mono);
-        let context = match self.reads.is_gathering() || renews {
+        let context = match self.reads.is_gathering() || renews || self.is_probe_due(now) {
             true => Some(self.reads.begin_round(now.mono)),
             false => self.reads.repeat_round(now.mono),
         };
@@ -896,6 +902,14 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             // If the leader is lost, the round is repeated later.
             let _ = self.group.confirm_read(context);
         }
+    }
+
+    /// Returns whether a follower should begin a round without reads, to learn whether it is behind. Until it has applied an
+    /// entry of the leader's term, it knows that it is.
+    fn is_probe_due(&self, now: Now) -> bool {
+        let can_tell = self.status.role != Role::Leader && self.applied_term == self.status.term;
+        let is_due = self.catch_up.is_behind() || self.reads.is_idle_for(PROBE_INTERVAL, now.mono);
+        can_tell && is_due && !self.reads.has_open_round()
     }
 
     /// Continues waiting requests for which there is new work.

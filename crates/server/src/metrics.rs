@@ -482,6 +482,7 @@ mod tests {
             ready: true,
             confirmed: None,
             alone: false,
+            behind: false,
             installing: false,
             wants_checkpoint: false,
             waiting: 0,

@@ -20,7 +20,7 @@ use crate::alarms::AlarmKind;
 use crate::conditions::contacts::{OneWay, tell_silent};
 use crate::conditions::disk::{Floors, Syncs, look_at_disk, who_lacks_room};
 use crate::conditions::members::{Look, judge_as_leader};
-use crate::peer::reporting::report_to_all;
+use crate::peer::reporting::{report_changes, report_to_all};
 use crate::state::State;
 use crate::status::Stage;
 
@@ -30,23 +30,28 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Interval between checks of the alarm conditions.
 const LOOK_FOR_ALARMS: Duration = Duration::from_secs(1);
 
-/// Checks the members in an endless loop. Sends a health report at every interval, and immediately when the set of unreachable members
-/// changes.
+/// Checks the members in an endless loop. Sends a health report at every interval, and immediately when a member becomes
+/// unreachable or reachable, falls behind or catches up.
 pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
     let (mut due, mut look) = (interval(state.peers.health_interval.to_std()), interval(LOOK));
-    let (mut silent, mut one_way, mut told) = (BTreeMap::new(), OneWay::default(), Vec::new());
+    let (mut silent, mut one_way) = (BTreeMap::new(), OneWay::default());
+    let mut status = state.status.subscribe();
     let mut members = members::Watch::default();
     loop {
         let is_due = tokio::select! {
             _ = due.tick() => true,
             _ = look.tick() => false,
+            // The sender lives in `state`.
+            _ = status.changed() => {
+                report_changes(&state);
+                continue;
+            }
         };
         let now = state.clock.now().mono;
-        let missing: Vec<(u64, String)> =
-            state.missing().into_iter().map(|missing| (missing.id, missing.why)).collect();
-        if is_due || missing != told {
+        if is_due {
             report_to_all(&state);
-            told = missing;
+        } else {
+            report_changes(&state);
         }
         let mut drafts = one_way.look(now, &state.own_troubles(now), |id| state.name(id));
         if is_due {

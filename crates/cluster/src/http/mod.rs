@@ -17,6 +17,7 @@
 
 mod answers;
 mod elections;
+mod fitness;
 mod follow;
 mod history;
 pub(crate) mod manifest;
@@ -236,9 +237,9 @@ pub fn checks(look: &Inspection, draining: bool) -> Vec<Check> {
     let storage = match &look.stage {
         Stage::Starting(what) => Some(what.clone()),
         Stage::Stopped => Some("the node has stopped".into()),
-        Stage::Unjoined(_) | Stage::Running | Stage::Draining => {
-            steps_back(look).then(|| "disk full; this member accepts no new log entries".into())
-        }
+        Stage::Unjoined(_) | Stage::Running | Stage::Draining => steps_back(look)
+            .then(|| "disk full; this member accepts no new log entries".into())
+            .or_else(|| look.avoidable_damage()),
     };
     let draining = (draining || look.stage == Stage::Draining).then(|| "the server is shutting down".into());
     let joined = match &look.stage {
@@ -267,7 +268,12 @@ pub fn checks(look: &Inspection, draining: bool) -> Vec<Check> {
     let groups = |is_late: &dyn Fn(&ShardStatus) -> bool| {
         look.shards.iter().filter(|shard| is_late(shard)).map(|shard| shard.shard.to_string()).collect()
     };
-    let lag = list(groups(&|shard| shard.applied.0 == 0), "no entries applied yet in shard")
+    // Without a leader a member cannot tell whether it is behind. The check `leader` fails then.
+    let can_tell = look.stage == Stage::Running && look.shards.iter().all(|shard| shard.consensus.leader != 0);
+    let lag = look
+        .why_behind(look.id)
+        .filter(|_| can_tell)
+        .or_else(|| list(groups(&|shard| shard.applied.0 == 0), "no entries applied yet in shard"))
         .or_else(|| list(groups(&|shard| lacks(shard) > LAG_MAX), "more than 10000 entries behind in shard"));
     vec![
         check("storage", storage),

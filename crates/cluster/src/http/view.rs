@@ -1,7 +1,7 @@
 //! The state of a cluster as one node sees it: [`Inspection`] and the JSON views built from it. The API, the CLI and the web page all use
 //! these views, so their answers agree. A value that the node does not know is absent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -60,6 +60,8 @@ pub struct Inspection {
     pub troubles: BTreeMap<u64, Trouble>,
     /// The last health report of each other member, with its age.
     pub reports: BTreeMap<u64, (Millis, Report)>,
+    /// Members that have sent no report on their current connection. Their last one may be that of an earlier process.
+    pub unreported: BTreeSet<u64>,
     /// Interval between health reports.
     pub report_interval: Millis,
     /// This node's active alarms: kind, text and age.
@@ -137,7 +139,7 @@ pub struct NodeView {
     pub http_addr: String,
     /// URL under which clients reach the node.
     pub public_url: String,
-    /// Whether the member is reachable, sends health reports and is at most 10,000 entries behind.
+    /// Whether the member is reachable, sends health reports, has caught up and has no damaged data.
     pub healthy: bool,
     /// Age of the member's last health report. Absent for this node.
     pub last_report_ms: Option<u64>,
@@ -197,7 +199,7 @@ pub struct QuorumView {
     pub needed: usize,
     /// Number of reachable voters.
     pub reachable: usize,
-    /// Number of further voters that may fail without loss of the quorum.
+    /// Number of further voters that may fail without loss of the quorum. Voters that are behind or damaged do not count.
     pub failure_tolerance: usize,
     /// The same as a sentence.
     pub summary: String,
@@ -432,7 +434,7 @@ pub struct HealthView {
 pub struct MemberHealth {
     /// Its name.
     pub name: String,
-    /// Whether the member is reachable, sends health reports and is at most 10,000 entries behind.
+    /// Whether the member is reachable, sends health reports, has caught up and has no damaged data.
     pub healthy: bool,
     /// State of the member as a sentence.
     pub message: String,
@@ -466,6 +468,7 @@ impl Inspection {
             contacts: BTreeMap::new(),
             troubles: BTreeMap::new(),
             reports: BTreeMap::new(),
+            unreported: BTreeSet::new(),
             report_interval: Millis(5_000),
             alarms: Vec::new(),
             free_bytes: None,
@@ -547,7 +550,7 @@ impl Inspection {
         led.map(|shard| shard.shard.0).collect()
     }
 
-    fn is_there(&self, id: u64) -> bool {
+    pub(super) fn is_there(&self, id: u64) -> bool {
         id == self.id || self.contacts.get(&id).is_some_and(|contact| contact.is_present(self.contact_max))
     }
 
@@ -561,7 +564,8 @@ impl Inspection {
         };
         let reachable = voters.iter().filter(|id| self.is_there(**id)).count();
         let needed = if voters.is_empty() { 0 } else { voters.len() / 2 + 1 };
-        let failure_tolerance = reachable.saturating_sub(needed);
+        let unfit = voters.iter().filter(|id| self.is_there(**id) && self.why_unfit(**id).is_some()).count();
+        let failure_tolerance = (reachable - unfit).saturating_sub(needed);
         let voters = voters.len();
         let summary = match (voters, reachable >= needed) {
             (0, _) => "this node is not a member of a cluster".into(),
@@ -572,7 +576,8 @@ impl Inspection {
                     1 => "tolerates 1 more failure".to_owned(),
                     more => format!("tolerates {more} more failures"),
                 };
-                format!("{reachable} of {voters} voters reachable, {needed} required; {tolerance}")
+                let unready = if unfit > 0 { format!(" ({unfit} not ready)") } else { String::new() };
+                format!("{reachable} of {voters} voters reachable{unready}, {needed} required; {tolerance}")
             }
             (_, false) => {
                 format!("quorum lost: {reachable} of {voters} voters reachable, {needed} required")
@@ -617,10 +622,12 @@ impl Inspection {
         };
         let (age, report) = self.reports.get(&id).map(|(age, report)| (*age, report)).unzip();
         let is_late = age.is_some_and(|age| is_late(age, self.report_interval));
-        let message = match (&self.stage, status, lag) {
-            (Stage::Unjoined(what), "unjoined", _) => format!("not a member of a cluster yet: {what}"),
-            (_, "failed", _) => self.absence(id, &contact),
-            (_, _, Some(lag)) if lag > LAG_MAX => format!("reachable, but {lag} entries behind"),
+        let unfit = self.why_unfit(id);
+        let message = match (&self.stage, status, lag, &unfit) {
+            (Stage::Unjoined(what), "unjoined", ..) => format!("not a member of a cluster yet: {what}"),
+            (_, "failed", ..) => self.absence(id, &contact),
+            (.., Some(why)) => format!("reachable, but {why}"),
+            (_, _, Some(lag), _) if lag > LAG_MAX => format!("reachable, but {lag} entries behind"),
             _ if learner && self.members.is_demoted(id) => {
                 "reachable; remains a learner until an operator promotes it".into()
             }
@@ -654,7 +661,11 @@ impl Inspection {
             },
             http_addr: host_of(&url),
             public_url: url,
-            healthy: there && !is_late && status != "unjoined" && lag.is_none_or(|lag| lag <= LAG_MAX),
+            healthy: there
+                && !is_late
+                && unfit.is_none()
+                && status != "unjoined"
+                && lag.is_none_or(|lag| lag <= LAG_MAX),
             last_report_ms: age.map(|age| age.0),
             last_contact_ms: if own { Some(0) } else { contact.heard.map(|heard| heard.0) },
             term: first.filter(|_| own).map(|first| first.consensus.term.0).or(report.map(|report| report.term.0)),
@@ -717,10 +728,10 @@ impl Inspection {
     /// Whether removing this unreachable voter increases the fault tolerance. This happens after a replacement: with an even number of
     /// voters, an unreachable voter only raises the size of the quorum.
     fn is_superfluous(&self, id: u64) -> bool {
-        let QuorumView { voters, needed, reachable, failure_tolerance, .. } = self.quorum();
+        let QuorumView { voters, needed, reachable, .. } = self.quorum();
         let is_voter = self.members.configuration.voters.contains(&id);
         let without = voters.saturating_sub(1) / 2 + 1;
-        is_voter && !self.is_there(id) && reachable >= needed && reachable.saturating_sub(without) > failure_tolerance
+        is_voter && !self.is_there(id) && reachable >= needed && without < needed
     }
 
     /// Largest lag of a member over the groups that this node leads. For this node: its own largest number of unapplied entries.
@@ -960,6 +971,7 @@ mod tests {
             ready: leader == 1,
             confirmed: None,
             alone: false,
+            behind: false,
             installing: false,
             wants_checkpoint: false,
             waiting: 0,
@@ -981,6 +993,7 @@ mod tests {
             progress: BTreeMap::new(),
             members: Members::of_voters([member(1, "a"), member(2, "b"), member(3, "c")]),
             reports: BTreeMap::new(),
+            unreported: BTreeSet::new(),
             report_interval: Millis(5_000),
             alarms: Vec::new(),
             free_bytes: None,
@@ -1019,6 +1032,64 @@ mod tests {
         assert_eq!(lag(1, 10_001, 10), "ok");
         assert_eq!(lag(1, 10_002, 10), "more than 10000 entries behind in shard 0");
         assert_eq!(lag(1, 10_002, 60_000), "ok");
+    }
+
+    fn failed_checks(look: &Inspection) -> Vec<String> {
+        let failed = crate::http::checks(look, false).into_iter().filter(|check| !check.ok);
+        failed.map(|check| format!("{}: {}", check.name, check.text)).collect()
+    }
+
+    /// Goal: a member that is behind by its own measure is not ready, and gives the cluster no fault tolerance.
+    #[test]
+    fn a_member_that_has_not_caught_up_does_not_count() {
+        let mut look = look(2, [Some(10), Some(10)]);
+        look.shards[0].behind = true;
+        assert_eq!(failed_checks(&look), ["lag: not caught up in shard 0"]);
+        assert_eq!(look.health().reasons, ["a: reachable, but not caught up in shard 0"]);
+        assert_eq!(look.quorum().summary, "3 of 3 voters reachable (1 not ready), 2 required; no fault tolerance");
+        assert_eq!([1, 2, 3].map(|id| look.is_fit(id)), [false, true, true]);
+        look.unreported.insert(3);
+        assert!(!look.is_fit(3), "it may have just started");
+    }
+
+    /// Goal: every node knows from the leader that a member needs a snapshot, also if that member is too old to say so.
+    #[test]
+    fn the_leader_names_the_members_that_need_a_snapshot() {
+        let mut leader = look(1, [Some(10), Some(10)]);
+        let progress = |id: u64, next: u64| Progress {
+            id,
+            learner: false,
+            matched: Index(next - 1),
+            next: Index(next),
+            active: true,
+            replicating: false,
+            snapshot: None,
+            full: false,
+        };
+        leader.progress = BTreeMap::from([(ShardId(0), vec![progress(1, 22), progress(2, 2), progress(3, 1)])]);
+        let why = "waiting for a snapshot of shard 0";
+        assert_eq!(leader.health().reasons, [format!("c: reachable, but {why}")]);
+        let mut follower = look(2, [Some(10), Some(10)]);
+        follower.shards[0].behind = true;
+        let report = Report { behind: vec![(1, why.into()), (3, why.into())], ..Report::default() };
+        follower.reports = BTreeMap::from([(2, (Millis(10), report))]);
+        assert_eq!((failed_checks(&follower), follower.is_fit(3)), (vec![format!("lag: {why}")], false));
+        follower.contacts.insert(2, Contact::default());
+        assert!(follower.is_fit(3), "a former leader cannot take its report back");
+    }
+
+    /// Goal: a member with damaged data never counts for a quorum check, and is not ready while another one can serve.
+    #[test]
+    fn a_damaged_member_is_ready_only_without_a_substitute() {
+        let mut look = look(2, [Some(10), Some(10)]);
+        let alarms = vec![(AlarmKind::Damaged, "a row is damaged".to_owned(), Millis(0))];
+        look.alarms.clone_from(&alarms);
+        look.reports = BTreeMap::from([(2, (Millis(10), Report { alarms, ..Report::default() }))]);
+        assert!(failed_checks(&look).is_empty());
+        look.reports.insert(3, (Millis(10), Report::default()));
+        assert_eq!(failed_checks(&look), ["storage: a row is damaged"]);
+        assert_eq!([1, 2, 3].map(|id| look.is_fit(id)), [false, false, true]);
+        assert_eq!(look.nodes().nodes[1].message, "reachable, but its data is damaged");
     }
 
     /// Goal: a member that connects to this node but cannot be reached itself counts as unreachable everywhere, and its message names the

@@ -22,7 +22,7 @@ use crate::events::{Draft, Level};
 use crate::peer::handshake::{Guest, REMOVED, Refusal};
 use crate::peer::links::Link;
 use crate::peer::meeting::{Failure, Met, dial, refused, resolve};
-use crate::peer::reporting::{report, report_to_all};
+use crate::peer::reporting::{report_to, report_to_all};
 use crate::peer::stream::Source;
 use crate::peer::wire::{FrameReader, Kind};
 use crate::state::State;
@@ -30,6 +30,11 @@ use crate::state::State;
 /// Pause between attempts to connect to a member; it doubles from the first value to the last.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LAST: Duration = Duration::from_secs(1);
+
+/// A connection that ends sooner is brief. After `BRIEF_MAX` brief ones in a row, they count as failed attempts: the pause
+/// grows, and the log has them at growing intervals.
+const BRIEF: Duration = Duration::from_secs(1);
+const BRIEF_MAX: u32 = 3;
 
 /// Longest pauses, doubled from `RETRY_LAST`: between attempts to connect to a member at its announced address while it is connected at
 /// another one, and between searches for members that have moved.
@@ -63,38 +68,49 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
     let mut target = link.target.subscribe();
     let mut pause = RETRY_FIRST;
     let mut down_since: Option<Mono> = None;
+    let mut brief_count = 0;
     loop {
         let Some(recorded) = target.borrow_and_update().clone() else { return };
         let (id, name) = (recorded.id, &recorded.name);
         let address = link.whereabouts().next_address(&recorded.peer);
         match reach(&state, id, &address).await {
             Ok(met) => {
-                pause = RETRY_FIRST;
+                let (connected, is_flapping) = (Instant::now(), brief_count >= BRIEF_MAX);
                 let up = Draft::new(Level::Info, "raft.peer.up", format!("peer {name} up"));
                 let up = up.with("peer", &**name).with("addr", &*address);
-                state.events.tell(match down_since.take() {
+                let mut up = Some(match down_since {
                     Some(since) => up.with("downMs", (state.clock.now().mono - since).0),
                     None => up,
                 });
+                if let Some(up) = up.take_if(|_| !is_flapping) {
+                    state.events.tell(up);
+                }
                 let stated = met.theirs.greeting.me;
                 link.on_answered(state.clock.now().mono);
                 link.connected(met.writer);
                 on_reached(&state, &link, &address, &stated);
-                link.put_report(report(&state));
+                report_to(&state, &link);
                 state.compare_versions();
                 state.routes.bump();
                 let ended = tokio::select! {
                     ended = talk(&state, &link, met.reader) => ended,
                     () = forgotten(&mut target) => Ok(()),
                     never = try_stated(&state, &link, &address, stated) => never,
+                    never = tell_if_lasting(&state, up) => never,
                 };
+                brief_count = if connected.elapsed() < BRIEF { brief_count + 1 } else { 0 };
                 state.refuse(link.lost());
                 state.inbox.control(Event::Unreachable { member: id });
                 let why = ended.as_ref().err().map_or("it is no longer a member".into(), ToString::to_string);
                 let down = Draft::new(Level::Warn, "raft.peer.down", format!("peer {name} down: {why}"));
                 let down = down.with("peer", &**name).with("addr", &*address).with("reason", why);
-                state.events.tell(down);
-                down_since = Some(state.clock.now().mono);
+                if brief_count > BRIEF_MAX {
+                    state.events.tell(down.repeats(&**name));
+                } else {
+                    state.events.tell(down);
+                    down_since = Some(state.clock.now().mono);
+                    pause = RETRY_FIRST;
+                }
             }
             Err(failure) => fail(&state, &link, &recorded, &address, &failure),
         }
@@ -102,10 +118,19 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
             () = sleep(pause) => {}
             _ = target.changed() => {}
             // The member has connected to this node, so it is up.
-            () = link.called.notified() => {}
+            () = link.called.notified(), if brief_count <= BRIEF_MAX => {}
         }
         pause = (pause * 2).min(RETRY_LAST);
     }
+}
+
+/// Logs `up` once the connection has outlasted [`BRIEF`].
+async fn tell_if_lasting<S: StateMachine>(state: &State<S>, up: Option<Draft>) -> ! {
+    if let Some(up) = up {
+        sleep(BRIEF).await;
+        state.events.tell(up);
+    }
+    std::future::pending().await
 }
 
 /// Notes that a member answered at `address`. If its announcement differs from its record, the leader must update the record.
@@ -130,6 +155,9 @@ async fn reach<S: StateMachine>(state: &State<S>, id: u64, address: &str) -> Res
 
 /// Notes and logs that a member does not answer at an address.
 fn fail<S: StateMachine>(state: &State<S>, link: &Link<S>, member: &Member, address: &str, failure: &Failure) {
+    if link.on_failed() {
+        state.compare_versions();
+    }
     let is_news = link.whereabouts().on_failed(&member.peer, address, failure.to_string());
     // The end of the connection was logged at a higher level.
     failure.report(&state.events, &format!("{} at {address}", member.name), Level::Debug, is_news);

@@ -20,12 +20,15 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::actions::{Action, Actor, Done, Refused, decode_outcome};
+use crate::health::{Report, Urgent};
 use crate::peer::outgoing::{Outbox, Writing};
 use crate::peer::requests::{Waiting, What};
+use crate::peer::since::ALWAYS;
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Receipts;
 use crate::replies::ReplyTo;
 use crate::status::Contact;
+use crate::versions::Version;
 
 /// Forwarded requests that may wait for answers from one member; more are refused.
 const FORWARDED_MAX: usize = 100_000;
@@ -66,6 +69,12 @@ pub(crate) struct Link<S: StateMachine> {
     /// Notified when the member connects to this node or another address of it becomes known: it is dialled at once.
     pub(crate) called: Notify,
     up: AtomicBool,
+    /// Whether an attempt to connect has failed since this node started.
+    has_failed: AtomicBool,
+    /// The version in the member's last health report. `None`: it has sent none on its current connection.
+    version: Mutex<Option<Version>>,
+    /// What the last health report to the member said, and for which version it was encoded.
+    reported: Mutex<(Urgent, Option<Version>)>,
     next_request: AtomicU64,
     /// When the last frame arrived on the connection that the member made: milliseconds on this process's clock plus one; 0: never.
     spoke: AtomicU64,
@@ -93,6 +102,9 @@ impl<S: StateMachine> Link<S> {
             wake: Notify::new(),
             called: Notify::new(),
             up: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
+            version: Mutex::default(),
+            reported: Mutex::default(),
             next_request: AtomicU64::new(1),
             spoke: AtomicU64::new(0),
             incoming: AtomicUsize::new(0),
@@ -130,19 +142,47 @@ impl<S: StateMachine> Link<S> {
         self.up.load(Ordering::Acquire)
     }
 
+    /// Notes a failed attempt to connect. Returns whether it is the first one.
+    pub(crate) fn on_failed(&self) -> bool {
+        !self.has_failed.swap(true, Ordering::Relaxed)
+    }
+
+    /// Whether the member is known to be down: this node has failed to reach it, and neither is connected to the other.
+    pub(crate) fn is_down(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed) && !self.is_up() && !self.is_calling()
+    }
+
+    /// The version that the member runs. `None`: it has not reported it on its current connection.
+    pub(crate) fn version(&self) -> Option<Version> {
+        *self.version.lock()
+    }
+
+    /// Notes the version in a health report of the member.
+    pub(crate) fn on_reported(&self, version: Version) {
+        *self.version.lock() = Some(version);
+    }
+
+    /// The version whose messages the member certainly reads.
+    pub(crate) fn reads(&self) -> Version {
+        self.version().unwrap_or(ALWAYS)
+    }
+
     /// Notes a frame on the connection that the member made.
     pub(crate) fn on_spoke(&self, now: Mono) {
         self.spoke.fetch_max(now.0 + 1, Ordering::Relaxed);
     }
 
-    /// Counts a connection that the member has made.
+    /// Counts a connection that the member has made. It may have restarted with another version.
     pub(crate) fn on_called(&self) {
+        *self.version.lock() = None;
         self.incoming.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts the end of a connection that the member has made.
     pub(crate) fn on_hung_up(&self) {
-        self.incoming.fetch_sub(1, Ordering::Relaxed);
+        if self.incoming.fetch_sub(1, Ordering::Relaxed) == 1 {
+            *self.version.lock() = None;
+        }
     }
 
     /// Whether the member has a connection to this node.
@@ -266,11 +306,11 @@ impl<S: StateMachine> Link<S> {
         self.waiting.lock()
     }
 
-    /// Sends a request to the member. `None`: the member cannot be reached, or too many requests wait. The receiver fails if the connection
-    /// ends.
+    /// Sends a request to the member. `None`: the member cannot be reached or is too old for the request, or too many
+    /// requests wait. The receiver fails if the connection ends.
     pub(crate) fn request(&self, what: What, body: Vec<u8>) -> Option<oneshot::Receiver<Bytes>> {
         let mut waiting = self.waiting();
-        if !self.is_up() {
+        if !self.is_up() || what.since() > self.reads() {
             return None;
         }
         let (request, answer) = waiting.begin(what, body)?;
@@ -287,6 +327,9 @@ impl<S: StateMachine> Link<S> {
 
     /// Asks the member to perform an action, and waits for the outcome.
     pub(crate) async fn act(&self, actor: &Actor, action: &Action) -> Result<Done, Refused> {
+        if action.since() > self.reads() {
+            return Err(Refused::NotAllowed("the leader runs an older version; finish the upgrade first".into()));
+        }
         let mut body = Vec::new();
         actor.encode(&mut body);
         body.extend_from_slice(&action.encode());
@@ -341,11 +384,20 @@ impl<S: StateMachine> Link<S> {
     }
 
     /// Queues a health report, if the member can be reached.
-    pub(crate) fn put_report(&self, report: Vec<u8>) {
+    pub(crate) fn put_report(&self, report: &Report) {
         if self.is_up() {
-            self.outbox().report = Some(report);
+            // Both steps under one lock: `reported` must describe the report that is sent last.
+            let mut reported = self.reported.lock();
+            *reported = (Urgent::new(&report.missing, &report.behind), self.version());
+            self.outbox().report = Some(report.encode(reported.1.unwrap_or(ALWAYS)));
             self.wake.notify_one();
         }
+    }
+
+    /// Whether the member's last health report from this node differs from `urgent`, or was encoded for another version.
+    pub(crate) fn lacks_report(&self, urgent: &Urgent) -> bool {
+        let (said, version) = &*self.reported.lock();
+        self.is_up() && (said != urgent || *version != self.version())
     }
 
     /// Queues a piece of a snapshot.

@@ -5,10 +5,10 @@
 //! the name again. Clients that wait for an answer on a broken connection receive `Unavailable`, which says whether the outcome is unknown
 //! or nothing was sent.
 //!
-//! Reading order: `wire` (the bytes), `stream` (the socket, plain or TLS), `handshake` (which nodes may connect), `links`, `outgoing`,
-//! `requests` and `answers` (the queues); then the modules that work on the node's state: `meeting`, `dialling` and `serving` (the
-//! connections), `presence` (which members count as present), `reporting`, `snapshots`, and `forming`, `admission` and `recall` (how a node
-//! joins a cluster).
+//! Reading order: `wire` (the bytes), `since` (which versions read them), `stream` (the socket, plain or TLS), `handshake`
+//! (which nodes may connect), `links`, `outgoing`, `requests` and `answers` (the queues); then the modules that work on
+//! the node's state: `meeting`, `dialling` and `serving` (the connections), `presence` (which members count as present),
+//! `reporting`, `snapshots` and `older`, and `forming`, `admission` and `recall` (how a node joins a cluster).
 
 pub(crate) mod admission;
 pub(crate) mod answers;
@@ -21,12 +21,14 @@ pub(crate) mod handshake;
 pub(crate) mod hearing;
 pub(crate) mod links;
 pub(crate) mod meeting;
+pub(crate) mod older;
 mod outgoing;
 mod presence;
 mod recall;
 pub(crate) mod reporting;
 pub(crate) mod requests;
 mod serving;
+pub(crate) mod since;
 pub(crate) mod snapshots;
 mod stream;
 pub(crate) mod transfer;

@@ -19,7 +19,8 @@ pub(super) async fn say<S: StateMachine>(state: &State<S>, writer: &mut Sink, na
     let decides = leader == me || state.is_up()(leader);
     let recall = own.cluster.and_then(|cluster| Recall::of(&own.me, cluster, decides, &state.members(), name));
     if let Some(recall) = recall {
-        let mut frames = Frames::default();
+        // An earlier version answers a member of another cluster with a refusal instead of a hello.
+        let mut frames = Frames::to(Kind::Recall.since());
         frames.put(Kind::Recall, |body| recall.encode(body));
         // If this is lost, the node receives it at the next connection.
         let _ = writer.send(frames.bytes()).await;

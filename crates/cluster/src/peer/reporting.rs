@@ -5,16 +5,17 @@ use std::sync::atomic::Ordering;
 use base::machine::StateMachine;
 use base::{Mono, Term};
 
-use crate::health::Report;
+use crate::health::{Missing, Report, Urgent, behind};
+use crate::peer::links::Link;
 use crate::peer::wire::PROTOCOL;
 use crate::state::State;
 use crate::status::BUILD;
 
-/// This node's current health report, encoded.
-pub(crate) fn report<S: StateMachine>(state: &State<S>) -> Vec<u8> {
+/// This node's current health report.
+fn report<S: StateMachine>(state: &State<S>) -> Report {
     let (moved, missing) = (state.moved(), state.missing());
     let (now, status) = (state.clock.now(), state.status.borrow());
-    let report = Report {
+    Report {
         build: BUILD.into(),
         protocol: PROTOCOL,
         uptime: now.mono - Mono(0),
@@ -29,14 +30,30 @@ pub(crate) fn report<S: StateMachine>(state: &State<S>) -> Vec<u8> {
         alarms: state.alarms.all(now.mono),
         moved,
         missing,
+        behind: behind(state.me, &status.stage, &status.shards, &status.progress),
         measured: *state.measured.lock(),
         notes: state.notes.get().map(|notes| notes().into()).unwrap_or_default(),
-    };
-    report.encode()
+    }
+}
+
+/// Sends this node's health report to one member.
+pub(crate) fn report_to<S: StateMachine>(state: &State<S>, link: &Link<S>) {
+    link.put_report(&report(state));
 }
 
 /// Sends this node's health report to every connected member.
 pub(crate) fn report_to_all<S: StateMachine>(state: &State<S>) {
     let report = report(state);
-    state.links.all().iter().for_each(|link| link.put_report(report.clone()));
+    state.links.all().iter().for_each(|link| link.put_report(&report));
+}
+
+/// Sends this node's health report to the members whose last one is outdated in an [`Urgent`] part.
+pub(crate) fn report_changes<S: StateMachine>(state: &State<S>) {
+    let missing: Vec<Missing> = state.missing();
+    let behind = {
+        let status = state.status.borrow();
+        behind(state.me, &status.stage, &status.shards, &status.progress)
+    };
+    let urgent = Urgent::new(&missing, &behind);
+    state.links.all().iter().filter(|link| link.lacks_report(&urgent)).for_each(|link| report_to(state, link));
 }

@@ -30,11 +30,13 @@ use crate::peer::hearing::Heard;
 use crate::peer::meeting::{Failure, HANDSHAKE_TIMEOUT, Met, receive, refuse, refused};
 use crate::peer::recall;
 use crate::peer::requests::{self, REQUESTS_MAX, What};
+use crate::peer::since::{ALWAYS, refusal_for};
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Piece;
 use crate::peer::wire::{Frames, Hello, Kind};
 use crate::replies::ReplyTo;
 use crate::state::State;
+use crate::versions::parse;
 
 /// Limits on connections in the handshake: in total, and from one IP address. Connections beyond the second limit are closed at once, so
 /// that one address cannot block the others.
@@ -216,7 +218,7 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Met, answer: Serve<S>
             match kind {
                 Kind::Messages => take_messages(&state, id, &body)?,
                 Kind::Forward => take_forwards(&state, &answers, &body)?,
-                Kind::Report => state.on_report(id, Report::decode(&body)?),
+                Kind::Report => take_report(&state, id, Report::decode(&body)?),
                 Kind::Chunk => take_piece(&state, Piece { body, answer: receipt.clone() }),
                 Kind::Forget => {
                     if let Some((shard, wait)) = answers.unpark(Reader::new(&body).varint()?) {
@@ -248,7 +250,7 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Met, answer: Serve<S>
     };
     let ended: Result<(), Failure> = tokio::select! {
         ended = receive => ended,
-        ended = send_answers(&state, &answers, &mut writer, Results { pongs, receipts, responses }) => ended.map_err(Failure::from),
+        ended = send_answers(&state, id, &answers, &mut writer, Results { pongs, receipts, responses }) => ended.map_err(Failure::from),
         () = state.removed(id) => {
             refuse(&mut writer, &removed(&other.me.name)).await;
             Ok(())
@@ -266,6 +268,14 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Met, answer: Serve<S>
         tracing::debug!(target: "raft", event = "raft.peer.disconnected", peer = %other.me.name, "{failure}");
     }
     ended
+}
+
+fn take_report<S: StateMachine>(state: &State<S>, from: u64, report: Report) {
+    let version = parse(&report.build);
+    state.on_report(from, report);
+    if let Some(link) = state.links.get(from) {
+        link.on_reported(version);
+    }
 }
 
 /// Passes a piece of a snapshot to the thread that assembles snapshots.
@@ -301,6 +311,12 @@ fn take_forwards<S: StateMachine>(state: &State<S>, answers: &Arc<Answers<S>>, b
         let shard = ShardId(reader.u16()?);
         let wait = Some(reader.varint()?).filter(|wait| *wait > 0);
         let operations = Operations::decode(&mut reader)?;
+        // The sender may be out of contact with an older member that this node knows.
+        if let Err(why) = state.versions.check::<S>(&operations) {
+            // The connection is open: this task has just read from it.
+            let _ = answers.put(request, Reply::Unavailable(why));
+            continue;
+        }
         let wait = wait.map(|up_to| state.new_wait(Millis(up_to)));
         if let Some(Wait { id, .. }) = wait {
             answers.park(request, shard, id);
@@ -325,6 +341,7 @@ struct Results {
 
 async fn send_answers<S: StateMachine>(
     state: &State<S>,
+    to: u64,
     answers: &Answers<S>,
     writer: &mut Sink,
     results: Results,
@@ -348,7 +365,13 @@ async fn send_answers<S: StateMachine>(
                 for (request, reply) in &taken {
                     body.put_varint(*request);
                     bytes.clear();
-                    reply.encode(&mut bytes);
+                    match reply {
+                        Reply::Unavailable(why) => {
+                            let receiver = state.links.get(to).map_or(ALWAYS, |link| link.reads());
+                            Reply::<S>::Unavailable(refusal_for(receiver, *why)).encode(&mut bytes);
+                        }
+                        reply => reply.encode(&mut bytes),
+                    }
                     body.put_bytes(&bytes);
                 }
             });

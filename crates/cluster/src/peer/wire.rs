@@ -32,7 +32,10 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use replica::forming::Greeting;
 
-/// Version of this protocol. Nodes with different versions refuse each other.
+use crate::versions::Version;
+
+/// Version of this protocol. Nodes with different versions refuse each other, so a change that can wait for the
+/// receiver's upgrade belongs in `since` instead.
 pub(crate) const PROTOCOL: u16 = 5;
 
 const MAGIC: &[u8; 9] = b"codeqpeer";
@@ -81,15 +84,22 @@ const KINDS: [Kind; 17] = [
     Kind::Recall,
 ];
 
-/// Encoded frames that wait to be written.
+/// Encoded frames that wait to be written. By default they are for a node of any version.
 #[derive(Debug, Default)]
 pub(crate) struct Frames {
     bytes: Vec<u8>,
+    receiver: Version,
 }
 
 impl Frames {
+    /// Begins frames for a node that runs at least the version `receiver`.
+    pub(crate) fn to(receiver: Version) -> Frames {
+        Frames { bytes: Vec::new(), receiver }
+    }
+
     /// Adds a frame whose body `write` appends.
     pub(crate) fn put(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) {
+        assert!(kind.since() <= self.receiver, "the receiver reads this kind of frame");
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; FRAME_HEADER]);
         self.bytes.put_u8(kind as u8);

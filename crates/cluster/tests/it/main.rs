@@ -8,6 +8,7 @@ mod founder;
 mod full_disk;
 mod operate;
 mod peer_tls;
+mod readiness;
 mod register;
 mod restoring;
 mod story;

@@ -175,17 +175,21 @@ impl Edge {
         }
     }
 
-    /// Reports whether a node can stop safely: 200 if the other voters still have a majority, or else 409.
+    /// Reports whether a node can stop safely: 200 if the other voters that are ready have a majority, or else 409.
     pub(crate) fn check_quorum(&self, call: &Call) -> Outcome<Answer> {
         self.check_running()?;
         let own = self.node.identity().node.clone();
         let node = call.query("node").unwrap_or(own.into());
         let numbers = self.node.if_stopped(&node).map_err(|refused| problem(&refused))?;
         let safe = numbers.decides();
+        let others =
+            self.node.inspect().nodes().nodes.into_iter().filter(|other| other.name != node && other.id != node);
+        let unhealthy = others.filter(|other| other.voter && !other.healthy);
+        let causes: String = unhealthy.map(|other| format!("; {}: {}", other.name, other.message)).collect();
         Ok(Answer::json(if safe { 200 } else { Code::QuorumGuard.status() }, |out| {
             let mut body = Writer::object(out);
             body.flag("safe", safe);
-            body.text("sentence", &format!("without {node} {numbers}"));
+            body.text("sentence", &format!("without {node} {numbers}{causes}"));
             body.value("numbers", |out| {
                 let mut object = Writer::object(out);
                 fields(&numbers).iter().for_each(|(name, number)| object.number(name, *number));

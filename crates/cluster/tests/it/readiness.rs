@@ -1,0 +1,108 @@
+//! What a member and its peers say about it while it starts, catches up, or cannot keep a connection.
+
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
+
+use base::{Index, Millis};
+use codeq_cluster::{Handle, NodeConfig, PeerConfig};
+use tokio::sync::watch;
+
+use crate::register::Register;
+use crate::three_nodes::{NAMES, Three, eventually, start, write};
+
+fn is_ready(node: &Handle<Register>) -> bool {
+    codeq_cluster::http::serve(node, "/readyz", "", None).expect("there is such a page").status == 200
+}
+
+fn applied(node: &Handle<Register>) -> Index {
+    node.status().shards.first().map_or(Index(0), |shard| shard.applied)
+}
+
+/// Goal: no member stays `failed` after the founding because of a report from before all were connected. Method: the
+/// next report by interval comes only after the test has ended.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_is_healthy_without_a_second_round_of_reports() {
+    for _ in 0..8 {
+        let mut three = Three::prepare();
+        for place in 0..3 {
+            let config = three.config(place);
+            let peers = config.peers.clone().map(|peers| PeerConfig { health_interval: Millis(3_600_000), ..peers });
+            three.nodes[place] = Some(start(NodeConfig { peers, ..config }));
+        }
+        three.ready().await;
+        for node in (0..3).map(|place| three.node(place)) {
+            eventually("the cluster is healthy", node, || node.inspect().health().status == "healthy").await;
+        }
+    }
+}
+
+/// Goal: a member that lacks a few large entries is neither ready nor counted by the check before another member's
+/// stop, until it has installed the snapshot.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_counts_only_after_it_has_caught_up() {
+    let mut three = Three::begin().await;
+    let leader = three.node(three.leader()).clone();
+    let (away, other) = ((three.leader() + 1) % 3, (three.leader() + 2) % 3);
+    eventually("it has applied an entry", three.node(away), || applied(three.node(away)) > Index(0)).await;
+    three.stop(away).await;
+    for _ in 0..100 {
+        write(&leader, &"x".repeat(100_000)).await.expect("two of three go on");
+    }
+    eventually("the log no longer has the entries", &leader, || leader.status().shards[0].consensus.first > Index(50))
+        .await;
+    let written = applied(&leader);
+    three.start(away);
+    let (member, other) = (three.node(away), three.node(other));
+    let may_stop = |node: &Handle<Register>| node.if_stopped(&leader.identity().node).is_ok_and(|left| left.decides());
+    eventually("every gate passes", member, || {
+        let gates = [is_ready(member), member.is_ready(), may_stop(member), may_stop(other), may_stop(&leader)];
+        assert!(applied(member) >= written || gates == [false; 5], "it is behind, but passes {gates:?}");
+        gates == [true; 5]
+    })
+    .await;
+}
+
+/// Forwards each connection to `target` and closes it soon after its handshake. Counts the closed connections.
+fn brief_relay(target: SocketAddr) -> (SocketAddr, watch::Receiver<usize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let (addr, (closed, count)) = (listener.local_addr().expect("it is bound"), watch::channel(0));
+    std::thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok).take_while(|_| !closed.is_closed()) {
+            let Ok(server) = TcpStream::connect(target) else { continue };
+            std::thread::scope(|scope| {
+                for (mut from, mut to) in [(&client, &server), (&server, &client)] {
+                    scope.spawn(move || std::io::copy(&mut from, &mut to));
+                }
+                std::thread::sleep(Duration::from_millis(150));
+                // Either side may have closed the connection already.
+                let _ = (client.shutdown(Shutdown::Both), server.shutdown(Shutdown::Both));
+            });
+            closed.send_modify(|count| *count += 1);
+        }
+    });
+    (addr, count)
+}
+
+/// Goal: a connection that ends after each handshake does not add two lines to the log every time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_that_keeps_ending_is_logged_at_intervals() {
+    let mut three = Three::prepare();
+    let own = three.config(2).peers.expect("it has peers").listen;
+    let (relay, mut closed) = brief_relay(own);
+    for place in 0..3 {
+        let config = three.config(place);
+        let mut peers = config.peers.clone().expect("it has peers");
+        if place == 2 {
+            peers.advertise = relay.to_string();
+        }
+        peers.addresses[2] = relay.to_string();
+        three.nodes[place] = Some(start(NodeConfig { peers: Some(peers), ..config }));
+    }
+    let node = three.node(0);
+    let is_about_it = |event: &codeq_cluster::events::Event| event.text.starts_with(&format!("peer {} ", NAMES[2]));
+    let lines = || node.events(0, usize::MAX, is_about_it).len();
+    eventually("the first connections are logged", node, || lines() >= 6).await;
+    let before = *closed.borrow();
+    closed.wait_for(|count| *count >= before + 20).await.expect("the relay runs");
+    assert!(lines() <= 8, "{:?}", node.events(0, usize::MAX, is_about_it));
+}
