@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use base::codec::Reader;
+use base::codec::{Reader, Write as _};
 use base::limits::{
     BATCH_HELD_MAX, ENTRIES_PER_TURN, LEADERLESS_MAX, SHARED_FOR, SHARED_OPERATIONS, UNAPPLIED_BYTES_MAX, WAITING_MAX,
     WAITING_PER_ORIGINATOR,
@@ -15,7 +15,7 @@ use consensus::{
     Group, LostLog, MemberChange, Message, Progress, Refused, Role, SnapshotOf, Status, Ticket, decode_changes,
 };
 
-use crate::batch::{Batch, Operations, Pending, Retry, operations, read_entry};
+use crate::batch::{Batch, Operations, Pending, Retry, operations, put_header, read_entry};
 use crate::catch_up::{CatchUp, PROBE_INTERVAL};
 use crate::deadlines::{Clocks, next_proposal};
 use crate::elections::Election;
@@ -130,6 +130,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     catch_up: CatchUp,
     /// Set while this node leads and accepts writes.
     stamper: Option<Stamper>,
+    /// The machine's opening operation is not proposed yet, in this term or since a restore.
+    must_open: bool,
     status: Status,
     hard_state: HardState,
     applied: Index,
@@ -189,6 +191,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             reads: Reads::new(config.seed),
             catch_up: CatchUp::default(),
             stamper: None,
+            must_open: false,
             status,
             hard_state,
             applied: applied.0,
@@ -535,7 +538,13 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.catch_up.update(now.mono, current_at);
         self.wake(now, fx);
         self.give_up_late(now, fx);
-        self.propose(now, seeds, fx);
+        match self.open(seeds) {
+            Ok(()) => self.propose(now, seeds, fx),
+            Err(refused) => {
+                let unproposed: Vec<_> = self.batch.drain().collect();
+                self.fail(unproposed, unavailable(refused), fx);
+            }
+        }
         self.group.tell_commit();
         Ok(self.work(now, fx)?)
     }
@@ -849,12 +858,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let (last, resumed) = (self.applied_stamps.lease, stamper.stamp(now).lease);
         self.stamper = Some(stamper);
         self.proposed_stamps = self.applied_stamps;
-        let mut opening = Operations::default();
-        let mut operation = Vec::new();
-        if self.machine.opening(&mut operation) {
-            opening.push(|bytes| bytes.extend_from_slice(&operation));
-            self.propose_soon(opening, Pending { client: None, count: 1, retry: None });
-        }
+        self.must_open = true;
         let notice = self.machine.on_leader_ready();
         fx.transitions.push(Transition::Ready { shard, term, index, resumed, counted: resumed - last, notice });
     }
@@ -978,6 +982,26 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let held_until = if self.under_way.is_empty() { Mono(0) } else { self.last_batch + BATCH_HELD_MAX };
         let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX;
         (!self.batch.is_empty() && self.stamper.is_some() && !self.is_swapping() && has_room).then_some(held_until)
+    }
+
+    /// Proposes the machine's opening operation before all others. Its entry repeats the last stamps, because an entry
+    /// first applies what is due, and that would follow the settings which the operation replaces.
+    fn open(&mut self, seeds: &mut impl FnMut() -> [u8; 16]) -> Result<(), Refused> {
+        if !self.must_open || self.stamper.is_none() || self.is_swapping() {
+            return Ok(());
+        }
+        let mut operation = Vec::new();
+        if self.machine.opening(&mut operation) {
+            let (term, index) = (self.status.term, self.group.status().last.next());
+            let mut entry = Vec::new();
+            put_header(&EntryInfo { term, index, stamps: self.applied_stamps, seed: seeds() }, &mut entry);
+            entry.put_bytes(&operation);
+            self.group.propose(term, entry)?;
+            // An entry without operations follows. It applies what is due under the new settings.
+            self.propose_soon(Operations::default(), Pending { client: None, count: 0, retry: None });
+        }
+        self.must_open = false;
+        Ok(())
     }
 
     /// Proposes the waiting operations, or an empty entry if a deadline is due.
@@ -1119,6 +1143,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // The clocks continue from their values in the backup.
         if self.stamper.is_some() {
             self.stamper = Some(Stamper::begin_term(self.applied_stamps, now.mono, now));
+            self.must_open = true;
         }
         self.group.on_applied(index);
         let configuration = self.members.configuration.clone();
