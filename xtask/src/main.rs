@@ -25,6 +25,7 @@ mod sdks;
 mod sim;
 mod systemd;
 mod tidy;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -49,6 +50,8 @@ enum Chore {
     Tidy,
     /// Run real nodes under load and inject faults: killed and paused nodes, network partitions, full and lost disks.
     Faults(faults::FaultsArgs),
+    /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
+    Upgrade(upgrade::UpgradeArgs),
     /// Fuzz the parsers with coverage feedback. Requires a C++ compiler.
     Fuzz(fuzz::FuzzArgs),
     /// Build the container image without a registry or network, and test it.
@@ -88,6 +91,7 @@ fn main() -> ExitCode {
         Chore::Reference => ci::shell(ci::REFERENCE),
         Chore::Tidy => tidy::run(),
         Chore::Faults(args) => faults::run(&args),
+        Chore::Upgrade(args) => upgrade::run(&args),
         Chore::Fuzz(args) => fuzz::run(&args),
         Chore::Image(args) => image::run(&args),
         Chore::Dist(args) => dist::run(&args),

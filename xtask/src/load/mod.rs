@@ -28,6 +28,8 @@ pub(crate) struct Shared {
     /// Approximate number of tasks that are created and not completed.
     waiting: AtomicI64,
     pub(crate) commands: u64,
+    /// Whether some claims name no queue, and so take tasks of any queue.
+    claims_anywhere: bool,
     writes: Mutex<Vec<Write>>,
 }
 
@@ -71,8 +73,14 @@ impl Shared {
             stopped: AtomicBool::new(false),
             waiting: AtomicI64::new(0),
             commands,
+            claims_anywhere: true,
             writes: Mutex::default(),
         }
+    }
+
+    /// Keeps the load from claiming the tasks of other clients.
+    pub(crate) fn in_own_queues(self) -> Shared {
+        Shared { claims_anywhere: false, ..self }
     }
 
     fn servers(&self) -> MutexGuard<'_, Vec<SocketAddr>> {
@@ -382,7 +390,7 @@ impl<'a> Connection<'a> {
     }
 
     fn claim_body(&mut self) -> Value {
-        let count = self.rng.below(4);
+        let count = self.rng.below(4).max(u64::from(!self.shared.claims_anywhere));
         let commands = self.shared.commands;
         // An empty list means all queues.
         let wanted: Vec<String> = (0..count).map(|_| command_of(self.rng.below(commands), commands)).collect();

@@ -1,0 +1,119 @@
+//! A client that retries as the SDKs do, and a producer that measures how long writes pause.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use harness::eventually;
+use serde_json::{Value, json};
+
+use crate::faults::cluster::DEADLINE;
+
+/// Time after which a request has failed. A refusal that lasts as long as the versions differ exceeds it.
+const RETRIES_MAX: Duration = Duration::from_secs(20);
+
+/// Queues of the producer: enough to reach every shard.
+const QUEUES: usize = 12;
+
+/// Sends requests to the first of its servers, and repeats them at the next ones.
+#[derive(Clone)]
+pub(super) struct Retrying(pub(super) Vec<SocketAddr>);
+
+impl Retrying {
+    /// Returns the body of the successful response; null if it has none.
+    ///
+    /// # Errors
+    /// Fails at an error that a client does not retry, and after [`RETRIES_MAX`].
+    pub(super) fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let mut servers = self.0.iter().cycle();
+        let answer = eventually(RETRIES_MAX, || {
+            let answer = harness::ask(*servers.next().context("there is no server")?, method, path, None, &body)?;
+            ensure!(![503, 504].contains(&answer.status), "{answer}");
+            Ok(answer)
+        });
+        match answer.with_context(|| format!("{method} {path} {body}"))? {
+            answer if answer.status == 204 => Ok(Value::Null),
+            answer if answer.status < 300 => answer.json(),
+            answer => bail!("{method} {path} {body} returned {answer}"),
+        }
+    }
+
+    pub(super) fn get(&self, path: &str) -> Result<Value> {
+        self.send("GET", path, &Value::Null)
+    }
+
+    pub(super) fn post(&self, path: &str, body: &Value) -> Result<Value> {
+        self.send("POST", path, body)
+    }
+
+    /// Creates a task. A repeated request creates no second one.
+    pub(super) fn create(&self, key: &str, mut task: Value) -> Result<Value> {
+        task["idempotencyKey"] = json!(key);
+        self.post("/v1/codeq/tasks", &task)
+    }
+
+    /// Claims a task; null if the queue has none.
+    pub(super) fn try_claim(&self, queue: &str) -> Result<Value> {
+        self.post("/v1/codeq/tasks/claim", &json!({ "commands": [queue], "leaseSeconds": 30 }))
+    }
+
+    /// Waits for a task and claims it.
+    pub(super) fn claim(&self, queue: &str) -> Result<Value> {
+        eventually(DEADLINE, || match self.try_claim(queue) {
+            Ok(Value::Null) => bail!("queue {queue} has no task"),
+            claimed => Ok(claimed),
+        })?
+    }
+
+    /// Sends `body` with the lease token of a claimed task to the task's route `verb`.
+    pub(super) fn report(&self, task: &Value, verb: &str, mut body: Value) -> Result<Value> {
+        body["leaseToken"] = task["leaseToken"].clone();
+        self.post(&format!("{}/{verb}", path_of(task)?), &body)
+    }
+
+    pub(super) fn complete(&self, task: &Value, result: &Value) -> Result<()> {
+        self.report(task, "result", json!({ "status": "COMPLETED", "result": result })).map(drop)
+    }
+}
+
+/// The path of a task.
+pub(super) fn path_of(task: &Value) -> Result<String> {
+    Ok(format!("/v1/codeq/tasks/{}", task["id"].as_str().with_context(|| format!("{task} has no id"))?))
+}
+
+/// Creates tasks one after another, through all servers and in all shards, while `meanwhile` runs. Returns the longest
+/// time that one creation took with its retries.
+///
+/// # Errors
+/// Fails if `meanwhile` or a creation fails, or if the queues do not have each task once.
+pub(super) fn longest_pause(servers: &[SocketAddr], meanwhile: impl FnOnce() -> Result<()>) -> Result<Duration> {
+    let is_over = AtomicBool::new(false);
+    let produce = || -> Result<(usize, Duration)> {
+        let (mut client, mut count, mut longest) = (Retrying(servers.to_vec()), 0, Duration::ZERO);
+        while !is_over.load(Ordering::Relaxed) {
+            let begun = Instant::now();
+            let task = json!({ "command": format!("steady-{}", count % QUEUES), "payload": count });
+            client.create(&format!("steady-{count}"), task)?;
+            longest = longest.max(begun.elapsed());
+            count += 1;
+            if count % QUEUES == 0 {
+                client.0.rotate_left(1);
+            }
+        }
+        Ok((count, longest))
+    };
+    let (count, longest) = std::thread::scope(|scope| {
+        let producer = scope.spawn(produce);
+        let result = meanwhile();
+        is_over.store(true, Ordering::Relaxed);
+        result.and(producer.join().map_err(|_| anyhow!("the producer panicked"))?)
+    })?;
+    let client = Retrying(servers.to_vec());
+    let ready =
+        |queue| Ok(client.get(&format!("/v1/codeq/admin/queues/steady-{queue}"))?["ready"].as_u64().unwrap_or(0));
+    let stored = (0..QUEUES).map(ready).sum::<Result<u64>>()?;
+    ensure!(stored == count as u64, "the producer created {count} tasks, but its queues have {stored}");
+    Ok(longest)
+}

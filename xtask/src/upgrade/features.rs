@@ -1,0 +1,189 @@
+//! Requests that a release accepts. They must keep working in every state of an upgrade, through every node.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, channel};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::faults::cluster::DEADLINE;
+use crate::upgrade::client::{Retrying, path_of};
+use crate::upgrade::releases::Release;
+
+/// Clients at three different nodes, and a name that no other use of a feature has.
+pub(super) struct Clients {
+    pub(super) producer: Retrying,
+    pub(super) worker: Retrying,
+    pub(super) reader: Retrying,
+    pub(super) name: String,
+}
+
+impl Clients {
+    /// Returns the clients whose producer uses the node `first`. Each stays with its node, so that a node which refuses a
+    /// feature is noticed.
+    pub(super) fn new(servers: &[SocketAddr], first: usize, name: String) -> Clients {
+        let at = |further: usize| Retrying(vec![servers[(first + further) % servers.len()]]);
+        Clients { producer: at(0), worker: at(1), reader: at(2), name }
+    }
+}
+
+/// Uses a feature in the queue with the given name.
+type Feature = fn(&Clients, &str) -> Result<()>;
+
+const OF_EVERY_RELEASE: [(&str, Feature); 2] = [("annotations", annotations), ("operations", operations)];
+
+const TASK_FEATURES: [(&str, Feature); 5] = [
+    ("options", options),
+    ("policies", policies),
+    ("schedules", schedules),
+    ("webhooks", webhooks),
+    ("artifacts", artifacts),
+];
+
+/// Uses each feature of `release` once.
+///
+/// # Errors
+/// Fails if a feature is refused or has no effect.
+pub(super) fn check(release: Release, clients: &Clients) -> Result<()> {
+    let later = TASK_FEATURES.iter().filter(|_| release.has_task_features);
+    OF_EVERY_RELEASE.iter().chain(later).try_for_each(|(feature, check)| {
+        let queue = format!("{feature}-{}", clients.name);
+        check(clients, &queue).with_context(|| format!("{feature} do not work (queue {queue})"))
+    })
+}
+
+/// Checks a part of a response. `pointer` is a JSON pointer.
+pub(super) fn expect(found: &Value, pointer: &str, expected: &Value) -> Result<()> {
+    ensure!(found.pointer(pointer) == Some(expected), "expected {expected} at {pointer} of {found}");
+    Ok(())
+}
+
+fn artifact() -> Value {
+    json!({ "name": "page.txt", "contentBase64": "aGVsbG8=", "contentType": "text/plain" })
+}
+
+/// Labels, progress and artifacts. Version 0.1.0 accepts and ignores them.
+fn annotations(clients: &Clients, queue: &str) -> Result<()> {
+    clients.producer.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
+    let task = clients.worker.claim(queue)?;
+    clients.worker.report(&task, "heartbeat", json!({ "progress": 50 }))?;
+    let result = json!({ "status": "COMPLETED", "result": { "pages": 1 }, "artifacts": [artifact()] });
+    clients.worker.report(&task, "result", result)?;
+    expect(&clients.reader.get(&format!("{}/result", path_of(&task)?))?, "/result/result/pages", &json!(1))
+}
+
+/// Label names and progress that version 0.1.0 accepts and version 0.3.0 refuses.
+pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
+    let queue = format!("free-form-{}", clients.name);
+    let labels = json!({ "app.kubernetes.io/name": "shop" });
+    clients.producer.create(&queue, json!({ "command": queue, "payload": 1, "labels": labels }))?;
+    let task = clients.worker.claim(&queue)?;
+    clients.worker.report(&task, "heartbeat", json!({ "progress": 0.5 }))?;
+    clients.worker.complete(&task, &json!({}))
+}
+
+/// What an operator does: cancel a task, list tasks, and ask all members for their status and events.
+fn operations(clients: &Clients, queue: &str) -> Result<()> {
+    let task = clients.producer.create(queue, json!({ "command": queue, "payload": 1, "delaySeconds": 600 }))?;
+    expect(&clients.reader.get(&format!("/v1/codeq/tasks?command={queue}"))?, "/tasks/0/id", &task["id"])?;
+    clients.worker.post(&format!("{}/cancel", path_of(&task)?), &json!({}))?;
+    expect(&clients.reader.get(&path_of(&task)?)?, "/state", &json!("CANCELLED"))?;
+    // A busy member may miss the second that it has for its answer.
+    harness::eventually(DEADLINE, || {
+        ["/cluster/status?all", "/cluster/timeline"].into_iter().try_for_each(|path| {
+            let answer = harness::ask(clients.reader.0[0], "GET", path, None, "")?;
+            let missing = answer.header("codeq-missing").unwrap_or_default();
+            ensure!(answer.status == 200 && missing.is_empty(), "{path} lacks the members {missing:?}: {answer}");
+            Ok(())
+        })
+    })
+}
+
+fn options(clients: &Clients, queue: &str) -> Result<()> {
+    for number in [1, 2] {
+        let task = json!({
+            "command": queue, "payload": number, "orderingKey": "order-7", "fairnessKey": "customer-7",
+            "labels": { "region": "eu" }, "expiresInSeconds": 600, "attemptTimeoutSeconds": 300,
+        });
+        clients.producer.create(&format!("{queue}-{number}"), task)?;
+    }
+    let first = clients.worker.claim(queue)?;
+    expect(&first, "/payload", &json!(1))?;
+    ensure!(clients.reader.try_claim(queue)?.is_null(), "two tasks with one ordering key are leased");
+    clients.worker.report(&first, "heartbeat", json!({ "progress": 40, "progressText": "scene 2" }))?;
+    let shown = clients.reader.get(&path_of(&first)?)?;
+    expect(&shown, "/progress", &json!(40))?;
+    expect(&shown, "/labels/region", &json!("eu"))?;
+    clients.worker.complete(&first, &json!({}))?;
+    clients.worker.complete(&clients.worker.claim(queue)?, &json!({}))
+}
+
+fn policies(clients: &Clients, queue: &str) -> Result<()> {
+    let path = format!("/v1/codeq/admin/topics/{queue}");
+    let policy = json!({
+        "priorityTiers": [0], "maxAttempts": 7, "deadLetterTopicRef": "dead", "limits": { "maxInFlight": 1 },
+    });
+    clients.producer.send("PUT", &path, &policy)?;
+    for number in [1, 2] {
+        clients.producer.create(&format!("{queue}-{number}"), json!({ "command": queue, "payload": number }))?;
+    }
+    let first = clients.worker.claim(queue)?;
+    expect(&first, "/maxAttempts", &json!(7))?;
+    ensure!(clients.reader.try_claim(queue)?.is_null(), "the queue exceeds its limit of leased tasks");
+    clients.worker.complete(&first, &json!({}))?;
+    clients.worker.complete(&clients.worker.claim(queue)?, &json!({}))
+}
+
+fn schedules(clients: &Clients, queue: &str) -> Result<()> {
+    let path = format!("/v1/codeq/schedules/{queue}/pull");
+    clients.producer.send("PUT", &path, &json!({ "intervalSeconds": 1, "task": { "payload": 1 } }))?;
+    let task = clients.worker.claim(queue)?;
+    expect(&task, "/scheduleId", &json!("pull"))?;
+    clients.worker.complete(&task, &json!({}))?;
+    clients.reader.send("DELETE", &path, &Value::Null).map(drop)
+}
+
+fn webhooks(clients: &Clients, queue: &str) -> Result<()> {
+    let (addr, calls) = receive_one()?;
+    clients.producer.create(queue, json!({ "command": queue, "payload": 1, "webhook": format!("http://{addr}/") }))?;
+    let task = clients.worker.claim(queue)?;
+    clients.worker.complete(&task, &json!({ "sent": true }))?;
+    let call = calls.recv_timeout(DEADLINE).context("the webhook was not called")??;
+    expect(&call, "/taskId", &task["id"])?;
+    expect(&call, "/result/sent", &json!(true))
+}
+
+/// Starts a receiver for one call of a webhook. Returns its address, and the channel for the body of the call.
+fn receive_one() -> Result<(SocketAddr, Receiver<Result<Value>>)> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let (addr, (sender, calls)) = (listener.local_addr()?, channel());
+    let answer = |stream: TcpStream| -> Result<Value> {
+        let mut reader = BufReader::new(&stream);
+        let head: Vec<String> =
+            reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+        let length =
+            head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length:")?.trim().parse().ok());
+        let mut body = vec![0; length.context("the call has no Content-Length")?];
+        reader.read_exact(&mut body)?;
+        (&stream).write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")?;
+        Ok(serde_json::from_slice(&body)?)
+    };
+    std::thread::spawn(move || {
+        sender.send(listener.accept().map_err(Into::into).and_then(|(stream, _)| answer(stream)))
+    });
+    Ok((addr, calls))
+}
+
+fn artifacts(clients: &Clients, queue: &str) -> Result<()> {
+    clients.producer.create(queue, json!({ "command": queue, "payload": 1 }))?;
+    let task = clients.worker.claim(queue)?;
+    clients.worker.report(
+        &task,
+        "result",
+        json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] }),
+    )?;
+    let file = harness::ask(clients.reader.0[0], "GET", &format!("{}/artifacts/page.txt", path_of(&task)?), None, "")?;
+    ensure!(file.status == 200 && file.text() == "hello", "the download returned {file}");
+    Ok(())
+}

@@ -1,0 +1,212 @@
+//! `cargo xtask upgrade`: upgrades clusters of the released programs node by node under load, as `docs/upgrade.md` says.
+//!
+//! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, that writes
+//! pause for less than [`PAUSE_MAX`], and that the replicas agree at the end.
+//!
+//! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `client`, then `features` and
+//! `batches` (what must keep working).
+
+mod batches;
+mod client;
+mod features;
+mod nodes;
+mod releases;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, ValueEnum};
+
+use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::load::verdict::{judge, wait_until_drained};
+use crate::load::{self, Shared};
+use crate::programs::Program;
+use crate::upgrade::batches::{Begun, Plan};
+use crate::upgrade::features::Clients;
+use crate::upgrade::nodes::{Nodes, Programs, Version};
+use crate::upgrade::releases::{RELEASES, Release};
+
+#[derive(Args)]
+pub(crate) struct UpgradeArgs {
+    /// Upgrade only from the latest release. Default: from every release.
+    #[arg(long, conflicts_with = "from")]
+    latest: bool,
+    /// Upgrade only from this version.
+    #[arg(long, value_name = "VERSION", value_parser = RELEASES.map(|release| release.version))]
+    from: Option<String>,
+    /// Scenario to run; may be repeated. Default: all scenarios.
+    #[arg(long, value_enum)]
+    only: Vec<Scenario>,
+    /// Folder with the released programs, each as COMMIT/codeq. Default: build them from git into target/upgrade.
+    #[arg(long, value_name = "DIR")]
+    released: Option<PathBuf>,
+    #[command(flatten)]
+    program: Program,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Scenario {
+    /// Upgrade the leader last, and use the release's features after each node.
+    OldLeader,
+    /// Upgrade the leader first, let it lead again, and use the release's features after each node.
+    NewLeader,
+    /// Let nodes of both versions miss more than the log retains, and check the gates.
+    Behind,
+    /// Upgrade two nodes, then return both to the release while an upgraded node leads.
+    Back,
+}
+
+/// The longest time for which a write may wait.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Runs of a scenario until one has no longer pause. A busy machine can stall any process for a second, but a pause that
+/// the upgrade causes occurs in every run. No other failure is repeated.
+const RUNS_MAX: u32 = 3;
+
+/// Connections and queues of the load.
+const CONNECTIONS: u16 = 3;
+const COMMANDS: u64 = 6;
+
+/// Runs the selected scenarios from the selected releases.
+///
+/// # Errors
+/// Fails if a program cannot be built or a check fails.
+pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
+    let new = args.program.path()?;
+    let releases = RELEASES.into_iter().skip(if args.latest { RELEASES.len() - 1 } else { 0 });
+    for release in releases.filter(|release| args.from.as_ref().is_none_or(|from| from == release.version)) {
+        let programs = Programs { release, old: release.program(args.released.as_deref())?, new: new.clone() };
+        let mut chosen =
+            Scenario::value_variants().iter().filter(|one| args.only.is_empty() || args.only.contains(one));
+        chosen.try_for_each(|scenario| until_smooth(&programs, *scenario))?;
+    }
+    Ok(())
+}
+
+fn until_smooth(programs: &Programs, scenario: Scenario) -> Result<()> {
+    let value = scenario.to_possible_value().context("every scenario has a name")?;
+    let name = format!("upgrade-{}-{}", programs.release.version, value.get_name());
+    let logs = format!("the nodes' logs are in {}", Cluster::logs(&name).display());
+    for _ in 0..RUNS_MAX {
+        println!("-- {name}");
+        let begun = Instant::now();
+        let pause = under_load(programs, scenario, &name).with_context(|| format!("{name} failed; {logs}"))?;
+        println!("-- {name}: longest pause of writes {} ms; {:.1} s", pause.as_millis(), begun.elapsed().as_secs_f64());
+        if pause < PAUSE_MAX {
+            return Ok(());
+        }
+    }
+    bail!("{name} failed: writes paused for {PAUSE_MAX:?} or longer in each of {RUNS_MAX} runs; {logs}")
+}
+
+/// Runs a scenario once and returns the longest pause of writes.
+fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Duration> {
+    let mut nodes = Nodes::found(programs, name)?;
+    let servers = nodes.cluster.addrs();
+    let shared = Shared::new(COMMANDS, &servers).in_own_queues();
+    let (pause, ledger) = load::run(&shared, 1, CONNECTIONS, || {
+        let mut usage = Usage { release: programs.release, servers: servers.clone(), states: 0, open: Vec::new() };
+        let pause = client::longest_pause(&servers, || match scenario {
+            Scenario::OldLeader => rolling(&mut nodes, &mut usage, NODES - 1),
+            Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
+            Scenario::Behind => behind(&mut nodes),
+            Scenario::Back => back(&mut nodes, &mut usage),
+        })?;
+        usage.end()?;
+        shared.drain();
+        wait_until_drained(servers[0], COMMANDS)?;
+        Ok(pause)
+    })?;
+    judge(&ledger, &servers, COMMANDS)?;
+    nodes.check_versions()?;
+    nodes.check_replicas()?;
+    for (place, name) in NAMES.iter().enumerate() {
+        let undecoded = nodes.count_logged(place, "invalid message")? + nodes.count_logged(place, "invalid frame")?;
+        ensure!(undecoded == 0, "{name} could not decode {undecoded} messages of its peers");
+    }
+    Ok(pause)
+}
+
+/// Upgrades the nodes in their order. The node `leader` leads all shards whenever it runs.
+fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()> {
+    nodes.lead(leader)?;
+    nodes.back_up()?;
+    usage.check()?;
+    for (place, name) in NAMES.iter().enumerate() {
+        nodes.upgrade(place)?;
+        nodes.lead(leader)?;
+        nodes.check_versions()?;
+        usage.check().with_context(|| format!("after the upgrade of {name}"))?;
+    }
+    Ok(())
+}
+
+/// An upgraded node takes snapshots from an old leader. The last old node cannot take any, and holds the gates shut until
+/// it is upgraded.
+fn behind(nodes: &mut Nodes<'_>) -> Result<()> {
+    nodes.lead(2)?;
+    nodes.stop(0)?;
+    nodes.outrun(2, 0)?;
+    nodes.start(0, Version::New)?;
+    nodes.wait_for(0)?;
+    ensure!(nodes.count_logged(0, "raft.snapshot.installed")? > 0, "{} is ready without a snapshot", NAMES[0]);
+    nodes.upgrade(1)?;
+    // The node that is asked must learn from the leader who is behind.
+    nodes.lead(1)?;
+    nodes.stop(2)?;
+    nodes.outrun(1, 2)?;
+    nodes.start(2, Version::Old)?;
+    wait_until("the check of the quorum to name the missing snapshot", || match nodes.check_quorum(1) {
+        Ok(passed) => bail!("a member is behind, but the check says {passed}"),
+        Err(failed) => Ok(format!("{failed:#}").contains("waiting for a snapshot")),
+    })?;
+    wait_until("the leader's advice", || Ok(nodes.count_logged(1, &format!("upgrade {}", NAMES[2]))? > 0))?;
+    nodes.upgrade(2)
+}
+
+/// Upgrades two nodes and returns them to the old version.
+fn back(nodes: &mut Nodes<'_>, usage: &mut Usage) -> Result<()> {
+    nodes.upgrade(0)?;
+    nodes.upgrade(1)?;
+    nodes.lead(0)?;
+    usage.check()?;
+    nodes.go_back(1)?;
+    nodes.go_back(0)?;
+    usage.check().context("after the return to the release")
+}
+
+/// The use of a release's features in the states of one cluster.
+struct Usage {
+    release: Release,
+    servers: Vec<SocketAddr>,
+    /// Number of states so far.
+    states: usize,
+    /// Batches that end after the last state.
+    open: Vec<Begun>,
+}
+
+impl Usage {
+    /// Uses every feature through every node, and begins batches that outlast this state.
+    fn check(&mut self) -> Result<()> {
+        self.states += 1;
+        for (first, plan) in [Plan::Finish, Plan::Extend, Plan::Cancel].into_iter().enumerate() {
+            let clients = Clients::new(&self.servers, first, format!("{}-{first}", self.states));
+            features::check(self.release, &clients)?;
+            if self.release.has_task_features {
+                Begun::new(&clients, "short", Plan::Finish)?.end(&clients)?;
+                self.open.push(Begun::new(&clients, "long", plan)?);
+            } else {
+                features::free_form_annotations(&clients)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the batches of all states.
+    fn end(&self) -> Result<()> {
+        let clients = |number: usize| Clients::new(&self.servers, number, String::new());
+        self.open.iter().enumerate().try_for_each(|(number, batch)| batch.end(&clients(number / NODES + number)))
+    }
+}

@@ -1,0 +1,184 @@
+//! Three nodes that change their versions with the commands of `docs/upgrade.md`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use harness::eventually;
+use serde_json::json;
+
+use crate::docker::{ended, printed};
+use crate::faults::cluster::{Cluster, DEADLINE, NAMES, NODES, wait_until};
+use crate::load;
+use crate::upgrade::releases::Release;
+
+/// More shards than nodes, so that forwarding and leading happen on each node.
+const SHARDS: &str = "4";
+
+/// The exit status of a server that cannot read its data directory.
+const UNREADABLE_DATA: i32 = 8;
+
+/// Which program a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    Old,
+    New,
+}
+
+/// The two programs of an upgrade.
+pub(super) struct Programs {
+    pub(super) release: Release,
+    pub(super) old: PathBuf,
+    pub(super) new: PathBuf,
+}
+
+/// A cluster whose nodes run either program.
+pub(super) struct Nodes<'a> {
+    pub(super) cluster: Cluster,
+    programs: &'a Programs,
+    versions: [Version; NODES],
+    logs: PathBuf,
+}
+
+impl<'a> Nodes<'a> {
+    /// Founds a cluster of the old version.
+    pub(super) fn found(programs: &'a Programs, name: &str) -> Result<Nodes<'a>> {
+        let mut cluster = Cluster::new(&programs.old, name, false)?;
+        cluster.option("--shards", SHARDS);
+        // A node that is away for a moment needs a snapshot.
+        cluster.option("--storage-trailing-log-bytes", "64KiB");
+        if programs.release.has_task_features {
+            cluster.option("--webhook-targets", "127.0.0.1/32");
+        }
+        cluster.start_all()?;
+        Ok(Nodes { cluster, programs, versions: [Version::Old; NODES], logs: Cluster::logs(name) })
+    }
+
+    /// The steps "Before you start".
+    pub(super) fn back_up(&self) -> Result<()> {
+        let file = self.cluster.folder().within("before-upgrade.tar").display().to_string();
+        self.codeq(0, &["wait", "--voters", "3"])?;
+        self.codeq(0, &["snapshot", "save", &file])?;
+        printed(Command::new(&self.programs.new).args(["snapshot", "verify", &file]))?;
+        self.codeq(0, &["version", "--all"]).map(drop)
+    }
+
+    /// The steps "Upgrade each node".
+    pub(super) fn upgrade(&mut self, place: usize) -> Result<()> {
+        self.stop(place)?;
+        self.start(place, Version::New)?;
+        self.wait_for(place)
+    }
+
+    /// The steps "Go back". First shows that the old program refuses the converted directory.
+    pub(super) fn go_back(&mut self, place: usize) -> Result<()> {
+        self.stop(place)?;
+        self.start(place, Version::Old)?;
+        let (status, log) = self.cluster.wait_until_ended(place)?;
+        ensure!(status == Some(UNREADABLE_DATA), "the old program ended with {status:?} on upgraded data:\n{log}");
+        self.cluster.wipe(place)?;
+        self.start(place, Version::Old)?;
+        self.wait_for(place)
+    }
+
+    /// Stops a node as soon as the check of the quorum allows it.
+    pub(super) fn stop(&mut self, place: usize) -> Result<()> {
+        eventually(DEADLINE, || self.check_quorum(place))?;
+        self.cluster.terminate(place)?;
+        self.cluster.wait_until_stopped(place)
+    }
+
+    /// Asks whether a node may stop. An upgraded node answers if there is one.
+    pub(super) fn check_quorum(&self, place: usize) -> Result<String> {
+        let asked = self.versions.iter().position(|version| *version == Version::New).unwrap_or(place);
+        self.codeq(asked, &["check", "quorum", "--node", NAMES[place]])
+    }
+
+    pub(super) fn start(&mut self, place: usize, version: Version) -> Result<()> {
+        self.versions[place] = version;
+        let mut command = Command::new(self.program(place));
+        self.cluster.arguments(&mut command, place);
+        self.cluster.spawn_as(place, command)
+    }
+
+    /// The gate after a restart.
+    pub(super) fn wait_for(&self, place: usize) -> Result<()> {
+        self.codeq(place, &["wait", "--ready", "--voters", "3"]).map(drop)
+    }
+
+    /// Makes a node the leader of all shards.
+    pub(super) fn lead(&self, place: usize) -> Result<()> {
+        eventually(DEADLINE, || self.codeq(place, &["leader", "transfer", NAMES[place]])).map(drop)
+    }
+
+    /// Writes until the log of `leader`, which leads all shards, lacks entries that the stopped node `away` needs.
+    pub(super) fn outrun(&self, leader: usize, away: usize) -> Result<()> {
+        // A leader keeps a longer log for a member that still counts as present.
+        wait_until("the stopped node to count as failed", || {
+            Ok(self.cluster.get(leader, &format!("/cluster/nodes/{}", NAMES[away]))?.json()?["alive"] == "failed")
+        })?;
+        load::fill(self.cluster.addr(leader), &json!({ "command": "ballast", "payload": "x".repeat(2_000) }), 300)?;
+        // The answer names the stopped node as failed.
+        self.cluster.post(leader, "/cluster/snapshot/trigger", &json!({})).map(drop)
+    }
+
+    /// Counts the lines of a node's log that contain `text`.
+    pub(super) fn count_logged(&self, place: usize, text: &str) -> Result<usize> {
+        let log = std::fs::read_to_string(self.logs.join(NAMES[place]).with_extension("log"))?;
+        Ok(log.lines().filter(|line| line.contains(text)).count())
+    }
+
+    /// Checks that `codeq version --all` fails exactly while the versions differ.
+    pub(super) fn check_versions(&self) -> Result<()> {
+        let is_mixed = self.versions.iter().any(|version| *version != self.versions[0]);
+        eventually(DEADLINE, || {
+            let status = ended(&mut self.command(0, &["version", "--all"]))?.status;
+            ensure!(status.success() != is_mixed, "`codeq version --all` ended with {status} for {:?}", self.versions);
+            Ok(())
+        })
+    }
+
+    /// Checks that all nodes have the same rows. They must run one version and have no load.
+    pub(super) fn check_replicas(&self) -> Result<()> {
+        let dump = |place: usize| {
+            let mut command = Command::new(self.program(place));
+            printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)))
+        };
+        let positions = |dump: &str| -> Vec<String> {
+            dump.lines().filter(|line| line.starts_with("-- applied index")).map(str::to_owned).collect()
+        };
+        // A timer can add an entry between the checkpoints of two nodes.
+        let dumps = eventually(DEADLINE, || {
+            self.codeq(0, &["snapshot", "trigger"])?;
+            let dumps = (0..NODES).map(dump).collect::<Result<Vec<String>>>()?;
+            let first = positions(&dumps[0]);
+            let are_level = !first.is_empty() && dumps.iter().all(|dump| positions(dump) == first);
+            ensure!(are_level, "the checkpoints of the nodes are at different entries");
+            Ok(dumps)
+        })?;
+        for (name, dump) in NAMES.iter().zip(&dumps) {
+            let difference = dumps[0].lines().zip(dump.lines()).find(|(first, other)| first != other);
+            ensure!(*dump == dumps[0], "the rows of {} and {name} differ: {difference:?}", NAMES[0]);
+        }
+        println!("the replicas agree in {} rows", dumps[0].lines().filter(|line| line.starts_with("INSERT")).count());
+        Ok(())
+    }
+
+    fn program(&self, place: usize) -> &Path {
+        match self.versions[place] {
+            Version::Old => &self.programs.old,
+            Version::New => &self.programs.new,
+        }
+    }
+
+    /// Runs a command on the machine of a node: with its program, and with the node as the endpoint.
+    fn codeq(&self, place: usize, arguments: &[&str]) -> Result<String> {
+        printed(&mut self.command(place, arguments)).with_context(|| format!("at {}", NAMES[place]))
+    }
+
+    fn command(&self, place: usize, arguments: &[&str]) -> Command {
+        let mut command = Command::new(self.program(place));
+        command.args(arguments).env_clear().env("CODEQ_ENDPOINTS", self.cluster.addr(place).to_string());
+        command
+    }
+}
