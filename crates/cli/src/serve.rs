@@ -57,7 +57,7 @@ pub(crate) fn run(
     // Huge pages would increase the memory for an idle stream from 30 to 45 KiB. Without the call, the server works too.
     let _ = nix::sys::prctl::set_thp_disable(true);
     give_memory_back();
-    for Notice { is_warning, text, .. } in &configuration.notices {
+    for Notice { is_warning, text, .. } in configuration.notices.iter().chain([&configuration.dialect]) {
         if *is_warning {
             tracing::warn!(event = "config.notice", "{text}");
         } else {

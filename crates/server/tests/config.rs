@@ -42,6 +42,7 @@ impl goldenscript::Runner for Script {
     /// - `held NAME…`: print the effective values of settings
     /// - `start`: print the warnings for the operator and, if the settings are refused, the errors
     /// - `access`: print the address on which the server would listen, and who may use it
+    /// - `dialect`: print the line about the dialect that the server logs
     /// - `log`: print the filter of the log
     /// - `meets`: print how the node finds other nodes
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
@@ -108,6 +109,10 @@ impl goldenscript::Runner for Script {
                 Ok(configuration) => out = meets(&configuration.settings),
                 Err(refused) => out = refused.0.iter().map(|problem| format!("refused: {problem}\n")).collect(),
             },
+            "dialect" => {
+                let notice = self.inputs.read().configuration()?.dialect;
+                out = format!("{}: {}\n", if notice.is_warning { "warning" } else { "info" }, notice.text);
+            }
             "log" => out = format!("{}\n", self.inputs.read().configuration()?.log.filter),
             other => return Err(format!("there is no command {other}").into()),
         }

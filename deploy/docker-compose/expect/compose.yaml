@@ -15,6 +15,7 @@ x-node: &node
   pids_limit: 256
   stop_grace_period: 15s
   environment:
+    CODEQ_HTTP_DIALECT: native
     CODEQ_BOOTSTRAP_EXPECT: "3"
     CODEQ_JOIN: codeq
   networks:

@@ -22,6 +22,7 @@ services:
     <<: *node
     hostname: node-a
     environment:
+      CODEQ_HTTP_DIALECT: native
       CODEQ_BOOTSTRAP: "true"
       CODEQ_RAFT_ADDR: :7000
     ports: ["8380:8080"]
@@ -31,6 +32,7 @@ services:
     profiles: [more]
     hostname: node-b
     environment:
+      CODEQ_HTTP_DIALECT: native
       CODEQ_JOIN: node-a
       CODEQ_RAFT_ADDR: :7000
     ports: ["8381:8080"]
@@ -40,6 +42,7 @@ services:
     profiles: [more]
     hostname: node-c
     environment:
+      CODEQ_HTTP_DIALECT: native
       CODEQ_JOIN: node-a
       CODEQ_RAFT_ADDR: :7000
     ports: ["8382:8080"]

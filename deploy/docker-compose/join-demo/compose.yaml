@@ -24,6 +24,7 @@ x-node: &node
     timeout: 2s
     start_period: 30s
   environment:
+    CODEQ_HTTP_DIALECT: native
     CODEQ_BOOTSTRAP_EXPECT: "3"
     CODEQ_LOG_LEVEL: ${CODEQ_LOG_LEVEL:-debug}
     CODEQ_LOG_FORMAT: text

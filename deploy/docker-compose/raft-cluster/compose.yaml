@@ -1,5 +1,6 @@
 # Three nodes on one machine:   docker compose up -d --wait
 # The variables are the same as in codeQ's compose file. Ports: node-a 8080, node-b 8081, node-c 8082.
+# For clients of codeQ, set CODEQ_HTTP_DIALECT to codeq.
 # The tokens are examples. Replace them.
 
 x-node: &node
@@ -18,6 +19,7 @@ x-node: &node
   stop_grace_period: 15s
 
 x-environment: &environment
+  CODEQ_HTTP_DIALECT: native
   ENV: dev
   PORT: "8080"
   LOG_LEVEL: warn

@@ -19,6 +19,7 @@ services:
     <<: *node
     hostname: codeq
     environment:
+      CODEQ_HTTP_DIALECT: native
       RAFT: "false"
     ports: ["8080:8080"]
     volumes: ["codeq-data:/var/lib/codeq"]

@@ -23,6 +23,7 @@ services:
     container_name: codeq1
     hostname: codeq1
     environment:
+      CODEQ_HTTP_DIALECT: native
       PORT: "3000"
       BIND: codeq1
       RAFT_NODES: '"codeq1","codeq2","codeq3"'
@@ -34,6 +35,7 @@ services:
     container_name: codeq2
     hostname: codeq2
     environment:
+      CODEQ_HTTP_DIALECT: native
       PORT: "3000"
       BIND: codeq2
       RAFT_NODES: '"codeq1","codeq2","codeq3"'
@@ -45,6 +47,7 @@ services:
     container_name: codeq3
     hostname: codeq3
     environment:
+      CODEQ_HTTP_DIALECT: native
       PORT: "3000"
       BIND: codeq3
       RAFT_NODES: '"codeq1","codeq2","codeq3"'

@@ -22,7 +22,9 @@ storage:
 secretName: codeq
 
 # Additional environment variables, by name; see `codeq config template`.
-env: {}
+env:
+  # For clients of codeQ: codeq.
+  CODEQ_HTTP_DIALECT: native
 
 resources:
   requests: { cpu: 500m, memory: 512Mi }

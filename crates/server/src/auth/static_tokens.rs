@@ -122,6 +122,11 @@ impl StaticTokens {
         found
     }
 
+    /// Whether `others` has each of these tokens.
+    pub(crate) fn are_among(&self, others: &StaticTokens) -> bool {
+        self.0.iter().all(|token| others.0.iter().any(|other| other.digest == token.digest))
+    }
+
     /// The tenants of the tokens.
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|token| token.accepted.principal.as_ref().ok()).map(|principal| &*principal.tenant)

@@ -1,5 +1,6 @@
 //! Decides who can access the server, from `auth.mode`, `insecure`, `env`, `http.addr` and the authentication providers.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use crate::auth::{AuthSettings, OpenMode, Provider, Rules};
@@ -38,7 +39,13 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
         clock_skew: values.duration("auth.clockSkew"),
     };
     let producer = side(values, "producer", &rules, problems);
-    let worker = side(values, "worker", &rules, problems);
+    let mut worker = side(values, "worker", &rules, problems);
+    if let Some(tenant) = shared_tenant(values, producer.as_ref(), worker.as_ref()) {
+        worker = side(values, "worker", &Rules { default_tenant: Some(tenant.clone()), ..rules }, problems);
+        let text =
+            format!("workers use the producers' token; without a tenant claim, it belongs to their tenant {tenant}");
+        notices.push(Notice::info(text));
+    }
     let roles = values.maybe_text("auth.tokensFile").map(TokensFile::open).transpose();
     let roles = roles.map_err(|why| problems.push(why)).ok().flatten();
     let encryption = encryption(values, notices, problems);
@@ -198,6 +205,21 @@ fn side(values: &Values, side: &str, rules: &Rules, problems: &mut Vec<String>) 
         (None, None, None) => return None,
     };
     Provider::from_config(kind, &json, rules).map_err(|why| problems.push(format!("{place}: {why}"))).ok()
+}
+
+/// The tenant of the producers, if the workers have only their tokens and would never receive a task. codeQ's files for
+/// development give one token a subject for each side and no tenant, and each subject would be a tenant of its own.
+fn shared_tenant(values: &Values, producer: Option<&Provider>, worker: Option<&Provider>) -> Option<String> {
+    let (producer, worker) = (producer?, worker?);
+    let tenants: BTreeSet<&str> = producer.tokens().tenants().collect();
+    let tenant = tenants.first().filter(|_| tenants.len() == 1)?;
+    let is_shared = values.text("http.dialect") == "codeq"
+        && !values.is_given("auth.defaultTenant")
+        && producer.issuers().is_empty()
+        && worker.issuers().is_empty()
+        && worker.tokens().are_among(producer.tokens())
+        && worker.tokens().tenants().all(|other| other != *tenant);
+    is_shared.then(|| (*tenant).to_owned())
 }
 
 /// Resolves a listen address. Prefers IPv4. An empty host means all interfaces if `for_everybody`, otherwise loopback.

@@ -12,10 +12,9 @@ use crate::backups::BackupSettings;
 use crate::config::access::{self, Access};
 use crate::config::cluster::{self as cluster_settings, Meeting};
 use crate::config::kinds::{KIB, LEVELS};
-use crate::config::show;
 use crate::config::table::{networks, ratio, room};
 use crate::config::values::{Origin, Values};
-use crate::config::{Notice, Reading, Refused};
+use crate::config::{Notice, Reading, Refused, dialect, show};
 use crate::rate_limits::{Rate, Rates};
 use crate::reload::Files;
 use crate::settings::{
@@ -36,6 +35,8 @@ pub struct Configuration {
     pub log: LogSettings,
     /// Name of this deployment.
     pub env: String,
+    /// The dialect, and the reason for it.
+    pub dialect: Notice,
     /// Notices for the operator, in order.
     pub notices: Vec<Notice>,
 }
@@ -109,6 +110,7 @@ impl Reading {
             settings: settings_of(values, access, meeting),
             log,
             env: values.text("env").into(),
+            dialect: dialect::notice(values, self.inferred_dialect.as_ref()),
             notices,
         })
     }

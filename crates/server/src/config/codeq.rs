@@ -487,9 +487,8 @@ impl Name {
     }
 }
 
-/// Translates the names in use to settings. `is_ours` returns whether a setting is set under its own name. `is_alone`: no setting is. Then
-/// codeQ's storage provider also selects codeQ's dialect, so that codeQ's clients work unchanged after codeQ's server is replaced.
-pub(crate) fn translate(used: &[Used], is_ours: &dyn Fn(&str) -> bool, is_alone: bool) -> Translated {
+/// Translates the names in use to settings. `is_ours` returns whether a setting is set under its own name.
+pub(crate) fn translate(used: &[Used], is_ours: &dyn Fn(&str) -> bool) -> Translated {
     let mut out = Translated::default();
     let is_set = |setting: &str| is_ours(setting) || used.iter().any(|used| used.name.sets(setting));
     let has_service = used.iter().any(|used| matches!(used.name.becomes, Becomes::IdentityService));
@@ -531,12 +530,6 @@ pub(crate) fn translate(used: &[Used], is_ours: &dyn Fn(&str) -> bool, is_alone:
             Becomes::Only { refused, .. } => out.problems.push(format!("{} is {text:?}: {refused}", one.place())),
         }
     }
-    let providers = used.iter().filter(|one| one.name.variable == "PERSISTENCE_PROVIDER");
-    let provider = providers.max_by_key(|one| one.origin.rank()).filter(|one| is_alone && is_pebble(&one.text));
-    if let Some(one) = provider {
-        out.mapped.push(format!("{} sets http.dialect", one.shown));
-        out.given.push(("http.dialect", "codeq".into(), one.origin.clone()));
-    }
     // The environment takes precedence over the file.
     let rank = election.iter().map(|(one, _)| one.origin.rank()).max();
     election.retain(|(one, _)| Some(one.origin.rank()) == rank);
@@ -552,7 +545,7 @@ pub(crate) fn translate(used: &[Used], is_ours: &dyn Fn(&str) -> bool, is_alone:
 }
 
 /// Whether a storage provider is codeQ's embedded database.
-fn is_pebble(provider: &str) -> bool {
+pub(crate) fn is_pebble(provider: &str) -> bool {
     provider.trim().eq_ignore_ascii_case("pebble")
 }
 

@@ -5,12 +5,13 @@
 //! names. [`Reading::configuration`] then validates combinations and builds the server's configuration. No step changes any state, and all
 //! problems are reported together.
 //!
-//! Reading order: `table`, `kinds`, `sources`, `codeq`, `file`, `values`, `build`, `access`, `cluster`, `show`.
+//! Reading order: `table`, `kinds`, `sources`, `codeq`, `dialect`, `file`, `values`, `build`, `access`, `cluster`, `show`.
 
 mod access;
 mod build;
 mod cluster;
 mod codeq;
+mod dialect;
 mod file;
 pub mod kinds;
 pub mod show;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::config::codeq::{self, Used};
+use crate::config::dialect::{self, Inferred};
 use crate::config::file::{self, Data, Node};
 use crate::config::table::{Setting, by_flag, setting, settings};
 use crate::config::values::{Given, Origin, Values};
@@ -30,10 +31,6 @@ const OTHERS: [&str; 15] = [
     "CODEQ_IMAGE",
 ];
 
-/// The settings in the configuration file of the container image. They do not show that an operator uses this server's names.
-const OF_IMAGE: [(&str, &str); 3] =
-    [("dataDir", "/var/lib/codeq"), ("insecure", "true"), ("cluster.raftAdvertise", "auto")];
-
 /// The sources of settings.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {
@@ -48,6 +45,7 @@ pub struct Inputs {
 pub struct Reading {
     /// Effective values. A setting with an invalid value has its default.
     pub values: Values,
+    pub(crate) inferred_dialect: Option<Inferred>,
     pub(crate) notices: Vec<Notice>,
     pub(crate) problems: Vec<String>,
 }
@@ -71,9 +69,11 @@ impl Inputs {
             self.read_file(Path::new(&path), &mut gathered);
         }
         gathered.translate();
+        let inferred_dialect = gathered.infer_dialect();
+        gathered.assume_audience();
         let Gathered { given, broken, notices, mut problems, .. } = gathered;
         let values = Values::choose(given, &broken, &mut problems);
-        Reading { values, notices, problems }
+        Reading { values, inferred_dialect, notices, problems }
     }
 
     /// The value of a variable, if it is not empty.
@@ -216,7 +216,7 @@ impl Gathered {
     /// Translates codeQ's names to settings.
     fn translate(&mut self) {
         let is_ours = |setting: &str| self.given.contains_key(setting);
-        let translated = codeq::translate(&self.codeq, &is_ours, self.has_only_codeqs_names());
+        let translated = codeq::translate(&self.codeq, &is_ours);
         for (name, text, origin) in translated.given {
             let setting = setting(name).expect("codeQ's names lead to settings");
             self.offer(setting, &text, origin, true);
@@ -225,12 +225,31 @@ impl Gathered {
         self.problems.extend(translated.problems);
     }
 
-    /// Whether no setting has a name of this server, apart from the configuration file and the settings of the container image.
-    fn has_only_codeqs_names(&self) -> bool {
-        let is_of_image = |name: &str, given: &Given| {
-            matches!(given.origin, Origin::File(..)) && OF_IMAGE.contains(&(name, &*given.value.to_string()))
-        };
-        self.given.iter().all(|(name, given)| *name == "config" || given.iter().all(|given| is_of_image(name, given)))
+    /// Sets the dialect that follows from codeQ's names, unless `http.dialect` is set.
+    fn infer_dialect(&mut self) -> Option<Inferred> {
+        if self.given.contains_key("http.dialect") {
+            return None;
+        }
+        let mut public_url = self.given.get("publicUrl").into_iter().flatten();
+        let has_public_url = public_url.any(|given| matches!(given.origin, Origin::Environment(_)));
+        let inferred = dialect::infer(&self.codeq, has_public_url)?;
+        let setting = setting("http.dialect").expect("the table has it");
+        self.offer(setting, inferred.dialect, inferred.origin.clone(), true);
+        Some(inferred)
+    }
+
+    /// Sets the audience of producer tokens for a server that replaces codeQ's. codeQ's files for production name an
+    /// issuer and no audience; its command line requests tokens for this one.
+    fn assume_audience(&mut self) {
+        const AUDIENCE: &str = "codeq-producer";
+        let setting = setting("auth.producer.jwks.audience").expect("the table has it");
+        let key_set = self.given.get("auth.producer.jwks.url").and_then(|given| given.iter().find(|one| one.as_codeq));
+        let Some(origin) = key_set.map(|given| given.origin.clone()) else { return };
+        if !self.given.contains_key(setting.name) && dialect::infer(&self.codeq, false).is_some() {
+            self.offer(setting, AUDIENCE, origin, true);
+            let text = format!("IDENTITY_AUDIENCE is not set, so producer tokens must have the audience {AUDIENCE}");
+            self.notices.push(Notice::warning(text));
+        }
     }
 
     /// Path of the configuration file.

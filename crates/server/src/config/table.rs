@@ -330,8 +330,8 @@ pub static SECTIONS: &[Section] = sections! {
         Node "http.threads": Int(1, 256), Computed("number of CPU cores"), "Number of threads that serve HTTP connections";
         Node "http.dialect": Choice(&DIALECT), Is("native"),
             "Conventions of requests and responses where codeQ differs from this server. codeq: a payload is returned as a string, among \
-             others. The request header Codeq-Payload (json or string) chooses for one request. PERSISTENCE_PROVIDER=pebble selects codeq \
-             if no setting has a name of this server";
+             others. The request header Codeq-Payload (json or string) chooses for one request. codeQ's settings select codeq: \
+             PERSISTENCE_PROVIDER=pebble, or REDIS_ADDR without PERSISTENCE_PROVIDER";
         Node "followerWrites": Choice(&FOLLOWER_WRITES), Is("forward"),
             "Handling of write requests for a shard that another node leads: forward them to the leader, or redirect the client (307) \
              to its public URL";
@@ -497,7 +497,7 @@ pub static SECTIONS: &[Section] = sections! {
         Cluster "queue.backoff.policy": Choice(&BACKOFF), Is("exp_full_jitter"), "Growth of the delay between attempts";
         Cluster "queue.backoff.base": Duration(1, DAY), Is("5s"), "Delay after the first failed attempt, before jitter";
         Cluster "queue.backoff.max": Duration(1, 7 * DAY), Is("15m"),
-            "Maximum delay between attempts, including delays that a worker requests";
+            "Maximum delay between attempts, unless the worker or the task names another one";
         Cluster "queue.idempotencyWindow": Duration(MINUTE, 30 * DAY), Is("1d"),
             "Time for which a repeated idempotency key returns the first task";
         Cluster "history.maxEntries": Int(0, queue::history::ENTRIES_MAX as u64), Is("200"),
@@ -520,7 +520,7 @@ pub static SECTIONS: &[Section] = sections! {
         Node "limits.maxArtifactBytes": Size(KIB, 8 * MIB), Is("1MiB"), "Maximum size of an artifact";
         Node "artifacts.mode": Choice(&ARTIFACTS), Is("replicated"),
             "Storage of artifacts. replicated: all members store them; directory: files in artifacts.dir, on the node that receives the \
-             result";
+             result. Such files are not replicated, not part of backups, and never deleted";
         Node "artifacts.dir": Path, Absent, "Directory of artifacts if artifacts.mode is directory. Default: artifacts in dataDir";
         Node "limits.inboxDepth": Int(64, 1_000_000), Is("4096"),
             "Maximum number of pending requests per shard. Further requests fail with 503";
