@@ -1,8 +1,9 @@
 //! Artifacts in results: checks them, and stores their contents in the log or in a directory.
 
+pub(crate) mod files;
+
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::path::PathBuf;
 
 use api::v1::ArtifactBody;
 use api::{Code, Problem};
@@ -46,6 +47,15 @@ pub(crate) struct Offered<'a> {
     pub(crate) content: Content<'a>,
 }
 
+/// The node that receives a result.
+#[derive(Clone, Copy)]
+pub(crate) struct Receiver<'a> {
+    /// Its public URL.
+    pub(crate) url: &'a str,
+    /// Its name, if the cluster has other members.
+    pub(crate) name: Option<&'a str>,
+}
+
 /// The content of an artifact.
 pub(crate) enum Content<'a> {
     Base64(&'a str),
@@ -82,12 +92,12 @@ fn is_name(name: &str) -> bool {
 }
 
 impl ArtifactSettings {
-    /// Checks the artifacts of a result. Those without URL and content are ignored. `url` is the public URL of this node.
+    /// Checks the artifacts of a result. Those without URL and content are ignored.
     pub(crate) fn read<'a>(
         &self,
         id: &TaskId,
         offered: impl Iterator<Item = Offered<'a>>,
-        url: &str,
+        receiver: Receiver<'_>,
     ) -> Outcome<Vec<Kept>> {
         let mut kept: Vec<Kept> = Vec::new();
         let mut names = BTreeSet::new();
@@ -121,8 +131,8 @@ impl ArtifactSettings {
                 )));
             }
             let url = match &self.directory {
-                None => format!("{url}/v1/codeq/tasks/{id}/artifacts/{name}"),
-                Some(directory) => format!("file://{}", path_of(directory, id, name).display()),
+                None => format!("{}/v1/codeq/tasks/{id}/artifacts/{name}", receiver.url),
+                Some(directory) => files::url(receiver.name, &files::path(directory, id, name)),
             };
             let size = Some(bytes.len() as u64);
             kept.push((Artifact { name: name.into(), url: url.into(), content_type, size }, Some(bytes)));
@@ -130,36 +140,38 @@ impl ArtifactSettings {
         if kept.len() > self.count_max {
             return Err(too_large(format!("a result has at most {} artifacts (limits.maxArtifacts)", self.count_max)));
         }
+        if self.directory.is_some() {
+            check_paths(&kept)?;
+        }
         Ok(kept)
     }
 
-    /// Writes the contents to the directory, if there is one. The log then has only the URLs. Another thread writes, because a slow disk
-    /// must not delay other requests.
+    /// Writes the contents to the directory, if there is one, and syncs them. The log then has only the URLs. Another
+    /// thread writes, because a slow disk must not delay other requests.
     pub(crate) async fn store(&self, id: &TaskId, artifacts: &mut [Kept]) -> Outcome<()> {
-        let Some(directory) = &self.directory else { return Ok(()) };
-        let files = artifacts.iter_mut().filter_map(|(artifact, content)| {
+        let Some(directory) = self.directory.clone() else { return Ok(()) };
+        let contents = artifacts.iter_mut().filter_map(|(artifact, content)| {
             let content = content.take()?;
-            Some((path_of(directory, id, &artifact.name), content))
+            Some((files::path(&directory, id, &artifact.name), content))
         });
-        let files: Vec<(PathBuf, Vec<u8>)> = files.collect();
-        let written =
-            tokio::task::spawn_blocking(move || files.iter().try_for_each(|(path, content)| write(path, content)));
-        match written.await {
-            Ok(Ok(())) => Ok(()),
-            _ => Err(Box::new(Problem::new(Code::Internal, "an artifact could not be written; see the server's log"))),
-        }
+        let contents: Vec<(PathBuf, Vec<u8>)> = contents.collect();
+        let written = tokio::task::spawn_blocking(move || files::write(&directory, &contents)).await;
+        written.unwrap_or_else(|panic| Err(panic.into())).map_err(|why| {
+            tracing::error!(event = "artifacts.failed", task = %id, %why, "an artifact could not be written");
+            Box::new(Problem::new(Code::Internal, "an artifact could not be written; see the server's log"))
+        })
     }
 }
 
-fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, content));
-    written.inspect_err(|why| {
-        tracing::error!(event = "artifacts.failed", path = %path.display(), %why, "an artifact could not be written");
-    })
-}
-
-fn path_of(directory: &Path, id: &TaskId, name: &str) -> PathBuf {
-    directory.join("results").join(id.to_string()).join(name)
+/// Refuses a file whose name is also the folder of another one.
+fn check_paths(artifacts: &[Kept]) -> Outcome<()> {
+    let files = artifacts.iter().filter(|(_, content)| content.is_some());
+    let names: BTreeSet<&str> = files.map(|(artifact, _)| &*artifact.name).collect();
+    let mut folders = names.iter().flat_map(|name| name.match_indices('/').map(|(end, _)| &name[..end]));
+    match folders.find(|folder| names.contains(folder)) {
+        Some(name) => Err(invalid(name, "name: is also the folder of another artifact")),
+        None => Ok(()),
+    }
 }
 
 /// Decodes Base64 of both alphabets, with or without padding.

@@ -380,14 +380,13 @@ impl Stream {
         // A result of an unknown task is refused for that reason.
         let Ok(id) = result.task_id.parse() else { return Ok(Vec::new()) };
         self.check_members()?;
-        let settings = &self.edge.shared.settings;
         let offered = result.artifacts.iter().map(|artifact| Offered {
             name: artifact.name,
             url: artifact.url,
             content_type: artifact.content_type,
             content: Content::Bytes(artifact.content),
         });
-        settings.artifacts.read(&id, offered, &settings.node.url)
+        self.edge.read_artifacts(&id, offered)
     }
 
     /// Adds an operation on a lease, with the artifacts of a result, to the reports.

@@ -63,7 +63,7 @@ impl Edge {
             let asked = body.artifacts.as_deref().unwrap_or_default();
             // A failed attempt that may be retried keeps no artifacts.
             if !asked.is_empty() && !matches!(submission.op, Op::Nack { .. }) {
-                submission.artifacts = settings.artifacts.read(id, asked.iter().map(Into::into), &settings.node.url)?;
+                submission.artifacts = self.read_artifacts(id, asked.iter().map(Into::into))?;
             }
             Ok(submission)
         });

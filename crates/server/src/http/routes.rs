@@ -104,7 +104,7 @@ routes! {
     PATCH "/v1/codeq/tasks/{id}" Producer, "Edit a waiting or dead task" [] Required("Edit") => [(200, Json("Task"))] |edge, call, id| Box::pin(edge.edit(call, id));
     POST "/v1/codeq/tasks/cancel" Admin, quota BulkOperation, "Cancel many tasks" [] Required("CancelMany") => [(202, Json("Operation"))] |edge, call, _| Box::pin(edge.begin_operation(call, BulkKind::Cancel, None));
     POST "/v1/codeq/tasks/{id}/redrive" Admin, "Redrive an ended task" [] Optional("Redrive") => [(200, Json("Task"))] |edge, call, id| Box::pin(edge.redrive(call, id));
-    GET "/v1/codeq/tasks/{id}/artifacts/{name*}" Any, "Download an artifact of a result" ["read"] No => [(200, Bytes)] |edge, call, parameter| Box::pin(edge.get_artifact(call, parameter));
+    GET "/v1/codeq/tasks/{id}/artifacts/{name*}" Any, "Download an artifact of a result" ["read"] No => [(200, Bytes), (307, Nothing)] |edge, call, parameter| Box::pin(edge.get_artifact(call, parameter));
     POST "/v1/codeq/tasks/{id}/redeliver" Admin, "Send the result of an ended task to its webhook again" [] Optional("Nothing") => [(202, Json("Callback"))] |edge, call, id| Box::pin(edge.redeliver(call, id));
     GET "/v1/codeq/webhooks" Admin, "List results that wait for their webhook, or have failed" ["webhookState", "page", "read"] No => [(200, Json("CallbackPage"))] |edge, call, _| Box::pin(edge.list_callbacks(call));
     POST "/v1/codeq/batches" Producer, quota CreateTask, "Create a batch of tasks" [] Required("NewBatch") => [(201, Json("Batch"))] |edge, call, _| Box::pin(edge.open_batch(call));

@@ -58,14 +58,13 @@ async fn artifacts_are_stored_with_the_result() {
     server.stop().await;
 }
 
-/// Goal: invalid artifacts are refused with their codes, and the task can still be completed. Errors about the lease come first.
+/// Goal: invalid artifacts are refused with their codes. Errors about the lease come first.
 #[tokio::test]
 async fn invalid_artifacts_are_refused() {
     let artifacts = ArtifactSettings { count_max: 2, bytes_max: 4, ..ArtifactSettings::default() };
     let server = Running::start(Settings { artifacts, ..settings() }).await;
     let client = server.client();
-    let id = claimed(&client).await;
-    let path = format!("/tasks/{id}/result");
+    let new_task = async || format!("/tasks/{}/result", claimed(&client).await);
     let one = |name: &str, content: &str| json!({"name": name, "contentBase64": content});
     for (artifacts, status, code) in [
         (json!([one("../x", "aGk=")]), 400, "invalid_artifact"),
@@ -75,14 +74,15 @@ async fn invalid_artifacts_are_refused() {
         (json!([one("a", "aGVsbG8=")]), 413, "artifact_too_large"),
         (json!([one("a", "aGk="), one("b", "aGk="), one("c", "aGk=")]), 413, "artifact_too_large"),
     ] {
-        client.post(&path, completed(&artifacts)).await.problem(status, code);
+        client.post(&new_task().await, completed(&artifacts)).await.problem(status, code);
     }
+    let path = new_task().await;
     client.post(&path, completed(&json!([one("a", "aGk=")]))).await.expect(200);
     client.post(&path, completed(&json!([one("../x", "aGk=")]))).await.problem(409, "not_in_progress");
     server.stop().await;
 }
 
-/// Goal: in the mode `directory`, the contents are files.
+/// Goal: in the mode `directory`, the contents are files, which can be downloaded while they exist.
 #[tokio::test]
 async fn artifacts_can_be_files() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -95,6 +95,38 @@ async fn artifacts_can_be_files() {
     let file = directory.path().join("results").join(&id).join("a/b");
     assert_eq!(text(&record["artifacts"][0], "url"), format!("file://{}", file.display()));
     assert_eq!(std::fs::read(&file).expect("it was written"), b"hi");
-    client.get(&format!("/v1/codeq/tasks/{id}/artifacts/a/b")).await.problem(404, "artifact_not_found");
+    assert_eq!(std::fs::read_dir(file.parent().expect("a folder")).expect("it exists").count(), 1);
+    let download = format!("/v1/codeq/tasks/{id}/artifacts/a/b");
+    let downloaded = client.get(&download).await;
+    assert_eq!((downloaded.status, &downloaded.body[..]), (200, &b"hi"[..]));
+
+    std::fs::write(&file, "h").expect("it can be written");
+    assert!(text(&client.get(&download).await.problem(404, "artifact_not_found"), "detail").contains("another size"));
+    std::fs::remove_file(&file).expect("it exists");
+    assert!(text(&client.get(&download).await.problem(404, "artifact_not_found"), "detail").contains("does not have"));
+    server.stop().await;
+}
+
+/// Goal: a file cannot have the name of a folder, and a URL of the worker never selects a file of the server.
+#[tokio::test]
+async fn only_stored_contents_are_files() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let artifacts = ArtifactSettings { directory: Some(directory.path().into()), ..ArtifactSettings::default() };
+    let server = Running::start(Settings { artifacts, ..settings() }).await;
+    let client = server.client();
+    let id = claimed(&client).await;
+    let path = format!("/tasks/{id}/result");
+    let nested = json!([{"name": "a", "contentBase64": "aGk="}, {"name": "a/b", "contentBase64": "aGk="}]);
+    client.post(&path, completed(&nested)).await.problem(400, "invalid_artifact");
+
+    let id = claimed(&client).await;
+    let path = format!("/tasks/{id}/result");
+    let other = directory.path().join("other");
+    std::fs::write(&other, "hi").expect("it can be written");
+    client
+        .post(&path, completed(&json!([{"name": "a", "url": format!("file://{}", other.display())}])))
+        .await
+        .expect(200);
+    client.get(&format!("/v1/codeq/tasks/{id}/artifacts/a")).await.problem(404, "artifact_not_found");
     server.stop().await;
 }
