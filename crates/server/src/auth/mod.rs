@@ -1,5 +1,6 @@
 //! Authentication and authorisation of requests. The layers below receive a tenant, and never see a token.
 
+mod binding;
 mod fetch;
 pub mod fuzz;
 mod issuer;
@@ -23,6 +24,7 @@ use parking_lot::RwLock;
 use queue::search::ALL_TENANTS;
 use sha2::{Digest, Sha256};
 
+pub(crate) use binding::Binding;
 pub(crate) use issuer::key_set_url;
 use issuer::{Awaited, Issuer};
 pub(crate) use keeper::Keeper;
@@ -141,6 +143,8 @@ pub(crate) enum Refusal {
     Tenant,
     /// The token lacks claims that a worker needs. Contains codeQ's message.
     WorkerClaims(&'static str),
+    /// The claim that binds the token to a queue is invalid, or contradicts other claims. Contains the reason.
+    Binding(&'static str),
 }
 
 impl Authenticator {
@@ -381,6 +385,9 @@ fn is_refused(checked: &Result<Arc<Principal>, Box<Problem>>) -> bool {
 
 /// The principal in the tenant that the request names, or in its own.
 fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Result<Arc<Principal>, Box<Problem>> {
+    if let Some(binding) = &principal.binding {
+        binding.check_access(access)?;
+    }
     let is_about_a_tenant = match access {
         Access::Producer | Access::Worker(_) | Access::WorkerStream | Access::Admin => true,
         Access::Open
@@ -435,6 +442,10 @@ fn problem_of(refusal: Refusal) -> Box<Problem> {
         }
         Refusal::WorkerClaims(error) => {
             Problem::new(Code::WorkerClaimsMissing, "a worker token requires event types and scopes").error(error)
+        }
+        Refusal::Binding(why) => {
+            let detail = format!("the token's claim codeq_binding is invalid: {why}");
+            Problem::new(Code::EventTypeNotAllowed, detail).error("binding_scope_denied")
         }
     })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::Millis;
 use serde_json::{Map, Value};
 
-use crate::auth::{ClusterRole, Refusal, scope};
+use crate::auth::{Binding, ClusterRole, Refusal, scope};
 
 /// The claims that can contain the tenant.
 const TENANT_CLAIMS: [&str; 5] = ["tid", "tenantId", "tenant_id", "organizationId", "organization_id"];
@@ -24,6 +24,8 @@ pub struct Principal {
     pub is_admin: bool,
     /// Cluster role. An operator of the cluster administers every tenant.
     pub cluster_role: Option<ClusterRole>,
+    /// The only queue that it can use, if its issuer has bound it to one.
+    pub(crate) binding: Option<Binding>,
     scopes: BTreeSet<String>,
 }
 
@@ -78,6 +80,7 @@ pub(crate) struct Claims {
     pub(crate) cluster_role: Option<String>,
     /// The values of all tenant claims that are present.
     pub(crate) tenants: Vec<String>,
+    pub(crate) binding: Option<Value>,
 }
 
 impl Claims {
@@ -98,6 +101,7 @@ impl Claims {
             role: text("role"),
             cluster_role: text("clusterRole"),
             tenants: tenants.map(|name| text(name).unwrap_or_default()).collect(),
+            binding: claims.get("codeq_binding").cloned(),
         }
     }
 }
@@ -106,14 +110,15 @@ impl Claims {
 #[derive(Clone, Debug)]
 pub(crate) struct Accepted {
     pub(crate) principal: Result<Arc<Principal>, Refusal>,
-    /// The same with worker rights on all queues.
+    /// The same with worker rights on all queues. `None` for a token that is bound to one queue.
     pub(crate) as_worker: Option<Arc<Principal>>,
 }
 
 impl Accepted {
     pub(crate) fn of(claims: &Claims, rules: &Rules) -> Accepted {
         let principal = Principal::from_claims(claims, rules).map(Arc::new);
-        let as_worker = principal.as_ref().ok().map(|principal| Arc::new(principal.with_worker_rights()));
+        let unbound = principal.as_ref().ok().filter(|principal| principal.binding.is_none());
+        let as_worker = unbound.map(|principal| Arc::new(principal.with_worker_rights()));
         Accepted { principal, as_worker }
     }
 }
@@ -127,6 +132,7 @@ impl Principal {
             event_types: EventTypes::Any,
             is_admin: true,
             cluster_role: Some(ClusterRole::Admin),
+            binding: None,
             scopes: scope::OF_WORKERS.iter().map(|scope| (*scope).to_owned()).collect(),
         }
     }
@@ -139,6 +145,7 @@ impl Principal {
             event_types: EventTypes::Listed(BTreeSet::new()),
             is_admin: false,
             cluster_role: Some(role),
+            binding: None,
             scopes: BTreeSet::new(),
         }
     }
@@ -164,14 +171,32 @@ impl Principal {
             _ if is_operator => Some(ClusterRole::Operator),
             role => role,
         };
-        Ok(Principal {
+        let principal = Principal {
             tenant: tenant.into(),
             subject: subject.into(),
             event_types: if listed.contains("*") { EventTypes::Any } else { EventTypes::Listed(listed) },
             is_admin: is_admin || cluster_role.is_some_and(ClusterRole::operates),
             cluster_role,
+            binding: None,
             scopes,
-        })
+        };
+        match &claims.binding {
+            Some(claim) => principal.bound_by(claim).map_err(Refusal::Binding),
+            None => Ok(principal),
+        }
+    }
+
+    /// This principal, limited to the queue in the claim `codeq_binding`. Other claims must not grant more.
+    fn bound_by(self, claim: &Value) -> Result<Principal, &'static str> {
+        let binding = Binding::read(claim, &self.tenant)?;
+        let event_types = EventTypes::Listed(BTreeSet::from([binding.queue.clone()]));
+        if !self.event_types.is_empty() && self.event_types != event_types {
+            return Err("eventTypes must name only the queue of topicId");
+        }
+        if self.is_admin || self.cluster_role.is_some() {
+            return Err("a token that is bound to a queue cannot administer a tenant or have a cluster role");
+        }
+        Ok(Principal { event_types, binding: Some(binding), ..self })
     }
 
     /// This principal, an operator of the cluster, as an administrator of a tenant.

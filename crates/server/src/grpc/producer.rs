@@ -269,6 +269,9 @@ fn read_create<'a>(
         return Err(Box::new(Problem::new(Code::InvalidCommand, "command is required").error("command is required")));
     }
     let command = edge.names().check(command)?;
+    if let Some(binding) = &principal.binding {
+        binding.check_queue(command)?;
+    }
     let payload: &[u8] = if task.payload.is_empty() { b"null" } else { task.payload };
     let mut payload = check_payload(payload, limits)?;
     let delay = task.delay_ms.map_or(i64::from(task.delay_seconds) * 1000, |ms| i64::try_from(ms).unwrap_or(i64::MAX));

@@ -13,6 +13,7 @@ use queue::op::{Credential, Op};
 use queue::outcome::{Outcome as Applied, OwnedCredential};
 
 use crate::artifacts::Kept;
+use crate::auth::Principal;
 use crate::grpc::status::text_of;
 use crate::http::{Batch, Edge, Item, Words, encode_result, owned, str_of, unavailable};
 
@@ -142,6 +143,24 @@ impl Filed {
         edge.shared.settings.artifacts.store(&self.id, &mut self.artifacts).await?;
         edge.apply_with(&self.id, |bytes| bytes.extend_from_slice(&self.result)).await
     }
+}
+
+/// Like [`report`], for a token that is bound to one queue. If a task is in another queue, all reports are refused.
+pub(super) async fn report_bound(edge: Arc<Edge>, principal: Arc<Principal>, mut reports: Reports) -> Reported {
+    let ids = reports.asked.iter().filter_map(|asked| match asked {
+        Asked::Task { id, .. } => Some(*id),
+        Asked::Unknown(_) => None,
+    });
+    if let Err(problem) = edge.check_bound_tasks(&principal, ids.collect()).await {
+        (reports.batch, reports.filed) = (Batch::new(), Vec::new());
+        for asked in &mut reports.asked {
+            if let Asked::Task { checked, .. } = asked {
+                *checked = None;
+            }
+            reports.batch.refuse(problem.clone());
+        }
+    }
+    report(edge, principal.tenant.clone(), reports).await
 }
 
 /// Submits reports and writes their acknowledgements. The call itself queues the operations, except results whose artifacts are files.

@@ -29,7 +29,7 @@ use crate::grpc::claims::{Claims, Served, Wanted, Worker};
 use crate::grpc::exchange::{Replies, Requests};
 use crate::grpc::hello::{End, Features, Identity, Opening, draining, no_hello};
 use crate::grpc::payload;
-use crate::grpc::reports::{Form, Reported, Reports, report};
+use crate::grpc::reports::{Form, Reported, Reports, report, report_bound};
 use crate::grpc::status::{Kind, Status, text_of};
 use crate::http::{
     COMMANDS_MAX, Edge, Piece, Words, batch_of, check_instance, dependencies_of, extension, slot_of, str_of,
@@ -261,7 +261,11 @@ impl Stream {
     }
 
     fn submit(&mut self, reports: Reports) {
-        self.work.push(Box::pin(report(self.edge.clone(), self.worker.principal.tenant.clone(), reports)));
+        let (edge, principal) = (self.edge.clone(), &self.worker.principal);
+        self.work.push(match principal.binding {
+            None => Box::pin(report(edge, principal.tenant.clone(), reports)),
+            Some(_) => Box::pin(report_bound(edge, principal.clone(), reports)),
+        });
     }
 
     fn on_message(&mut self, message: &[u8], reports: &mut Reports) -> Result<(), Status> {
@@ -555,11 +559,11 @@ impl Drop for Stream {
         // The events that were read take effect, also if the cluster has no leader at the moment.
         let (work, postponed) = (std::mem::take(&mut self.work), self.postponed.take());
         if let (true, Ok(runtime)) = (!work.is_empty() || postponed.is_some(), tokio::runtime::Handle::try_current()) {
-            let (edge, tenant) = (self.edge.clone(), self.worker.principal.tenant.clone());
+            let (edge, principal) = (self.edge.clone(), self.worker.principal.clone());
             runtime.spawn(async move {
                 work.for_each(|_| std::future::ready(())).await;
                 if let Some(reports) = postponed {
-                    report(edge, tenant, reports).await;
+                    report_bound(edge, principal, reports).await;
                 }
             });
         }

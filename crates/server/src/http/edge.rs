@@ -331,6 +331,12 @@ impl Edge {
         if let Err(elsewhere) = self.redirect_by_path(route, call) {
             return ready(Err(elsewhere));
         }
+        if call.principal.binding.is_some() {
+            return Box::pin(async move {
+                self.check_binding(route, call).await?;
+                route.serve(self, call).await
+            });
+        }
         route.serve(self, call)
     }
 

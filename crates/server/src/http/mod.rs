@@ -10,6 +10,7 @@ mod artifacts;
 mod audit;
 mod batch;
 mod batches;
+mod binding;
 mod body;
 mod bulk;
 mod bundle;

@@ -7,9 +7,9 @@ mod access;
 mod admin;
 mod artifacts;
 mod backups;
-mod batches;
-
 mod bad_input;
+mod batches;
+mod binding;
 mod bulk;
 mod call;
 mod client;
