@@ -34,6 +34,7 @@ mod operators;
 mod questions;
 mod rate_limits;
 mod restart;
+mod retention;
 mod rights;
 mod roles;
 mod routes;

@@ -1,0 +1,82 @@
+//! The retention of a starting leader applies before it deletes anything. Each test lets tasks of every kind end, and
+//! reads them eight days later, when the stored retention is over.
+
+use std::path::Path;
+
+use base::Millis;
+use queue::policy::Retention;
+use serde_json::json;
+use server::settings::Settings;
+
+use crate::client::Client;
+use crate::server::{Running, settings_in};
+
+const DAY: u64 = 24 * 3600;
+
+/// Creates a completed, a failed, a dead and a cancelled task, and returns their ids.
+async fn end_tasks(client: &Client) -> Vec<String> {
+    let mut ids = Vec::new();
+    for (action, body) in [
+        ("result", json!({"status": "COMPLETED"})),
+        ("result", json!({"status": "FAILED", "error": "no"})),
+        ("nack", json!({})),
+        ("cancel", json!({"force": true})),
+    ] {
+        let id = client.create(json!({"command": "mail", "payload": 1, "maxAttempts": 1})).await;
+        client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
+        client.post(&format!("/tasks/{id}/{action}"), body).await.expect(200);
+        ids.push(id);
+    }
+    ids
+}
+
+/// Settings of a server whose clock is eight days ahead, and that keeps all ended tasks for `days`.
+fn eight_days_later(directory: &Path, days: u64) -> Settings {
+    let mut settings = settings_in(directory);
+    settings.node.clock.advance(Millis::from_secs(8 * DAY));
+    let kept = Millis::from_secs(days * DAY);
+    settings.policy.retention = Retention { completed: kept, failed: kept, dead: kept };
+    settings
+}
+
+/// The status of each task's route, after an entry with the present time has applied what is due.
+async fn statuses(client: &Client, ids: &[String]) -> Vec<u16> {
+    client.create(json!({"command": "other", "payload": 1})).await;
+    let mut statuses = Vec::new();
+    for id in ids {
+        statuses.push(client.get(&format!("/v1/codeq/tasks/{id}")).await.status);
+    }
+    statuses
+}
+
+/// Goal: a longer retention keeps the tasks of an old data directory, and a shorter one deletes them afterwards.
+#[tokio::test]
+async fn a_start_applies_its_retention_first() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Running::start(settings_in(directory.path())).await;
+    let ids = end_tasks(&server.client()).await;
+    server.stop().await;
+
+    for (days, status) in [(3650, 200), (2, 404)] {
+        let server = Running::start(eight_days_later(directory.path(), days)).await;
+        assert_eq!(statuses(&server.client(), &ids).await, [status; 4], "{days} days");
+        server.stop().await;
+    }
+}
+
+/// Goal: after a restore into a running cluster, the leader's retention applies, not the one in the backup.
+#[tokio::test]
+async fn a_restore_keeps_the_retention_of_the_leader() {
+    let [old, new] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let server = Running::start(settings_in(old.path())).await;
+    let ids = end_tasks(&server.client()).await;
+    let backup = server.client().get("/cluster/snapshot").await.body;
+    server.stop().await;
+
+    let server = Running::start(eight_days_later(new.path(), 3650)).await;
+    let cluster = server.client().get("/cluster/nodes").await.expect(200)["clusterId"].clone();
+    let path = format!("/cluster/snapshot?confirm={}", cluster.as_str().expect("the cluster has an id"));
+    server.client().send("PUT", &path, Some(&backup)).await.expect(200);
+    assert_eq!(statuses(&server.client(), &ids).await, [200; 4]);
+    server.stop().await;
+}
