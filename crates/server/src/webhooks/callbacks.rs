@@ -11,7 +11,7 @@ use cluster::{Freshness, Handle};
 use queue::checkpoint::{COMPLETED, DEAD, FAILED, PAYLOADS};
 use queue::outcome::Outcome as Applied;
 use queue::webhooks::{Callback, CallbackEnd, CallbackId, CallbackOp, CallbacksOf};
-use queue::{Answer, Op, Payload, Query, QueueMachine, Rejection, TaskView, codec, record};
+use queue::{Answer, Op, Payload, Query, QueueMachine, Rejection, TaskId, TaskView, codec, record};
 
 use super::sender::{Message, Sender, trace_headers};
 use super::{Kind, WebhookSettings};
@@ -36,6 +36,22 @@ pub(super) enum Next {
     After(Duration),
 }
 
+/// A callback that this node has to deliver. It outlives the callback's row, so that a loss can be reported.
+#[derive(Clone, Debug)]
+pub(super) struct Promised {
+    pub(super) id: CallbackId,
+    pub(super) task: TaskId,
+    tenant: Arc<str>,
+    command: Arc<str>,
+}
+
+impl Promised {
+    pub(super) fn of(callback: &Callback) -> Promised {
+        let Callback { task, tenant, command, .. } = callback;
+        Promised { id: callback.id(), task: *task, tenant: tenant.clone(), command: command.clone() }
+    }
+}
+
 /// The delay after try number `tries`.
 fn backoff(settings: &WebhookSettings, tries: u32) -> Millis {
     let doubled = settings.backoff_base.0.checked_shl(tries.saturating_sub(1)).filter(|_| tries <= 32);
@@ -43,11 +59,12 @@ fn backoff(settings: &WebhookSettings, tries: u32) -> Millis {
 }
 
 /// Tries to deliver a callback once.
-pub(super) async fn deliver(shared: Arc<Services>, sender: Arc<Sender>, shard: ShardId, id: CallbackId) -> Next {
-    let node = &shared.node;
+pub(super) async fn deliver(shared: Arc<Services>, sender: Arc<Sender>, promised: Promised) -> Next {
+    let (node, shard, id) = (&shared.node, promised.task.shard, promised.id);
     let callback = match find(node, shard, id).await {
         Ok(Some(callback)) if !callback.has_failed => callback,
-        Ok(_) => return Next::Over,
+        Ok(Some(_)) => return Next::Over,
+        Ok(None) => return vanished(&shared, &promised).await,
         Err(Unreadable) => return Next::After(AGAIN),
     };
     if let Err(RetryAfter(wait)) = shared.rate_limits.take(Quota::TaskResult, || Client::of(&callback.url)) {
@@ -55,7 +72,7 @@ pub(super) async fn deliver(shared: Arc<Services>, sender: Arc<Sender>, shard: S
     }
     let view = match callback.recorded() {
         Some(view) => view,
-        None => match ended_task(node, &callback).await {
+        None => match ended_task(node, &callback.tenant, callback.task).await {
             Ok(Some(view)) => view,
             // The task was redriven or deleted since. Usually the callback has changed too.
             Ok(None) if has_task(node, &callback).await => return Next::After(AGAIN),
@@ -86,11 +103,23 @@ pub(super) async fn deliver(shared: Arc<Services>, sender: Arc<Sender>, shard: S
     }
 }
 
+/// Reports a callback that was deleted with its task, at the end of the retention or by a client. If the task still
+/// exists, or another node leads, the callback has ended in the usual way.
+async fn vanished(shared: &Services, promised: &Promised) -> Next {
+    let Promised { task, tenant, command, .. } = promised;
+    let node = &shared.node;
+    if node.leader(task.shard) == node.id() && matches!(ended_task(node, tenant, *task).await, Ok(None)) {
+        shared.webhooks.counts.add(Kind::TaskResult, command, false);
+        tracing::warn!(event = "webhook.dropped", %task, %command, "the task was deleted before its callback was delivered");
+    }
+    Next::Over
+}
+
 /// Records the end of a callback, with an entry in the history of its task.
 async fn end(shared: &Services, callback: &Callback, is_delivered: bool, reason: &str) -> Next {
     let (node, shard, id) = (&shared.node, callback.task.shard, callback.id());
     for _ in 0..REPEATS_MAX {
-        let Ok(task) = ended_task(node, callback).await else {
+        let Ok(task) = ended_task(node, &callback.tenant, callback.task).await else {
             tokio::time::sleep(AGAIN).await;
             continue;
         };
@@ -130,8 +159,11 @@ async fn find(node: &Handle<QueueMachine>, shard: ShardId, id: CallbackId) -> Re
 }
 
 /// Reads the task of a callback with its payload and history. `None`: it is live again or was deleted.
-async fn ended_task(node: &Handle<QueueMachine>, callback: &Callback) -> Result<Option<TaskView>, Unreadable> {
-    let (id, tenant) = (callback.task, callback.tenant.clone());
+async fn ended_task(
+    node: &Handle<QueueMachine>,
+    tenant: &Arc<str>,
+    id: TaskId,
+) -> Result<Option<TaskView>, Unreadable> {
     let key = id.key.0 as i64;
     // The task can move from memory to the checkpoint between the two reads.
     for _ in 0..2 {
@@ -166,7 +198,7 @@ async fn has_task(node: &Handle<QueueMachine>, callback: &Callback) -> bool {
     for _ in 0..5 {
         let again = find(node, callback.task.shard, callback.id()).await;
         let is_same = matches!(&again, Ok(Some(again)) if again.record.is_none());
-        if !is_same || !matches!(ended_task(node, callback).await, Ok(None)) {
+        if !is_same || !matches!(ended_task(node, &callback.tenant, callback.task).await, Ok(None)) {
             return true;
         }
         tokio::time::sleep(AGAIN).await;

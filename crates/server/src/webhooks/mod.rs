@@ -37,7 +37,7 @@ use crate::http::Services;
 use crate::http::call::Outcome;
 use crate::rate_limits::{Client, Quota};
 
-use self::callbacks::{Next, deliver};
+use self::callbacks::{Next, Promised, deliver};
 use self::lanes::{Lanes, Target};
 pub use self::proxy::Proxy;
 use self::ready::{Notice, Ready};
@@ -133,8 +133,9 @@ pub(crate) struct CallCounts {
 }
 
 impl CallCounts {
-    fn add(&self, kind: Kind, command: &Arc<str>, is_delivered: bool) {
-        *self.calls.lock().entry((kind, command.clone(), is_delivered)).or_default() += 1;
+    /// Counts a call, and returns the number of such calls.
+    fn add(&self, kind: Kind, command: &Arc<str>, is_delivered: bool) -> u64 {
+        *self.calls.lock().entry((kind, command.clone(), is_delivered)).and_modify(|count| *count += 1).or_insert(1)
     }
 
     /// Returns the finished calls: kind, queue, outcome and number.
@@ -306,7 +307,7 @@ impl Drop for CallerThread {
 /// A call to make.
 #[derive(Clone, Debug)]
 enum Job {
-    Callback(ShardId, CallbackId),
+    Callback(Promised),
     Ready(Box<Notice>),
 }
 
@@ -443,7 +444,7 @@ impl Caller {
         let id = (callback.task.shard, callback.id());
         if self.known.insert(id) {
             let target = Target::of(&callback.tenant, &callback.url);
-            self.plan(target, Job::Callback(id.0, id.1), wait);
+            self.plan(target, Job::Callback(Promised::of(callback)), wait);
         }
     }
 
@@ -533,7 +534,7 @@ impl Caller {
     fn start(&mut self, target: Target, job: Job) {
         let (shared, sender) = (self.shared.clone(), self.sender.clone());
         let call = match job.clone() {
-            Job::Callback(shard, id) => self.calls.spawn(deliver(shared, sender, shard, id)),
+            Job::Callback(promised) => self.calls.spawn(deliver(shared, sender, promised)),
             Job::Ready(notice) => self.calls.spawn(notify(shared, sender, *notice)),
         };
         self.running.insert(call.id(), (target, job));
@@ -547,10 +548,10 @@ impl Caller {
         };
         let (target, job) = self.running.remove(&id).expect("a call is known until it ends");
         self.lanes.end(&target);
-        let Job::Callback(shard, callback) = job else { return };
+        let Job::Callback(promised) = &job else { return };
         match next {
             Next::Over => {
-                self.known.remove(&(shard, callback));
+                self.known.remove(&(promised.task.shard, promised.id));
             }
             Next::After(wait) => self.plan(target, job, wait),
         }
@@ -585,6 +586,12 @@ async fn notify(shared: Arc<Services>, sender: Arc<Sender>, (subscription, comma
     object.text("notificationId", &id);
     object.end();
     let sent = sender.post(&subscription.url, &Message { id, body: body.into(), headers: HeaderMap::new() }).await;
-    shared.webhooks.counts.add(Kind::QueueReady, &command, matches!(sent, Ok(200..300)));
+    let is_delivered = matches!(sent, Ok(200..300));
+    let count = shared.webhooks.counts.add(Kind::QueueReady, &command, is_delivered);
+    // A subscriber that is away fails each notification, so the lines come at doubling intervals.
+    if !is_delivered && count.is_power_of_two() {
+        let reason = sent.map_or_else(|why| why, |status| format!("status {status}"));
+        tracing::warn!(event = "subscription.failed", %command, reason, count, "a notification was not delivered");
+    }
     Next::Over
 }

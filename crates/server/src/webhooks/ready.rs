@@ -78,8 +78,7 @@ impl Ready {
             *turn += 1;
         }
         if !hashed.is_empty() {
-            let one = hashed[(minute % hashed.len() as u64) as usize];
-            chosen.extend(Some(one).filter(|one| free_at(one) <= now));
+            chosen.push(hashed[(minute % hashed.len() as u64) as usize]);
         }
         let chosen: Vec<Subscription> = chosen.into_iter().cloned().collect();
         chosen.into_iter().filter_map(|one| self.begin(one, command, now)).collect()
@@ -191,7 +190,8 @@ mod tests {
         assert_eq!(ready.missed(start + Duration::from_secs(5)).len(), 1);
         ready.set((4..7).map(|number| subscription(number, Mode::Hash, &[])).collect());
         assert_eq!(told(&ready.notify(&acme, &mail, start, 7)), [(5, "mail")]);
-        assert!(ready.notify(&acme, &mail, start, 7).is_empty() && ready.next().is_none());
+        assert!(ready.notify(&acme, &mail, start, 7).is_empty());
+        assert_eq!(ready.next(), Some(start + Duration::from_secs(5)), "a notification follows the interval");
         assert_eq!(told(&ready.notify(&acme, &mail, start, 8)), [(6, "mail")]);
     }
 }

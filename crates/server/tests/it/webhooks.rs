@@ -289,3 +289,26 @@ async fn each_result_arrives_once() {
     assert!(!receiver.has_call());
     server.stop().await;
 }
+
+/// Goal: a result whose task reaches the end of its retention before the receiver accepts it counts as a failure.
+#[tokio::test]
+async fn a_result_that_is_deleted_before_its_delivery_is_counted() {
+    let mut settings = with_loopback(settings());
+    (settings.webhooks.tries_max, settings.webhooks.backoff_max) = (u32::MAX, Millis(50));
+    let (clock, kept) = (settings.node.clock.clone(), settings.policy.retention.completed);
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let mut receiver = Receiver::start(&[500]).await;
+    let id = create(&client, &receiver.url).await;
+    complete(&client, &id).await;
+    receiver.call().await;
+    clock.advance(Millis(2 * kept.0));
+    let failed = "codeq_webhook_deliveries_total{kind=\"task_result\",command=\"mail\",outcome=\"failure\"} 1";
+    let counted = async {
+        while !client.get("/metrics").await.text().contains(failed) {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), counted).await.expect("the loss is counted");
+    server.stop().await;
+}
