@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster::NOTES_BYTES_MAX;
 use parking_lot::Mutex;
@@ -16,8 +17,8 @@ const WORKERS_MAX: usize = 10_000;
 /// Time after its last request for which a worker is listed, in milliseconds.
 const KEPT_MS: u64 = 3_600_000;
 
-/// Maximum number of queues that are listed for a worker.
-const COMMANDS_MAX: usize = 20;
+/// The last line of a health report that has no room for all workers. Earlier versions skip it.
+const CUT: &[u8] = b"cut\n";
 
 /// Maximum length of the name of a program.
 const AGENT_MAX: usize = 100;
@@ -57,7 +58,11 @@ pub(crate) type OfTenant = BTreeMap<String, Worker>;
 
 /// The workers of this node, by tenant and name.
 #[derive(Debug, Default)]
-pub(crate) struct Workers(Mutex<HashMap<Arc<str>, HashMap<Arc<str>, Worker>>>);
+pub(crate) struct Workers {
+    all: Mutex<HashMap<Arc<str>, HashMap<Arc<str>, Worker>>>,
+    /// Until when a forgotten worker would have been listed, in milliseconds since the Unix epoch.
+    incomplete_until: AtomicU64,
+}
 
 /// A claim that waits for a task, until it is dropped.
 pub(crate) struct Waits<'a> {
@@ -75,10 +80,10 @@ impl Workers {
             if worker.agent != agent {
                 worker.agent = agent.to_owned();
             }
-            let listed = &commands[..commands.len().min(COMMANDS_MAX)];
-            if worker.commands.len() != listed.len() || !listed.iter().all(|command| worker.commands.contains(*command))
+            if worker.commands.len() != commands.len()
+                || !commands.iter().all(|command| worker.commands.contains(*command))
             {
-                worker.commands = listed.iter().map(|command| (*command).to_owned()).collect();
+                worker.commands = commands.iter().map(|command| (*command).to_owned()).collect();
             }
         });
     }
@@ -96,45 +101,55 @@ impl Workers {
 
     /// The workers of a tenant.
     pub(crate) fn of(&self, tenant: &str) -> OfTenant {
-        let (all, now) = (self.0.lock(), now());
+        let (all, now) = (self.all.lock(), now());
         let listed = all.get(tenant).into_iter().flatten().filter(|(_, worker)| worker.is_listed(now));
         listed.map(|(name, worker)| (name.to_string(), worker.clone())).collect()
     }
 
+    /// Whether this node has forgotten workers that it would still list.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        now() < self.incomplete_until.load(Ordering::Relaxed)
+    }
+
     /// The workers with the latest requests, as a health report contains them.
     pub(crate) fn notes(&self) -> Vec<u8> {
-        let (all, now) = (self.0.lock(), now());
+        let (all, now) = (self.all.lock(), now());
         let workers = all
             .iter()
             .flat_map(|(tenant, workers)| workers.iter().map(move |(name, worker)| (&**tenant, &**name, worker)));
         let mut listed: Vec<_> = workers.filter(|(_, _, worker)| worker.is_listed(now)).collect();
         listed.sort_unstable_by_key(|(_, _, worker)| std::cmp::Reverse(worker.seen_at()));
-        let mut notes = Vec::new();
+        let (mut notes, mut is_cut) = (Vec::new(), self.is_incomplete());
         for worker in listed {
             let line = serde_json::to_vec(&worker).expect("a worker consists of text and numbers");
-            if notes.len() + line.len() >= NOTES_BYTES_MAX {
+            if notes.len() + line.len() + CUT.len() + 1 >= NOTES_BYTES_MAX {
+                is_cut = true;
                 break;
             }
             notes.extend(line);
             notes.push(b'\n');
         }
+        if is_cut {
+            notes.extend(CUT);
+        }
         notes
     }
 
     fn update(&self, tenant: &Arc<str>, name: &Arc<str>, change: impl FnOnce(&mut Worker)) {
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         if let Some(worker) = all.get_mut(tenant).and_then(|workers| workers.get_mut(name)) {
             return change(worker);
         }
         if all.values().map(HashMap::len).sum::<usize>() >= WORKERS_MAX {
-            forget(&mut all);
+            self.incomplete_until.store(forget(&mut all) + KEPT_MS, Ordering::Relaxed);
         }
         change(all.entry(tenant.clone()).or_default().entry(name.clone()).or_default());
     }
 }
 
 /// Makes room for another worker: forgets those that are no longer listed, or else a tenth of all, the oldest ones.
-fn forget(all: &mut HashMap<Arc<str>, HashMap<Arc<str>, Worker>>) {
+/// Returns the time of the latest request among those.
+fn forget(all: &mut HashMap<Arc<str>, HashMap<Arc<str>, Worker>>) -> u64 {
     let now = now();
     let mut seen: Vec<u64> = all.values().flat_map(HashMap::values).map(Worker::seen_at).collect();
     let (_, oldest, _) = seen.select_nth_unstable(WORKERS_MAX / 10);
@@ -143,6 +158,12 @@ fn forget(all: &mut HashMap<Arc<str>, HashMap<Arc<str>, Worker>>) {
         workers.retain(|_, worker| worker.waiting > 0 || worker.is_listed(now) && worker.seen_at() > oldest);
         !workers.is_empty()
     });
+    oldest
+}
+
+/// Whether the health report of another member omits workers.
+pub(crate) fn is_cut(notes: &[u8]) -> bool {
+    notes.ends_with(CUT)
 }
 
 /// The workers of a tenant in the health report of another member.
@@ -189,6 +210,21 @@ mod tests {
         let count = workers.of("acme").len();
         assert!(count <= WORKERS_MAX && workers.of("acme").contains_key("waits"), "{count}");
         assert!(workers.notes().len() < NOTES_BYTES_MAX);
+        assert!(workers.is_incomplete());
         drop(held);
+    }
+
+    /// Goal: a report without room for all workers says so, and a worker is listed with all queues of its claim.
+    #[test]
+    fn a_report_that_omits_workers_is_marked() {
+        let (workers, tenant): (Workers, Arc<str>) = (Workers::default(), "acme".into());
+        let queues: Vec<String> = (0..100).map(|number| format!("queue-{number}")).collect();
+        let queues: Vec<&str> = queues.iter().map(String::as_str).collect();
+        workers.on_claim(&tenant, &"first".into(), "", &queues);
+        assert_eq!(told(&workers.notes(), "acme")["first"].commands.len(), 100);
+        assert!(!is_cut(&workers.notes()));
+        (0..100).for_each(|number| workers.on_claim(&tenant, &format!("w-{number}").into(), "", &queues));
+        assert!(is_cut(&workers.notes()) && !workers.is_incomplete());
+        assert!(!told(&workers.notes(), "acme").is_empty());
     }
 }

@@ -16,7 +16,7 @@ use crate::http::edge::Edge;
 use crate::http::filter::unknown_parameter;
 use crate::http::lists::{is_reading, next_page, read_limit, write_end_of_page};
 use crate::http::queues::{check_parameters, write_texts};
-use crate::workers::{Worker, told};
+use crate::workers::{Worker, is_cut, told};
 
 /// Default number of workers on a page.
 const LIMIT_DEFAULT: usize = 50;
@@ -95,13 +95,17 @@ impl Edge {
         Ok(answer.link(next.map(|next| next_page(call, &next))))
     }
 
-    /// The workers of a tenant by name, and the members that have not reported theirs.
+    /// The workers of a tenant by name, and the members that have not reported all of theirs.
     async fn workers(&self, tenant: &Arc<str>) -> (BTreeMap<String, Listed>, BTreeSet<String>) {
         let mut workers: BTreeMap<String, Listed> = BTreeMap::new();
+        let mut is_incomplete = self.shared.workers.is_incomplete();
         for shard in (0..self.node.identity().shards).map(ShardId) {
             let query = Query::Holdings { tenant: tenant.clone() };
             let asked = self.node.ask(shard, query, Freshness::STALE, None, Some(self.lane)).await;
-            let Ok((_, QueryAnswer::Holdings(holdings))) = asked else { continue };
+            let Ok((_, QueryAnswer::Holdings(holdings))) = asked else {
+                is_incomplete = true;
+                continue;
+            };
             for holding in holdings {
                 let worker = workers.entry(holding.worker.to_string()).or_default();
                 worker.tasks += holding.leases;
@@ -119,7 +123,9 @@ impl Edge {
         let late = look.reports().into_iter().filter(|report| !report.fresh).map(|report| report.member);
         let silent =
             look.members.iter().filter(|member| member.id != look.id && !look.reports.contains_key(&member.id));
-        (workers, late.chain(silent.map(|member| member.name.clone())).collect())
+        let cut = look.reports.iter().filter(|(_, (_, report))| is_cut(&report.notes)).map(|(id, _)| look.name_of(*id));
+        let own = is_incomplete.then(|| look.name.clone());
+        (workers, late.chain(silent.map(|member| member.name.clone())).chain(cut).chain(own).collect())
     }
 
     /// The effective settings of this node.
