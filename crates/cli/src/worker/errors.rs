@@ -11,6 +11,8 @@ const LINE_BYTES_MAX: usize = 8 << 10;
 #[derive(Default)]
 pub(super) struct Errors {
     kept: Vec<u8>,
+    /// Number of bytes before `kept`.
+    omitted: usize,
     /// An incomplete line. Lines are passed on whole because several programs may run concurrently.
     line: Vec<u8>,
 }
@@ -20,6 +22,7 @@ impl Errors {
         self.kept.extend_from_slice(piece);
         let surplus = self.kept.len().saturating_sub(KEPT_BYTES_MAX);
         self.kept.drain(..surplus);
+        self.omitted += surplus;
         self.line.extend_from_slice(piece);
         let complete = match self.line.iter().rposition(|byte| *byte == b'\n') {
             Some(end) => end + 1,
@@ -36,6 +39,23 @@ impl Errors {
             self.line.push(b'\n');
             output::pass(&self.line);
         }
-        String::from_utf8_lossy(&self.kept).trim().to_owned()
+        let kept = String::from_utf8_lossy(&self.kept);
+        match self.omitted {
+            0 => kept.trim().to_owned(),
+            omitted => format!("[{omitted} earlier bytes omitted] {}", kept.trim()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_omitted_beginning_is_marked() {
+        let mut errors = Errors::default();
+        errors.add(&[b' '; KEPT_BYTES_MAX]);
+        errors.add(b"the end\n");
+        assert_eq!(errors.end(), "[8 earlier bytes omitted] the end");
     }
 }

@@ -251,7 +251,7 @@ impl Printed {
         }
     }
 
-    /// A JSON object unchanged; other output as text in `output`.
+    /// A JSON object unchanged; other output as text in `output`. `invalidUtf8` marks a text with replaced bytes.
     fn result(&self) -> Result<Box<RawValue>, Failure> {
         if self.is_too_large {
             let code = Code::ResultTooLarge.name();
@@ -261,6 +261,9 @@ impl Printed {
         }
         let text = String::from_utf8_lossy(&self.bytes);
         match serde_json::from_str::<Box<RawValue>>(text.trim()) {
+            _ if str::from_utf8(&self.bytes).is_err() => {
+                Ok(to_raw_value(&json!({"output": text.trim_end(), "invalidUtf8": true}))?)
+            }
             Ok(object) if object.get().starts_with('{') => Ok(object),
             _ => Ok(to_raw_value(&json!({"output": text.trim_end()}))?),
         }
@@ -292,6 +295,14 @@ mod tests {
         check("two\nlines\n", "{\"output\":\"two\\nlines\"}");
         check("[1]", "{\"output\":\"[1]\"}");
         check("{\"a\"", "{\"output\":\"{\\\"a\\\"\"}");
+    }
+
+    #[test]
+    fn output_that_is_no_text_is_marked() {
+        let mut printed = Printed::default();
+        printed.add(b"a\xff");
+        let result: serde_json::Value = serde_json::from_str(printed.result().expect("a result").get()).expect("JSON");
+        assert_eq!(result, json!({"output": "a\u{fffd}", "invalidUtf8": true}));
     }
 
     /// Goal: the search in PATH skips directories and files that are not executable, and reports them if it finds nothing else.
