@@ -72,9 +72,14 @@ pub(crate) fn run(
         }
     };
     let follow = inputs.map(|inputs| {
-        let log = log.clone();
+        let (log, at_start) = (log.clone(), inputs.read().values);
         move |apply: &dyn Fn(&Settings)| {
-            let configuration = inputs.read().configuration().map_err(|refused| refused.to_string())?;
+            let reading = inputs.read();
+            let configuration = reading.configuration().map_err(|refused| refused.to_string())?;
+            let names = reading.values.needing_restart(&at_start).join(", ");
+            if !names.is_empty() {
+                tracing::warn!(event = "config.restart_needed", "these changed settings need a restart: {names}");
+            }
             apply(&configuration.settings);
             log.follow(&configuration.log)
         }

@@ -121,6 +121,8 @@ families! {
     EVENTS_LOST Counter "codeq_events_lost_total" [] "Cluster events that could not be written to the event file.";
     BUILD_INFO Gauge "codeq_build_info" ["version", "commit"]
         "Version and commit of the running build. The value is always 1.";
+    SETTINGS_OVERRIDDEN Gauge "codeq_settings_overridden" []
+        "Settings of this node with the scope cluster that are not in force, because a leader has other values.";
     ALARMS Gauge "codeq_alarms" ["kind"] "Members with an active alarm, as seen by this node.";
     BACKUP_AGE Gauge "codeq_backup_age_seconds" []
         "Time since the last automatic backup in the backup directory. Absent without such a directory.";

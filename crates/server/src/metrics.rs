@@ -32,6 +32,8 @@ pub struct Metrics {
     by_tenant: bool,
     /// Number of schedules that cannot create a due task, in the shards that this node leads.
     pub(crate) schedules_blocked: AtomicU64,
+    /// Number of this node's settings for which a leader has other values.
+    pub(crate) settings_overridden: AtomicU64,
 }
 
 /// The label values that identify a queue.
@@ -69,7 +71,13 @@ struct Latency {
 impl Metrics {
     /// Creates metrics for at most `commands_max` queues. `by_tenant`: they have the label `tenant`.
     pub fn new(commands_max: usize, by_tenant: bool) -> Metrics {
-        Metrics { commands: Mutex::new(BTreeMap::new()), commands_max, by_tenant, schedules_blocked: AtomicU64::new(0) }
+        Metrics {
+            commands: Mutex::new(BTreeMap::new()),
+            commands_max,
+            by_tenant,
+            schedules_blocked: AtomicU64::new(0),
+            settings_overridden: AtomicU64::new(0),
+        }
     }
 
     /// Updates the metrics from the signals of applied entries.
@@ -130,6 +138,7 @@ impl Metrics {
         self.render_commands(&mut out);
         self.render_depths(&mut out, queues);
         one(&mut out, &families::SCHEDULES_BLOCKED, self.schedules_blocked.load(Relaxed) as f64);
+        one(&mut out, &families::SETTINGS_OVERRIDDEN, self.settings_overridden.load(Relaxed) as f64);
         render_node(&mut out, node, waiting);
         one(&mut out, &families::EVENT_STREAMS, event_streams as f64);
         one(&mut out, &families::GRPC_STREAMS, grpc_streams as f64);
@@ -247,9 +256,18 @@ pub(crate) fn render_webhooks(out: &mut String, counts: &CallCounts, commands_ma
         line(out, &families::WEBHOOKS, &[kind, command, outcome], *count as f64);
     }
     head(out, &families::SUBSCRIPTIONS);
-    for (command, count) in counts.subscriptions().iter().take(commands_max) {
-        line(out, &families::SUBSCRIPTIONS, &[command], *count as f64);
+    for (command, count) in with_others(counts.subscriptions(), commands_max) {
+        line(out, &families::SUBSCRIPTIONS, &[&command], count as f64);
     }
+}
+
+/// Keeps the first `commands_max` queues, and counts all further ones as `other`.
+fn with_others(counts: BTreeMap<Arc<str>, u64>, commands_max: usize) -> BTreeMap<Arc<str>, u64> {
+    let mut kept = BTreeMap::new();
+    for (place, (command, count)) in counts.into_iter().enumerate() {
+        *kept.entry(if place < commands_max { command } else { "other".into() }).or_default() += count;
+    }
+    kept
 }
 
 fn render_node(out: &mut String, node: &Handle<QueueMachine>, waiting: usize) {
@@ -521,5 +539,11 @@ mod tests {
                 assert_eq!(samples.contains(&sample), is_there, "{sample} in {page}");
             }
         }
+    }
+
+    #[test]
+    fn subscriptions_of_further_queues_are_counted_as_other() {
+        let counts = BTreeMap::from([("a".into(), 1), ("b".into(), 2), ("c".into(), 3)]);
+        assert_eq!(with_others(counts, 1), BTreeMap::from([("a".into(), 1), ("other".into(), 5)]));
     }
 }

@@ -16,6 +16,7 @@ use crate::bulk::{Bulk, Due};
 use crate::feed::Feed;
 use crate::http::{Epochs, Listener, STREAMS_MAX, Serves, Services, Site, Threads, describe, give_back, own_status};
 use crate::live::Live;
+use crate::live::policy::PolicyWatch;
 use crate::live::times::Observed;
 use crate::metrics::Metrics;
 use crate::rate_limits::RateLimits;
@@ -137,7 +138,7 @@ impl Server {
         let node = Node::start(settings.node.clone(), hooks).map_err(Exit::Start)?;
         let drain_timeout = settings.drain_timeout.to_std();
         let name = HeaderValue::from_str(&node.handle().identity().node).unwrap_or(HeaderValue::from_static("codeq"));
-        let live = Live::start(node.handle().clone(), observed);
+        let live = Live::start(node.handle().clone(), observed, PolicyWatch::new(policy, metrics.clone()));
         let live = live.map_err(|cause| Exit::Start(StartError::Thread(cause)))?;
         let is_encrypted = settings.files.http.is_some();
         let shared = Arc::new(Services {

@@ -167,7 +167,19 @@ macro_rules! scripts {
 }
 
 scripts! {
-    ranks, values, files, unknown, secrets, codeq, dialect, access, cluster, combinations, tokens, log_levels, issuers
+    ranks, values, files, unknown, secrets, codeq, dialect, access, cluster, combinations, tokens, log_levels, issuers,
+    ineffective
+}
+
+/// Goal: after a change of the configuration, the settings that a reload does not apply are known by name.
+#[test]
+fn changes_that_need_a_restart_are_named() {
+    let values = |flags: &[(&str, &str)]| {
+        let flags = flags.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        Inputs { flags, environment: Vec::new() }.read().values
+    };
+    let changed = values(&[("log-level", "debug"), ("backup-keep", "3"), ("shards", "1")]);
+    assert_eq!(changed.needing_restart(&values(&[])), ["backup.keep"]);
 }
 
 /// The effective settings with only these flags. `None`: they are refused.

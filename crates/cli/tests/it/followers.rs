@@ -51,3 +51,53 @@ fn a_follower_redirects_writes_and_answers_reads() {
     assert_eq!((ahead.status, &code), (503, &Value::from("too_stale")), "{ahead}");
     stop(nodes);
 }
+
+/// Goal: an artifact that is a file names its node, and the other nodes redirect its download there.
+#[test]
+fn every_node_leads_to_the_file_of_an_artifact() {
+    let plain = Plain::new();
+    let list = plain.list();
+    let start = |place: usize| {
+        let url = format!("http://{}", plain.addr(place));
+        plain.start(place, &["--initial-cluster", &list, "--artifacts-mode", "directory", "--public-url", &url])
+    };
+    let nodes: Vec<Codeq> = (0..3).map(start).collect();
+    (0..3).for_each(|place| ready(&plain.addr(place)));
+    let post = |path: &str, body| request(&plain.addr(1), path, None, Some(body)).expect("it answers").json();
+    post(TASKS, r#"{"command":"render","payload":{}}"#);
+    let claimed = post(&format!("{TASKS}/claim"), r#"{"commands":["render"]}"#);
+    let task = format!("{TASKS}/{}", claimed["id"].as_str().expect("it has an id"));
+    let result = r#"{"status":"COMPLETED","artifacts":[{"name":"page","contentBase64":"aGk="}]}"#;
+    let record = post(&format!("{task}/result"), result);
+    assert!(record["artifacts"][0]["url"].as_str().is_some_and(|url| url.starts_with("file://node-b/")), "{record}");
+
+    let path = format!("{task}/artifacts/page");
+    let get = |place| ask(plain.addr(place).parse().expect("an address"), "GET", &path, None, "").expect("it answers");
+    assert_eq!(get(1).text(), "hi");
+    for answer in [get(0), get(2)] {
+        assert_eq!(
+            (answer.status, answer.header("location")),
+            (307, Some(&*format!("http://{}{path}", plain.addr(1))))
+        );
+    }
+    stop(nodes);
+}
+
+/// Goal: a follower names the settings for which its leader has other values, in the log and in a metric.
+#[test]
+fn a_follower_reports_settings_that_are_not_in_force() {
+    let plain = Plain::new();
+    let list = plain.list();
+    let start = |place: usize| {
+        plain
+            .start(place, &["--initial-cluster", &list, "--queue-retention-dead-lettered", &format!("{}d", 10 + place)])
+    };
+    let mut nodes: Vec<Codeq> = (0..3).map(start).collect();
+    let reports = |place: &usize| {
+        let metrics = ask(plain.addr(*place).parse().expect("an address"), "GET", "/metrics", None, "");
+        metrics.is_ok_and(|metrics| metrics.text().contains("\ncodeq_settings_overridden 1\n"))
+    };
+    let follower = eventually("a follower reports a setting", || (0..3).find(reports));
+    nodes[follower].wait_for("the leader has other values for queue.retention.deadLettered;");
+    stop(nodes);
+}

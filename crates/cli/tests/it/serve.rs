@@ -237,3 +237,20 @@ fn a_flag_is_no_value() {
     assert!(end.status.code() == Some(2) && String::from_utf8_lossy(&end.stderr).contains("--data-dir"), "{end:?}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
+
+/// Goal: the log names the dialect at the start and, after a reload, the changed settings that need a restart.
+#[test]
+fn the_log_names_the_dialect_and_what_a_reload_does_not_apply() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    std::fs::write(path("codeq.yaml"), "redisAddr: localhost:6379\n").expect("it can be written");
+    let flags = ["serve", "--http-addr", "127.0.0.1:0", "--data-dir", &path("data"), "--config", &path("codeq.yaml")];
+    let mut server = Codeq::start(&flags, &[]);
+    server.wait_for("the dialect is codeq, because redisAddr is set");
+    server.wait_for("server.started");
+    let changed = "redisAddr: localhost:6379\nwebhook: {timeout: 1s}\nlimits: {batchClaim: 20}\n";
+    std::fs::write(path("codeq.yaml"), changed).expect("it can be written");
+    server.signal(Signal::SIGHUP);
+    server.wait_for("these changed settings need a restart: limits.batchClaim\"");
+    assert_eq!(server.stop(Signal::SIGTERM).status, Some(0));
+}

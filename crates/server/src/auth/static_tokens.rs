@@ -1,14 +1,21 @@
 //! Tokens from the configuration.
 
+use std::collections::BTreeSet;
+
 use data_encoding::HEXLOWER_PERMISSIVE;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
+use crate::auth::ClusterRole;
 use crate::auth::principal::{Accepted, Claims, Rules};
 
 /// The tokens of one provider.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StaticTokens(Vec<StaticToken>);
+pub(crate) struct StaticTokens {
+    tokens: Vec<StaticToken>,
+    /// The members of the configuration that have no effect, each with the reason.
+    ignored: Vec<String>,
+}
 
 /// A token, stored as its digest only.
 #[derive(Clone)]
@@ -45,6 +52,30 @@ struct Config {
     event_types: Vec<String>,
     #[serde(default)]
     raw: serde_json::Map<String, serde_json::Value>,
+    /// All other members. As in codeQ, they do not prevent the start.
+    #[serde(flatten)]
+    unknown: serde_json::Map<String, serde_json::Value>,
+}
+
+impl Config {
+    /// The members that have no effect, each with the reason.
+    fn ignored(&self) -> Vec<String> {
+        let mut ignored: Vec<String> = self.unknown.keys().map(|name| format!("{name} (unknown)")).collect();
+        let given = [
+            ("subject", !self.subject.is_empty()),
+            ("scopes", !self.scopes.is_empty()),
+            ("eventTypes", !self.event_types.is_empty()),
+            ("raw", !self.raw.is_empty()),
+        ];
+        let beside_list = given.into_iter().filter(|(_, is_given)| *is_given && !self.tokens.is_empty());
+        ignored.extend(beside_list.map(|(name, _)| format!("{name} (each of the tokens needs its own)")));
+        let role = self.raw.get("clusterRole");
+        if role.is_some_and(|role| role.as_str().and_then(ClusterRole::named).is_none()) {
+            ignored.push("raw.clusterRole (unknown role)".into());
+        }
+        ignored.extend(self.tokens.iter().flat_map(Config::ignored));
+        ignored
+    }
 }
 
 /// Maximum number of tokens of a provider. Each request is compared with all of them.
@@ -86,8 +117,9 @@ impl StaticTokens {
                 format!("static auth: invalid config: a member is of the wrong type, at {place}")
             })?,
         };
+        let ignored = config.ignored();
         if config.tokens.is_empty() {
-            return Ok(StaticTokens(vec![StaticToken::of(config, rules)?]));
+            return Ok(StaticTokens { tokens: vec![StaticToken::of(config, rules)?], ignored });
         }
         if config.token.is_some() || config.token_sha256.is_some() {
             return Err("static auth: tokens conflicts with token and tokenSha256; use only one of them".into());
@@ -96,17 +128,23 @@ impl StaticTokens {
             return Err(format!("static auth: tokens must be a list of at most {TOKENS_MAX} tokens"));
         }
         let tokens = config.tokens.into_iter().map(|one| StaticToken::of(one, rules));
-        tokens.collect::<Result<_, _>>().map(StaticTokens)
+        Ok(StaticTokens { tokens: tokens.collect::<Result<_, _>>()?, ignored })
     }
 
     /// Adds the tokens of another provider. Earlier tokens take precedence.
     pub(crate) fn extend(&mut self, other: StaticTokens) {
-        self.0.extend(other.0);
+        self.tokens.extend(other.tokens);
+        self.ignored.extend(other.ignored);
+    }
+
+    /// The members of the configuration that have no effect, each with the reason, and each once.
+    pub(crate) fn ignored(&self) -> BTreeSet<&str> {
+        self.ignored.iter().map(String::as_str).collect()
     }
 
     /// The weaknesses of the tokens, to complete the sentence "a token …".
     pub(crate) fn weaknesses(&self) -> impl Iterator<Item = &'static str> {
-        self.0.iter().filter_map(|token| token.weakness)
+        self.tokens.iter().filter_map(|token| token.weakness)
     }
 
     /// The rights of a token. Compares all tokens, each in constant time, so that the response time does not reveal whether a token is
@@ -114,7 +152,7 @@ impl StaticTokens {
     pub(crate) fn find(&self, token: &str) -> Option<&Accepted> {
         let digest: [u8; 32] = Sha256::digest(token.as_bytes()).into();
         let mut found = None;
-        for known in &self.0 {
+        for known in &self.tokens {
             if bool::from(known.digest.ct_eq(&digest)) {
                 found = found.or(Some(&known.accepted));
             }
@@ -124,12 +162,15 @@ impl StaticTokens {
 
     /// Whether `others` has each of these tokens.
     pub(crate) fn are_among(&self, others: &StaticTokens) -> bool {
-        self.0.iter().all(|token| others.0.iter().any(|other| other.digest == token.digest))
+        self.tokens.iter().all(|token| others.tokens.iter().any(|other| other.digest == token.digest))
     }
 
     /// The tenants of the tokens.
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter_map(|token| token.accepted.principal.as_ref().ok()).map(|principal| &*principal.tenant)
+        self.tokens
+            .iter()
+            .filter_map(|token| token.accepted.principal.as_ref().ok())
+            .map(|principal| &*principal.tenant)
     }
 }
 

@@ -259,6 +259,10 @@ fn tell_of_tokens(
                 Notice::warning(told(weakness))
             }));
         }
+        let ignored = Vec::from_iter(provider.tokens().ignored()).join(", ");
+        if !ignored.is_empty() {
+            notices.push(Notice::warning(format!("members of auth.{side}.config without effect: {ignored}")));
+        }
         let mut weaknesses: Vec<&str> = provider.tokens().weaknesses().collect();
         weaknesses.sort_unstable();
         weaknesses.dedup();

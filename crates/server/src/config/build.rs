@@ -14,7 +14,7 @@ use crate::config::cluster::{self as cluster_settings, Meeting};
 use crate::config::kinds::{KIB, LEVELS};
 use crate::config::table::{networks, ratio, room};
 use crate::config::values::{Origin, Values};
-use crate::config::{Notice, Reading, Refused, dialect, show};
+use crate::config::{Notice, Reading, Refused, dialect, ineffective, show};
 use crate::rate_limits::{Rate, Rates};
 use crate::reload::Files;
 use crate::settings::{
@@ -91,6 +91,7 @@ impl Reading {
             );
             notices.push(Notice::warning(text));
         }
+        notices.extend(ineffective::notices(values));
         if trusts_role_header(values) && access.auth.open.is_none() {
             let text = format!(
                 "{} with {}: the request header X-Role: ADMIN makes every producer an administrator of its tenant, as in codeQ",

@@ -5,7 +5,8 @@
 //! names. [`Reading::configuration`] then validates combinations and builds the server's configuration. No step changes any state, and all
 //! problems are reported together.
 //!
-//! Reading order: `table`, `kinds`, `sources`, `codeq`, `dialect`, `file`, `values`, `build`, `access`, `cluster`, `show`.
+//! Reading order: `table`, `kinds`, `sources`, `codeq`, `dialect`, `file`, `values`, `build`, `access`, `cluster`,
+//! `ineffective`, `show`.
 
 mod access;
 mod build;
@@ -13,6 +14,7 @@ mod cluster;
 mod codeq;
 mod dialect;
 mod file;
+mod ineffective;
 pub mod kinds;
 pub mod show;
 mod sources;

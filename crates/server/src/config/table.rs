@@ -502,15 +502,15 @@ pub static SECTIONS: &[Section] = sections! {
             "Time for which a repeated idempotency key returns the first task";
         Cluster "history.maxEntries": Int(0, queue::history::ENTRIES_MAX as u64), Is("200"),
             "Maximum number of entries in the history of a task. Entries in the middle are dropped first. 0 disables the history";
-        Cluster "queue.maxDelay": Duration(HOUR, 36_500 * DAY), Is("3650d"), "Maximum delay of a task";
+        Node "queue.maxDelay": Duration(HOUR, 36_500 * DAY), Is("3650d"), "Maximum delay of a task";
         Cluster "queue.retention.completed": Duration(MINUTE, 3650 * DAY), Is("1d"), "Time for which completed tasks are kept";
         Cluster "queue.retention.failed": Duration(MINUTE, 3650 * DAY), Is("7d"), "Time for which failed and cancelled tasks are kept";
         Cluster "queue.retention.deadLettered": Duration(MINUTE, 3650 * DAY), Is("7d"), "Time for which dead letters are kept";
     }
     "Limits" {
         Node "limits.maxBodyBytes": Size(64 * KIB, 256 * MIB), Is("16MiB"), "Maximum size of a request body";
-        Cluster "limits.maxPayloadBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the payload of a task";
-        Cluster "limits.maxResultBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the result of a task";
+        Node "limits.maxPayloadBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the payload of a task";
+        Node "limits.maxResultBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the result of a task";
         Cluster "limits.maxErrorBytes": Size(256, 64 * KIB), Is("16KiB"),
             "Maximum length of an error message of a task. Longer ones are truncated";
         Node "limits.batchCreate": Int(1, 1000), Is("100"), "Maximum number of tasks in a batch creation";

@@ -4,9 +4,10 @@
 //! and not on the number of queues, tasks or dashboards. A request sends this thread a function that reads the figures; no other thread
 //! waits for a lock.
 //!
-//! Reading order: [`queues`], [`series`], [`times`], [`alarms`].
+//! Reading order: [`queues`], [`series`], [`times`], [`alarms`], [`policy`].
 
 pub(crate) mod alarms;
+pub(crate) mod policy;
 pub(crate) mod queues;
 pub(crate) mod series;
 pub(crate) mod times;
@@ -24,6 +25,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::http::call::Outcome;
 use crate::live::alarms::Alarm;
+use crate::live::policy::PolicyWatch;
 use crate::live::queues::{POINT_MS, Queues};
 use crate::live::series::{Sample, Series};
 use crate::live::times::{Observed, Recent, Times};
@@ -86,7 +88,11 @@ impl Live {
     ///
     /// # Errors
     /// The operating system cannot create a thread.
-    pub(crate) fn start(node: Handle<QueueMachine>, observed: Arc<Observed>) -> std::io::Result<Live> {
+    pub(crate) fn start(
+        node: Handle<QueueMachine>,
+        observed: Arc<Observed>,
+        policy: PolicyWatch,
+    ) -> std::io::Result<Live> {
         let (asks, asked) = mpsc::channel(WAITING_MAX);
         let (sender, ticks) = watch::channel(0);
         let figures = Figures {
@@ -102,7 +108,7 @@ impl Live {
             health: None,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        let run = move || runtime.block_on(run(figures, asked, &sender));
+        let run = move || runtime.block_on(run(figures, policy, asked, &sender));
         std::thread::Builder::new().name("codeq-live".into()).spawn(run)?;
         Ok(Live { asks, ticks })
     }
@@ -135,7 +141,12 @@ pub(crate) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-async fn run(mut figures: Figures, mut asked: mpsc::Receiver<Ask>, ticks: &watch::Sender<u64>) {
+async fn run(
+    mut figures: Figures,
+    mut policy: PolicyWatch,
+    mut asked: mpsc::Receiver<Ask>,
+    ticks: &watch::Sender<u64>,
+) {
     loop {
         // Samples end at full seconds, so that those of several nodes can be compared.
         let next = tokio::time::sleep(Duration::from_millis(TICK_MS - now() % TICK_MS));
@@ -151,6 +162,7 @@ async fn run(mut figures: Figures, mut asked: mpsc::Receiver<Ask>, ticks: &watch
         }
         figures.update().await;
         ticks.send_replace(figures.tick);
+        policy.look(&figures.node).await;
     }
 }
 
