@@ -63,6 +63,7 @@ const COMPILERS: Stage = &[
 const CLUSTERS: Stage = &[
     &[
         "cargo xtask faults --quick",
+        "cargo xtask upgrade --latest",
         "cargo xtask documents",
         "cargo xtask dashboard",
         "cargo xtask bench --quick --only table",

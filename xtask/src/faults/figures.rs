@@ -9,14 +9,14 @@ use crate::faults::cluster::wait_until;
 use crate::load::{Shared, Write};
 
 /// The writes that are acknowledged after a start time.
-pub(crate) struct Watch<'a> {
+pub(super) struct Watch<'a> {
     shared: &'a Shared,
     writes: Vec<Write>,
 }
 
 impl<'a> Watch<'a> {
     /// Starts watching.
-    pub(crate) fn begin(shared: &'a Shared) -> Watch<'a> {
+    pub(super) fn begin(shared: &'a Shared) -> Watch<'a> {
         shared.take_writes();
         Watch { shared, writes: Vec::new() }
     }
@@ -29,7 +29,7 @@ impl<'a> Watch<'a> {
     ///
     /// # Errors
     /// Fails if there is none within the deadline.
-    pub(crate) fn first_after(&mut self, moment: Instant) -> Result<Duration> {
+    pub(super) fn first_after(&mut self, moment: Instant) -> Result<Duration> {
         let mut first = None;
         wait_until("an acknowledged write", || {
             self.look();
@@ -41,7 +41,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Returns the longest time without an acknowledgement between `from` and `to`.
-    pub(crate) fn longest_gap(&mut self, from: Instant, to: Instant) -> Duration {
+    pub(super) fn longest_gap(&mut self, from: Instant, to: Instant) -> Duration {
         self.look();
         let mut moments: Vec<Instant> = self.writes.iter().map(|write| write.acknowledged).collect();
         moments.retain(|moment| (from..=to).contains(moment));
@@ -51,7 +51,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Returns the acknowledged writes per second between `from` and `to`.
-    pub(crate) fn rate(&mut self, from: Instant, to: Instant) -> f64 {
+    pub(super) fn rate(&mut self, from: Instant, to: Instant) -> f64 {
         self.look();
         let count = self.writes.iter().filter(|write| (from..=to).contains(&write.acknowledged)).count();
         count as f64 / (to - from).as_secs_f64()
@@ -60,20 +60,20 @@ impl<'a> Watch<'a> {
 
 /// Durations of one kind, one per round.
 #[derive(Default)]
-pub(crate) struct Figures(Vec<Duration>);
+pub(super) struct Figures(Vec<Duration>);
 
 impl Figures {
-    pub(crate) fn add(&mut self, took: Duration) {
+    pub(super) fn add(&mut self, took: Duration) {
         self.0.push(took);
     }
 
     /// Returns all durations in the order of the rounds.
-    pub(crate) fn into_all(self) -> Vec<Duration> {
+    pub(super) fn into_all(self) -> Vec<Duration> {
         self.0
     }
 
     /// Returns the number of durations above `longest`.
-    pub(crate) fn longer_than(&self, longest: Duration) -> usize {
+    pub(super) fn longer_than(&self, longest: Duration) -> usize {
         self.0.iter().filter(|took| **took > longest).count()
     }
 

@@ -8,7 +8,7 @@ mod addresses;
 pub(crate) mod cluster;
 mod disk;
 mod elections;
-pub(crate) mod figures;
+mod figures;
 mod idle;
 mod links;
 mod members;

@@ -32,10 +32,10 @@ pub(super) fn power_loss(run: &Run) -> Result<()> {
     let mut rng = run.rng();
     let mut recoveries = Figures::default();
     run.under_load(&mut cluster, |cluster, shared| {
-        for round in 1..=run.rounds(3, 30) {
-            // A cut proves nothing unless the nodes have just acknowledged writes.
-            Watch::begin(shared).first_after(Instant::now())?;
+        for round in 1..=run.rounds(5, 50) {
             calm(&mut rng);
+            // The latest acknowledged writes are the ones at risk, so the cut follows one closely.
+            Watch::begin(shared).first_after(Instant::now())?;
             cut(cluster, &disks)?;
             let begun = Instant::now();
             cluster.start_all().with_context(|| format!("round {round}"))?;
