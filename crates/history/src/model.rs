@@ -7,6 +7,7 @@
 //! The model knows only the attempt and the entry of a token. It learns the secret part from the first answer that contains it
 //! ([`Model::learn`]).
 
+mod batch_homes;
 mod batches;
 mod callbacks;
 mod keys;
@@ -26,8 +27,8 @@ use self::options::Meeting;
 use self::rules::{Access, Counted, Ruled, Tenant};
 use self::schedules::Scheduled;
 use crate::record::{
-    Amend, Answer, Backoff, Bound, Call, Claim, Create, Digest, Edit, Grant, Lease, Name, OptionValues, Options, Order,
-    Policy, Redrive, Rejection, Right, Run, Schedule, State, Stats, Task, Token, Totals, View,
+    Amend, Answer, Backoff, BatchLimits, Bound, Call, Claim, Create, Digest, Edit, Grant, Lease, Name, OptionValues,
+    Options, Order, Policy, Redrive, Rejection, Right, Run, Schedule, State, Stats, Task, Token, Totals, View,
 };
 
 /// The queues of one shard.
@@ -78,6 +79,13 @@ pub struct Model {
     callbacks: Option<BTreeMap<(u64, u32), Option<u32>>>,
     schedules: BTreeMap<schedules::Key, Scheduled>,
     batches: BTreeMap<u64, Batch>,
+    batch_limits: BatchLimits,
+    /// Whether batches have left the rules of version 0.3.
+    has_adopted: bool,
+    /// The time from which no closed batch enters the latest slice.
+    slice_of_batches: u64,
+    /// By group of ids, the latest entry that created a batch that has closed since.
+    closed_creations: BTreeMap<u8, u64>,
     mail: Mail,
     /// The effects of the last step on individual tasks, and its violation, if any.
     items: Vec<(Call, Answer)>,
@@ -223,6 +231,10 @@ impl Model {
             callbacks: None,
             schedules: BTreeMap::new(),
             batches: BTreeMap::new(),
+            batch_limits: run.batch_limits,
+            has_adopted: false,
+            slice_of_batches: 0,
+            closed_creations: BTreeMap::new(),
             mail: Mail::default(),
             items: Vec::new(),
             wrong: None,
@@ -254,6 +266,7 @@ impl Model {
         }
         self.free_keys();
         self.drop_slices();
+        self.tidy_batches();
         expired
     }
 
@@ -282,7 +295,7 @@ impl Model {
             Call::Claim(claim) => Ok(Answer::Claimed(self.claim(claim).into())),
             Call::Extend { lease, length, progress } => self.extend(lease, *length, *progress),
             Call::Release { lease, delay } => self.release(lease, *delay),
-            Call::Nack { lease, delay, reason } => self.nack(lease, *delay, *reason),
+            Call::Nack { lease, delay, is_exact, reason } => self.nack(lease, *delay, *is_exact, *reason),
             Call::Complete { lease, result, error } => self.finish(lease, State::Completed, Some(*result), *error),
             Call::Fail { lease, result, error } => self.finish(lease, State::Failed, *result, *error),
             Call::Cancel { tenant, task, reason, force } => self.cancel(*tenant, *task, *reason, *force),
@@ -880,9 +893,10 @@ impl Model {
         Ok(Answer::Released)
     }
 
-    fn nack(&mut self, lease: &Lease, delay: Option<u64>, reason: Digest) -> Result<Answer, Rejection> {
+    fn nack(&mut self, lease: &Lease, delay: Option<u64>, is_exact: bool, reason: Digest) -> Result<Answer, Rejection> {
         let key = self.held(lease)?;
         let attempts = self.tasks[&key].attempts;
+        let delay = delay.map(|delay| if is_exact { delay } else { delay.min(self.policy_for(key).backoff_max) });
         Ok(match self.attempt_failed(key, delay, reason) {
             Failed::Retried(delay) => Answer::Retried { delay, attempts },
             Failed::Dead => Answer::Deadlettered { attempts },
@@ -903,7 +917,7 @@ impl Model {
             return Failed::Dead;
         }
         let most = self.policy_for(key).backoff_max;
-        let delay = delay.unwrap_or_else(|| self.backoff(key, attempts)).min(most);
+        let delay = delay.unwrap_or_else(|| self.backoff(key, attempts).min(most));
         self.leave(key);
         self.item(key).error = error;
         self.become_ready_after(key, delay);

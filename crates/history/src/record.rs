@@ -46,6 +46,9 @@ pub struct Run {
     pub drift_ppm: u32,
     /// Maximum number of due tasks that one entry processes before its operations.
     pub due_per_entry: u32,
+    /// The limits of batches.
+    #[serde(default)]
+    pub batch_limits: BatchLimits,
     /// The policy until the first `Configure` in a shard's log.
     pub policy: Policy,
     /// Minimum number of answered operations. With fewer the verdict is inconclusive.
@@ -187,6 +190,9 @@ pub enum Call {
         lease: Lease,
         /// Delay until the next attempt, in ms. Absent: the policy's backoff.
         delay: Option<u64>,
+        /// The maximum of the backoff does not limit the delay.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_exact: bool,
         /// The reason.
         reason: Digest,
     },
@@ -411,6 +417,61 @@ pub enum BatchCall {
     },
     /// Tell it about a change of one of its tasks.
     Report(Report),
+    /// Leave the rules of version 0.3.
+    Adopt,
+    /// Return a dormant batch to memory.
+    Wake {
+        /// The batch.
+        id: u64,
+        /// Its last change.
+        updated_at: u64,
+    },
+    /// End an idle batch.
+    Expire {
+        /// The batch.
+        id: u64,
+        /// Its last change.
+        updated_at: u64,
+        /// Whether the operation carries the record of a dormant batch.
+        has_record: bool,
+    },
+}
+
+/// The limits of batches in a shard that has left the rules of version 0.3. Times are milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchLimits {
+    /// Tasks of a batch, without callback tasks.
+    pub tasks: u64,
+    /// Bytes that wait in a batch.
+    pub bytes: u64,
+    /// Batches of a tenant in memory.
+    pub tenant_batches: u64,
+    /// Their tasks and callback tasks.
+    pub tenant_tasks: u64,
+    /// The bytes that wait in them.
+    pub tenant_bytes: u64,
+    /// Time after which an idle batch becomes dormant.
+    pub idle_for: u64,
+    /// Bytes that wait in a dormant batch.
+    pub dormant_bytes: u64,
+    /// Time for which a closed batch is kept, and after which an idle one can expire.
+    pub kept_for: u64,
+}
+
+/// One of the [`BatchLimits`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BatchLimit {
+    /// Tasks of a batch.
+    Tasks,
+    /// Bytes of a batch.
+    Bytes,
+    /// Batches of a tenant.
+    TenantBatches,
+    /// Tasks of a tenant.
+    TenantTasks,
+    /// Bytes of a tenant.
+    TenantBytes,
 }
 
 /// New tasks of a batch.
@@ -422,6 +483,9 @@ pub struct AddTasks {
     pub id: u64,
     /// Whether the request creates the batch.
     pub is_new: bool,
+    /// An entry at which no closed batch had this id.
+    #[serde(default)]
+    pub absent_at: u64,
     /// Identifies the request.
     pub key: u64,
     /// Digest of the request.
@@ -443,6 +507,9 @@ pub struct NewPart {
     pub when: Option<u8>,
     /// The shard of its queue.
     pub shard: u16,
+    /// The size with which it counts while it waits.
+    #[serde(default)]
+    pub bytes: u64,
     /// The task.
     pub task: Create,
 }
@@ -532,6 +599,9 @@ pub struct OptionValues {
     pub backoff_base: Option<u64>,
     /// Maximum delay after a failed attempt.
     pub backoff_max: Option<u64>,
+    /// An inherited maximum is raised to the base.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_base: bool,
     /// From this time on the schedule clock, no worker gets the task.
     pub expires_at: Option<u64>,
     /// The same as a time after the creation.
@@ -1025,6 +1095,10 @@ pub enum Rejection {
     NoBatch,
     /// The batch takes no more tasks.
     BatchSealed,
+    /// The batch is not in memory.
+    BatchDormant,
+    /// The batch or its tenant has reached a limit.
+    BatchLimit(BatchLimit),
     /// A task depends on one that does not come before it.
     UnknownDependency {
         /// The place of the task in the request.
@@ -1185,6 +1259,9 @@ pub struct Rules {
     pub backoff_base: Option<u64>,
     /// Maximum delay after a failed attempt.
     pub backoff_max: Option<u64>,
+    /// An inherited maximum is raised to the base.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_base: bool,
     /// Default length of a lease.
     pub lease_default: Option<u64>,
     /// Minimum length of a lease.

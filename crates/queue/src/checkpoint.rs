@@ -54,6 +54,10 @@ pub(crate) const BATCHES: TableId = 16;
 pub(crate) const BATCH_TASKS: TableId = 17;
 pub(crate) const OUTBOX: TableId = 18;
 pub(crate) const CHANNELS: TableId = 19;
+pub(crate) const DORMANT_BATCHES: TableId = 20;
+pub(crate) const CLOSED_BATCHES: TableId = 21;
+pub(crate) const BATCH_RESULTS: TableId = 22;
+pub(crate) const BATCH_REPORTS: TableId = 23;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -72,6 +76,8 @@ const BY_KEY: RowIndex = RowIndex {
 const STATE_OF_QUEUE: &[&str] = &["tenant", "command", "state"];
 const OF_ENDED: &[RowIndex] =
     &[BY_QUEUE, BY_KEY, RowIndex { name: "finished", group: &[], order: Some("finished_at"), present: None }];
+
+const STORED_BATCH: &[Column] = columns! { id BLOB NULL, tenant TEXT NULL, updated_at INTEGER NULL, record BLOB NULL };
 
 pub(crate) const TABLES: &[Table] = &[
     Table {
@@ -145,7 +151,7 @@ pub(crate) const TABLES: &[Table] = &[
         sliced: false,
         columns: columns! {
             shard INTEGER, lease_clock INTEGER, schedule_clock INTEGER, next_place INTEGER, next_slice INTEGER,
-            live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL,
+            live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
         },
         indexes: &[],
     },
@@ -194,7 +200,7 @@ pub(crate) const TABLES: &[Table] = &[
         sliced: false,
         columns: columns! {
             id BLOB NULL, tenant TEXT NULL, sealed INTEGER NULL, cancelled INTEGER NULL, died INTEGER NULL, requests BLOB NULL,
-            created_at INTEGER NULL, updated_at INTEGER NULL,
+            created_at INTEGER NULL, updated_at INTEGER NULL, created_in INTEGER NULL,
         },
         indexes: &[],
     },
@@ -206,6 +212,15 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! { received INTEGER NULL, sent INTEGER NULL },
         indexes: &[],
     },
+    Table { name: "dormant_batches", sliced: false, columns: STORED_BATCH, indexes: &[] },
+    Table { name: "closed_batches", sliced: true, columns: STORED_BATCH, indexes: &[] },
+    Table {
+        name: "batch_results",
+        sliced: false,
+        columns: columns! { batch BLOB NULL, number INTEGER NULL, result TEXT NULL },
+        indexes: &[],
+    },
+    Table { name: "batch_reports", sliced: false, columns: columns! { reports BLOB NULL }, indexes: &[] },
 ];
 
 /// SQL expression for the id of a row's task, as clients see it.
@@ -430,7 +445,7 @@ impl QueueMachine {
         self.saves.dropping.clear();
         let evicted = self.evict_payloads(&frozen.payloads);
         let outdated = std::mem::take(&mut self.saves.outdating);
-        Box::new((std::mem::take(&mut self.ended.saving), outdated, evicted, frozen))
+        Box::new((std::mem::take(&mut self.ended.saving), outdated, evicted, frozen, self.batches.archive.saved()))
     }
 
     /// Writes the tables with few changes. Called at the freeze.
@@ -494,6 +509,8 @@ impl QueueMachine {
             row.value(base::rows::Value::Blob(&policy));
             row.maybe_blob(&self.terms.encode());
             row.added_number(self.callbacks.next_row);
+            let batches = self.batches.encode();
+            row.added(if batches.is_empty() { Value::Null } else { Value::Blob(&batches) });
         });
     }
 }
@@ -514,6 +531,9 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<Queue
         machine.policy = Policy::decode(&mut Reader::new(row.maybe_bytes()?.ok_or(Malformed)?))?;
         machine.terms = Terms::decode(row.maybe_bytes()?.unwrap_or_default())?;
         machine.callbacks.next_row = row.added_number()?;
+        if !row.is_empty() {
+            machine.batches.decode(row.maybe_bytes()?.ok_or(Malformed)?)?;
+        }
         machine.epochs.clear();
         Ok(())
     })?;
@@ -571,8 +591,11 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<Queue
         machine.schedules.restore(number as u64, schedule);
         Ok(())
     })?;
-    rows.for_each(BATCHES, &mut |_, row, columns| machine.batches.read(row as u64, &mut columns.reader()))?;
-    rows.for_each(BATCH_TASKS, &mut |_, key, row| machine.batches.read_task(key as u64, &mut row.reader()))?;
+    let batches = &mut machine.batches;
+    rows.for_each(BATCHES, &mut |_, row, columns| batches.resident.read(row as u64, &mut columns.reader()))?;
+    rows.for_each(BATCH_TASKS, &mut |_, key, row| batches.resident.read_task(key as u64, &mut row.reader()))?;
+    rows.for_each(DORMANT_BATCHES, &mut |_, _, row| batches.archive.read_dormant(&mut row.reader()))?;
+    rows.for_each(BATCH_REPORTS, &mut |_, _, row| batches.archive.read_reports(&mut row.reader()))?;
     rows.for_each(CHANNELS, &mut |_, key, row| machine.outbox.read_channel(key, &mut row.reader()))?;
     rows.for_each(OUTBOX, &mut |_, key, row| machine.outbox.read(key, &mut row.reader()))?;
     for table in [FAILED, DEAD] {

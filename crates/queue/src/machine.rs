@@ -12,7 +12,7 @@ use base::{Incarnation, Index, Millis, ShardId, Stamps, Term};
 
 use crate::artifacts::Attached;
 use crate::backoff::RetryDelay;
-use crate::batches::Batches;
+use crate::batches::{BatchLimits, Batches};
 use crate::bulk::Operations;
 use crate::changes::RecentChanges;
 use crate::checkpoint::{self, SCHEMA, Saves};
@@ -140,7 +140,7 @@ pub enum Signal {
     Subscriptions,
     /// A schedule may need the leader.
     Schedules,
-    /// The leader must send operations to other shards.
+    /// The leader must send operations to other shards, or wake batches.
     Outbox,
     /// A lease expired.
     LeaseExpired {
@@ -196,6 +196,11 @@ impl QueueMachine {
         self.due_per_entry = due_per_entry.max(1);
     }
 
+    /// Replaces the limits of batches. All replicas of a shard must use the same ones.
+    pub fn limit_batches(&mut self, limits: BatchLimits) {
+        self.batches.limits = limits;
+    }
+
     /// Limits the memory for payloads of live tasks to `bytes_max`. Further payloads are kept only in the checkpoint, as soon as it
     /// contains them.
     pub fn limit_payload_memory(&mut self, bytes_max: u64) {
@@ -232,11 +237,13 @@ impl QueueMachine {
         self.live_tasks_max > 0 && self.tasks.len() as u64 >= self.live_tasks_max
     }
 
-    /// Signals that the leader must send operations to other shards.
+    /// Signals that the leader must send operations to other shards or wake batches, and resumes requests that wait for
+    /// batches.
     fn tell_outbox(&mut self, effects: &mut Effects<Self>) {
-        if self.outbox.take_news() {
+        if self.outbox.take_news() | self.batches.take_news() {
             effects.signals.push(Signal::Outbox);
         }
+        effects.woken.extend(self.batches.take_woken());
     }
 
     fn admit_creation(&self, create: &Create<'_>) -> Admission<Outcome> {

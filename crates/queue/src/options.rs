@@ -122,25 +122,53 @@ pub struct BatchPart {
     pub id: Box<str>,
     /// The number of the task in the batch.
     pub number: u32,
-    /// The task has a name, so that others can need its result.
+    /// The task has a name, so that others can need its result. Set only under the rules of version 0.3.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_name: bool,
+    /// The batch needs the task's result.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reports_result: bool,
     /// The tasks on which it depends.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,
 }
 
 /// A completed task on which another one depends.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Dependency {
     /// Its name in the batch.
     pub name: Box<str>,
     /// Its id.
     pub task_id: Box<str>,
-    /// Its result, as JSON. `None` if it is too large.
+    /// A copy of its result, as JSON. Only under the rules of version 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<str>>,
+    /// Where the home of the batch stores its result. `None` if the result is too large.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored: Option<StoredResult>,
+    /// The stored result, after the server has read it for a response.
+    #[serde(skip)]
+    pub loaded: Option<Arc<str>>,
+}
+
+impl Dependency {
+    /// Returns the size of the result that a worker receives.
+    pub(crate) fn result_bytes(&self) -> usize {
+        self.result.as_deref().map_or(0, str::len) + self.stored.map_or(0, |stored| stored.bytes as usize)
+    }
+}
+
+/// A reference to a result in the home of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredResult {
+    /// The key of its row.
+    pub key: u64,
+    /// The number of its task in the batch.
+    pub number: u32,
+    /// Its size.
+    pub bytes: u32,
 }
 
 /// How a JSON string represents a payload that is not JSON.
@@ -174,9 +202,8 @@ impl TaskOptions {
         let labels: usize = self.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
         let progress = self.progress.as_ref().map_or(0, |progress| progress.text.len());
         let texts = [&self.trace_parent, &self.trace_state, &self.ordering_key, &self.fairness_key];
-        let results = self.batch.iter().flat_map(|batch| &batch.depends_on).filter_map(|on| on.result.as_ref());
-        let texts = texts.into_iter().flatten().chain(results);
-        texts.map(|text| text.len()).sum::<usize>() + labels + progress
+        let results = self.batch.iter().flat_map(|batch| &batch.depends_on).map(Dependency::result_bytes);
+        texts.into_iter().flatten().map(|text| text.len()).chain(results).sum::<usize>() + labels + progress
     }
 
     /// Returns whether other tasks decide when a worker can get the task.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use base::ShardId;
 use base::codec::{Malformed, Reader, Write};
-use base::machine::Effects;
+use base::machine::{Effects, WaitKey};
 use base::rows::{Changes, RowReader, Value};
 
 use crate::checkpoint::{CHANNELS, OUTBOX};
@@ -68,6 +68,20 @@ pub struct Dispatch {
     pub confirmation: Vec<u8>,
 }
 
+/// An operation in an outbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark {
+    /// The receiver.
+    pub to: ShardId,
+    /// The number of the operation.
+    pub number: u64,
+}
+
+/// Returns the key for requests that wait until a shard has received operations.
+pub(crate) fn confirmation_by(shard: ShardId) -> WaitKey {
+    WaitKey(base::rng::mix(u64::from(shard.0) ^ 0x6f75_7462_6f78_0000))
+}
+
 /// The numbers of the last operations to and from a shard.
 #[derive(Clone, Copy, Debug, Default)]
 struct Channel {
@@ -119,6 +133,18 @@ impl Outbox {
         }
         // The leader sends a part of the operations at a time.
         self.has_news = true;
+    }
+
+    /// Returns the last operation to each shard, if it is not confirmed.
+    pub(crate) fn unconfirmed(&self) -> Vec<Mark> {
+        let last = self.channels.iter().map(|(to, channel)| Mark { to: *to, number: channel.sent });
+        last.filter(|mark| self.undelivered(*mark) > 0).collect()
+    }
+
+    /// Returns the number of unconfirmed operations up to `mark`.
+    pub(crate) fn undelivered(&self, mark: Mark) -> u64 {
+        let first = self.waiting.range((mark.to, 0)..=(mark.to, mark.number)).next();
+        first.map_or(0, |((_, number), _)| mark.number - number + 1)
     }
 
     /// Returns how many operations of a delivery the shard has already, and marks the others as received.
@@ -181,7 +207,10 @@ impl QueueMachine {
 
     pub(crate) fn outbox_op(&mut self, op: &OutboxOp<'_>, effects: &mut Effects<Self>) -> Result<Outcome, Rejection> {
         match op {
-            OutboxOp::Confirm { by, last } => self.outbox.confirm(*by, *last),
+            OutboxOp::Confirm { by, last } => {
+                self.outbox.confirm(*by, *last);
+                effects.woken.push(confirmation_by(*by));
+            }
             OutboxOp::Deliver(delivery) => {
                 let known =
                     if delivery.incarnation == self.incarnation() { self.outbox.accept(delivery) } else { None };

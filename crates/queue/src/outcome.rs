@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 
-use crate::batches::{BatchOf, BatchView};
+use crate::batches::{BatchDuties, BatchId, BatchLimit, BatchOf, IdlePage, Located};
 use crate::bulk::{BulkId, Operation};
 use crate::history::Terms;
 use crate::id::{LeaseToken, TaskId};
 use crate::options::TaskOptions;
-use crate::outbox::Dispatch;
+use crate::outbox::{Dispatch, Mark};
 use crate::payload::Payload;
 use crate::queue_policy::{PolicyView, TenantLimits};
 use crate::schedules::{DuePlace, SchedulePage, SchedulesOf};
@@ -172,8 +172,12 @@ pub enum Rejection {
     NoBatch,
     /// The batch is sealed or cancelled.
     BatchSealed,
-    /// The batch, the tenant or the shard has reached a limit of batches.
+    /// The batch, the tenant or the shard has reached a limit of batches of version 0.3.
     BatchFull,
+    /// The batch or its tenant has reached a limit.
+    BatchLimit(BatchLimit),
+    /// The batch is not in memory. It must wake first.
+    BatchDormant,
     /// Another request to the batch has the same key.
     BatchConflict,
     /// A task depends on a name that no task before it has.
@@ -508,8 +512,21 @@ pub enum Query {
         /// Maximum number of schedules.
         limit: usize,
     },
-    /// Returns a batch with some of its tasks.
+    /// Returns a batch with some of its tasks, or where it is stored. Can wait until all tasks that the batch has
+    /// started are in their queues.
     Batch(BatchOf),
+    /// Returns the row of a result that a batch has stored under this key, if the checkpoint may not contain it yet.
+    BatchResult(u64),
+    /// Returns what the leader must do for the shard's batches.
+    BatchDuties,
+    /// Returns the batches after this id that can expire.
+    IdleBatches(Option<BatchId>),
+    /// Returns the last operation that the shard has sent to each shard, if that one has not confirmed it yet.
+    Unconfirmed,
+    /// Returns how many operations up to this one wait for their confirmation. Can wait for a confirmation.
+    Undelivered(Mark),
+    /// Returns whether this node's limit of live tasks refuses new tasks.
+    IsFull,
     /// Returns what the leader must propose for the shard's outbox.
     Outbox,
     /// Returns the settings in force.
@@ -587,8 +604,20 @@ pub enum Answer {
     Subscriptions(Vec<Subscription>),
     /// Schedules.
     Schedules(SchedulePage),
-    /// A batch, if it exists.
-    Batch(Option<Box<BatchView>>),
+    /// A batch, or where it is stored.
+    Batch(Located),
+    /// The row of a result.
+    BatchResult(Option<Arc<[u8]>>),
+    /// What the leader must do for batches.
+    BatchDuties(BatchDuties),
+    /// Batches that can expire.
+    IdleBatches(IdlePage),
+    /// The last operations to other shards.
+    Unconfirmed(Vec<Mark>),
+    /// A number of operations.
+    Undelivered(u64),
+    /// Whether new tasks are refused.
+    IsFull(bool),
     /// What the leader must propose.
     Outbox(Vec<Dispatch>),
     /// The settings in force.

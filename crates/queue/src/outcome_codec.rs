@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime, ShardId};
 
+use crate::batches::BatchLimit;
 use crate::codec::{flag, put_token, token};
 use crate::id::{TaskId, TaskKey};
 use crate::options::TaskOptions;
@@ -62,6 +63,8 @@ const BATCH_FULL: u8 = 44;
 const BATCH_CONFLICT: u8 = 45;
 const UNKNOWN_DEPENDENCY: u8 = 46;
 const DUPLICATE_NAME: u8 = 47;
+const BATCH_LIMIT: u8 = 48;
+const BATCH_DORMANT: u8 = 49;
 
 /// Appends the encoded `outcome` to `bytes`.
 pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
@@ -234,6 +237,8 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
         Rejection::NoBatch => bytes.put_u8(NO_BATCH),
         Rejection::BatchSealed => bytes.put_u8(BATCH_SEALED),
         Rejection::BatchFull => bytes.put_u8(BATCH_FULL),
+        Rejection::BatchLimit(limit) => bytes.extend([BATCH_LIMIT, *limit as u8]),
+        Rejection::BatchDormant => bytes.put_u8(BATCH_DORMANT),
         Rejection::BatchConflict => bytes.put_u8(BATCH_CONFLICT),
         Rejection::UnknownDependency { place } => {
             bytes.put_u8(UNKNOWN_DEPENDENCY);
@@ -273,6 +278,8 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         NO_BATCH => Rejection::NoBatch,
         BATCH_SEALED => Rejection::BatchSealed,
         BATCH_FULL => Rejection::BatchFull,
+        BATCH_LIMIT => Rejection::BatchLimit(*BatchLimit::ALL.get(usize::from(r.u8()?)).ok_or(Malformed)?),
+        BATCH_DORMANT => Rejection::BatchDormant,
         BATCH_CONFLICT => Rejection::BatchConflict,
         UNKNOWN_DEPENDENCY => Rejection::UnknownDependency { place: r.narrow()? },
         DUPLICATE_NAME => Rejection::DuplicateName { place: r.narrow()? },

@@ -11,6 +11,7 @@ use crate::id::TaskId;
 use crate::lease::Holder;
 use crate::machine::QueueMachine;
 use crate::op::{Credential, LeaseRef};
+use crate::outbox::confirmation_by;
 use crate::outcome::{Answer, Depth, Holding, OwnedCredential, Query, QueueStats, QueuesOf, Since, TaskView, Totals};
 use crate::retention::Recent;
 use crate::task::ready::Queue;
@@ -115,7 +116,23 @@ impl QueueMachine {
             }
             Query::Schedules(of) => (Answer::Schedules(self.schedule_page(of)), None),
             Query::DueSchedules { after, limit } => (Answer::Schedules(self.due_schedules(*after, *limit)), None),
-            Query::Batch(of) => (Answer::Batch(self.batch_view(of).map(Box::new)), None),
+            Query::Batch(of) => {
+                let (located, wait) = self.batches.locate(of);
+                (Answer::Batch(located), wait)
+            }
+            Query::BatchResult(key) => (Answer::BatchResult(self.batches.unsaved_result(*key)), None),
+            Query::BatchDuties => {
+                (Answer::BatchDuties(self.batches.duties(self.entry.index, self.clocks.schedule)), None)
+            }
+            Query::IdleBatches(after) => {
+                (Answer::IdleBatches(self.batches.idle_page(*after, self.clocks.schedule)), None)
+            }
+            Query::Unconfirmed => (Answer::Unconfirmed(self.outbox.unconfirmed()), None),
+            Query::Undelivered(mark) => {
+                let count = self.outbox.undelivered(*mark);
+                (Answer::Undelivered(count), (count > 0).then(|| confirmation_by(mark.to)))
+            }
+            Query::IsFull => (Answer::IsFull(self.is_full()), None),
             Query::Outbox => (Answer::Outbox(self.dispatches()), None),
             Query::Policy => (Answer::Policy(self.policy), None),
         }

@@ -4,9 +4,11 @@
 //! operation's version. Everything else keeps working during an upgrade. The functions here name every variant and
 //! every field, so a new one does not compile until it has a version.
 
+use base::Index;
+
 use crate::batches::BatchOp;
 use crate::op::{Claim, Create, Op};
-use crate::options::TaskOptions;
+use crate::options::{BatchPart, Dependency, TaskOptions};
 use crate::outbox::OutboxOp;
 use crate::queue_policy::{OwnBackoff, OwnLease, OwnRetention, QueueLimits, QueuePolicy, Rate, TenantLimits};
 use crate::schedules::ScheduleOp;
@@ -131,8 +133,17 @@ impl TaskOptions {
             (idempotency_mode.is_some(), V0_3),
             (ordering_key.is_some(), V0_3),
             (fairness_key.is_some(), V0_3),
-            (batch.is_some(), V0_3),
+            (batch.is_some(), batch.as_deref().map_or(V0_3, BatchPart::since)),
         ])
+    }
+}
+
+impl BatchPart {
+    fn since(&self) -> Version {
+        let BatchPart { id: _, number: _, has_name: _, reports_result, depends_on } = self;
+        let is_stored =
+            |Dependency { name: _, task_id: _, result: _, stored, loaded: _ }: &Dependency| stored.is_some();
+        if *reports_result || depends_on.iter().any(is_stored) { V0_4 } else { V0_3 }
     }
 }
 
@@ -207,10 +218,16 @@ impl OutboxOp<'_> {
 }
 
 impl BatchOp<'_> {
+    /// The version of [`BatchOp::Adopt`].
+    pub const ADOPT_SINCE: Version = V0_4;
+
     fn since(&self) -> Version {
         match self {
+            BatchOp::Add(add) if add.absent_at > Index(0) => V0_4,
             BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(V0_3, Version::max),
             BatchOp::Cancel { .. } | BatchOp::Report(_) => V0_3,
+            BatchOp::Adopt => BatchOp::ADOPT_SINCE,
+            BatchOp::Wake { .. } | BatchOp::Expire { .. } => V0_4,
         }
     }
 }

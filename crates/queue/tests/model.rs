@@ -20,8 +20,9 @@ use history::model::Model;
 use history::record::{Answer, BatchState, Call, Due, Progress, Run, Slots, Stats};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use queue::batches::record::Found;
 use queue::batches::{
-    AddTasks, BatchId, BatchOf, BatchOp, BatchView, Counts, NewPart, Report, When, batch_text, new_id,
+    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, NewPart, Report, When, batch_text, new_id,
 };
 use queue::bulk::steps::{Page, Plan};
 use queue::bulk::{BulkId, BulkKind, BulkState};
@@ -50,6 +51,17 @@ const COMMANDS: [&str; 3] = ["a", "b", "c"];
 const WORKERS: [&str; 2] = ["w1", "w2"];
 const KEYS: [&str; 2] = ["k1", "k2"];
 const PAYLOADS: [&str; 2] = ["0", "1"];
+/// Limits that the steps reach. A waiting task has about 20 bytes.
+const BATCH_LIMITS: BatchLimits = BatchLimits {
+    tasks: 4,
+    bytes: 115,
+    tenant_batches: 2,
+    tenant_tasks: 10,
+    tenant_bytes: 180,
+    idle_for: Millis(3_000),
+    dormant_bytes: 85,
+    kept_for: Millis(21_000),
+};
 /// Names of tasks in batches. The first one stands for no name.
 const NAMES: [&str; 4] = ["", "a", "b", "c"];
 
@@ -201,6 +213,11 @@ enum Step {
         tasks: Vec<(u8, u8, bool)>,
         sealed: bool,
     },
+    /// Does what the leader does for batches: leaves the rules of version 0.3, wakes a batch, or lets one expire.
+    Upkeep {
+        which: u8,
+        what: u8,
+    },
     /// Sends the operations in the outbox. `twice`: a second leader sends the same ones.
     Send {
         twice: bool,
@@ -280,7 +297,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..2u8, 0..3u8, 0..8u8, 1..4u8, 0..3u8)
             .prop_map(|(tenant, command, how, every, missed)| Step::Schedule { tenant, command, how, every, missed }),
         2 => any::<bool>().prop_map(|twice| Step::Drive { twice }),
-        1 => (0..2u8, 0..3u8, 0..8u8, proptest::collection::vec((0..4u8, 0..4u8, proptest::bool::weighted(0.2)), 0..4), any::<bool>())
+        2 => (0..6u8, 0..6u8).prop_map(|(which, what)| Step::Upkeep { which, what }),
+        2 => (0..2u8, 0..3u8, 0..8u8, proptest::collection::vec((0..4u8, 0..4u8, proptest::bool::weighted(0.2)), 0..4), any::<bool>())
             .prop_map(|(tenant, which, how, tasks, sealed)| Step::Batch { tenant, which, how, tasks, sealed }),
         2 => proptest::bool::weighted(0.2).prop_map(|twice| Step::Send { twice }),
         1 => (0..6u8, 0..6u8, 0..10u8).prop_map(|(which, number, state)| Step::Arrive { which, number, state }),
@@ -298,7 +316,7 @@ fn options() -> impl Strategy<Value = TaskOptions> {
         policy,
         base,
         max,
-        keeps_base: false,
+        keeps_base: base.is_some_and(|base| base.0.is_multiple_of(2)),
     });
     let mode = proptest::option::weighted(0.5, (0..2usize).prop_map(|place| IdempotencyMode::NAMES[place].0));
     let key = || proptest::option::weighted(0.5, (0..2usize).prop_map(|place| KEYS[place].into()));
@@ -338,7 +356,7 @@ fn queue_policy() -> impl Strategy<Value = QueuePolicy> {
             fairness_weights: weight.into_iter().map(|weight| (KEYS[0].into(), weight)).collect(),
             priority_tiers: tiers.into_iter().collect(),
             max_attempts,
-            backoff: OwnBackoff { policy, base, max, keeps_base: false },
+            backoff: OwnBackoff { policy, base, max, keeps_base: base.is_some_and(|base| base.0.is_multiple_of(2)) },
             lease: OwnLease { min: lease.min.filter(|min| lease.max.is_none_or(|max| *min <= max)), ..lease },
             max_run,
             limits,
@@ -410,6 +428,7 @@ impl World {
         let mut shard = Shard::new(START);
         // Each payload has one byte. Most payloads are only in the checkpoint once it has them.
         shard.machine.limit_payload_memory(3);
+        shard.machine.limit_batches(BATCH_LIMITS);
         let (settings, mut names) = (policy(BackoffPolicy::Fixed, 30_000), Names::default());
         let run = Run {
             reproduce: String::new(),
@@ -417,6 +436,7 @@ impl World {
             incarnation: INFO.incarnation.0,
             drift_ppm: 0,
             due_per_entry: base::limits::DUE_PER_ENTRY as u32,
+            batch_limits: BATCH_LIMITS.told(&mut names),
             policy: settings.told(&mut names),
             operations_min: 0,
             healed: None,
@@ -582,7 +602,10 @@ impl World {
             Step::Nack { task, delay, why, as_token, worker } => {
                 let delay = delay.map(|delay| Millis(if delay % 5 == 0 { 0 } else { u64::from(delay) }));
                 let reason = if *why { "why" } else { "" };
-                self.with_lease(*task, *as_token, *worker, joined, |lease| Op::Nack { lease, delay, reason })
+                self.with_lease(*task, *as_token, *worker, joined, |lease| match delay {
+                    Some(delay) if delay.0.is_multiple_of(2) => Op::Retry { lease, delay, reason },
+                    _ => Op::Nack { lease, delay, reason },
+                })
             }
             Step::End { task, fail, as_token, worker } => {
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match fail {
@@ -778,8 +801,25 @@ impl World {
                 let callbacks = When::NAMES.into_iter().map(callback).filter(|_| is_new);
                 let tasks = tasks.iter().map(part).chain(callbacks).collect();
                 let (key, body, is_sealed) = ([*how; 16], [0; 16], *sealed);
-                let add = AddTasks { tenant, id, is_new, key, body, is_sealed, tasks };
-                self.apply(&Op::Batch(BatchOp::Add(add)), joined)
+                // A request that has looked before the batch was created must not create it again.
+                let is_closed = matches!(self.shard.batch(&whole(id)), Some(Found::Closed(_)));
+                let absent_at = if is_closed { base::Index(0) } else { self.shard.entry() };
+                let add = AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks };
+                self.apply(&Op::Batch(BatchOp::Add(add)), joined)?;
+                prop_assert!(!is_closed || !matches!(self.shard.batch(&whole(id)), Some(Found::Resident(_))));
+                Ok(())
+            }
+            Step::Upkeep { which, what } => {
+                let id = batch(*which % 2, *which / 2);
+                let found = self.shard.batch(&whole(id));
+                let updated_at = found.as_ref().map(|found| found.view(&whole(id)).updated_at).unwrap_or_default();
+                let record = if let Some(Found::Dormant(stored)) = &found { stored.record() } else { &[] };
+                let op = match what {
+                    0 => BatchOp::Adopt,
+                    1 | 2 => BatchOp::Expire { id, updated_at, record },
+                    _ => BatchOp::Wake { id, updated_at, record },
+                };
+                self.apply(&Op::Batch(op), joined)
             }
             Step::Send { twice } => {
                 let (queue::Answer::Outbox(dispatches), _) = self.shard.query(&Query::Outbox) else { return Ok(()) };
@@ -847,15 +887,31 @@ impl World {
 
     /// Whether the other shard has reported this task of a batch. `None` if the task is not there, or has not started.
     fn away(&self, id: BatchId, number: u32) -> Option<bool> {
-        let view = TENANTS.iter().find_map(|tenant| self.batch(tenant, id))?;
+        let view = self.batch(id)?;
         let task = view.tasks.into_iter().find(|task| task.number == number && task.has_started)?;
         let is_here = task.task.is_some_and(|task| task.shard == INFO.shard);
         (!is_here && task.state.is_none()).then_some(task.task.is_some())
     }
 
-    fn batch(&self, tenant: &str, id: BatchId) -> Option<Box<BatchView>> {
-        let of = BatchOf { tenant: tenant.into(), id, from: 0, limit: usize::MAX };
-        if let (queue::Answer::Batch(found), _) = self.shard.query(&Query::Batch(of)) { found } else { None }
+    fn batch(&self, id: BatchId) -> Option<BatchView> {
+        self.shard.batch(&whole(id)).map(|found| found.view(&whole(id)))
+    }
+
+    /// A live task receives the result of each task on which it depends, if that has one.
+    fn check_inputs(&self, batch: &BatchView) -> Result<(), TestCaseError> {
+        let is_here = |id: &TaskId| id.shard == INFO.shard;
+        let live = batch.tasks.iter().filter(|part| part.state.is_none()).filter_map(|part| part.task.filter(is_here));
+        for task in live.filter_map(|id| self.shard.task(id)) {
+            let part = task.options.as_ref().and_then(|options| options.batch.as_ref()).expect("it is in a batch");
+            for (on, input) in part.depends_on.iter().zip(self.shard.inputs(&task)) {
+                let id: TaskId = on.task_id.parse().expect("the id is valid");
+                prop_assert_eq!(input.is_some(), is_here(&id));
+                if let Some(before) = Some(id).filter(is_here).and_then(|id| self.shard.task(id)) {
+                    prop_assert_eq!(input.as_deref().map(str::as_bytes), before.result.as_deref());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The batches and the outbox must equal those of the model.
@@ -863,7 +919,9 @@ impl World {
         for (tenant, which) in (0..2u8).flat_map(|tenant| (0..3u8).map(move |which| (tenant, which))) {
             let id = batch(tenant, which);
             let number: u64 = id.told(&mut self.names);
-            let found = self.batch(TENANTS[usize::from(tenant)], id).map(|view| {
+            let found = self.batch(id);
+            found.iter().try_for_each(|batch| self.check_inputs(batch))?;
+            let found = found.map(|view| {
                 let Counts { waiting, active, completed, failed, dead, cancelled } = view.counts;
                 let counts = [waiting, active, completed, failed, dead, cancelled];
                 let (sealed, cancelled, called) = (view.is_sealed, view.is_cancelled, view.called.len() as u64);
@@ -959,6 +1017,7 @@ impl World {
             self.shard.save(usize::MAX, |_| ());
             self.shard.machine = QueueMachine::restore(INFO, &mut self.shard.store).expect("it reads back");
             self.shard.machine.limit_payload_memory(3);
+            self.shard.machine.limit_batches(BATCH_LIMITS);
             self.open = false;
         }
         Ok(())
@@ -1059,6 +1118,10 @@ impl World {
         prop_assert_eq!(due, self.model.callbacks().collect::<Vec<_>>());
         self.compare_batches()
     }
+}
+
+fn whole(id: BatchId) -> BatchOf {
+    BatchOf { id, from: 0, limit: usize::MAX }
 }
 
 /// The id of a batch in this shard.

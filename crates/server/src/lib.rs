@@ -10,6 +10,7 @@
 pub mod artifacts;
 pub mod auth;
 mod backups;
+mod batches;
 mod bulk;
 pub mod config;
 pub mod families;

@@ -7,22 +7,30 @@ use std::time::Duration;
 use base::ShardId;
 use cluster::{Freshness, Handle};
 use futures_util::StreamExt;
+use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use queue::outbox::Dispatch;
 use queue::outcome::Outcome as Applied;
 use queue::{Answer, Query, QueueMachine};
 use tokio::sync::Notify;
 
+use crate::batches::upkeep;
 use crate::bulk::led;
 
 /// Interval between checks for a change of leadership.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Delay after operations were not accepted, for example because a shard has no leader.
-const AGAIN: Duration = Duration::from_millis(500);
+const AGAIN: Duration = Duration::from_millis(100);
 
-/// Sends all operations. `wake` signals new ones. A shard that does not answer delays only those to itself.
+/// Sends all operations, and looks after the batches that they belong to. `wake` signals new work.
 pub(crate) async fn run(node: &Handle<QueueMachine>, wake: &Notify) {
+    let news = Notify::new();
+    join(send_all(node, wake, &news), upkeep::run(node, &news)).await;
+}
+
+/// Passes each signal on to `news`. A shard that does not answer delays only the operations to itself.
+async fn send_all(node: &Handle<QueueMachine>, wake: &Notify, news: &Notify) {
     let (mut sending, mut pairs) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         for from in led(node) {
@@ -38,7 +46,7 @@ pub(crate) async fn run(node: &Handle<QueueMachine>, wake: &Notify) {
         tokio::select! {
             Some(pair) = sending.next() => drop(pairs.remove(&pair)),
             () = tokio::time::sleep(LOOK) => {}
-            () = wake.notified() => {}
+            () = wake.notified() => news.notify_one(),
         }
     }
 }

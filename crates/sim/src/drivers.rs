@@ -1,16 +1,14 @@
 //! What the leader of a shard does beside the log, as in the server: it takes the steps of bulk operations, delivers
 //! callbacks, runs schedules and starts tasks of batches. Only the log has its progress, so the next leader continues.
 //!
-//! The leader also changes schedules and batches, as clients do. After the heal it deletes all schedules. Sometimes it
+//! The leader also changes schedules, as clients do. After the heal it deletes all schedules. Sometimes it
 //! proposes a step twice, as two leaders do.
 
 use base::machine::StateMachine;
 use base::{Index, Millis, ShardId};
-use queue::batches::{AddTasks, BatchOp, NewPart, When, new_id};
 use queue::bulk::steps::Ahead;
 use queue::bulk::{BulkId, BulkKind, Operation};
 use queue::op::Create;
-use queue::outbox::Dispatch;
 use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SetSchedule};
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{Answer, Op, Outcome, Query};
@@ -53,11 +51,6 @@ impl Process {
             }
         }
         found
-    }
-
-    /// What the leader of a shard must send to others.
-    pub(crate) fn dispatches(&mut self, shard: ShardId) -> Vec<Dispatch> {
-        if let (Answer::Outbox(found), _) = self.machine(shard).query(&Query::Outbox) { found } else { Vec::new() }
     }
 }
 
@@ -178,39 +171,6 @@ impl World {
                 self.propose_op(n, shard, &Op::Schedule(ScheduleOp::Step(step)));
             }
         }
-    }
-
-    /// Sends the operations in the outbox of a shard.
-    fn run_batches(&mut self, n: usize, shard: ShardId) {
-        if self.healed.is_none() && self.rng.one_in(30) {
-            self.change_batch(n, shard);
-        }
-        for Dispatch { to, operation, confirmation } in self.process(n).dispatches(shard) {
-            self.propose(n, to, &operation, move |world, response| {
-                if matches!(response, Ok((_, Content::Applied(outcomes))) if outcomes[0] == Outcome::Done) {
-                    world.reach("dispatched");
-                    world.propose(n, shard, &confirmation, |_, _| ());
-                }
-            });
-        }
-    }
-
-    /// Creates a batch with tasks in any queues and with callback tasks, adds tasks to one, or cancels one.
-    fn change_batch(&mut self, n: usize, home: ShardId) {
-        let queues: Vec<_> = (0..9).map(|_| self.some_queue()).filter(|queue| queue.0 == "t0").take(6).collect();
-        let (what, which, key) = (self.rng.below(8), self.rng.below(30) as u8, self.rng.next_u64() as u8);
-        let (tenant, id, is_new, is_sealed) = ("t0", new_id(home, [which; 16]), what < 6, key < 128);
-        let tasks = queues.iter().enumerate().map(|(place, (_, command, shard))| NewPart {
-            name: if is_new && place == 0 { "a" } else { "" },
-            depends_on: vec!["a"; usize::from(place == 1)],
-            when: place.checked_sub(3).map(|place| When::NAMES[place].0),
-            shard: *shard,
-            task: Create::new(tenant, command, b"\"part\""),
-        });
-        let (key, body, tasks) = ([key; 16], [0; 16], tasks.collect());
-        let add = AddTasks { tenant, id, is_new, key, body, is_sealed, tasks };
-        let op = if what == 7 { BatchOp::Cancel { tenant, id } } else { BatchOp::Add(add) };
-        self.propose_op(n, home, &Op::Batch(op));
     }
 
     /// Creates, pauses, resumes or deletes a schedule of any queue.

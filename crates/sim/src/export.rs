@@ -39,6 +39,7 @@ impl World {
             incarnation: self.watch.incarnation.unwrap_or_default().0,
             drift_ppm: self.options.drift_ppm as u32,
             due_per_entry: self.options.due_per_entry as u32,
+            batch_limits: crate::batches::LIMITS.told(&mut self.names),
             policy: queue::Policy::default().told(&mut self.names),
             operations_min: self.options.operations as u32,
             healed: self.healed,

@@ -7,6 +7,7 @@
 //! [`run`] performs a run, `export` lets the judge check it, and `restores` restores a backup after it. [`record`]
 //! translates to the judge's types.
 
+pub mod batches;
 mod checkpoint;
 mod clients;
 mod clock;

@@ -61,7 +61,9 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     K09-transfer K09-behind K10 K11 K12 K13 K14 K15 K16-happened K16-not K17 K19 K20 K21 K22 K23-moved K23-held \
     K23-dead K23-changed K24 K25-redrive K25-purge-dead K25-purge K25-cancel K26-leader K26-resumed K26-skipped \
     K26-again K27 K28 K29 beats callback callback-failed dispatched lost disordered checkpoint installed torn-tail refused-damage admitted replayed \
-    redriven";
+    redriven batch-adopted batch-closed batch-result batch-woken batch-report-parked batch-repeated-late \
+    batch-expired-resident batch-expired-dormant batch-limit-Tasks batch-limit-Bytes batch-limit-TenantBatches \
+    batch-limit-TenantTasks batch-limit-TenantBytes";
 
 /// The seeds that once failed.
 const REGRESSIONS: &str = include_str!("../regressions.txt");

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 use history::record::{
-    AddTasks, Amend, Answer, Backoff, BatchCall, Begin, Body, Bound, Bulk, Call, CallbackCall, Claim, Create, Delete,
-    Digest, Due, Edit, Entry, Grant, Lease, Level, Logged, Name, NameText, NewPart, OptionValues, Options, Order,
-    Outcome as Observed, Policy, Position, Progress, Redrive, Refusal, Rejection, Report, Right, Rules, Schedule,
-    ScheduleCall, ScheduleStep, Slots, Stands, State, Stats, Step, Task, Token, Totals, Unique, View,
+    AddTasks, Amend, Answer, Backoff, BatchCall, BatchLimit, BatchLimits, Begin, Body, Bound, Bulk, Call, CallbackCall,
+    Claim, Create, Delete, Digest, Due, Edit, Entry, Grant, Lease, Level, Logged, Name, NameText, NewPart,
+    OptionValues, Options, Order, Outcome as Observed, Policy, Position, Progress, Redrive, Refusal, Rejection, Report,
+    Right, Rules, Schedule, ScheduleCall, ScheduleStep, Slots, Stands, State, Stats, Step, Task, Token, Totals, Unique,
+    View,
 };
-use queue::batches::{self, BatchOp, When, batch_id};
+use queue::batches::{self, BatchLimit as Limit, BatchOp, When, batch_id};
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
 use queue::op::{ClaimOrder, Credential, LeaseRef, Schedule as Start};
@@ -183,6 +184,7 @@ told! {
         max_attempts max_run .limits(pending in_flight consumers rate in_flight_per_key rate_per_key);
         tiers: policy.priority_tiers.clone(), backoff: policy.backoff.policy.told(names),
         backoff_base: policy.backoff.base.told(names), backoff_max: policy.backoff.max.told(names),
+        keeps_base: policy.backoff.keeps_base,
         lease_default: policy.lease.default.told(names),
         lease_min: policy.lease.min.told(names), lease_max: policy.lease.max.told(names),
         weights: policy.fairness_weights.iter().map(|(key, weight)| (key.told(names), *weight)).collect()
@@ -235,14 +237,28 @@ told! {
     };
     batches::NewPart<'_> => NewPart: |part, names| fields!(part, names => NewPart {
         depends_on when shard task;
+        bytes: part.bytes() as u64,
         name: (!part.name.is_empty()).then(|| names.of(part.name))
     });
     batches::AddTasks<'_> => AddTasks: |request, names| {
-        fields!(request, names => AddTasks { tenant id is_new key body is_sealed tasks })
+        fields!(request, names => AddTasks { tenant id is_new absent_at key body is_sealed tasks })
     };
     batches::Report => Report: |report, names| fields!(report, names => Report { id number task state });
     BatchOp<'_> => BatchCall: |op, names| {
-        same!(op, names, BatchOp => BatchCall: Add(request) Cancel { tenant id } Report(report))
+        same!(op, names, BatchOp => BatchCall: Add(request) Cancel { tenant id } Report(report) Adopt
+            Wake { id updated_at };
+            BatchOp::Expire { id, updated_at, record } => BatchCall::Expire {
+                id: id.told(names),
+                updated_at: updated_at.0,
+                has_record: !record.is_empty(),
+            })
+    };
+    usize => u64: |value, _| *value as u64;
+    batches::BatchLimits => BatchLimits: |limits, names| fields!(limits, names => BatchLimits {
+        tasks bytes tenant_batches tenant_tasks tenant_bytes idle_for dormant_bytes kept_for
+    });
+    Limit => BatchLimit: |limit, _| {
+        same!(limit, _, Limit => BatchLimit: Tasks Bytes TenantBatches TenantTasks TenantBytes)
     };
     TaskSchedule => Slots: |schedule, names| fields!(schedule, names => Slots {
         tenant command name version;
@@ -272,6 +288,7 @@ told! {
             backoff: retry.policy.told(names),
             backoff_base: retry.base.told(names),
             backoff_max: retry.max.told(names),
+            keeps_base: retry.keeps_base,
             labels: labels.concat().as_str().told(names),
             progress: options.progress.as_ref().map(|progress| progress.percent),
             unique: options.idempotency_mode.told(names),
@@ -299,8 +316,9 @@ told! {
     queue::outcome::Grant => Grant: |grant, names| fields!(grant, names => Grant { task token length });
     Reason => Rejection: |why, names| same!(why, names, Reason => Rejection:
         NotLive NotLeased NotOwner NotEnded RecordChanged IsLeased QueueFull NoCallback NoSchedule NoOperation NoBatch
-        BatchSealed UnknownDependency { place } DuplicateName { place }
+        BatchSealed BatchDormant UnknownDependency { place } DuplicateName { place }
         OperationState LeaseLost { held } KeyConflict { first } VersionMismatch { current } OperationConflict { with };
+        Reason::BatchLimit(limit) => Rejection::BatchLimit(limit.told(names)),
         other => panic!("no client of the simulator causes {other:?}"));
     Outcome => Answer: |outcome, names| same!(outcome, names, Outcome => Answer:
         Released Configured Done Extended { remaining cancel_requested } Retried { delay attempts } Finished { attempt }
@@ -325,7 +343,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
     names.shard = shard;
     same!(op, names, Op => Call:
         Create(create) Configure(settings) Begin(begin) Callback(callback) Schedule(schedule) Batch(batch)
-        Nack { lease delay reason } Complete { lease result error } Fail { lease result error }
+        Complete { lease result error } Fail { lease result error }
         Cancel { tenant task reason force } Pause { tenant command length reason } Resume { tenant command };
         Op::Claim(claim) => Call::Claim(Box::new(fields!(claim, names => Claim {
             tenant worker commands order lease;
@@ -379,7 +397,12 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             items: delivery.operations.iter().map(|item| call(names, shard, &decode(item))).collect()
         }),
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
-        Op::Retry { .. } => panic!("the workers of the simulator nack"),
+        Op::Nack { lease, delay, reason } => {
+            Call::Nack { lease: lease.told(names), delay: delay.told(names), is_exact: false, reason: reason.told(names) }
+        }
+        Op::Retry { lease, delay, reason } => {
+            Call::Nack { lease: lease.told(names), delay: Some(delay.0), is_exact: true, reason: reason.told(names) }
+        }
         Op::Subscription(_) | Op::Submit(_) => panic!("no client of the simulator subscribes or has artifacts")
     )
 }

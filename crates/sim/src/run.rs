@@ -128,6 +128,7 @@ fn waiting(world: &mut World, shard: ShardId) -> Option<u64> {
     let leader = world.leader(shard)?;
     let process = world.process(leader);
     let (running, sent) = (process.bulk_operations(shard).len() as u64, process.dispatches(shard).len() as u64);
+    let sent = sent + process.batch_duties(shard).to_wake.len() as u64;
     let due = process.callbacks(shard).iter().filter(|callback| !callback.has_failed).count() as u64;
     let (Answer::Queues(queues), _) = process.machine(shard).query(&Query::Queues) else { return Some(0) };
     let tasks = queues.iter().map(|queue| queue.depth.ready_total() + queue.depth.delayed + queue.depth.leased);

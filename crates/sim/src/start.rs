@@ -53,6 +53,7 @@ pub(crate) fn prepare(options: &Options, machine: &mut QueueMachine) {
     machine.limit_live_tasks(options.live_tasks_max);
     machine.limit_payload_memory(options.payload_memory);
     machine.limit_due(options.due_per_entry as usize);
+    machine.limit_batches(crate::batches::LIMITS);
 }
 
 fn node_config(id: u64, seed: u64, options: &Options) -> NodeConfig {

@@ -12,12 +12,24 @@ use crate::record::{
 /// A batch.
 #[derive(Clone)]
 pub(super) struct Batch {
-    tenant: Name,
-    sealed: bool,
+    pub(super) tenant: Name,
+    pub(super) sealed: bool,
     cancelled: bool,
     died: bool,
     requests: Vec<u64>,
     parts: Vec<Part>,
+    pub(super) kept: Kept,
+    pub(super) created_in: u64,
+    pub(super) updated_at: u64,
+    /// Reports that wait until the dormant batch wakes.
+    pub(super) parked: Vec<Report>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kept {
+    Resident,
+    Dormant,
+    Closed { until: u64 },
 }
 
 #[derive(Clone)]
@@ -25,6 +37,8 @@ struct Part {
     new: NewPart,
     on: Vec<usize>,
     at: Place,
+    /// The task, once its queue has reported it.
+    task: Option<Task>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -62,6 +76,51 @@ impl Mail {
 }
 
 impl Batch {
+    fn new(tenant: Name, created_in: u64) -> Batch {
+        Batch {
+            tenant,
+            sealed: false,
+            cancelled: false,
+            died: false,
+            requests: Vec::new(),
+            parts: Vec::new(),
+            kept: Kept::Resident,
+            created_in,
+            updated_at: 0,
+            parked: Vec::new(),
+        }
+    }
+
+    fn counted(&self) -> impl Iterator<Item = &Part> {
+        self.parts.iter().filter(|part| part.new.when.is_none())
+    }
+
+    pub(super) fn tasks(&self) -> u64 {
+        self.counted().count() as u64
+    }
+
+    pub(super) fn parts(&self) -> u64 {
+        self.parts.len() as u64
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.parts.iter().filter(|part| part.at == Place::Waiting).map(|part| part.new.bytes).sum()
+    }
+
+    pub(super) fn has_waiting_task(&self) -> bool {
+        self.counted().any(|part| part.at == Place::Waiting)
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        self.parts.iter().all(|part| part.at != Place::Started)
+            && !self.counted().any(|part| matches!(part.at, Place::Live(_)))
+    }
+
+    pub(super) fn is_final(&self) -> bool {
+        let is_done = |part: &Part| part.at == Place::Ended(State::Completed) || part.task.is_none();
+        self.sealed && self.is_quiet() && !self.has_waiting_task() && self.counted().all(is_done)
+    }
+
     fn is_over(&self, on: usize) -> bool {
         self.parts[on].at == Place::Ended(State::Completed)
     }
@@ -77,7 +136,7 @@ impl Batch {
             let on: Option<Vec<usize>> = new.depends_on.iter().map(|name| self.find(*name)).collect();
             let is_taken = new.name.is_some_and(|name| self.find(name).is_some());
             match on {
-                Some(on) if !is_taken => self.parts.push(Part { new: new.clone(), on, at: Place::Waiting }),
+                Some(on) if !is_taken => self.parts.push(Part { new: new.clone(), on, at: Place::Waiting, task: None }),
                 on => {
                     self.parts.truncate(known);
                     let unknown = Rejection::UnknownDependency { place };
@@ -89,7 +148,7 @@ impl Batch {
     }
 
     /// Starts all tasks that can start, and then the callback tasks. Returns their numbers.
-    fn start(&mut self) -> Vec<usize> {
+    fn start(&mut self, has_adopted: bool) -> Vec<usize> {
         let mut started = Vec::new();
         for calls_back in [false, true] {
             for number in 0..self.parts.len() {
@@ -99,6 +158,7 @@ impl Batch {
                 let is_due = match part.new.when {
                     None => part.on.iter().all(|on| self.is_over(*on)),
                     Some(0) => self.sealed && !tasks().any(runs),
+                    Some(1) if self.cancelled && has_adopted => false,
                     Some(1) => self.sealed && tasks().all(|part| part.at == Place::Ended(State::Completed)),
                     Some(_) => self.died,
                 };
@@ -154,43 +214,55 @@ impl Model {
         match call {
             BatchCall::Add(request) => self.add_tasks(request)?,
             BatchCall::Cancel { tenant, id } => {
-                let known = self.batches.get_mut(id).filter(|batch| batch.tenant == *tenant);
-                let batch = known.ok_or(Rejection::NoBatch)?;
-                if !std::mem::replace(&mut batch.cancelled, true) {
-                    batch.sealed = true;
-                    let mut live = Vec::new();
-                    for part in batch.parts.iter_mut().filter(|part| part.new.when.is_none()) {
-                        match part.at {
-                            Place::Waiting => part.at = Place::Ended(State::Cancelled),
-                            Place::Live(task) => live.push(task),
-                            Place::Started | Place::Ended(_) => {}
-                        }
-                    }
-                    live.into_iter().for_each(|task| self.cancel_part(*tenant, task));
-                    self.start_parts(*id);
+                if !self.resident(*tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled {
+                    self.cancel_batch(*id);
                 }
             }
             BatchCall::Report(report) => self.hear(report),
+            BatchCall::Adopt => self.adopt(),
+            BatchCall::Wake { id, updated_at } => self.wake_batch(*id, *updated_at)?,
+            BatchCall::Expire { id, updated_at, has_record } => self.expire_batch(*id, *updated_at, *has_record)?,
         }
         Ok(Answer::Done)
     }
 
+    /// Returns a batch that a request can change. `None`: it is closed or does not exist.
+    fn resident(&self, tenant: Name, id: u64) -> Result<Option<&Batch>, Rejection> {
+        match self.batches.get(&id) {
+            Some(batch) if batch.kept == Kept::Dormant => Err(Rejection::BatchDormant),
+            Some(batch) if batch.kept == Kept::Resident && batch.tenant != tenant => Err(Rejection::NoBatch),
+            found => Ok(found.filter(|batch| batch.kept == Kept::Resident)),
+        }
+    }
+
+    pub(super) fn cancel_batch(&mut self, id: u64) {
+        let batch = self.batches.get_mut(&id).expect("the batch exists");
+        (batch.sealed, batch.cancelled) = (true, true);
+        let (tenant, mut live) = (batch.tenant, Vec::new());
+        for part in batch.parts.iter_mut().filter(|part| part.new.when.is_none()) {
+            match part.at {
+                Place::Waiting => part.at = Place::Ended(State::Cancelled),
+                Place::Live(task) => live.push(task),
+                Place::Started | Place::Ended(_) => {}
+            }
+        }
+        live.into_iter().for_each(|task| self.cancel_part(tenant, task));
+        self.start_parts(id);
+    }
+
     fn add_tasks(&mut self, request: &AddTasks) -> Result<(), Rejection> {
-        let known = self.batches.get(&request.id);
-        if known.map_or(!request.is_new, |batch| batch.tenant != request.tenant) {
-            return Err(Rejection::NoBatch);
+        let known = self.resident(request.tenant, request.id)?;
+        match known {
+            None if !request.is_new => return Err(Rejection::NoBatch),
+            None => self.check_absent(request)?,
+            Some(batch) if batch.requests.contains(&request.key) || request.is_new => return Ok(()),
+            Some(batch) if batch.sealed && request.is_sealed && request.tasks.is_empty() => return Ok(()),
+            Some(batch) if batch.sealed => return Err(Rejection::BatchSealed),
+            Some(_) => {}
         }
-        let (tenant, requests, parts) = (request.tenant, Vec::new(), Vec::new());
-        let new = Batch { tenant, sealed: false, cancelled: false, died: false, requests, parts };
-        let mut batch = known.cloned().unwrap_or(new);
-        if batch.requests.contains(&request.key) || (request.is_new && known.is_some()) {
-            return Ok(());
-        }
-        if batch.sealed {
-            let seals = request.is_sealed && request.tasks.is_empty();
-            return if seals { Ok(()) } else { Err(Rejection::BatchSealed) };
-        }
+        let mut batch = known.cloned().unwrap_or_else(|| Batch::new(request.tenant, self.index));
         batch.add(&request.tasks)?;
+        self.check_batch_limits(known, &batch)?;
         batch.requests.push(request.key);
         batch.sealed = request.is_sealed;
         self.batches.insert(request.id, batch);
@@ -198,15 +270,17 @@ impl Model {
         Ok(())
     }
 
-    /// Sends the creations of all tasks that can start.
+    /// Ends a change of a batch: sends the creations of all tasks that can start, and closes a final batch.
     fn start_parts(&mut self, id: u64) {
         let Some(batch) = self.batches.get_mut(&id) else { return };
-        for number in batch.start() {
+        batch.updated_at = self.schedule;
+        for number in batch.start(self.has_adopted) {
             let new = &batch.parts[number].new;
             let options = OptionValues { part: Some((id, number as u32)), ..new.task.options.values() };
             let create = Create { options: Options::of(options), ..new.task.clone() };
             self.mail.send(new.shard, Call::Create(create));
         }
+        self.close_if_final(id);
     }
 
     fn cancel_part(&mut self, tenant: Name, task: Task) {
@@ -215,12 +289,23 @@ impl Model {
     }
 
     /// A batch learns about a change of one of its tasks.
-    fn hear(&mut self, report: &Report) {
+    pub(super) fn hear(&mut self, report: &Report) {
         let Some(batch) = self.batches.get_mut(&report.id) else { return };
+        match batch.kept {
+            Kept::Resident => {}
+            Kept::Dormant => return batch.parked.push(*report),
+            Kept::Closed { .. } => return,
+        }
         let (cancelled, tenant) = (batch.cancelled, batch.tenant);
-        let part = &mut batch.parts[report.number as usize];
+        let Some(part) = batch.parts.get_mut(report.number as usize) else { return };
         let counts = part.new.when.is_none();
         let is_new = part.at == Place::Started;
+        let is_known = part.task.is_some() && part.task == report.task && part.at != Place::Ended(State::Completed);
+        // The report is about an expired batch that had the same id.
+        if self.has_adopted && !is_new && !is_known {
+            return;
+        }
+        part.task = report.task;
         part.at = match (report.task, report.state) {
             (Some(task), None) => Place::Live(task),
             (_, state) => Place::Ended(state.unwrap_or(State::Failed)),

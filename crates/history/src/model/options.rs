@@ -68,8 +68,15 @@ impl Model {
         Policy {
             backoff: own.backoff.unwrap_or(general.backoff),
             backoff_base: own.backoff_base.unwrap_or(general.backoff_base),
-            backoff_max: own.backoff_max.unwrap_or(general.backoff_max),
+            backoff_max: own.backoff_max.unwrap_or(general.inherited_max(own.backoff_base, own.keeps_base)),
             ..general
         }
+    }
+}
+
+impl Policy {
+    /// Returns the maximum delay of a backoff that names none. `base`: the base that it names.
+    pub(super) fn inherited_max(&self, base: Option<u64>, keeps_base: bool) -> u64 {
+        if keeps_base { self.backoff_max.max(base.unwrap_or(self.backoff_base)) } else { self.backoff_max }
     }
 }

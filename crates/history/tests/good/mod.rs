@@ -41,6 +41,7 @@ fn run() -> Run {
         incarnation: 0x1234_5678_9abc,
         drift_ppm: DRIFT_PPM,
         due_per_entry: 3,
+        batch_limits: history::record::BatchLimits::default(),
         policy: policy(),
         operations_min: 10,
         healed: None,
@@ -418,7 +419,10 @@ impl World<'_> {
         let (call, closes) = match self.rng.below(if self.draining { 6 } else { 12 }) {
             0..6 => (Call::Complete { lease, result: text, error: Digest::EMPTY }, true),
             6 => (Call::Fail { lease, result: self.chance(50).then_some(text), error: text }, true),
-            7 | 8 => (Call::Nack { lease, delay: self.chance(50).then(|| self.rng.below(40)), reason: text }, true),
+            7 | 8 => (
+                Call::Nack { lease, delay: self.chance(50).then(|| self.rng.below(40)), is_exact: false, reason: text },
+                true,
+            ),
             9 => (Call::Release { lease, delay: 0 }, true),
             _ => (Call::Extend { lease, length: self.chance(60).then(|| self.rng.below(200)), progress: None }, false),
         };

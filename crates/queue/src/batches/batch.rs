@@ -4,17 +4,27 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{ScheduleTime, ShardId};
+use base::{Index, ScheduleTime, ShardId};
 
+use crate::batches::limits::{REQUESTS_MAX, Usage};
 use crate::batches::{
-    AddTasks, BatchId, BatchOf, BatchView, CANCELLED, Counts, NewPart, PartView, REQUESTS_MAX, RESULTS_BYTES_MAX,
-    Report, When, batch_text,
+    AddTasks, BatchId, BatchOf, BatchView, CANCELLED, Counts, NewPart, PartView, RESULTS_BYTES_MAX, Report, When,
+    batch_text,
 };
 use crate::codec;
 use crate::id::TaskId;
 use crate::op::{Create, Op};
-use crate::options::{BatchPart, Dependency, TaskOptions};
+use crate::options::{BatchPart, Dependency, StoredResult, TaskOptions};
 use crate::outcome::{Rejection, State};
+
+/// The rules that a shard follows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Edition {
+    /// Those of version 0.3: see [`super::legacy`]. A cancelled batch can also succeed, and results are copied.
+    #[default]
+    Legacy,
+    Current,
+}
 
 /// A task of a batch, or a callback task.
 pub(super) struct Part {
@@ -38,8 +48,15 @@ pub(super) enum Stage {
     Ended {
         task: Option<TaskId>,
         state: State,
-        result: Option<Arc<[u8]>>,
+        result: Option<Held>,
     },
+}
+
+/// A result that a batch holds for other tasks.
+pub(super) enum Held {
+    /// In memory, under [`Edition::Legacy`].
+    Inline(Arc<[u8]>),
+    Stored(StoredResult),
 }
 
 /// Sums over the parts of a batch.
@@ -49,7 +66,11 @@ pub(super) struct Sums {
     pub(super) active: usize,
     /// Tasks that have not completed.
     pub(super) unfinished: usize,
-    /// The size of the stored tasks and results.
+    /// Tasks that have not started.
+    pub(super) waiting: usize,
+    /// Tasks and callback tasks in [`Stage::Started`].
+    pub(super) starting: usize,
+    /// The size of the waiting tasks, and of the results in memory.
     pub(super) bytes: usize,
 }
 
@@ -58,6 +79,8 @@ impl Sums {
         Sums {
             active: with(self.active, other.active),
             unfinished: with(self.unfinished, other.unfinished),
+            waiting: with(self.waiting, other.waiting),
+            starting: with(self.starting, other.starting),
             bytes: with(self.bytes, other.bytes),
         }
     }
@@ -76,18 +99,22 @@ impl Part {
         }
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        match &self.stage {
+            Stage::Waiting(bytes) | Stage::Ended { result: Some(Held::Inline(bytes)), .. } => bytes.len(),
+            _ => 0,
+        }
+    }
+
     /// Returns what the part adds to the sums of its batch.
     fn sums(&self) -> Sums {
         let counts = self.when.is_none();
-        let bytes = match &self.stage {
-            Stage::Waiting(task) => task.len(),
-            Stage::Ended { result: Some(result), .. } => result.len(),
-            _ => 0,
-        };
         Sums {
             active: usize::from(counts && matches!(self.stage, Stage::Started | Stage::Live(_))),
             unfinished: usize::from(counts && !self.has_completed()),
-            bytes,
+            waiting: usize::from(counts && matches!(self.stage, Stage::Waiting(_))),
+            starting: usize::from(matches!(self.stage, Stage::Started)),
+            bytes: self.bytes(),
         }
     }
 }
@@ -103,6 +130,8 @@ pub(super) struct Batch {
     pub(super) requests: VecDeque<([u8; 16], [u8; 16])>,
     pub(super) created_at: ScheduleTime,
     pub(super) updated_at: ScheduleTime,
+    /// The entry that created it, or that adopted it. 0 under [`Edition::Legacy`].
+    pub(super) created_in: Index,
     parts: Vec<Part>,
     // The following fields result from the parts.
     names: BTreeMap<Arc<str>, u32>,
@@ -128,6 +157,7 @@ impl Batch {
             requests: VecDeque::new(),
             created_at: now,
             updated_at: now,
+            created_in: Index(0),
             parts: Vec::new(),
             names: BTreeMap::new(),
             dependents: BTreeMap::new(),
@@ -142,9 +172,76 @@ impl Batch {
         &self.parts
     }
 
-    /// Whether only a redrive can change the batch.
+    /// Returns the number of tasks, without callback tasks.
+    pub(super) fn tasks(&self) -> usize {
+        self.parts.len() - self.callbacks.len()
+    }
+
+    pub(super) fn usage(&self) -> Usage {
+        Usage { batches: 1, running: usize::from(!self.has_ended()), tasks: self.parts.len(), bytes: self.sums.bytes }
+    }
+
+    /// Whether the batch is sealed and none of its tasks runs. A redrive can still start waiting tasks.
     pub(super) fn has_ended(&self) -> bool {
         self.is_sealed && self.sums.active == 0
+    }
+
+    /// Whether the batch changes only through a request or a redrive.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.sums.active == 0 && self.sums.starting == 0
+    }
+
+    /// Whether nothing can change the batch any more: no task waits, and none can be redriven.
+    pub(super) fn is_final(&self) -> bool {
+        let can_return = |part: &Part| part.when.is_none() && part.task().is_some() && !part.has_completed();
+        self.is_sealed && self.is_quiet() && self.sums.waiting == 0 && !self.parts.iter().any(can_return)
+    }
+
+    /// Returns whether a request has taken effect before.
+    ///
+    /// # Errors
+    /// Another request has its key, or it is new and the batch is sealed.
+    pub(super) fn is_repeat(&self, request: &AddTasks<'_>) -> Result<bool, Rejection> {
+        match self.requests.iter().find(|(key, _)| *key == request.key) {
+            Some((_, body)) if *body == request.body => Ok(true),
+            Some(_) => Err(Rejection::BatchConflict),
+            // The batch no longer remembers the request that created it.
+            None if request.is_new => Ok(true),
+            None if self.is_sealed && request.is_sealed && request.tasks.is_empty() => Ok(true),
+            None if self.is_sealed => Err(Rejection::BatchSealed),
+            None => Ok(false),
+        }
+    }
+
+    /// Whether a report is about a task of this batch. It can be about an expired batch that had the same id.
+    pub(super) fn expects(&self, report: &Report) -> bool {
+        self.parts.get(report.number as usize).is_some_and(|part| match part.stage {
+            Stage::Started => true,
+            _ => part.task().is_some() && part.task() == report.task && !part.has_completed(),
+        })
+    }
+
+    /// Whether a task depends on task `number`, or can be added and depend on it.
+    pub(super) fn needs_result(&self, number: u32) -> bool {
+        self.dependents.contains_key(&number) || !(self.is_sealed || self.parts[number as usize].name.is_empty())
+    }
+
+    pub(super) fn stored_results(&self) -> impl Iterator<Item = StoredResult> {
+        self.parts.iter().filter_map(|part| match part.stage {
+            Stage::Ended { result: Some(Held::Stored(stored)), .. } => Some(stored),
+            _ => None,
+        })
+    }
+
+    /// Moves the results out of memory. `store` receives those that are needed, with the numbers of their tasks.
+    pub(super) fn store_results(&mut self, mut store: impl FnMut(u32, &[u8]) -> StoredResult) {
+        for number in 0..self.parts.len() as u32 {
+            if let Stage::Ended { task, state, result: Some(Held::Inline(result)) } = &self.parts[number as usize].stage
+            {
+                let result = self.needs_result(number).then(|| Held::Stored(store(number, result)));
+                self.enter(number, Stage::Ended { task: *task, state: *state, result });
+            }
+        }
     }
 
     /// Adds a part, from a checkpoint or a new one.
@@ -185,7 +282,7 @@ impl Batch {
     }
 
     /// Adds the parts of a request, and starts those that can start.
-    pub(super) fn add(&mut self, request: &AddTasks<'_>, parts: Vec<Part>) {
+    pub(super) fn add(&mut self, request: &AddTasks<'_>, parts: Vec<Part>, edition: Edition) {
         self.requests.truncate(REQUESTS_MAX - 1);
         self.requests.push_front((request.key, request.body));
         self.is_sealed = request.is_sealed;
@@ -193,13 +290,13 @@ impl Batch {
         parts.into_iter().for_each(|part| self.push(part));
         for number in first..self.parts.len() as u32 {
             self.changed.insert(number);
-            self.start_if_due(number);
+            self.start_if_due(number, edition);
         }
-        self.call_back();
+        self.call_back(edition);
     }
 
     /// Cancels the batch. Tasks that have started are cancelled in their queues, the others do not start.
-    pub(super) fn cancel(&mut self) {
+    pub(super) fn cancel(&mut self, edition: Edition) {
         (self.is_sealed, self.is_cancelled) = (true, true);
         for number in 0..self.parts.len() as u32 {
             let part = &self.parts[number as usize];
@@ -213,7 +310,7 @@ impl Batch {
                 Stage::Started | Stage::Ended { .. } => {}
             }
         }
-        self.call_back();
+        self.call_back(edition);
     }
 
     fn cancel_task(&mut self, task: TaskId) {
@@ -221,9 +318,8 @@ impl Batch {
         self.operations.push((task.shard, encoded(&cancel)));
     }
 
-    /// Learns about a change of a task. Starts the tasks that have waited for it, and the callback tasks that are due. `has_room`: the shard
-    /// can store the result.
-    pub(super) fn learn(&mut self, report: &Report, has_room: bool) {
+    /// Learns about a change of a task. Starts the tasks that have waited for it, and the callback tasks that are due.
+    pub(super) fn learn(&mut self, report: &Report, result: Option<Held>, edition: Edition) {
         let number = report.number;
         let Some(part) = self.parts.get(number as usize) else { return };
         let is_new = matches!(part.stage, Stage::Started);
@@ -235,22 +331,19 @@ impl Batch {
                     self.cancel_task(task);
                 }
             }
-            (task, state) => {
-                let (state, result) = (state.unwrap_or(State::Failed), report.result.clone().filter(|_| has_room));
-                self.enter(number, Stage::Ended { task, state, result });
-            }
+            (task, state) => self.enter(number, Stage::Ended { task, state: state.unwrap_or(State::Failed), result }),
         }
         if self.parts[number as usize].has_completed() {
             for dependent in self.dependents.get(&number).cloned().unwrap_or_default() {
-                self.start_if_due(dependent);
+                self.start_if_due(dependent, edition);
             }
         }
-        self.call_back();
+        self.call_back(edition);
     }
 
-    fn call_back(&mut self) {
+    fn call_back(&mut self, edition: Edition) {
         for number in self.callbacks.clone() {
-            self.start_if_due(number);
+            self.start_if_due(number, edition);
         }
     }
 
@@ -264,41 +357,54 @@ impl Batch {
     }
 
     /// Whether nothing keeps a waiting part from its start.
-    fn is_due(&self, part: &Part) -> bool {
+    fn is_due(&self, part: &Part, edition: Edition) -> bool {
         match part.when {
             None => part.depends_on.iter().all(|on| self.parts[*on as usize].has_completed()),
             Some(When::Ended) => self.is_sealed && self.sums.active == 0,
+            Some(When::Succeeded) if self.is_cancelled && edition == Edition::Current => false,
             Some(When::Succeeded) => self.is_sealed && self.sums.unfinished == 0,
             Some(When::Died) => self.has_died,
         }
     }
 
-    fn start_if_due(&mut self, number: u32) {
+    fn start_if_due(&mut self, number: u32, edition: Edition) {
         let part = &self.parts[number as usize];
         if let Stage::Waiting(task) = &part.stage
-            && self.is_due(part)
+            && self.is_due(part, edition)
         {
-            let creation = encoded(&Op::Create(self.creation(number, task)));
+            let creation = encoded(&Op::Create(self.creation(number, task, edition)));
             self.operations.push((part.shard, creation));
             self.enter(number, Stage::Started);
         }
     }
 
-    /// Returns the creation of a part with its place in the batch, and with the results of the tasks on which it depends.
-    fn creation<'a>(&self, number: u32, task: &'a [u8]) -> Create<'a> {
+    /// Returns the creation of a part, with its place in the batch and with the tasks on which it depends.
+    fn creation<'a>(&self, number: u32, task: &'a [u8], edition: Edition) -> Create<'a> {
         let part = &self.parts[number as usize];
         let mut left = RESULTS_BYTES_MAX;
         let dependency = |on: &u32| {
             let on = &self.parts[*on as usize];
-            let result = if let Stage::Ended { result: Some(result), .. } = &on.stage { Some(&**result) } else { None };
-            let result = result.filter(|result| result.len() <= left).and_then(|result| str::from_utf8(result).ok());
-            left -= result.map_or(0, str::len);
             let task_id = on.task().map(|task| task.to_string()).unwrap_or_default().into();
-            Dependency { name: (*on.name).into(), task_id, result: result.map(Into::into) }
+            let mut dependency = Dependency { name: (*on.name).into(), task_id, ..Dependency::default() };
+            match &on.stage {
+                Stage::Ended { result: Some(Held::Inline(result)), .. } if result.len() <= left => {
+                    dependency.result = str::from_utf8(result).ok().map(Into::into);
+                }
+                Stage::Ended { result: Some(Held::Stored(stored)), .. } if stored.bytes as usize <= left => {
+                    dependency.stored = Some(*stored);
+                }
+                _ => {}
+            }
+            left -= dependency.result_bytes();
+            dependency
         };
-        let depends_on = part.depends_on.iter().map(dependency).collect();
-        let (id, has_name) = (batch_text(&self.id).into(), !part.name.is_empty());
-        let batch = Some(Box::new(BatchPart { id, number, has_name, depends_on }));
+        let batch = Some(Box::new(BatchPart {
+            id: batch_text(&self.id).into(),
+            number,
+            has_name: edition == Edition::Legacy && !part.name.is_empty(),
+            reports_result: edition == Edition::Current && self.needs_result(number),
+            depends_on: part.depends_on.iter().map(dependency).collect(),
+        }));
         let create = creation(task).expect("it was encoded here");
         let options = create.options.as_deref().cloned().unwrap_or_default();
         Create { options: TaskOptions { batch, ..options }.stored(), ..create }
@@ -336,9 +442,12 @@ impl Batch {
         };
         BatchView {
             id: self.id,
+            tenant: self.tenant.clone(),
             is_sealed: self.is_sealed,
             is_cancelled: self.is_cancelled,
             counts,
+            starting: self.sums.starting,
+            shards: self.parts.iter().map(|part| part.shard).collect(),
             called: called.filter_map(|part| Some((part.when?, part.task()))).collect(),
             tasks: tasks.take(of.limit).map(task).collect(),
             created_at: self.created_at,
@@ -347,7 +456,7 @@ impl Batch {
     }
 }
 
-fn encoded(op: &Op<'_>) -> Arc<[u8]> {
+pub(super) fn encoded(op: &Op<'_>) -> Arc<[u8]> {
     let mut bytes = Vec::new();
     codec::encode(op, &mut bytes);
     bytes.into()

@@ -6,48 +6,39 @@
 //!
 //! A task depends only on tasks before it, so that no cycle is possible.
 //!
-//! Reading order: `batch` (the rules), `store` (the batches of a shard), `encoding`.
+//! | a batch is | while | it is stored |
+//! |---|---|---|
+//! | resident | one of its tasks runs, and for a short time after | in memory, within the limits of its tenant |
+//! | dormant | it is idle, but open or with a task that can be redriven | in the checkpoint; an entry wakes it |
+//! | closed | nothing can change it any more | in the checkpoint, until its time is over |
+//!
+//! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
+//! returns such a task.
+//!
+//! Reading order: `batch` (the rules of one batch), `store` (the operations), `resident`, `archive`, `record`, `limits`,
+//! `encoding`, `legacy`.
 
+mod archive;
 mod batch;
 mod encoding;
+mod legacy;
+mod limits;
+pub mod record;
+mod resident;
 mod store;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::{Millis, ScheduleTime, ShardId};
+use base::{Index, ScheduleTime, ShardId};
 
 use crate::id::TaskId;
-use crate::op::Create;
+use crate::op::{Create, Op};
 use crate::outcome::State;
 
+pub use self::limits::{BatchLimit, BatchLimits, DEPENDENCIES_MAX, RESULTS_BYTES_MAX, TASKS_MAX};
+pub use self::record::Located;
 pub(crate) use self::store::Batches;
-
-/// Maximum number of batches that a shard stores. Beyond it, the shard forgets those that have ended first.
-pub const BATCHES_MAX: usize = 20_000;
-
-/// Maximum number of batches of a tenant in a shard that have not ended.
-pub const OF_TENANT_MAX: usize = 5_000;
-
-/// Maximum number of tasks in a batch.
-pub const TASKS_MAX: usize = 10_000;
-
-/// Maximum number of tasks in the batches of a shard.
-pub const TASKS_OF_SHARD_MAX: usize = 500_000;
-
-/// Maximum size of the tasks that a shard stores until they start, and of the results that it stores for them, in bytes.
-pub const BYTES_MAX: usize = 64 << 20;
-
-/// Maximum number of tasks on which a task depends.
-pub const DEPENDENCIES_MAX: usize = 32;
-
-/// Maximum size of the results that a task receives from those before it, in bytes. Further results are left out.
-pub const RESULTS_BYTES_MAX: usize = 64 << 10;
-
-/// Number of requests that a batch remembers, so that a repeated one has no effect.
-const REQUESTS_MAX: usize = 100;
-
-/// Time after its last change for which a batch is kept, if none of its tasks runs.
-pub const KEPT: Millis = Millis(7 * 24 * 3_600_000);
 
 /// The reason of a task that was cancelled with its batch.
 pub const CANCELLED: &str = "BATCH_CANCELLED";
@@ -115,6 +106,26 @@ pub enum BatchOp<'a> {
     },
     /// Tells a batch about a change of one of its tasks.
     Report(Report),
+    /// Replaces the rules of version 0.3 by the current ones, for good. Proposed when no member has that version.
+    Adopt,
+    /// Returns a dormant batch to memory.
+    Wake {
+        /// The batch.
+        id: BatchId,
+        /// Its last change, which identifies the record.
+        updated_at: ScheduleTime,
+        /// The batch, from [`record::StoredBatch::record`].
+        record: &'a [u8],
+    },
+    /// Ends a batch that has been idle for [`BatchLimits::kept_for`], and of whose tasks none can be redriven any more.
+    Expire {
+        /// The batch.
+        id: BatchId,
+        /// Its last change, as the leader has read it.
+        updated_at: ScheduleTime,
+        /// As in [`BatchOp::Wake`]. Empty for a resident batch.
+        record: &'a [u8],
+    },
 }
 
 /// New tasks of a batch. If the request is repeated, it has no further effect.
@@ -126,6 +137,9 @@ pub struct AddTasks<'a> {
     pub id: BatchId,
     /// Creates the batch.
     pub is_new: bool,
+    /// For a new batch, an entry at which no closed batch had this id. The state machine cannot see closed batches, so it
+    /// refuses the request if one may have been created since. 0 under the rules of version 0.3.
+    pub absent_at: Index,
     /// Identifies the request.
     pub key: [u8; 16],
     /// Digest of the request.
@@ -149,6 +163,13 @@ pub struct NewPart<'a> {
     pub shard: ShardId,
     /// The task.
     pub task: Create<'a>,
+}
+
+impl NewPart<'_> {
+    /// Returns the size with which the task counts towards the limits while it waits.
+    pub fn bytes(&self) -> usize {
+        batch::encoded(&Op::Create(self.task.clone())).len()
+    }
 }
 
 /// A change of a task of a batch.
@@ -188,12 +209,18 @@ pub struct Counts {
 pub struct BatchView {
     /// The id.
     pub id: BatchId,
+    /// The tenant.
+    pub tenant: Arc<str>,
     /// Whether tasks can no longer be added.
     pub is_sealed: bool,
     /// Whether it was cancelled.
     pub is_cancelled: bool,
     /// The number of tasks by state, without callback tasks.
     pub counts: Counts,
+    /// The number of tasks and callback tasks whose creation their queues have not reported yet.
+    pub starting: usize,
+    /// The shards of the queues of its tasks.
+    pub shards: BTreeSet<ShardId>,
     /// The callback tasks that have started, with their ids if they are known.
     pub called: Vec<(When, Option<TaskId>)>,
     /// Some of the tasks.
@@ -222,12 +249,34 @@ pub struct PartView {
 /// Selects a batch and some of its tasks.
 #[derive(Clone, Debug)]
 pub struct BatchOf {
-    /// The tenant.
-    pub tenant: Arc<str>,
     /// The batch.
     pub id: BatchId,
     /// The first task.
     pub from: u32,
     /// Maximum number of tasks.
     pub limit: usize,
+}
+
+/// What the leader of a shard must do for its batches.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BatchDuties {
+    /// Whether the shard still needs [`BatchOp::Adopt`].
+    pub is_legacy: bool,
+    /// The number of batches in memory.
+    pub resident: usize,
+    /// Some of the dormant batches for which reports wait.
+    pub to_wake: Vec<BatchId>,
+    /// The last entry.
+    pub applied: Index,
+    /// Its schedule clock.
+    pub now: ScheduleTime,
+}
+
+/// Batches that have been idle for [`BatchLimits::kept_for`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct IdlePage {
+    /// Their ids, ascending.
+    pub found: Vec<BatchId>,
+    /// The id after which the next page begins. `None` after the last page.
+    pub next: Option<BatchId>,
 }

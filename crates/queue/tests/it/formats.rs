@@ -10,13 +10,15 @@ use base::machine::StateMachine;
 use base::rows::RowSource;
 use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::artifacts::{Artifact, Submit};
-use queue::batches::{AddTasks, BatchOp, NewPart, Report, When, new_id};
+use queue::batches::{AddTasks, BatchLimit, BatchOp, NewPart, Report, When, new_id};
 use queue::bulk::{BulkKind, BulkState};
 use queue::op::{
     Amend, Begin, Claim, ClaimOrder, Create, Credential, Delete, Discard, Edit, IdempotencyKey, LeaseRef, Redrive,
     Schedule, SetPolicy, Step,
 };
-use queue::options::{BatchPart, Dependency, IdempotencyMode, PayloadEncoding, Progress, Scheduled, TaskOptions};
+use queue::options::{
+    BatchPart, Dependency, IdempotencyMode, PayloadEncoding, Progress, Scheduled, StoredResult, TaskOptions,
+};
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Created, Grant};
 use queue::queue_policy::{
@@ -99,9 +101,18 @@ fn rare_options() -> Option<Arc<TaskOptions>> {
 
 /// Returns the options of a task in a batch.
 fn batch_options() -> Option<Arc<TaskOptions>> {
-    let on = Dependency { name: "a".into(), task_id: "b".into(), result: Some("{}".into()) };
+    let on = Dependency { name: "a".into(), task_id: "b".into(), result: Some("{}".into()), ..Dependency::default() };
     let id = "bat-07070707070707070707070707070707".into();
-    let part = BatchPart { id, number: 3, has_name: true, depends_on: vec![on] };
+    let part = BatchPart { id, number: 3, has_name: true, reports_result: false, depends_on: vec![on] };
+    TaskOptions { batch: Some(Box::new(part)), ..TaskOptions::default() }.stored()
+}
+
+/// Returns the options of a task whose batch stores its input.
+fn stored_input_options() -> Option<Arc<TaskOptions>> {
+    let stored = Some(StoredResult { key: 300, number: 1, bytes: 2 });
+    let on = Dependency { name: "a".into(), task_id: "b".into(), stored, ..Dependency::default() };
+    let id = "bat-07070707070707070707070707070707".into();
+    let part = BatchPart { id, number: 3, has_name: false, reports_result: true, depends_on: vec![on] };
     TaskOptions { batch: Some(Box::new(part)), ..TaskOptions::default() }.stored()
 }
 
@@ -118,6 +129,7 @@ fn add_tasks() -> AddTasks<'static> {
         tenant: "acme",
         id: new_id(ShardId(0), [7; 16]),
         is_new: true,
+        absent_at: Index(0),
         key: [8; 16],
         body: [9; 16],
         is_sealed: false,
@@ -133,7 +145,12 @@ fn queue_policy() -> QueuePolicy {
         max_attempts: Some(3),
         dead_letter_topic: "letters".into(),
         retention: OwnRetention { all: some(1), completed: some(2), failed: some(3), dead: some(4) },
-        backoff: OwnBackoff { policy: Some(BackoffPolicy::ExpFullJitter), base: some(5), max: some(6), keeps_base: false },
+        backoff: OwnBackoff {
+            policy: Some(BackoffPolicy::ExpFullJitter),
+            base: some(5),
+            max: some(6),
+            keeps_base: false,
+        },
         lease: OwnLease { default: some(7), min: some(8), max: some(9) },
         max_run: some(10),
         idempotency_window: some(11),
@@ -155,7 +172,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
     match op {
         Op::Callback(op) => !matches!(op, CallbackOp::Resend(_)),
         Op::Schedule(op) => matches!(op, ScheduleOp::Step(_)),
-        Op::Batch(op) => matches!(op, BatchOp::Report(_)),
+        Op::Batch(op) => !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. }),
         _ => matches!(op, Op::Configure(_) | Op::Outbox(_)),
     }
 }
@@ -351,6 +368,12 @@ fn operations() {
             operations: vec![b"one", b"two"],
         })),
         Op::Outbox(OutboxOp::Confirm { by: ShardId(2), last: 300 }),
+        Op::Create(Create { options: stored_input_options(), ..mail() }),
+        Op::Batch(BatchOp::Add(AddTasks { absent_at: Index(300), ..add_tasks() })),
+        Op::Batch(BatchOp::Adopt),
+        Op::Batch(BatchOp::Wake { id: [7; 16], updated_at: ScheduleTime(300), record: b"record" }),
+        Op::Batch(BatchOp::Expire { id: [7; 16], updated_at: ScheduleTime(300), record: b"" }),
+        Op::Retry { lease: lease(Credential::Token(token)), delay: Millis(300), reason: "busy" },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -479,6 +502,8 @@ fn outcomes() -> Vec<Outcome> {
         .chain(rejections.map(Outcome::Rejected))
         .chain(later)
         .chain(later_rejections.map(Outcome::Rejected))
+        .chain(BatchLimit::ALL.map(|limit| Outcome::Rejected(Rejection::BatchLimit(limit))))
+        .chain([Outcome::Rejected(Rejection::BatchDormant)])
         .collect()
 }
 
@@ -587,10 +612,39 @@ fn checkpoint() {
     shard.apply(&Op::Schedule(ScheduleOp::Set(Box::new(set))));
     shard.apply(&Op::Batch(BatchOp::Add(add_tasks())));
     shard.save(usize::MAX, |_| ());
+    let mut found = printed(&shard, |_| true);
+    for view in QueueMachine::schema().views {
+        writeln!(found, "{}: {}", view.name, view.select).expect("a string takes all");
+    }
+    compare("checkpoint.txt", &found);
+}
 
-    let schema = QueueMachine::schema();
+/// Goal: the rows of resident, dormant and closed batches, of a result and of a waiting report keep their bytes.
+#[test]
+fn the_rows_of_stored_batches_are_those_on_record() {
+    let mut shard = Shard::new(1_767_225_600_000);
+    let id = |number| new_id(ShardId(0), [number; 16]);
+    let task = Some(TaskId { incarnation: 7, shard: ShardId(1), key: TaskKey(300) });
+    let report = |state, result: Option<&[u8]>| {
+        Op::Batch(BatchOp::Report(Report { id: id(7), number: 0, task, state, result: result.map(Into::into) }))
+    };
+    let add = |number, count, is_sealed| {
+        let tasks = add_tasks().tasks[..count].to_vec();
+        Op::Batch(BatchOp::Add(AddTasks { id: id(number), is_sealed, tasks, ..add_tasks() }))
+    };
+    shard.apply_all(&[Op::Batch(BatchOp::Adopt), add(7, 1, false), add(8, 0, true), add(9, 3, true)]);
+    shard.apply(&report(Some(State::Completed), Some(b"{}")));
+    shard.advance(Millis(60_000));
+    shard.apply(&report(None, None));
+    shard.restart();
+    compare("batches.txt", &printed(&shard, |table| table.contains("batch") || table == "shard"));
+}
+
+/// Prints the selected tables of the checkpoint with their rows.
+fn printed(shard: &Shard, is_selected: fn(&str) -> bool) -> String {
     let mut found = String::new();
-    for (number, table) in schema.tables.iter().enumerate() {
+    for (number, table) in QueueMachine::schema().tables.iter().enumerate().filter(|(_, table)| is_selected(table.name))
+    {
         let columns: Vec<String> =
             table.columns.iter().map(|column| format!("{} {}", column.name, column.kind)).collect();
         writeln!(found, "{number} {} ({})", table.name, columns.join(", ")).expect("a string takes all");
@@ -609,8 +663,5 @@ fn checkpoint() {
         })
         .expect("the rows read back");
     }
-    for view in schema.views {
-        writeln!(found, "{}: {}", view.name, view.select).expect("a string takes all");
-    }
-    compare("checkpoint.txt", &found);
+    found
 }

@@ -1,5 +1,6 @@
 //! The tests of the state machine. They are one program, which is built and run faster than several.
 
+mod batches;
 mod figures;
 mod formats;
 mod listing;

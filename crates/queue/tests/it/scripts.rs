@@ -130,6 +130,8 @@ impl Script {
             Rejection::NoBatch => "no such batch".into(),
             Rejection::BatchSealed => "the batch is sealed".into(),
             Rejection::BatchFull => "no room for the batch".into(),
+            Rejection::BatchLimit(limit) => format!("the limit {limit:?} of batches is reached"),
+            Rejection::BatchDormant => "the batch is dormant".into(),
             Rejection::BatchConflict => "another request has this key".into(),
             Rejection::UnknownDependency { place } => format!("task {place} depends on a task that is not before it"),
             Rejection::DuplicateName { place } => format!("the name of task {place} is taken"),
@@ -469,7 +471,8 @@ impl Script {
                 tasks.push(NewPart { name: "", depends_on: Vec::new(), when: Some(when), shard: ShardId(0), task });
             }
         }
-        let add = AddTasks { tenant: "acme", id: batch(id), is_new, key, body, is_sealed, tasks };
+        let add =
+            AddTasks { tenant: "acme", id: batch(id), is_new, absent_at: base::Index(0), key, body, is_sealed, tasks };
         Ok(self.apply(&Op::Batch(BatchOp::Add(add))))
     }
 
@@ -522,11 +525,8 @@ impl Script {
     fn batches(&self) -> String {
         let mut lines = String::new();
         for number in 1..10 {
-            let of = BatchOf { tenant: "acme".into(), id: batch([number; 16]), from: 0, limit: 100 };
-            let (Answer::Batch(found), _) = self.shard.query(&Query::Batch(of)) else {
-                unreachable!("a batch was asked for")
-            };
-            let Some(batch) = found else { continue };
+            let of = BatchOf { id: batch([number; 16]), from: 0, limit: 100 };
+            let Some(batch) = self.shard.batch(&of).map(|found| found.view(&of)) else { continue };
             let state = match (batch.is_sealed, batch.is_cancelled) {
                 (_, true) => "cancelled",
                 (true, _) => "sealed",

@@ -4,7 +4,10 @@ use base::machine::{Effects, EntryInfo, ShardInfo, StateMachine, WaitKey};
 use base::rows::Changes;
 use base::rowstore::RowStore;
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
+use queue::batches::record::{Found, RESULTS_TABLE, key_of, read_result};
+use queue::batches::{BatchOf, batch_id};
 use queue::op::{Claim, ClaimOrder, Credential, LeaseRef};
+use queue::options::{Dependency, StoredResult};
 use queue::outcome::{Grant, Outcome, TaskView};
 use queue::{Answer, Op, Payload, Policy, Query, QueueMachine, TaskId, codec, record};
 
@@ -142,6 +145,31 @@ impl Shard {
         let key = id.key.0 as i64;
         let (slice, row) = ENDED.iter().find_map(|table| self.store.find(*table, key))?;
         (!over.contains(&slice)).then(|| record::decode(row.0, id).expect("the row reads back"))
+    }
+
+    /// Finds a batch in memory or in the checkpoint.
+    pub(crate) fn batch(&self, of: &BatchOf) -> Option<Found> {
+        let (Answer::Batch(located), _) = self.query(&Query::Batch(of.clone())) else { panic!("asked for a batch") };
+        let stored = located.table().and_then(|table| self.store.find(table, key_of(&of.id)));
+        let is_dormant = located.is_dormant();
+        let found = located.resolve(&of.id, stored.map(|(slice, row)| (slice, row.0))).expect("the row reads back");
+        assert!(found.is_some() || !is_dormant, "a dormant batch has a row");
+        found
+    }
+
+    /// Returns the results that a task receives from those on which it depends. `None` for each that is not stored.
+    pub(crate) fn inputs(&self, task: &TaskView) -> Vec<Option<String>> {
+        let Some(part) = task.options.as_ref().and_then(|options| options.batch.as_ref()) else { return Vec::new() };
+        let id = batch_id(&part.id).expect("the id is valid");
+        let read = |stored: StoredResult| {
+            let row = match self.query(&Query::BatchResult(stored.key)).0 {
+                Answer::BatchResult(Some(row)) => row.to_vec(),
+                _ => self.store.find(RESULTS_TABLE, stored.key as i64)?.1.0.to_vec(),
+            };
+            read_result(&row, &id, stored).expect("the row reads back").map(str::to_owned)
+        };
+        let input = |on: &Dependency| on.result.as_deref().map(str::to_owned).or_else(|| read(on.stored?));
+        part.depends_on.iter().map(input).collect()
     }
 
     /// Returns the payload of a task, from the checkpoint if necessary.

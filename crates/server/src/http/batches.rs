@@ -7,19 +7,21 @@ use api::json::Writer;
 use api::v1::{AddTasksBody, BatchBody, CallbacksBody, CreateBody, NoBody, PartBody};
 use api::{Code, Problem};
 use base::codec::{Reader, Write};
-use base::{Position, ShardId};
-use cluster::{Freshness, Unavailable};
+use base::{Index, Position, ShardId};
+use cluster::Freshness;
 use queue::batches::{
-    AddTasks, BatchId, BatchOf, BatchOp, BatchView, DEPENDENCIES_MAX, NewPart, PartView, TASKS_MAX, When, batch_id,
-    batch_text, home_of, new_id,
+    AddTasks, BatchId, BatchOf, BatchView, DEPENDENCIES_MAX, NewPart, PartView, TASKS_MAX, When, batch_id, batch_text,
+    home_of, new_id,
 };
 use queue::id::shard_of;
 use queue::op::Schedule;
 use queue::options::TaskOptions;
-use queue::outcome::{Outcome as Applied, Rejection};
-use queue::{Answer as QueryAnswer, Op, Query, idempotency};
+use queue::outcome::Rejection;
+use queue::{Answer as QueryAnswer, Query, idempotency};
 use serde_json::value::RawValue;
 
+use crate::batches::changes::{Change, not_found};
+use crate::batches::{find, summary_of};
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Consistency, Outcome};
 use crate::http::create::{MapField, batch_too_large, header_key, read_create};
@@ -89,10 +91,6 @@ fn given<'a>(call: &Call, tasks: &[&'a RawValue]) -> Outcome<Vec<Given<'a>>> {
     tasks.iter().enumerate().map(|(place, json)| Given::read(call, json, None, format!("tasks[{place}]"))).collect()
 }
 
-fn not_found() -> Box<Problem> {
-    rejected(&Rejection::NoBatch, Words::Tasks, None)
-}
-
 impl Edge {
     fn read_batch_id(&self, text: &str) -> Outcome<BatchId> {
         batch_id(text).filter(|id| home_of(id).0 < self.node.identity().shards).ok_or_else(not_found)
@@ -145,13 +143,24 @@ impl Edge {
         let tasks: Vec<NewPart<'_>> = tasks.collect::<Outcome<_>>()?;
         self.check_running()?;
         self.check_room()?;
-        self.check_queues(&tasks, given).await?;
+        let change = self.change_of(tenant, id);
+        if let Err(refusal) = self.check_queues(&tasks, given).await
+            // The tasks of the first request can be the cause, and its repetition adds none.
+            && !(is_new && change.exists().await?)
+        {
+            return Err(refusal);
+        }
         for part in tasks.iter().filter(|part| !part.task.webhook.is_empty()) {
             self.begin_callbacks(part.shard).await;
         }
         let body = idempotency::body_digest(&call.body, 0, "", None, &Schedule::Now);
-        let add = AddTasks { tenant, id, is_new, key, body, is_sealed, tasks };
-        self.change_batch(tenant, id, BatchOp::Add(add), if is_new { 201 } else { 200 }).await
+        let add = AddTasks { tenant, id, is_new, absent_at: Index(0), key, body, is_sealed, tasks };
+        let (position, batch) = change.add(add).await?;
+        Ok(Answer::json(if is_new { 201 } else { 200 }, |out| write_batch(&batch, out)).at(position))
+    }
+
+    fn change_of<'a>(&'a self, tenant: &'a Arc<str>, id: BatchId) -> Change<'a> {
+        Change { node: &self.node, tenant, id, patience: self.shared.settings.node.propose_timeout }
     }
 
     /// Refuses tasks that their queues would refuse now. Tasks that start later do not wait for room in their queues.
@@ -160,6 +169,10 @@ impl Edge {
         tasks.iter().enumerate().for_each(|(place, part)| queues.entry(part.task.command).or_default().push(place));
         for (command, places) in queues {
             let first = &tasks[places[0]];
+            let is_full = self.node.ask(first.shard, Query::IsFull, Freshness::STALE, None, Some(self.lane)).await;
+            if let (_, QueryAnswer::IsFull(true)) = is_full.map_err(unavailable)? {
+                return Err(rejected(&Rejection::TooManyTasks, Words::Tasks, None));
+            }
             let query = Query::Queue { tenant: first.task.tenant.into(), command: command.into() };
             let asked = self.node.ask(first.shard, query, Freshness::STALE, None, Some(self.lane)).await;
             let (_, QueryAnswer::Queue(queue)) = asked.map_err(unavailable)? else { continue };
@@ -186,31 +199,14 @@ impl Edge {
         check_parameters(call)?;
         let (id, tenant) = (self.read_batch_id(id)?, &call.principal.tenant);
         self.check_running()?;
-        self.change_batch(tenant, id, BatchOp::Cancel { tenant, id }, 200).await
+        let (position, batch) = self.change_of(tenant, id).cancel().await?;
+        Ok(Answer::json(200, |out| write_batch(&batch, out)).at(position))
     }
 
-    /// Applies a change and returns the batch.
-    async fn change_batch(&self, tenant: &Arc<str>, id: BatchId, op: BatchOp<'_>, status: u16) -> Outcome<Answer> {
-        match self.apply_to(home_of(&id), &Op::Batch(op)).await? {
-            (position, Applied::Done) => {
-                let up_to = self.shared.settings.node.propose_timeout;
-                let freshness = Freshness::AtLeast { index: position.index, up_to };
-                let of = BatchOf { tenant: tenant.clone(), id, from: 0, limit: 0 };
-                let (_, batch) = self.find_batch(of, freshness).await?;
-                Ok(Answer::json(status, |out| write_batch(&batch, out)).at(position))
-            }
-            (_, Applied::Rejected(rejection)) => Err(rejected(&rejection, Words::Tasks, None)),
-            _ => Err(unavailable(Unavailable::Unknown)),
-        }
-    }
-
-    async fn find_batch(&self, of: BatchOf, freshness: Freshness) -> Outcome<(Position, BatchView)> {
-        let asked = self.node.ask(home_of(&of.id), Query::Batch(of), freshness, None, Some(self.lane)).await;
-        match asked.map_err(unavailable)? {
-            (position, QueryAnswer::Batch(Some(batch))) => Ok((position, *batch)),
-            (_, QueryAnswer::Batch(None)) => Err(not_found()),
-            _ => Err(unavailable(Unavailable::Unknown)),
-        }
+    async fn find_batch(&self, tenant: &str, of: &BatchOf, freshness: Freshness) -> Outcome<(Position, BatchView)> {
+        let (position, found) = find(&self.node, of, freshness, None).await?;
+        let batch = found.map(|found| found.view(of)).filter(|batch| *batch.tenant == *tenant);
+        Ok((position, batch.ok_or_else(not_found)?))
     }
 
     pub(crate) async fn show_batch(&self, call: &Call, id: &str) -> Outcome<Answer> {
@@ -218,8 +214,7 @@ impl Edge {
         let id = self.read_batch_id(id)?;
         let reading = call.freshness(home_of(&id), self.node.identity().shards, Consistency::Linearizable)?;
         self.check_running()?;
-        let of = BatchOf { tenant: call.principal.tenant.clone(), id, from: 0, limit: 0 };
-        let (position, batch) = self.find_batch(of, reading.freshness()).await?;
+        let (position, batch) = self.find_batch(&call.principal.tenant, &summary_of(id), reading.freshness()).await?;
         let answer = Answer::json(200, |out| write_batch(&batch, out));
         Ok(answer.at(position).age(reading.age(&self.node)?))
     }
@@ -240,8 +235,8 @@ impl Edge {
         }
         let reading = call.freshness(home_of(&id), self.node.identity().shards, Consistency::Linearizable)?;
         self.check_running()?;
-        let of = BatchOf { tenant: tenant.clone(), id, from, limit: limit + 1 };
-        let (position, mut batch) = self.find_batch(of, reading.freshness()).await?;
+        let of = BatchOf { id, from, limit: limit + 1 };
+        let (position, mut batch) = self.find_batch(tenant, &of, reading.freshness()).await?;
         let next = batch.tasks.get(limit).map(|next| {
             let mut place = Vec::new();
             place.put_u32(next.number);

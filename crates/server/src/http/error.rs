@@ -3,7 +3,7 @@
 use api::{Code, Problem};
 use cluster::{RowsUnavailable, Unavailable};
 use queue::Rejection;
-use queue::batches;
+use queue::batches::{BatchLimit, BatchLimits};
 use queue::bulk::{OPERATIONS_MAX, operation_text};
 use queue::schedules::{OF_TENANT_MAX, SCHEDULES_MAX};
 
@@ -120,14 +120,12 @@ pub(crate) fn rejected(rejection: &Rejection, words: Words, ended: Option<Ended>
             Problem::new(Code::BatchSealed, "the batch is sealed; create another one for further tasks")
         }
         Rejection::BatchFull => {
-            let (tasks, of_shard) = (batches::TASKS_MAX, batches::TASKS_OF_SHARD_MAX);
-            let (of_tenant, bytes) = (batches::OF_TENANT_MAX, batches::BYTES_MAX >> 20);
-            let detail = format!(
-                "a limit was reached: {tasks} tasks in a batch, {of_shard} tasks or {bytes} MiB in the batches of a shard, or {of_tenant} \
-                 batches of a tenant in progress there; retry after some have ended"
-            );
+            let detail = "the shard has reached a limit of batches of version 0.3, which applies until all members are \
+                          upgraded; retry after some batches have ended";
             Problem::new(Code::NoSpace, detail).retry_after(60_000)
         }
+        Rejection::BatchLimit(limit) => batch_limit(*limit),
+        Rejection::BatchDormant => return unavailable(Unavailable::Overloaded),
         Rejection::UnknownDependency { place } => {
             let detail = "dependsOn must name tasks before this one; list the tasks in an order in which they can run";
             Problem::new(Code::InvalidDependency, detail).field(format!("tasks[{place}].dependsOn"))
@@ -161,6 +159,26 @@ pub(crate) fn rejected(rejection: &Rejection, words: Words, ended: Option<Ended>
                 .field("If-Match")
         }
     })
+}
+
+fn batch_limit(limit: BatchLimit) -> Problem {
+    let limits = BatchLimits::DEFAULT;
+    let of_batch = |what: String| {
+        Problem::new(Code::BatchTooLarge, format!("a batch has at most {what}; put further tasks into another batch"))
+    };
+    let of_tenant = |what: String| {
+        let detail = format!("a tenant has at most {what} in a shard; retry after some of its batches have ended");
+        Problem::new(Code::NoSpace, detail).retry_after(60_000)
+    };
+    match limit {
+        BatchLimit::Tasks => of_batch(format!("{} tasks", limits.tasks)),
+        BatchLimit::Bytes => of_batch(format!("{} MiB of waiting tasks", limits.bytes >> 20)),
+        BatchLimit::TenantBatches => of_tenant(format!("{} running batches", limits.tenant_batches)),
+        BatchLimit::TenantTasks => of_tenant(format!("{} tasks in running batches", limits.tenant_tasks)),
+        BatchLimit::TenantBytes => {
+            of_tenant(format!("{} MiB of waiting tasks in running batches", limits.tenant_bytes >> 20))
+        }
+    }
 }
 
 /// A task that has ended.

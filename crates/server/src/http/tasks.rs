@@ -14,6 +14,7 @@ use queue::options::{PayloadEncoding, TaskOptions};
 use queue::outcome::State;
 use queue::{Answer, Payload, Query, TaskId, TaskView, record};
 
+use crate::batches::inputs::{lacks_inputs, with_inputs};
 use crate::http::call::Outcome;
 use crate::http::edge::Edge;
 use crate::http::error::{damaged, rows_unavailable, unavailable};
@@ -42,7 +43,12 @@ pub(crate) fn has_ended(state: State) -> bool {
     matches!(state, State::Completed | State::Failed | State::Dead | State::Cancelled)
 }
 
-/// Appends a task. Its payload must be in memory; see [`Edge::with_payload`].
+/// Whether a task has its payload and its inputs in memory.
+pub(crate) fn is_whole(view: &TaskView) -> bool {
+    matches!(view.payload, Payload::Resident(_)) && !lacks_inputs(view)
+}
+
+/// Appends a task, which must be whole; see [`Edge::with_payload`].
 pub(crate) fn write_task(view: &TaskView, lease: Option<Lease<'_>>, out: &mut Vec<u8>) {
     let id = view.id.text();
     let options = view.options.as_deref();
@@ -104,8 +110,9 @@ pub(crate) fn dependencies_of(options: Option<&TaskOptions>) -> Option<Vec<u8>> 
             let mut one = Writer::object(out);
             one.text("name", &on.name);
             one.text("taskId", &on.task_id);
-            if let Some(result) = &on.result {
-                one.raw("result", result.as_bytes());
+            match on.loaded.as_deref().or(on.result.as_deref()) {
+                Some(result) => one.raw("result", result.as_bytes()),
+                None => one.flag("resultOmitted", true),
             }
             one.end();
         });
@@ -236,7 +243,7 @@ impl Edge {
             };
             let view = record::decode(&row.bytes, id).map_err(|_| self.damaged_row(id, table))?;
             let known = !dropped.contains(&row.slice) && view.tenant == *tenant;
-            return Ok((position, known.then(|| Arc::new(view))));
+            return Ok((position, if known { Some(with_inputs(&self.node, Arc::new(view)).await?) } else { None }));
         }
         Ok((last.unwrap_or_default(), None))
     }
@@ -244,22 +251,33 @@ impl Edge {
     /// Loads the payload of a task that the leader returned at `position`. Each node decides which payloads it keeps in memory and which
     /// only in the checkpoint, so this function queries this node's own state after it has applied `position`.
     pub(crate) async fn with_payload_at(&self, position: Position, view: Arc<TaskView>) -> Outcome<Arc<TaskView>> {
-        if matches!(view.payload, Payload::Resident(_)) || self.node.leader(position.shard) == self.node.id() {
+        if matches!(view.payload, Payload::Resident(_)) {
             return Ok(self.with_payload(view).await?);
         }
         let (tenant, id) = (view.tenant.clone(), view.id);
-        let query = Query::Task { tenant, id, until_ended: false };
         let freshness = Freshness::AtLeast { index: position.index, up_to: self.shared.settings.node.propose_timeout };
-        let asked = self.node.ask(position.shard, query, freshness, None, Some(self.lane)).await;
-        let payload = match asked.map_err(unavailable)? {
-            (_, Answer::Task(here)) => here.payload.clone(),
-            _ => view.payload.clone(),
-        };
-        Ok(self.with_payload(Arc::new(TaskView { payload, ..view.as_ref().clone() })).await?)
+        let mut payload = view.payload.clone();
+        if self.node.leader(position.shard) != self.node.id() {
+            let query = Query::Task { tenant: tenant.clone(), id, until_ended: false };
+            let asked = self.node.ask(position.shard, query, freshness, None, Some(self.lane)).await;
+            if let (_, Answer::Task(here)) = asked.map_err(unavailable)? {
+                payload = here.payload.clone();
+            }
+        }
+        let whole = self.with_payload(Arc::new(TaskView { payload, ..view.as_ref().clone() })).await;
+        if let Err(Unread::Missing(_)) = whole {
+            // This search reports damage unless the task was deleted meanwhile.
+            Box::pin(self.find_task(&tenant, id, freshness, None)).await?;
+        }
+        Ok(whole?)
     }
 
-    /// Loads the payload of a task into memory.
+    /// Loads the payload and the inputs of a task into memory.
     async fn with_payload(&self, view: Arc<TaskView>) -> Result<Arc<TaskView>, Unread> {
+        if is_whole(&view) {
+            return Ok(view);
+        }
+        let view = with_inputs(&self.node, view).await.map_err(Unread::Refused)?;
         let Payload::Stored(_) = view.payload else {
             return Ok(view);
         };

@@ -1,9 +1,13 @@
 //! Batches: tasks that depend on each other, and callback tasks.
 
+use std::time::Duration;
+
+use base::Millis;
 use serde_json::{Value, json};
+use server::Settings;
 
 use crate::client::{Client, text};
-use crate::server::{Running, settings_in};
+use crate::server::{Running, settings, settings_in};
 
 /// Claims the next task of a queue and completes it.
 async fn work(client: &Client, command: &str, result: &Value) -> Value {
@@ -131,5 +135,189 @@ async fn impossible_batches_are_refused() {
     assert_eq!(problem["field"], "callbacks.ended.dependsOn");
     assert_eq!(client.depths("one").await, [0; 4]);
     client.get("/v1/codeq/batches/bat-0").await.problem(404, "batch_not_found");
+    server.stop().await;
+}
+
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// Returns settings that allow large batches and results.
+fn roomy() -> Settings {
+    let mut settings = settings();
+    settings.limits.body_bytes_max = 1 << 20;
+    settings.limits.result_bytes_max = 1 << 20;
+    settings
+}
+
+async fn with_shards(shards: u16) -> Running {
+    let mut settings = roomy();
+    settings.node.shards = shards;
+    Running::start(settings).await
+}
+
+/// Claims the next task of a queue and fails it. Returns its id.
+async fn fail(client: &Client, command: &str) -> String {
+    let task = client.post("/tasks/claim", json!({"commands": [command], "waitSeconds": 30})).await.expect(200);
+    let body = json!({"status": "FAILED", "error": "no", "leaseToken": task["leaseToken"]});
+    client.post(&format!("/tasks/{}/result", text(&task, "id")), body).await.expect(200);
+    text(&task, "id").to_owned()
+}
+
+/// Waits until the batch has these counts of waiting and active tasks.
+async fn until_counts(client: &Client, batch: &Value, waiting: u64, active: u64) -> Value {
+    let reached = async {
+        loop {
+            let shown = show(client, batch, "").await;
+            if shown["counts"]["waiting"] == waiting && shown["counts"]["active"] == active {
+                return shown;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the batch reaches the counts")
+}
+
+/// Goal: the tasks of an acknowledged batch are in their queues, so a later task with the same ordering key follows them.
+#[tokio::test]
+async fn an_acknowledged_batch_is_in_its_queues() {
+    for shards in [1, 4] {
+        let server = with_shards(shards).await;
+        let client = server.client();
+        for round in 0..4 {
+            let command = format!("q{round}");
+            let mut tasks = vec![json!({"command": command, "payload": 0, "delaySeconds": 3600}); 299];
+            tasks.push(json!({"command": command, "payload": "first", "orderingKey": "k"}));
+            client.post("/batches", json!({"tasks": tasks})).await.expect(201);
+            client.create(json!({"command": command, "payload": "second", "orderingKey": "k"})).await;
+            let task = client.post("/tasks/claim", json!({"commands": [command]})).await.expect(200);
+            assert_eq!(task["payload"], "first");
+        }
+        server.stop().await;
+    }
+}
+
+/// Goal: no task of a batch can be claimed after its cancellation is acknowledged, and the batch does not succeed.
+#[tokio::test]
+async fn an_acknowledged_cancellation_is_in_all_queues() {
+    let server = with_shards(4).await;
+    let client = server.client();
+    let commands = ["a", "b", "c", "d", "e"];
+    let mut tasks = vec![json!({"name": "first", "command": "first", "payload": 0})];
+    tasks.extend((0..2_000).map(|n| json!({"command": commands[n % 5], "payload": n, "dependsOn": ["first"]})));
+    let callbacks = json!({"ended": {"command": "end", "payload": 1}, "succeeded": {"command": "end", "payload": 2}});
+    let batch = client.post("/batches", json!({"tasks": tasks, "callbacks": callbacks})).await.expect(201);
+    // The cancellation overtakes the creations.
+    work(&client, "first", &json!({})).await;
+    client.post(&format!("/batches/{}/cancel", text(&batch, "batchId")), json!({})).await.expect(200);
+    for command in commands {
+        assert_eq!(client.depths(command).await, [0; 4], "{command}");
+    }
+    assert_eq!(work(&client, "end", &json!({})).await["payload"], 1);
+    assert_eq!(show(&client, &batch, "").await["called"].as_array().map(Vec::len), Some(1));
+    server.stop().await;
+}
+
+/// Goal: batches that have left memory behave like the others after a restart: they take tasks, continue after a redrive
+/// with their results, and recognise a repeated request.
+#[tokio::test]
+async fn batches_outside_memory_continue() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut settings = settings_in(&directory.path().join("data"));
+    settings.node.shards = 2;
+    let server = Running::start(settings.clone()).await;
+    let client = server.client();
+    let first = json!({"name": "a", "command": "a", "payload": 1});
+    let open = client.post("/batches", json!({"open": true, "tasks": [first]})).await.expect(201);
+    work(&client, "a", &json!({"from": "open"})).await;
+    let second = json!({"name": "b", "command": "b", "payload": 2});
+    let last = json!({"command": "c", "payload": 3, "dependsOn": ["a", "b"]});
+    let body = json!({"tasks": [first, second, last]});
+    let stuck = client.header("Idempotency-Key", "stuck").post("/batches", body.clone()).await.expect(201);
+    work(&client, "a", &json!({"from": "stuck"})).await;
+    let failed = fail(&client, "b").await;
+    until_counts(&client, &open, 0, 0).await;
+    until_counts(&client, &stuck, 1, 0).await;
+    settings.node.clock.advance(Millis(60_000));
+    for command in ["a", "b", "c", "d", "e", "f"] {
+        client.create(json!({"command": format!("other-{command}"), "payload": 1})).await;
+    }
+    server.stop().await;
+
+    let server = Running::start(settings.clone()).await;
+    let client = server.client();
+    let added = json!({"tasks": [{"command": "d", "payload": 4, "dependsOn": ["a"]}], "seal": true});
+    let path = format!("/batches/{}", text(&open, "batchId"));
+    client.post(&format!("{path}/tasks"), added.clone()).await.expect(200);
+    assert_eq!(work(&client, "d", &json!({})).await["dependsOn"][0]["result"], json!({"from": "open"}));
+    client.post(&format!("/tasks/{failed}/redrive"), json!({})).await.expect(200);
+    work(&client, "b", &json!({"from": "redrive"})).await;
+    let last = work(&client, "c", &json!({})).await;
+    let results = |task: &Value| json!([task["dependsOn"][0]["result"], task["dependsOn"][1]["result"]]);
+    assert_eq!(results(&last), json!([{"from": "stuck"}, {"from": "redrive"}]));
+    until_counts(&client, &open, 0, 0).await;
+    until_counts(&client, &stuck, 0, 0).await;
+    server.stop().await;
+
+    // Both batches are closed now.
+    let server = Running::start(settings).await;
+    let client = server.client();
+    assert_eq!(results(&client.task(text(&last, "id")).await), results(&last));
+    let once = client.header("Idempotency-Key", "stuck");
+    assert_eq!(once.post("/batches", body).await.expect(201)["counts"]["completed"], 3);
+    once.post("/batches", json!({"tasks": [first]})).await.problem(409, "idempotency_conflict");
+    assert_eq!(client.depths("a").await, [0; 4]);
+    client.post(&format!("{path}/tasks"), added).await.problem(409, "batch_sealed");
+    assert_eq!(client.post(&format!("{path}/cancel"), json!({})).await.expect(200)["cancelled"], false);
+    assert_eq!(show(&client, &open, "/tasks").await["tasks"][1]["state"], "COMPLETED");
+    server.stop().await;
+}
+
+/// Goal: a batch waits for as long as its failed task can be redriven. A forgotten open one is cancelled after a week.
+#[tokio::test]
+async fn a_batch_expires_only_if_nothing_can_continue_it() {
+    let mut settings = settings();
+    settings.policy.retention.failed = Millis(30 * DAY_MS);
+    let clock = settings.node.clock.clone();
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let tasks =
+        json!([{"name": "a", "command": "a", "payload": 1}, {"command": "b", "payload": 2, "dependsOn": ["a"]}]);
+    let stuck = client.post("/batches", json!({"tasks": tasks})).await.expect(201);
+    fail(&client, "a").await;
+    let callbacks = json!({"ended": {"command": "ended", "payload": 1}});
+    let forgotten = client.post("/batches", json!({"open": true, "callbacks": callbacks})).await.expect(201);
+    clock.advance(Millis(9 * DAY_MS));
+    client.create(json!({"command": "other", "payload": 1})).await;
+    assert_eq!(work(&client, "ended", &json!({})).await["batchId"], forgotten["batchId"]);
+    assert_eq!(show(&client, &stuck, "").await["counts"]["waiting"], 1);
+    clock.advance(Millis(25 * DAY_MS));
+    client.create(json!({"command": "other", "payload": 1})).await;
+    assert_eq!(until_counts(&client, &stuck, 0, 0).await["cancelled"], true);
+    server.stop().await;
+}
+
+/// Goal: each limit gives a definite error that says whether a retry can help, and a worker sees which input is omitted.
+#[tokio::test]
+async fn limits_are_named() {
+    let mut settings = roomy();
+    settings.limits.live_tasks_max = 10_002;
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let tasks =
+        json!([{"name": "a", "command": "a", "payload": 1}, {"command": "b", "payload": 2, "dependsOn": ["a"]}]);
+    client.post("/batches", json!({"tasks": tasks})).await.expect(201);
+    work(&client, "a", &json!("x".repeat(70_000))).await;
+    let input = work(&client, "b", &json!({})).await["dependsOn"][0].clone();
+    assert_eq!((&input["resultOmitted"], input.get("result")), (&json!(true), None));
+
+    let task = json!({"command": "many", "payload": 1});
+    let body = json!({"open": true, "tasks": vec![&task; 10_000], "callbacks": {"ended": task}});
+    let batch = client.post("/batches", body).await.expect(201);
+    let path = format!("/batches/{}/tasks", text(&batch, "batchId"));
+    client.post(&path, json!({"tasks": [task]})).await.problem(400, "batch_too_large");
+    let once = client.header("Idempotency-Key", "last");
+    let last = json!({"tasks": [task, task]});
+    once.post("/batches", last.clone()).await.expect(201);
+    once.post("/batches", last.clone()).await.expect(201);
+    client.post("/batches", last).await.problem(507, "no_space");
     server.stop().await;
 }

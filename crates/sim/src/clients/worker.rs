@@ -136,6 +136,7 @@ fn report(world: &mut World, by: By, style: Style, action: &Action) {
     let op = match action.what {
         What::Complete => Op::Complete { lease, result, error: &remark },
         What::Fail => Op::Fail { lease, result: rng.one_in(2).then_some(result), error: &remark },
+        What::Nack if rng.one_in(4) => Op::Retry { lease, delay: Millis(rng.below(2_000)), reason: &remark },
         What::Nack => Op::Nack { lease, delay: rng.one_in(2).then(|| Millis(rng.below(2_000))), reason: &remark },
         What::Release if rng.one_in(2) => Op::Snooze { lease, delay: Millis(100 + rng.below(2_000)) },
         What::Release => Op::Release { lease },

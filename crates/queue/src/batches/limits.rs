@@ -1,0 +1,127 @@
+//! The limits of batches. Those on memory apply to each tenant alone, so that no tenant can use up the room of another.
+
+use base::Millis;
+
+/// Maximum number of tasks in a batch, without its callback tasks.
+pub const TASKS_MAX: usize = 10_000;
+
+/// Maximum number of tasks on which a task depends.
+pub const DEPENDENCIES_MAX: usize = 32;
+
+/// Maximum size of the results that a task receives from those before it, in bytes. Further results are marked as
+/// omitted.
+pub const RESULTS_BYTES_MAX: usize = 64 << 10;
+
+/// Number of requests that a batch remembers, so that a repeated one has no effect.
+pub(super) const REQUESTS_MAX: usize = 100;
+
+/// The limits that tests make small. All replicas of a shard must use the same ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchLimits {
+    /// Maximum number of tasks in a batch, without its callback tasks.
+    pub tasks: usize,
+    /// Maximum size of the tasks that wait in a batch, in bytes.
+    pub bytes: usize,
+    /// Maximum number of batches of a tenant in the memory of a shard.
+    pub tenant_batches: usize,
+    /// Maximum number of tasks in these batches, with their callback tasks.
+    pub tenant_tasks: usize,
+    /// Maximum size of the tasks that wait in these batches, in bytes.
+    pub tenant_bytes: usize,
+    /// Time without a running task and without a change after which a batch becomes dormant.
+    pub idle_for: Millis,
+    /// Maximum size of the waiting tasks of a dormant batch, in bytes. One entry must carry it back into memory, so a
+    /// larger batch stays there.
+    pub dormant_bytes: usize,
+    /// Time for which a closed batch is kept, and time without a change after which any other batch can expire.
+    pub kept_for: Millis,
+}
+
+impl BatchLimits {
+    /// The limits of a server.
+    pub const DEFAULT: BatchLimits = BatchLimits {
+        tasks: TASKS_MAX,
+        bytes: 64 << 20,
+        tenant_batches: 100_000,
+        tenant_tasks: 1_000_000,
+        tenant_bytes: 256 << 20,
+        idle_for: Millis(10_000),
+        dormant_bytes: 4 << 20,
+        kept_for: Millis(7 * 24 * 3_600_000),
+    };
+}
+
+impl Default for BatchLimits {
+    fn default() -> BatchLimits {
+        BatchLimits::DEFAULT
+    }
+}
+
+/// A limit that a request has reached. Each variant is the field of [`BatchLimits`] with the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BatchLimit {
+    /// [`BatchLimits::tasks`].
+    Tasks,
+    /// [`BatchLimits::bytes`].
+    Bytes,
+    /// [`BatchLimits::tenant_batches`].
+    TenantBatches,
+    /// [`BatchLimits::tenant_tasks`].
+    TenantTasks,
+    /// [`BatchLimits::tenant_bytes`].
+    TenantBytes,
+}
+
+impl BatchLimit {
+    /// All values in the order of the variants.
+    pub const ALL: [BatchLimit; 5] = [
+        BatchLimit::Tasks,
+        BatchLimit::Bytes,
+        BatchLimit::TenantBatches,
+        BatchLimit::TenantTasks,
+        BatchLimit::TenantBytes,
+    ];
+}
+
+/// What batches occupy in memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Usage {
+    pub(super) batches: usize,
+    /// Batches that are open or have a running task.
+    pub(super) running: usize,
+    /// Tasks and callback tasks.
+    pub(super) tasks: usize,
+    /// The size of the waiting tasks, and of the results in memory.
+    pub(super) bytes: usize,
+}
+
+impl Usage {
+    pub(super) fn add(&mut self, other: Usage) {
+        self.batches += other.batches;
+        self.running += other.running;
+        self.tasks += other.tasks;
+        self.bytes += other.bytes;
+    }
+
+    pub(super) fn subtract(&mut self, other: Usage) {
+        self.batches -= other.batches;
+        self.running -= other.running;
+        self.tasks -= other.tasks;
+        self.bytes -= other.bytes;
+    }
+
+    /// Returns the limit that a tenant with this usage exceeds by adding `more`. A woken batch can take a tenant above
+    /// a limit, so only what grows is compared.
+    pub(super) fn exceeded_by(self, more: Usage, limits: &BatchLimits) -> Option<BatchLimit> {
+        let exceeds = |used: usize, more: usize, max: usize| more > 0 && used + more > max;
+        if exceeds(self.batches, more.batches, limits.tenant_batches) {
+            Some(BatchLimit::TenantBatches)
+        } else if exceeds(self.tasks, more.tasks, limits.tenant_tasks) {
+            Some(BatchLimit::TenantTasks)
+        } else if exceeds(self.bytes, more.bytes, limits.tenant_bytes) {
+            Some(BatchLimit::TenantBytes)
+        } else {
+            None
+        }
+    }
+}

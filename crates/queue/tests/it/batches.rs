@@ -1,0 +1,308 @@
+//! Batches at volume, over time and at their limits. `testdata/batches/` has the rules of single batches.
+
+use base::{Index, Millis, ShardId};
+use queue::batches::record::Found;
+use queue::batches::{AddTasks, BatchId, BatchLimit, BatchLimits, BatchOf, BatchOp, BatchView, NewPart, When, new_id};
+use queue::op::{Create, Redrive};
+use queue::outcome::Grant;
+use queue::{Answer, Op, Outcome, Query, Rejection, TaskId, codec};
+
+use crate::support::{INFO, Shard, claim, lease};
+
+const DAY: Millis = Millis(24 * 3_600_000);
+
+fn adopted() -> Shard {
+    let mut shard = Shard::new(1_767_225_600_000);
+    assert_eq!(shard.apply(&Op::Batch(BatchOp::Adopt)), Outcome::Done);
+    shard
+}
+
+fn id(number: u64) -> BatchId {
+    new_id(INFO.shard, (u128::from(base::rng::mix(number)) << 64 | u128::from(number)).to_be_bytes())
+}
+
+fn task<'a>(name: &'a str, depends_on: &[&'a str]) -> NewPart<'a> {
+    let task = Create::new("acme", "work", b"{}");
+    NewPart { name, depends_on: depends_on.to_vec(), when: None, shard: ShardId(0), task }
+}
+
+fn callback(when: When) -> NewPart<'static> {
+    NewPart { when: Some(when), task: Create::new("acme", when.name(), b"{}"), ..task("", &[]) }
+}
+
+/// A request that creates a sealed batch.
+fn request<'a>(shard: &Shard, number: u64, tasks: Vec<NewPart<'a>>) -> AddTasks<'a> {
+    let (key, body) = ([0; 16], [0; 16]);
+    AddTasks {
+        tenant: "acme",
+        id: id(number),
+        is_new: true,
+        absent_at: shard.entry(),
+        key,
+        body,
+        is_sealed: true,
+        tasks,
+    }
+}
+
+fn add(shard: &mut Shard, request: AddTasks<'_>) -> Outcome {
+    let outcome = shard.apply(&Op::Batch(BatchOp::Add(request)));
+    send(shard);
+    outcome
+}
+
+fn create(shard: &mut Shard, number: u64, tasks: Vec<NewPart<'_>>) {
+    assert_eq!(add(shard, request(shard, number, tasks)), Outcome::Done, "batch {number}");
+}
+
+/// Delivers the outbox, as the leader does.
+fn send(shard: &mut Shard) {
+    while let (Answer::Outbox(mut dispatches), _) = shard.query(&Query::Outbox)
+        && let Some(dispatch) = dispatches.pop()
+    {
+        for operation in [dispatch.operation, dispatch.confirmation] {
+            assert_eq!(shard.apply(&codec::decode(&operation).unwrap()), Outcome::Done);
+        }
+    }
+}
+
+fn complete(shard: &mut Shard, result: &str) -> Grant {
+    let grant = claim(shard, "w").expect("a task is ready");
+    shard.apply(&Op::Complete { lease: lease(&grant), result: result.as_bytes(), error: "" });
+    send(shard);
+    grant
+}
+
+fn fail(shard: &mut Shard) -> TaskId {
+    let grant = claim(shard, "w").expect("a task is ready");
+    shard.apply(&Op::Fail { lease: lease(&grant), result: None, error: "no" });
+    send(shard);
+    grant.task.id
+}
+
+fn redrive(shard: &mut Shard, task: TaskId) {
+    let view = shard.task(task).unwrap();
+    let (ended_at, record) = (view.ended_at.unwrap(), shard.record(view));
+    let (keep_attempts, priority, delay) = (false, None, Millis(0));
+    let redrive = Redrive { tenant: "acme", task: task.key, ended_at, record: &record, keep_attempts, priority, delay };
+    assert!(matches!(shard.apply(&Op::Redrive(redrive)), Outcome::Redriven(_)));
+}
+
+fn whole(number: u64) -> BatchOf {
+    BatchOf { id: id(number), from: 0, limit: usize::MAX }
+}
+
+fn view(shard: &Shard, number: u64) -> Option<BatchView> {
+    shard.batch(&whole(number)).map(|found| found.view(&whole(number)))
+}
+
+fn called(shard: &Shard, number: u64) -> Vec<When> {
+    view(shard, number).unwrap().called.into_iter().map(|(when, _)| when).collect()
+}
+
+fn duties(shard: &Shard) -> queue::batches::BatchDuties {
+    let (Answer::BatchDuties(duties), _) = shard.query(&Query::BatchDuties) else { panic!("asked for duties") };
+    duties
+}
+
+/// Proposes `Wake` or `Expire` with the record of a dormant batch.
+fn with_record(shard: &mut Shard, number: u64, expires: bool) -> Outcome {
+    let Some(Found::Dormant(stored)) = shard.batch(&whole(number)) else { panic!("batch {number} is not dormant") };
+    let (id, updated_at, record) = (id(number), stored.updated_at(), stored.record());
+    let op =
+        if expires { BatchOp::Expire { id, updated_at, record } } else { BatchOp::Wake { id, updated_at, record } };
+    let outcome = shard.apply(&Op::Batch(op));
+    send(shard);
+    outcome
+}
+
+fn pass(shard: &mut Shard, time: Millis) {
+    shard.advance(time);
+    shard.tick();
+}
+
+fn rows(shard: &Shard, table: &str) -> usize {
+    let tables = shard.tables();
+    tables.lines().find_map(|line| line.strip_prefix(table)?.strip_prefix(' ')?.parse().ok()).unwrap()
+}
+
+/// Goal: the results of ended batches take no room, so later dependents still receive their inputs. Version 0.3 dropped
+/// them after 64 MiB.
+#[test]
+fn every_dependent_receives_its_input() {
+    let mut shard = adopted();
+    for number in 0..1_400 {
+        let result = format!("\"{number:050000}\"");
+        create(&mut shard, number, vec![task("a", &[]), task("b", &["a"])]);
+        complete(&mut shard, &result);
+        if number % 200 == 0 {
+            shard.restart();
+        }
+        let grant = claim(&mut shard, "w").unwrap();
+        assert!(shard.inputs(&grant.task) == [Some(result)], "batch {number}");
+        shard.apply(&Op::Complete { lease: lease(&grant), result: b"1", error: "" });
+    }
+    shard.restart();
+    assert_eq!((duties(&shard).resident, rows(&shard, "batch_results"), rows(&shard, "closed_batches")), (0, 0, 1_400));
+    assert_eq!(view(&shard, 0).unwrap().counts.completed, 2);
+}
+
+/// Goal: a result is stored once, however many tasks depend on it. A task learns which results exceed its limit.
+#[test]
+fn a_result_is_stored_once() {
+    let mut shard = adopted();
+    let dependents = (0..500).map(|_| task("", &["a", "b"]));
+    create(&mut shard, 1, [task("a", &[]), task("b", &[])].into_iter().chain(dependents).collect());
+    let result = format!("\"{}\"", "x".repeat(60_000));
+    complete(&mut shard, &result);
+    complete(&mut shard, &result);
+    shard.restart();
+    assert_eq!(rows(&shard, "batch_results"), 2);
+    let grant = claim(&mut shard, "w").unwrap();
+    assert!(grant.task.options.as_ref().unwrap().to_json().len() < 400);
+    assert!(shard.inputs(&grant.task) == [Some(result), None]);
+}
+
+/// Goal: a batch whose task waits for a failed one leaves memory, outlasts other batches and the time for which ended
+/// ones are kept, and continues after the redrive with its results.
+#[test]
+fn a_batch_with_a_waiting_task_is_never_evicted() {
+    let mut shard = adopted();
+    let mut policy = shard.policy();
+    policy.retention.failed = Millis(30 * DAY.0);
+    shard.apply(&Op::Configure(policy));
+    let tasks =
+        vec![task("order", &[]), task("charge", &[]), task("ship", &["order", "charge"]), callback(When::Succeeded)];
+    create(&mut shard, 0, tasks);
+    complete(&mut shard, "7");
+    let charge = fail(&mut shard);
+    for number in 1..=20_001 {
+        create(&mut shard, number, Vec::new());
+    }
+    pass(&mut shard, Millis(9 * DAY.0));
+    shard.restart();
+    assert_eq!((duties(&shard).resident, view(&shard, 1)), (0, None));
+    redrive(&mut shard, charge);
+    complete(&mut shard, "8");
+    shard.restart();
+    assert_eq!(duties(&shard).to_wake, [id(0)]);
+    assert_eq!(with_record(&mut shard, 0, true), Outcome::Rejected(Rejection::RecordChanged), "reports wait for it");
+    assert_eq!(with_record(&mut shard, 0, false), Outcome::Done);
+    let ship = claim(&mut shard, "w").unwrap();
+    assert_eq!(shard.inputs(&ship.task), [Some("7".into()), Some("8".into())]);
+    shard.apply(&Op::Complete { lease: lease(&ship), result: b"1", error: "" });
+    send(&mut shard);
+    assert_eq!(called(&shard, 0), [When::Succeeded]);
+}
+
+/// Goal: each limit refuses the tenant that reaches it and no other, and forgotten open batches stop counting.
+#[test]
+fn each_tenant_has_its_own_room() {
+    let default = BatchLimits::DEFAULT;
+    let bytes = task("", &[]).bytes();
+    for (limits, reached) in [
+        (BatchLimits { tenant_batches: 2, ..default }, BatchLimit::TenantBatches),
+        (BatchLimits { tenant_tasks: 2, ..default }, BatchLimit::TenantTasks),
+        (BatchLimits { tenant_bytes: 2 * bytes + bytes / 2, ..default }, BatchLimit::TenantBytes),
+    ] {
+        let mut shard = adopted();
+        shard.machine.limit_batches(limits);
+        let mut open = |tenant, number| {
+            let request = request(&shard, number, vec![callback(When::Died)]);
+            let outcome = add(&mut shard, AddTasks { tenant, is_sealed: false, ..request });
+            pass(&mut shard, if number == 4 { default.idle_for } else { Millis(0) });
+            outcome
+        };
+        assert_eq!([open("acme", 1), open("acme", 2)], [Outcome::Done, Outcome::Done]);
+        assert_eq!(open("acme", 3), Outcome::Rejected(Rejection::BatchLimit(reached)));
+        assert_eq!([open("other", 4), open("acme", 3)], [Outcome::Done, Outcome::Done]);
+        assert!(matches!(shard.batch(&whole(1)), Some(Found::Dormant(_))));
+    }
+}
+
+/// Goal: callback tasks do not count towards the size of a batch.
+#[test]
+fn a_full_batch_has_room_for_callbacks() {
+    let mut shard = adopted();
+    let tasks = |count| (0..count).map(|_| task("", &[])).chain(When::NAMES.map(|(when, _)| callback(when))).collect();
+    let too_many = request(&shard, 1, tasks(10_001));
+    assert_eq!(add(&mut shard, too_many), Outcome::Rejected(Rejection::BatchLimit(BatchLimit::Tasks)));
+    create(&mut shard, 1, tasks(10_000));
+    shard.restart();
+    assert_eq!(view(&shard, 1).unwrap().counts.active, 10_000);
+    shard.machine.limit_batches(BatchLimits { bytes: 50, ..BatchLimits::DEFAULT });
+    let too_large = request(&shard, 2, tasks(1));
+    assert_eq!(add(&mut shard, too_large), Outcome::Rejected(Rejection::BatchLimit(BatchLimit::Bytes)));
+}
+
+/// Goal: a cancelled batch ends, but does not succeed, even if all its tasks have completed.
+#[test]
+fn a_cancelled_batch_does_not_succeed() {
+    let mut shard = adopted();
+    let request = request(&shard, 1, vec![task("", &[]), callback(When::Ended), callback(When::Succeeded)]);
+    add(&mut shard, AddTasks { is_sealed: false, ..request });
+    complete(&mut shard, "1");
+    shard.apply(&Op::Batch(BatchOp::Cancel { tenant: "acme", id: id(1) }));
+    send(&mut shard);
+    assert_eq!(called(&shard, 1), [When::Ended]);
+}
+
+/// Goal: a request that arrives after its first copy has created the batch, and after the batch has closed, creates
+/// nothing.
+#[test]
+fn a_late_repetition_does_not_create_a_closed_batch_again() {
+    let mut shard = adopted();
+    let first = request(&shard, 1, vec![task("", &[])]);
+    add(&mut shard, first.clone());
+    complete(&mut shard, "1");
+    shard.restart();
+    assert_eq!(add(&mut shard, first), Outcome::Rejected(Rejection::RecordChanged));
+    assert!(claim(&mut shard, "w").is_none());
+}
+
+/// Goal: an expired batch that is open is cancelled and announces its end. It is deleted when its time is over.
+#[test]
+fn a_forgotten_batch_expires() {
+    let mut shard = adopted();
+    let request = request(&shard, 1, vec![callback(When::Ended), callback(When::Succeeded)]);
+    add(&mut shard, AddTasks { is_sealed: false, ..request });
+    let idle = |shard: &Shard| match shard.query(&Query::IdleBatches(None)).0 {
+        Answer::IdleBatches(page) => page.found,
+        other => panic!("{other:?}"),
+    };
+    pass(&mut shard, Millis(6 * DAY.0));
+    assert!(idle(&shard).is_empty());
+    assert_eq!(with_record(&mut shard, 1, true), Outcome::Rejected(Rejection::RecordChanged));
+    pass(&mut shard, DAY);
+    assert_eq!(idle(&shard), [id(1)]);
+    assert_eq!(with_record(&mut shard, 1, true), Outcome::Done);
+    assert_eq!((view(&shard, 1).unwrap().is_cancelled, called(&shard, 1)), (true, vec![When::Ended]));
+    shard.save(usize::MAX, |_| ());
+    pass(&mut shard, Millis(8 * DAY.0));
+    assert_eq!(view(&shard, 1), None);
+    shard.restart();
+    assert_eq!((rows(&shard, "dormant_batches"), rows(&shard, "closed_batches")), (0, 0));
+}
+
+/// Goal: batches of version 0.3 continue under the current rules with the results that they hold.
+#[test]
+fn batches_of_the_earlier_rules_are_adopted() {
+    let mut shard = Shard::new(1_767_225_600_000);
+    let legacy = |shard: &mut Shard, number, tasks| {
+        let request = AddTasks { absent_at: Index(0), ..request(shard, number, tasks) };
+        assert_eq!(Op::Batch(BatchOp::Add(request.clone())).since(), queue::version::V0_3);
+        add(shard, request);
+    };
+    legacy(&mut shard, 1, vec![task("a", &[])]);
+    complete(&mut shard, "1");
+    legacy(&mut shard, 2, vec![task("a", &[]), task("b", &[]), task("c", &["a", "b"])]);
+    let first = complete(&mut shard, "2");
+    assert_eq!(first.task.options.unwrap().since(), queue::version::V0_3);
+    shard.restart();
+    shard.apply(&Op::Batch(BatchOp::Adopt));
+    shard.restart();
+    assert!(matches!(shard.batch(&whole(1)), Some(Found::Closed(_))));
+    complete(&mut shard, "3");
+    let last = claim(&mut shard, "w").unwrap();
+    assert_eq!(shard.inputs(&last.task), [Some("2".into()), Some("3".into())]);
+}
