@@ -19,10 +19,6 @@ const INTERVAL: (Millis, Millis) = (Millis(1_000), Millis(366 * DAY));
 /// Maximum length of a cron expression in bytes.
 const CRON_BYTES_MAX: usize = 200;
 
-/// Times that the search for an earlier slot goes back, one after the other: a minute, an hour, a day, a month, a year, a century.
-const LOOK_BACK: [Millis; 6] =
-    [Millis(60_000), Millis(3_600_000), Millis(DAY), Millis(32 * DAY), Millis(366 * DAY), Millis(36_600 * DAY)];
-
 const DAY: u64 = 86_400_000;
 
 /// 4960-01-01. The parser's library searches up to the year 5000. All combinations of date and weekday occur in the 40 years before it, so
@@ -133,14 +129,24 @@ impl Slots for Rule {
         match &self.when {
             When::Every(every) => every.until(until),
             // The library's search backwards finds other slots than the one forwards in an hour that clocks repeat.
-            When::Cron(_) => {
-                let mut starts = LOOK_BACK.iter().map(|back| ScheduleTime(until.0.saturating_sub(back.0)));
-                let first = starts.find_map(|start| self.after(start).filter(|slot| *slot <= until))?;
-                let slots = std::iter::successors(Some(first), |slot| self.after(*slot));
-                slots.take_while(|slot| *slot <= until).last()
-            }
+            When::Cron(_) => last_slot(|time| self.after(time), until),
         }
     }
+}
+
+/// Returns the last slot that is not after `until`. The number of calls of `after` grows with the logarithm of the
+/// distance to that slot, however many slots precede it.
+fn last_slot(after: impl Fn(ScheduleTime) -> Option<ScheduleTime>, until: ScheduleTime) -> Option<ScheduleTime> {
+    let next = |time: ScheduleTime| after(time).filter(|slot| *slot <= until);
+    let mut distances = std::iter::successors(Some(1_000), |back: &u64| (*back < until.0).then(|| back * 2));
+    let mut slot = distances.find_map(|back| next(ScheduleTime(until.0.saturating_sub(back))))?;
+    // No slot lies between `end` and `until`.
+    let mut end = until;
+    while let Some(later) = next(slot) {
+        let middle = ScheduleTime(later.0.midpoint(end.0).max(later.0));
+        (slot, end) = next(middle).map_or((later, middle), |found| (found, end));
+    }
+    Some(slot)
 }
 
 #[cfg(test)]
@@ -216,6 +222,24 @@ mod tests {
             &["2026-02-01T00:00:20+00:00", "2026-02-01T00:00:40+00:00"],
         );
         check("@daily", "Asia/Tokyo", "2026-02-01T00:00:00Z", &["2026-02-02T00:00:00+09:00"]);
+    }
+
+    /// Goal: the search for the previous slot takes few steps, also behind a long gap with millions of slots before it.
+    #[test]
+    fn the_previous_slot_is_found_without_visiting_earlier_ones() {
+        for (cron, until, expected) in [
+            ("* * * * 4-9 *", "2026-03-31T23:59:59.999Z", "2025-09-30T23:59:59Z"),
+            ("* * * 29 2 *", "2027-06-01T00:00:00Z", "2024-02-29T23:59:59Z"),
+            ("* * * * * *", "2026-04-01T00:00:00.500Z", "2026-04-01T00:00:00Z"),
+        ] {
+            let (rule, steps) = (rule(cron, "UTC").parse().expect("it is valid"), std::cell::Cell::new(0));
+            let after = |time| {
+                steps.set(steps.get() + 1);
+                assert!(steps.get() < 120, "{cron} takes too many steps");
+                rule.after(time)
+            };
+            assert_eq!(last_slot(after, time_of(until)), Some(time_of(expected)), "{cron}");
+        }
     }
 
     #[test]
