@@ -166,7 +166,7 @@ codes! {
     BodyTooLarge "body_too_large" 413 "body too large";
     /// The payload exceeds `limits.maxPayloadBytes`, or the limit of its queue.
     PayloadTooLarge "payload_too_large" 413 "payload too large";
-    /// The result exceeds `limits.maxResultBytes`.
+    /// The result exceeds `limits.maxResultBytes`. The attempt has ended with this error.
     ResultTooLarge "result_too_large" 413 "result too large";
     /// An artifact exceeds `limits.maxArtifactBytes`, or there are more than `limits.maxArtifacts`.
     ArtifactTooLarge "artifact_too_large" 413 "artifact too large";
@@ -230,7 +230,7 @@ codes! {
     NotJoined "not_joined" 503 "node not in a cluster";
     /// The server is shutting down. Use another node.
     Draining "draining" 503 "server shutting down";
-    /// The node did not reach the requested position or freshness in time.
+    /// The node did not reach the requested position or freshness in time, or is still catching up.
     TooStale "too_stale" 503 "state too old";
     /// The data that this node stores for the task is damaged. Use another node. The server's log names the file and the next step.
     DataDamaged "data_damaged" 503 "data damaged";

@@ -104,8 +104,8 @@ impl<'de> Deserialize<'de> for Seconds {
 
 /// An object in a request body. Declared with [`json_object!`](crate::json_object).
 pub trait Object {
-    /// The first misspelled field name. The route refuses it.
-    fn mistake(&self) -> Option<&Mistake>;
+    /// The misspelled field names, at most one for each field.
+    fn mistakes(&self) -> &[Mistake];
 }
 
 /// A type that a field of an object can have.
@@ -122,6 +122,7 @@ pub trait Member<'de>: Deserialize<'de> {
 impl<'de> Member<'de> for Text<'de> {}
 impl Member<'_> for Int {}
 impl Member<'_> for Seconds {}
+impl Member<'_> for f64 {}
 impl Member<'_> for bool {}
 impl<'de> Member<'de> for &'de RawValue {}
 impl<'de, T: Deserialize<'de>> Member<'de> for Vec<T> {}
@@ -158,13 +159,13 @@ macro_rules! json_object {
                 /// Name of the first unknown field.
                 pub $unknown: Option<$crate::json::Text<$lifetime>>,
             )?
-            mistake: Option<$crate::names::Mistake>,
+            mistakes: Vec<$crate::names::Mistake>,
             lifetime: std::marker::PhantomData<&$lifetime ()>,
         }
 
         impl $crate::json::Object for $name<'_> {
-            fn mistake(&self) -> Option<&$crate::names::Mistake> {
-                self.mistake.as_ref()
+            fn mistakes(&self) -> &[$crate::names::Mistake] {
+                &self.mistakes
             }
         }
 
@@ -186,7 +187,11 @@ macro_rules! json_object {
                                     object.$field = $crate::json::Member::read(&mut map)?;
                                 })*
                                 meaning => {
-                                    object.mistake = object.mistake.or_else(|| $crate::names::Mistake::of(&key.0, meaning));
+                                    if let Some(mistake) = $crate::names::Mistake::of(&key.0, meaning)
+                                        && object.mistakes.iter().all(|known| known.right != mistake.right)
+                                    {
+                                        object.mistakes.push(mistake);
+                                    }
                                     $(object.$unknown.get_or_insert_with(|| $crate::json::Text(key.0.clone()));)?
                                     map.next_value::<serde::de::IgnoredAny>()?;
                                 }
@@ -415,10 +420,10 @@ mod tests {
     #[test]
     fn names_are_read_in_both_spellings() {
         let sample = read(r#"{"wait_seconds": 2, "waitSeconds": 3}"#).unwrap();
-        assert_eq!((sample.wait, sample.mistake), (Some(Seconds(3000)), None));
-        let wrong = read(r#"{"other": 1, "wait": 2, "Name": "x"}"#).unwrap();
+        assert_eq!((sample.wait, sample.mistakes), (Some(Seconds(3000)), Vec::new()));
+        let wrong = read(r#"{"other": 1, "wait": 2, "waitMs": 2, "Name": "x"}"#).unwrap();
         let first = Mistake { name: "wait".into(), right: "waitSeconds" };
-        assert_eq!((wrong.wait, wrong.mistake), (None, Some(first)));
+        assert_eq!((wrong.wait, wrong.mistakes), (None, vec![first]));
     }
 
     #[test]

@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use crate::{Code, Problem};
+
 /// The result of matching a name against the known names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Meaning {
@@ -18,17 +20,39 @@ pub enum Meaning {
     Unknown,
 }
 
-/// Names in other systems, in lower case without separators, with the known name. If a route knows the name itself, that takes precedence.
-const SYNONYMS: [(&str, &str); 8] = [
+/// Names in other systems or on other routes, in lower case without separators, with the known name. If a route knows
+/// the name itself, that takes precedence.
+const SYNONYMS: &[(&str, &str)] = &[
     ("attempts", "maxAttempts"),
+    ("backoff", "retry"),
+    ("callbackurl", "webhook"),
+    ("dedupekey", "deduplicationKey"),
+    ("dedupkey", "deduplicationKey"),
+    ("dependencies", "dependsOn"),
+    ("depends", "dependsOn"),
+    ("deps", "dependsOn"),
+    ("fairkey", "fairnessKey"),
+    ("jobid", "taskId"),
     ("key", "idempotencyKey"),
+    ("label", "labels"),
     ("lease", "extendSeconds"),
-    ("leaseseconds", "extendSeconds"),
     ("maxretries", "maxAttempts"),
+    ("maxrun", "attemptTimeoutSeconds"),
+    ("needs", "dependsOn"),
+    ("orderkey", "orderingKey"),
     ("queue", "command"),
     ("queues", "commands"),
     ("retries", "maxAttempts"),
+    ("runafter", "runAt"),
+    ("scheduledat", "runAt"),
+    ("timeout", "attemptTimeoutSeconds"),
+    ("ttl", "expiresInSeconds"),
+    ("uniquekey", "idempotencyKey"),
+    ("webhookurl", "webhook"),
 ];
+
+/// Minimum length of a known name for which one wrong letter is a mistake. Shorter names resemble too many other words.
+const TYPO_LENGTH_MIN: usize = 7;
 
 /// Units that can follow a name, in lower case.
 const UNITS: [&str; 14] =
@@ -42,16 +66,31 @@ pub fn meaning(name: &str, known: &[&'static str]) -> Meaning {
         return Meaning::Known(known);
     }
     let name = name.replace(['_', '-'], "").to_ascii_lowercase();
+    let has_unit = |stem: &str| {
+        let parts = name.split_at_checked(stem.len());
+        parts.is_some_and(|(start, unit)| start.eq_ignore_ascii_case(stem) && UNITS.contains(&unit))
+    };
     let resembles = |known: &&'static str| {
         let stem = known.strip_suffix("PerSecond").or(known.strip_suffix("Seconds"));
-        let has_unit = |stem: &str| {
-            let parts = name.split_at_checked(stem.len());
-            parts.is_some_and(|(start, unit)| start.eq_ignore_ascii_case(stem) && UNITS.contains(&unit))
-        };
         known.eq_ignore_ascii_case(&name) || stem.is_some_and(has_unit)
     };
-    let synonym = || SYNONYMS.iter().filter(|(word, _)| *word == name).find_map(|(_, meant)| of(meant));
-    known.iter().copied().find(resembles).or_else(synonym).map_or(Meaning::Unknown, Meaning::Mistaken)
+    let is_synonym = |(word, meant): &&(&str, &str)| *word == name || (meant.ends_with("Seconds") && has_unit(word));
+    let synonym = || SYNONYMS.iter().filter(is_synonym).find_map(|(_, meant)| of(meant));
+    let typo = || known.iter().copied().find(|known| known.len() >= TYPO_LENGTH_MIN && is_typo(&name, known));
+    known.iter().copied().find(resembles).or_else(synonym).or_else(typo).map_or(Meaning::Unknown, Meaning::Mistaken)
+}
+
+/// Whether two names differ by one added, missing or replaced letter, or by two swapped neighbours.
+fn is_typo(name: &str, known: &str) -> bool {
+    let is_same = |(one, other): &(u8, u8)| one.eq_ignore_ascii_case(other);
+    let start = name.bytes().zip(known.bytes()).take_while(is_same).count();
+    let (name, known) = (&name.as_bytes()[start..], &known.as_bytes()[start..]);
+    let end = name.iter().copied().rev().zip(known.iter().copied().rev()).take_while(is_same).count();
+    match (&name[..name.len() - end], &known[..known.len() - end]) {
+        ([] | [_], [] | [_]) => true,
+        (&[first, second], other) => other.eq_ignore_ascii_case(&[second, first]),
+        _ => false,
+    }
 }
 
 /// Converts a snake_case name to camelCase. Returns other names unchanged.
@@ -85,6 +124,11 @@ impl Mistake {
             Meaning::Mistaken(right) => Some(Mistake { name: name.chars().take(100).collect(), right }),
             Meaning::Known(_) | Meaning::Unknown => None,
         }
+    }
+
+    /// Returns the refusal of the name.
+    pub fn problem(&self) -> Box<Problem> {
+        Box::new(Problem::new(Code::InvalidField, self.to_string()).field(&*self.name))
     }
 }
 
@@ -128,6 +172,11 @@ mod tests {
             ("leaseMs", CLAIM, "leaseSeconds"),
             ("wait", CLAIM, "waitSeconds"),
             ("leaseSeconds", &["extendSeconds", "leaseToken"], "extendSeconds"),
+            ("priorty", CREATE, "priority"),
+            ("paylaod", CREATE, "payload"),
+            ("maxAttempt", CREATE, "maxAttempts"),
+            ("idempotenzyKey", CREATE, "idempotencyKey"),
+            ("timeoutMs", &["attemptTimeoutSeconds"], "attemptTimeoutSeconds"),
             ("rate", &["ratePerSecond"], "ratePerSecond"),
         ] {
             assert_eq!(meaning(name, known), Meaning::Mistaken(right), "{name}");
@@ -137,7 +186,7 @@ mod tests {
     #[test]
     fn other_names_are_unknown() {
         // Fields that codeQ's clients send and this server ignores.
-        for name in ["workerId", "artifacts", "traceParent", "labels", "delayed", "", "_", "päyload"] {
+        for name in ["workerId", "artifacts", "traceParent", "labels", "delayed", "comment", "", "_", "päyload"] {
             assert_eq!(meaning(name, CREATE), Meaning::Unknown, "{name}");
         }
         assert_eq!(meaning("attempts", &["attempts", "priority"]), Meaning::Known("attempts"));

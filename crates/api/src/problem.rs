@@ -137,6 +137,11 @@ impl Problem {
         if let Some(task_id) = &self.task_id {
             item.text("taskId", task_id);
         }
+        // codeQ's texts name the cause. The title of a code does not.
+        if self.error.is_none() {
+            item.text("detail", &self.detail);
+            self.field.iter().for_each(|field| item.text("field", field));
+        }
     }
 }
 

@@ -151,7 +151,24 @@ impl CallArgs {
 
     /// Prints an answer. A table shows other `names` for some fields.
     pub(crate) fn print_with(&self, answer: &Answer, names: &[(&str, &str)]) {
+        print_warnings(answer);
         output::data(&shown_with(&answer.body, self.output, names));
+    }
+}
+
+/// Prints the parts of a request that the server has changed or ignored, on standard error.
+pub(crate) fn print_warnings(answer: &Answer) {
+    #[derive(serde::Deserialize)]
+    struct Warned {
+        warnings: Vec<Warning>,
+    }
+    #[derive(serde::Deserialize)]
+    struct Warning {
+        detail: String,
+    }
+    let warnings = serde_json::from_slice(&answer.body).map_or(Vec::new(), |Warned { warnings }| warnings);
+    for Warning { detail } in warnings {
+        output::note(&format!("warning: {}", wording::in_flags(&detail, "", "")));
     }
 }
 
@@ -198,7 +215,7 @@ impl<'de> serde::Deserialize<'de> for Fields {
 impl Fields {
     fn to_text(&self, names: &[(&str, &str)]) -> String {
         let mut rows = Vec::new();
-        for (name, value) in &self.0 {
+        for (name, value) in self.0.iter().filter(|(name, _)| name != "warnings") {
             // Text unchanged, other values as JSON.
             let text = match serde_json::from_str::<Value>(value.get()) {
                 Ok(Value::String(text)) => escaped(&text).into_owned(),

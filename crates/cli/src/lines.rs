@@ -9,12 +9,12 @@ use std::io::{BufRead, ErrorKind};
 
 use anyhow::anyhow;
 use base::text::{self, NotText};
-use client::{Client, Created, Error, NewTask, Ticket};
+use client::{AnyRequest, Client, Created, Error, NewTask, Repeat, Task, Ticket};
 use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
-use crate::calls::{Form, Trouble};
+use crate::calls::{Form, Trouble, print_warnings};
 use crate::{output, wording};
 
 /// Maximum number of tasks without a response.
@@ -45,7 +45,7 @@ pub(crate) async fn create(
         .spawn(move || read(std::io::stdin().lock(), &sender))
         .map_err(|why| anyhow!("cannot read standard input: {why}"))?;
     let mut waiting: VecDeque<(u64, Ticket)> = VecDeque::new();
-    let (mut all, mut failed, mut is_open) = (0, 0, true);
+    let (mut all, mut failed, mut is_open, mut is_first) = (0, 0, true, true);
     let mut refuse = |number: u64, why: &str| {
         failed += 1;
         output::note(&format!("error: line {number}: {why}"));
@@ -57,6 +57,10 @@ pub(crate) async fn create(
                 Some(Line { number, payload }) => {
                     all += 1;
                     match payload.and_then(|payload| task(&payload).map_err(|why| why.to_string())) {
+                        Ok(task) if std::mem::take(&mut is_first) => match create_first(&client, task).await {
+                            Ok(id) => print_id(&id, form),
+                            Err(why) => refuse(number, &wording::of_error(&why)),
+                        },
                         Ok(task) => waiting.push_back((number, producer.send(task).await)),
                         Err(why) => refuse(number, &why),
                     }
@@ -65,14 +69,28 @@ pub(crate) async fn create(
             (number, created) = first(&mut waiting), if !waiting.is_empty() => {
                 waiting.pop_front();
                 match created {
-                    Ok(Created { task, .. }) if form == Form::Json => output::data(&json!({"id": task.id}).to_string()),
-                    Ok(Created { task, .. }) => output::data(&task.id),
+                    Ok(Created { task, .. }) => print_id(&task.id, form),
                     Err(why) => refuse(number, &wording::of_error(&why)),
                 }
             }
         }
     }
     if failed > 0 { Err(anyhow!("{failed} of {all} lines failed").into()) } else { Ok(()) }
+}
+
+/// Creates a task with a request of its own, and prints the warnings. They hold for all lines, which share their options.
+async fn create_first(client: &Client, task: NewTask) -> Result<String, Error> {
+    let body = serde_json::to_vec(&task.idempotency_key(&client::idempotency_key())).expect("a task is JSON");
+    let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;
+    print_warnings(&answer);
+    Ok(answer.json::<Task>()?.id)
+}
+
+fn print_id(id: &str, form: Form) {
+    match form {
+        Form::Json => output::data(&json!({"id": id}).to_string()),
+        Form::Table => output::data(id),
+    }
 }
 
 /// Waits for the response to the first task.

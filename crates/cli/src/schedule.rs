@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Client, Missed, NewSchedule, NewTask, Repeat, path_segment};
 use serde_json::Value;
 
-use crate::calls::{CallArgs, Form, Trouble, call};
+use crate::calls::{CallArgs, Form, Trouble, call, print_warnings};
 use crate::columns::columns;
 use crate::filter::{PageArgs, cell, print_list};
 use crate::output;
@@ -104,6 +104,9 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
             let row = |schedule: &Value| {
                 let next = match schedule["paused"].as_bool() {
                     Some(true) => "paused".into(),
+                    _ if schedule.get("blocked").is_some() => {
+                        format!("blocked: {}", cell(&schedule["blocked"], "code"))
+                    }
                     _ => cell(&schedule["nextRuns"][0], "local"),
                 };
                 let [command, name, zone, runs] =
@@ -147,7 +150,8 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), Trouble> {
         MissedRuns::All => Missed::All,
         MissedRuns::Skip => Missed::Skip,
     };
-    client.set_schedule(&schedule.time_zone(&args.time_zone).missed(missed)).await?;
+    let body = serde_json::to_vec(&schedule.time_zone(&args.time_zone).missed(missed)).map_err(anyhow::Error::from)?;
+    print_warnings(&client.send(AnyRequest::put(&args.one.path("")).body(body)).await?);
     show(client, &args.one).await
 }
 
@@ -193,6 +197,9 @@ fn rows(schedule: &Value) -> Vec<Vec<String>> {
     }
     if let Some(skipped) = schedule.get("lastSkipped") {
         rows.push(row("last skipped", format!("{} to {}", cell(skipped, "from"), cell(skipped, "to"))));
+    }
+    if let Some(blocked) = schedule.get("blocked") {
+        rows.push(row("blocked", format!("{} ({})", cell(blocked, "detail"), cell(blocked, "code"))));
     }
     if schedule["paused"] == true {
         rows.push(row("next run", "paused".into()));

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use crate::calls::{CallArgs, Form, Trouble, call, call_as, seconds, shown};
+use crate::calls::{CallArgs, Form, Trouble, call, call_as, print_warnings, seconds, shown};
 use crate::codeq::profiles::Side;
 use crate::filter::{FilterArgs, PageArgs, StateArgs, cell, print_list};
 use crate::operation::{BulkArgs, begin};
@@ -542,6 +542,8 @@ async fn create(client: Client, args: &CreateArgs, completed: &mut bool) -> Resu
     let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;
     if args.wait.is_none() {
         args.call.print(&answer);
+    } else {
+        print_warnings(&answer);
     }
     if let (true, Some(key)) = (answer.is_replayed, &args.idempotency_key) {
         output::note(&replayed(key, &answer.json()?));
@@ -598,6 +600,7 @@ async fn claim(client: Client, args: &ClaimArgs) -> Result<(), Trouble> {
     if answer.status == 204 {
         return Err(Trouble::Nothing("no task is ready to claim".into()));
     }
+    print_warnings(&answer);
     let Claimed { tasks } = answer.json()?;
     let separator = if args.call.output == Form::Json { "\n" } else { "\n\n" };
     let shown: Vec<String> = tasks.iter().map(|task| shown(task.get().as_bytes(), args.call.output)).collect();

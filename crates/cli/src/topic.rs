@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use client::{AnyRequest, TopicPolicy, path_segment};
 use serde_json::Value;
 
-use crate::calls::{CallArgs, Form, Trouble, call, seconds, shown};
+use crate::calls::{CallArgs, Form, Trouble, call, seconds};
 use crate::filter::{PageArgs, cell, print_list};
 use crate::output;
 
@@ -17,8 +17,6 @@ const TOPICS: &str = "/v1/codeq/admin/topics";
 pub(crate) enum TopicCommand {
     /// Set the policy of a queue. Options that you omit keep their values. `none` removes a limit, and a duration of 0 returns to the
     /// setting of the server.
-    ///
-    /// A new policy accepts all priorities and 5 attempts, and the label of its dead letters is the name of the queue with `.dead`.
     #[command(
         after_help = "Examples:\n  codeq topic set mail --max-in-flight 10\n  codeq topic set mail --claims-per-minute 600 --claim-burst 20\n  codeq topic set mail --max-attempts 8 --backoff exponential --backoff-max 10m"
     )]
@@ -90,15 +88,15 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "N,…", value_delimiter = ',')]
     priority_tiers: Option<Vec<i64>>,
     /// Maximum number of attempts, 1 to 100: the default for new tasks, and the most that they can have.
-    #[arg(long, value_name = "N")]
-    max_attempts: Option<i64>,
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_attempts: Option<Limit>,
     /// Growth of the delay between attempts: fixed, linear, exponential, exp_equal_jitter or exp_full_jitter.
     #[arg(long, value_name = "POLICY")]
     backoff: Option<String>,
     /// Delay after the first failed attempt.
     #[arg(long, value_name = "DURATION", value_parser = crate::flags::duration)]
     backoff_base: Option<Duration>,
-    /// Maximum delay between attempts.
+    /// Maximum delay between attempts. Default: that of the server, or --backoff-base if that is longer.
     #[arg(long, value_name = "DURATION", value_parser = crate::flags::duration)]
     backoff_max: Option<Duration>,
     /// Lease duration if a claim requests none.
@@ -198,19 +196,14 @@ fn set(args: &SetArgs) -> ExitCode {
     call(&given.endpoint, |client| async move {
         let known = client.topic(name).await?;
         let version = known.as_ref().map_or(0, |topic| topic.version);
-        let mut policy = known.map_or_else(|| new_policy(name), |topic| topic.policy);
+        let mut policy = known.map(|topic| topic.policy).unwrap_or_default();
         args.apply(&mut policy);
+        let body = serde_json::to_vec(&policy).map_err(|why| Trouble::Own(why.into()))?;
+        let request = AnyRequest::put(&format!("{TOPICS}/{}", path_segment(name))).body(body);
         // With the version, a change that someone else makes at the same time is not lost.
-        let topic = client.set_topic(name, &policy, Some(version)).await?;
-        let body = serde_json::to_vec(&topic).map_err(|why| Trouble::Own(why.into()))?;
-        output::data(&shown(&body, given.output));
+        given.print(&client.send(request.header("if-match", &version.to_string())).await?);
         Ok(())
     })
-}
-
-fn new_policy(name: &str) -> TopicPolicy {
-    let dead_letter_topic_ref = format!("{name}.dead");
-    TopicPolicy { priority_tiers: (0..10).collect(), max_attempts: 5, dead_letter_topic_ref, ..TopicPolicy::default() }
 }
 
 impl SetArgs {
@@ -246,7 +239,7 @@ impl SetArgs {
         put(&mut policy.retention_seconds, whole(self.retention).as_ref());
         put(&mut policy.max_consumers, self.max_consumers.map(Option::unwrap_or_default).as_ref());
         put(&mut policy.priority_tiers, self.priority_tiers.as_ref());
-        put(&mut policy.max_attempts, self.max_attempts.as_ref());
+        put(&mut policy.max_attempts, self.max_attempts.map(Option::unwrap_or_default).as_ref());
         put(&mut policy.dead_letter_topic_ref, self.dead_letter_topic.as_ref());
         put(&mut policy.max_run_seconds, self.max_run.map(seconds).as_ref());
         put(&mut policy.idempotency_window_seconds, self.idempotency_window.map(seconds).as_ref());

@@ -131,6 +131,12 @@ impl AnyRequest {
         AnyRequest { method: Method::DELETE, ..AnyRequest::post(path, Bytes::new(), repeat) }
     }
 
+    /// Sets the body.
+    #[must_use]
+    pub fn body(self, body: impl Into<Bytes>) -> AnyRequest {
+        AnyRequest { body: body.into(), ..self }
+    }
+
     /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> AnyRequest {

@@ -59,9 +59,6 @@ const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
 
-/// The first program version that can store the options of tasks.
-pub const SINCE: Version = version::V0_3;
-
 /// Returns the first program version that can apply an encoded operation.
 pub(crate) fn since(bytes: &[u8]) -> Version {
     decode(bytes).map_or(version::NEWEST, |op| op.since())

@@ -203,7 +203,7 @@ impl QueuePolicy {
     }
 
     /// Returns the bounds for the length of a new lease. The queue's own bounds win over general ones that contradict them.
-    pub(crate) fn lease(&self, general: &Policy) -> LeaseBounds {
+    pub fn lease(&self, general: &Policy) -> LeaseBounds {
         let (own, general) = (&self.lease, general.lease);
         let min = own.min.unwrap_or(general.min);
         let max = own.max.unwrap_or(general.max.max(min)).min(self.max_run.unwrap_or(Millis::MAX));

@@ -231,7 +231,10 @@ impl TaskSchedule {
         if first > now {
             return Some(ScheduleStep { of, version, run: None, skipped: None, next: first });
         }
-        let before = |slot: ScheduleTime| slots.until(ScheduleTime(slot.0 - 1)).filter(|before| *before >= first);
+        let before = |slot: ScheduleTime| {
+            let before = (slot > first).then(|| slots.until(ScheduleTime(slot.0 - 1)));
+            before.flatten().filter(|before| *before >= first)
+        };
         // The rules of a time zone may have changed since `first` was found.
         let last = slots.until(now).unwrap_or(first).max(first);
         let run = match self.missed {
@@ -268,6 +271,8 @@ pub type DuePlace = (ScheduleTime, u64);
 pub struct SchedulePage {
     /// The schedules.
     pub found: Vec<TaskSchedule>,
+    /// For each schedule, why its task would be refused now.
+    pub refusals: Vec<Option<Rejection>>,
     /// The schedule clock.
     pub now: ScheduleTime,
     /// The place of the last one, if the schedules were selected by due time.
@@ -462,7 +467,15 @@ impl QueueMachine {
     }
 
     pub(crate) fn schedule_page(&self, of: &SchedulesOf) -> SchedulePage {
-        SchedulePage { found: self.schedules.page(of), now: self.clocks.schedule, last: None }
+        self.page_of(self.schedules.page(of), None)
+    }
+
+    fn page_of(&self, found: Vec<TaskSchedule>, last: Option<DuePlace>) -> SchedulePage {
+        let refusal = |schedule: &TaskSchedule| {
+            let task = codec::plain_creation(&schedule.task).expect("a schedule stores a creation");
+            self.is_full().then_some(Rejection::TooManyTasks).or_else(|| self.refusal(&task))
+        };
+        SchedulePage { refusals: found.iter().map(refusal).collect(), found, now: self.clocks.schedule, last }
     }
 
     /// Returns up to `limit` schedules that need a leader now, after a place in the order of due times.
@@ -472,7 +485,7 @@ impl QueueMachine {
         let due = self.schedules.due.range((first, Bound::Unbounded)).take_while(|(time, _)| *time <= now).take(limit);
         let due: Vec<DuePlace> = due.copied().collect();
         let found = due.iter().map(|(_, row)| self.schedules.all[row].clone()).collect();
-        SchedulePage { found, now, last: due.last().copied() }
+        self.page_of(found, due.last().copied())
     }
 }
 

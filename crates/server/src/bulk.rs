@@ -21,10 +21,11 @@ use serde_json::{Map, Value};
 use tokio::sync::{Notify, oneshot};
 
 use crate::auth::EventTypes;
-use crate::http::call::{Outcome, wrong_name};
+use crate::http::call::Outcome;
 use crate::http::dialect::Names;
 use crate::http::error::invalid_body;
 use crate::http::filter::read_filter;
+use crate::metrics::Metrics;
 use crate::{outbox, schedules};
 
 /// Default rate, in tasks per second.
@@ -173,7 +174,7 @@ fn with_known_names(body: Map<String, Value>, known: &[&'static str]) -> Outcome
     let rename = |(name, value): (String, Value)| match names::meaning(&name, known) {
         Meaning::Known(known) => Ok((known.to_owned(), value)),
         meaning => Err(match Mistake::of(&name, meaning) {
-            Some(mistake) => wrong_name(&mistake),
+            Some(mistake) => mistake.problem(),
             None => bad(&name.chars().take(100).collect::<String>(), "unknown field"),
         }),
     };
@@ -279,7 +280,12 @@ impl Bulk {
     ///
     /// # Errors
     /// The operating system cannot create a thread.
-    pub(crate) fn start(node: Handle<QueueMachine>, wake: Arc<Notify>, due: Arc<Due>) -> std::io::Result<Bulk> {
+    pub(crate) fn start(
+        node: Handle<QueueMachine>,
+        wake: Arc<Notify>,
+        due: Arc<Due>,
+        metrics: Arc<Metrics>,
+    ) -> std::io::Result<Bulk> {
         let (stop, stopped) = oneshot::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         std::thread::Builder::new().name("codeq-bulk".into()).spawn(move || {
@@ -287,7 +293,7 @@ impl Bulk {
             runtime.block_on(async {
                 tokio::select! {
                     () = run.run(&wake) => {}
-                    () = schedules::run(&node, &due.schedules) => {}
+                    () = schedules::run(&node, &due.schedules, &metrics.schedules_blocked) => {}
                     () = outbox::run(&node, &due.outbox) => {}
                     // The sender was dropped.
                     _ = stopped => {}

@@ -84,7 +84,8 @@ fn the_page_of_routes_is_what_the_document_says() {
          [code](errors.md). Every `GET` route also supports `HEAD`.\n\n\
          Field names can also be written in snake_case (`delay_seconds`) or in another letter case (`DelaySeconds`), parameters in\n\
          snake_case. A misspelled name such as `delay` or `retries` is refused, and the error contains the correct name. Other\n\
-         unknown fields are ignored in requests that create or process tasks, and refused elsewhere. This page describes the\n\
+         unknown fields are ignored in requests that create or process tasks, and refused elsewhere. An answer lists the\n\
+         values that the server has changed in [`warnings`](../use/producers.md#warnings). This page describes the\n\
          native [dialect](../coming-from/codeq.md#the-dialect).\n\n\
          The header `Codeq-Tenant`, or the parameter `tenant`, names a tenant. Operators of the cluster can name any tenant, and use its\n\
          routes like one of its administrators.\n",

@@ -201,7 +201,7 @@ impl Server {
             .is_some()
             .then(|| Backups::start(settings.clone(), node.handle().clone(), shared.last_backup.clone()));
         let backups = backups.transpose().map_err(|cause| Exit::Start(StartError::Thread(cause)))?;
-        let bulk = Bulk::start(node.handle().clone(), shared.wake_bulk.clone(), due);
+        let bulk = Bulk::start(node.handle().clone(), shared.wake_bulk.clone(), due, shared.metrics.clone());
         let bulk = Some(bulk.map_err(|cause| Exit::Start(StartError::Thread(cause)))?);
         let caller = CallerThread::start(shared.clone());
         let caller = Some(caller.map_err(|cause| Exit::Start(StartError::Thread(cause)))?);

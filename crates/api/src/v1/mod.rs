@@ -1,9 +1,11 @@
 //! Bodies of the routes under `/v1/codeq`.
 
+mod misplaced;
 mod requests;
 mod task;
 mod topic;
 
+pub use misplaced::Misplaced;
 pub use requests::{
     AddTasksBody, ArtifactBody, BatchBody, CallbacksBody, CancelBody, ClaimBody, CleanupBody, CreateBatchBody,
     CreateBody, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, NackBody, NoBody, PartBody, PauseBody,

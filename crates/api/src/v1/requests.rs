@@ -40,6 +40,21 @@ json_object! {
         ordering_key: Text<'a> = "orderingKey",
         /// The fairness keys of a queue share its workers.
         fairness_key: Text<'a> = "fairnessKey",
+        /// Only in a batch, see [`PartBody`].
+        name: &'a RawValue = "name",
+        /// Only in a batch, see [`PartBody`].
+        depends_on: &'a RawValue = "dependsOn",
+        /// Refused, as are the following fields. See [`Misplaced`](super::Misplaced).
+        batch_id: &'a RawValue = "batchId",
+        /// A field of schedules.
+        cron: &'a RawValue = "cron",
+        /// A field of schedules.
+        interval: &'a RawValue = "intervalSeconds",
+        /// A field of codeQ.
+        task_id: &'a RawValue = "taskId",
+        /// A field of codeQ.
+        deduplication_key: &'a RawValue = "deduplicationKey",
+        ..unknown
     }
 }
 
@@ -48,6 +63,9 @@ json_object! {
     pub struct CreateBatchBody<'a> {
         /// The tasks.
         tasks: Vec<CreateBody<'a>> = "tasks",
+        /// Refused: a field of [`BatchBody`].
+        callbacks: &'a RawValue = "callbacks",
+        ..unknown
     }
 }
 
@@ -78,8 +96,8 @@ json_object! {
             extend: Seconds = "extendSeconds",
             /// Lease token.
         lease_token: Text<'a> = "leaseToken",
-        /// The completed part of the task, 0 to 100.
-        progress: Int = "progress",
+        /// The completed part of the task in percent, 0 to 100.
+        progress: f64 = "progress",
         /// A remark about the progress.
         progress_text: Text<'a> = "progressText",
     }
@@ -195,8 +213,8 @@ json_object! {
             extend: Seconds = "extendSeconds",
             /// Lease token.
         lease_token: Text<'a> = "leaseToken",
-        /// The completed part of the task, 0 to 100.
-        progress: Int = "progress",
+        /// The completed part of the task in percent, 0 to 100.
+        progress: f64 = "progress",
         /// A remark about the progress.
         progress_text: Text<'a> = "progressText",
         ..unknown

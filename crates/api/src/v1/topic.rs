@@ -24,15 +24,18 @@ pub struct Topic {
     pub updated_at: String,
 }
 
-/// The policy of a queue. Except for the first three fields, a field that is 0 or absent leaves the decision to the settings of the server.
+/// The policy of a queue. A field that is 0, empty or absent leaves the decision to the settings of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, expecting = "an object")]
 pub struct TopicPolicy {
     /// The priorities of new tasks, 1 to 10 numbers from 0 to 10. A new task gets the highest one that is not above its own, or the lowest.
+    #[serde(skip_serializing_if = "is_default")]
     pub priority_tiers: Vec<i64>,
     /// Maximum number of attempts, 1 to 100: the default for new tasks, and the most that they can have.
+    #[serde(skip_serializing_if = "is_default")]
     pub max_attempts: i64,
     /// The label of the queue's dead letters. Several queues can have the same one.
+    #[serde(skip_serializing_if = "is_default")]
     pub dead_letter_topic_ref: String,
     /// How long ended tasks are kept, in seconds.
     #[serde(skip_serializing_if = "is_default")]
@@ -88,7 +91,7 @@ pub struct TopicBackoff {
     /// The delay after the first failure.
     #[serde(skip_serializing_if = "is_default", serialize_with = "seconds")]
     pub base_seconds: f64,
-    /// The maximum delay, up to 7 days.
+    /// The maximum delay, up to 7 days. If it is 0, the inherited maximum applies, or `base_seconds` if that is longer.
     #[serde(skip_serializing_if = "is_default", serialize_with = "seconds")]
     pub max_seconds: f64,
 }

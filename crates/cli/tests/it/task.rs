@@ -312,3 +312,23 @@ fn shells_and_man_know_the_commands() {
     assert!(page.contains("codeq task create") || page.contains("codeq\\-task\\-create"), "{page}");
     assert!(folder.path().join("man/codeq.1").exists() && folder.path().join("man/codeq-worker-run.1").exists());
 }
+
+/// Goal: a limit of a queue leaves the attempts of its tasks alone, and a policy that lowers them causes a warning.
+#[test]
+fn a_policy_changes_attempts_only_if_it_names_them() {
+    let server = Asked::start(&["--queue-max-attempts", "20"]);
+    let topic = server.json(&["topic", "set", "mail", "--max-in-flight", "2"]);
+    assert_eq!(topic["policy"], serde_json::json!({"limits": {"maxInFlight": 2}}));
+    assert_eq!(server.json(&["task", "create", "mail", "1"])["maxAttempts"], 20);
+    assert_eq!(server.json(&["task", "create", "mail", "1", "--max-attempts", "25"])["maxAttempts"], 25);
+    server.json(&["topic", "set", "mail", "--max-attempts", "3"]);
+    for command in [
+        &["task", "create", "mail"][..],
+        &["task", "create", "mail", "--lines"],
+        &["schedule", "set", "mail", "x", "--every", "1h"],
+    ] {
+        let end = server.with_input(&[command, &["--max-attempts", "25"]].concat(), "1\n");
+        let warning = "warning: --max-attempts is 3, not 25: the policy of the queue allows no more\n";
+        assert_eq!((end.status.code(), &*String::from_utf8_lossy(&end.stderr)), (Some(0), warning), "{command:?}");
+    }
+}

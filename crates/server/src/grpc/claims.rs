@@ -12,8 +12,7 @@ use base::{Millis, Position};
 use cluster::Unavailable;
 use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use queue::codec;
-use queue::op::ClaimOrder;
+use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
 use tokio::time::sleep;
 
@@ -180,7 +179,7 @@ async fn claim(edge: Arc<Edge>, worker: Arc<Worker>, wanted: Wanted) -> Served {
     let mut pause = PAUSES.0;
     let mut without_leader = None;
     loop {
-        if wish.bytes_max.is_some() && edge.node.behind(codec::SINCE).is_some() {
+        if wish.bytes_max.is_some() && edge.node.behind(Claim::BYTES_MAX_SINCE).is_some() {
             // Members of an older version know no size limit, so the largest tasks must fit.
             let settings = &edge.shared.settings;
             let fit = settings.grpc.reply_bytes_max / (settings.limits.payload_bytes_max + OTHER_BYTES);

@@ -66,6 +66,8 @@ impl Requests {
 
 fn too_large(length: usize, bytes_max: usize) -> Status {
     let text = format!("a message has {length} bytes; the maximum is {bytes_max} (grpc.maxReceiveBytes)");
+    // Some clients show no status, and the tasks or results in the message are unknown here.
+    tracing::warn!(event = "grpc.message_refused", "{text}; the stream ends");
     Status::new(Kind::ResourceExhausted, text)
 }
 

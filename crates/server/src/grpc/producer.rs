@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use api::json::Seconds;
-use api::v1::TopicBackoff;
+use api::v1::{Misplaced, TopicBackoff};
 use api::{Code, Problem};
 use base::{Position, ScheduleTime, ShardId};
 use bytes::Bytes;
@@ -27,8 +27,8 @@ use crate::grpc::hello::{End, Features, Identity, Opening, draining, no_hello};
 use crate::grpc::payload;
 use crate::grpc::status::{Kind, Status, text_of};
 use crate::http::{
-    Batch, Checked, Chosen, Edge, Words, check_key, check_payload, check_webhook, is_json, keep_trace, rejected,
-    schedule_of, str_of, unavailable,
+    Batch, Checked, Chosen, Edge, Item, OwnValues, Warnings, Words, check_key, check_payload, check_webhook, is_json,
+    keep_trace, rejected, schedule_of, str_of, unavailable, warn_of_both_times,
 };
 use crate::rate_limits::{Client, Quota};
 use crate::traces::Begun;
@@ -75,7 +75,7 @@ struct Source {
 
 /// Tasks that arrived together.
 struct Arrived {
-    batch: Batch<()>,
+    batch: Batch<(OwnValues, Warnings)>,
     sources: Vec<Source>,
     tasks: usize,
     now: ScheduleTime,
@@ -216,12 +216,13 @@ impl Stream {
         let problem = within_rate.and_then(|()| self.edge.check_running()).and_then(|()| self.edge.check_room()).err();
         let traces = &self.edge.shared.traces;
         // Members of an older version cannot store the context of a span.
-        let is_traced = traces.is_on() && self.edge.node.behind(codec::SINCE).is_none();
+        let traced = || TaskOptions { trace_parent: Some(Box::default()), ..TaskOptions::default() };
+        let is_traced = traces.is_on() && self.edge.node.behind(traced().since()).is_none();
         for task in &tasks {
-            let mut text = String::new();
+            let (mut text, warnings) = (String::new(), Warnings::default());
             let create = match &problem {
                 Some(problem) => Err(problem.clone()),
-                None => read_create(task, &self.principal, &self.edge, arrived.now, &mut text),
+                None => read_create(task, &self.principal, &self.edge, arrived.now, &mut text, &warnings),
             };
             match create {
                 Ok(mut create) => {
@@ -233,7 +234,8 @@ impl Stream {
                     if !create.webhook.is_empty() {
                         arrived.calling.insert(shard);
                     }
-                    arrived.batch.push(shard, (), |(), bytes| codec::encode(&Op::Create(create), bytes));
+                    let item = (OwnValues::of(&create), warnings);
+                    arrived.batch.push(shard, item, |_, bytes| codec::encode(&Op::Create(create), bytes));
                 }
                 Err(problem) => arrived.batch.refuse(problem),
             }
@@ -262,7 +264,13 @@ fn read_create<'a>(
     edge: &Edge,
     now: ScheduleTime,
     text: &'a mut String,
+    warnings: &Warnings,
 ) -> Result<Create<'a>, Box<Problem>> {
+    for (field, value) in [(Misplaced::TaskId, task.task_id), (Misplaced::DeduplicationKey, task.deduplication_key)] {
+        if !value.is_empty() {
+            return Err(field.problem());
+        }
+    }
     let limits = &edge.shared.settings.limits;
     let command = task.command.trim();
     if command.is_empty() {
@@ -280,28 +288,30 @@ fn read_create<'a>(
         Code::InvalidDelay => Box::new(problem.error("delaySeconds must be >= 0")),
         _ => problem,
     })?;
+    warn_of_both_times(schedule, Some(Seconds(delay)), warnings);
     let webhook = check_webhook(task.webhook)?;
     edge.check_target(webhook)?;
+    edge.check_callbacks(webhook, warnings);
     let key = check_key(Some(task.idempotency_key).filter(|key| !key.trim().is_empty()), None)?;
-    let mut options = chosen(task).check(key.is_some(), schedule, now)?;
+    let mut options = chosen(task).check(key.is_some(), schedule, now, warnings)?;
+    options.retry = options.retry.map(|retry| edge.fit_backoff("retry", retry, warnings));
     if !is_json(payload) {
         let encoding;
         (encoding, *text) = payload::encode(payload);
         (payload, options.payload_encoding) = (text.as_bytes(), Some(encoding));
     }
-    let is_plain = options == TaskOptions::default();
+    edge.require(options.since())?;
     if !task.trace_parent.is_empty() {
-        keep_trace(task.trace_parent, task.trace_state, &mut options);
-    }
-    let mut options = options.stored();
-    if options.is_some() && edge.node.behind(codec::SINCE).is_some() {
-        // Members of an older version cannot store the options. A task is complete without its trace context.
-        if is_plain { options = None } else { return Err(unavailable(cluster::Unavailable::Upgrading)) }
+        let mut traced = options.clone();
+        keep_trace(task.trace_parent, task.trace_state, &mut traced);
+        if edge.supports("traceparent", traced.since(), warnings) {
+            options = traced;
+        }
     }
     let (priority, max_attempts) = (task.priority.into(), Some(task.max_attempts.into()));
     let checked =
         Checked { tenant: &principal.tenant, command, payload, schedule, webhook, key, priority, max_attempts };
-    Ok(Create { options, ..checked.create() })
+    Ok(Create { options: options.stored(), ..checked.create(warnings) })
 }
 
 /// The rare properties of a task.
@@ -325,7 +335,8 @@ fn chosen<'a>(task: &CreateTask<'a>) -> Chosen<'a> {
 
 /// The answer to a task.
 enum Answer {
-    Created(Position, Created),
+    /// With the texts of its warnings.
+    Created(Position, Created, Vec<String>),
     /// The idempotency key belongs to this earlier task.
     Replayed(Position, TaskId),
     Refused(Box<Problem>),
@@ -351,9 +362,15 @@ fn create(
             Ok((_, items)) => {
                 let dialect = edge.shared.settings.http.dialect;
                 for item in items {
+                    let mut texts = Vec::new();
+                    if let Item::Applied(_, Applied::Created(created), (own, warnings)) = &item {
+                        own.compare(created, warnings);
+                        edge.warning_log.write(&principal.tenant, warnings);
+                        texts = warnings.texts();
+                    }
                     let applied = item.into_answer().map(|(position, applied)| (position, dialect.created(applied)));
                     answers.push(match applied {
-                        Ok((position, Applied::Created(created))) => Answer::Created(position, created),
+                        Ok((position, Applied::Created(created))) => Answer::Created(position, created, texts),
                         Ok((position, Applied::Replayed(first))) => Answer::Replayed(position, first),
                         Ok((position, Applied::Rejected(Rejection::KeyConflict { first }))) => {
                             let source = source_of(&sources, answers.len());
@@ -370,7 +387,7 @@ fn create(
             Err(problem) => answers.extend((0..count).map(|_| Answer::Refused(problem.clone()))),
         }
         for (place, span) in spans {
-            if let Answer::Created(_, created) = &answers[place] {
+            if let Answer::Created(_, created, _) = &answers[place] {
                 span.created(&edge.shared.traces, created.id);
             }
         }
@@ -413,7 +430,9 @@ async fn settle(
 ) -> Answer {
     let conflict = || Answer::Refused(rejected(&Rejection::KeyConflict { first }, Words::Tasks, None));
     let (tasks, mut text) = (tasks_of(source), String::new());
-    let Ok(create) = read_create(&tasks[place], principal, edge, now, &mut text) else { return conflict() };
+    let Ok(create) = read_create(&tasks[place], principal, edge, now, &mut text, &Warnings::default()) else {
+        return conflict();
+    };
     match edge.repeat_as_first(&create, first, position).await {
         Ok(Some((position, Applied::Replayed(first)))) => Answer::Replayed(position, first),
         Ok(_) => conflict(),
@@ -422,7 +441,7 @@ async fn settle(
 }
 
 /// Maximum size of an acknowledgement, in bytes.
-const ACK_BYTES_MAX: usize = 1 << 10;
+const ACK_BYTES_MAX: usize = 2 << 10;
 
 /// Writes the acknowledgements of all messages, in order. A list that exceeds the maximum size of a message is divided.
 fn write(sources: &[Source], answers: &[Answer], has_details: bool, bytes_max: usize) -> Vec<u8> {
@@ -460,7 +479,7 @@ fn with_ack(
     write: impl FnOnce(wire::CreateAck<'_>),
 ) {
     let (position, id) = match answer {
-        Answer::Created(position, created) => (position, created.id),
+        Answer::Created(position, created, _) => (position, created.id),
         Answer::Replayed(position, first) => (position, *first),
         Answer::Refused(problem) => {
             return write(wire::CreateAck {
@@ -480,13 +499,16 @@ fn with_ack(
     let text = id.text();
     let ack = wire::CreateAck { seq, ok: true, task_id: str_of(&text), position: &last.1, ..Default::default() };
     match answer {
-        Answer::Created(_, created) if has_details => write(wire::CreateAck {
+        Answer::Created(_, created, warnings) if has_details => write(wire::CreateAck {
+            warnings: warnings.iter().map(String::as_str).collect(),
             created_at_ms: created.at.0,
             run_at_ms: created.run_at.map_or(0, |time| time.0),
             max_attempts: created.max_attempts,
             ..ack
         }),
-        Answer::Created(..) => write(ack),
+        Answer::Created(_, _, warnings) => {
+            write(wire::CreateAck { warnings: warnings.iter().map(String::as_str).collect(), ..ack });
+        }
         _ => write(wire::CreateAck { replayed: true, ..ack }),
     }
 }

@@ -9,13 +9,15 @@ use cluster::Unavailable;
 use proto::framed;
 use proto::worker::{self as wire, ServerEvent};
 use queue::TaskId;
-use queue::op::{Credential, Op};
+use queue::op::{LeaseRef, Op};
 use queue::outcome::{Outcome as Applied, OwnedCredential};
 
 use crate::artifacts::Kept;
 use crate::auth::Principal;
 use crate::grpc::status::text_of;
-use crate::http::{Batch, Edge, Item, Words, encode_result, owned, str_of, unavailable};
+use crate::http::{
+    Batch, Edge, Item, Refusal, Words, encode_result, failed_attempt, log_refusal, owned, str_of, unavailable,
+};
 
 /// The kind of an event, which decides the kind of its acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +34,14 @@ impl Form {
     fn words(self) -> Words {
         if matches!(self, Form::Result | Form::Results) { Words::Results } else { Words::Leases }
     }
+}
+
+/// What a report asks for.
+pub(super) enum Read<'a> {
+    /// An operation, with the artifacts of a result.
+    Accepted(Op<'a>, Vec<Kept>),
+    /// A result that ends its attempt with an error instead.
+    Refused(Refusal),
 }
 
 /// Events that are submitted together.
@@ -69,6 +79,10 @@ enum Asked {
         by_token: bool,
         /// Set if the report is invalid. An error of the lease takes precedence over that.
         checked: Option<OwnedCredential>,
+        /// Set if the report is a result that ends its attempt with this refusal.
+        refusal: Option<Refusal>,
+        /// The attempt that the report fails for good.
+        fails: Option<u32>,
     },
 }
 
@@ -110,25 +124,35 @@ impl Reports {
     pub(super) fn add(
         &mut self,
         id: TaskId,
-        credential: Credential<'_>,
+        lease: LeaseRef<'_>,
         by_token: bool,
-        result: Result<(Op<'_>, Vec<Kept>), Box<Problem>>,
+        read: Result<Read<'_>, Box<Problem>>,
         has_directory: bool,
     ) {
-        let checked = result.is_err().then(|| owned(&credential));
-        self.asked.push(Asked::Task { id, by_token, checked });
-        match result {
-            Ok((op, artifacts)) if has_directory && !artifacts.is_empty() => {
+        let (mut checked, mut refusal, mut fails) = (None, None, None);
+        match read {
+            Ok(Read::Accepted(op, artifacts)) if has_directory && !artifacts.is_empty() => {
                 let named: Vec<Kept> = artifacts.iter().map(|(artifact, _)| (artifact.clone(), None)).collect();
-                let (place, credential, mut result) = (self.asked.len() - 1, owned(&credential), Vec::new());
+                let (place, credential, mut result) = (self.asked.len(), owned(&lease.credential), Vec::new());
                 encode_result(&op, &named, &mut result);
                 self.filed.push(Filed { place, id, credential, artifacts, result });
                 // Keeps its place. `Filed::submit` replaces the answer.
                 self.batch.refuse(unavailable(Unavailable::Unknown));
             }
-            Ok((op, artifacts)) => self.batch.push(id.shard, (), |(), bytes| encode_result(&op, &artifacts, bytes)),
-            Err(problem) => self.batch.refuse(problem),
+            Ok(Read::Accepted(op, artifacts)) => {
+                fails = failed_attempt(&op);
+                self.batch.push(id.shard, (), |(), bytes| encode_result(&op, &artifacts, bytes));
+            }
+            Ok(Read::Refused(refused)) => {
+                self.batch.push(id.shard, (), |(), bytes| refused.encode(lease, bytes));
+                refusal = Some(refused);
+            }
+            Err(problem) => {
+                checked = Some(owned(&lease.credential));
+                self.batch.refuse(problem);
+            }
         }
+        self.asked.push(Asked::Task { id, by_token, checked, refusal, fails });
     }
 }
 
@@ -184,20 +208,31 @@ pub(super) fn report(
         let words = forms.iter().flat_map(|(form, count)| std::iter::repeat_n(form.words(), *count));
         let mut tasks = Vec::with_capacity(asked.len());
         for ((asked, answer), words) in asked.iter().zip(&mut answers).zip(words) {
-            let Asked::Task { id, by_token, checked } = asked else { continue };
+            let Asked::Task { id, by_token, checked, refusal, fails } = asked else { continue };
+            if let (Some(attempt), Ok((_, applied))) = (fails, &mut *answer) {
+                edge.confirm_refusal(&tenant, id, *attempt, applied).await;
+            }
+            let is_ended = refusal.is_some() && answer.is_ok();
             let refused = match (&*answer, checked) {
                 (Ok((_, Applied::Rejected(rejection))), _) => {
                     Some(edge.refused(&tenant, id, rejection, *by_token, words).await)
                 }
-                (Err(_), Some(credential)) => edge.check_lease(&tenant, id, credential, words).await.err(),
-                _ => None,
+                (Ok(_), _) => refusal.as_ref().map(|refusal| refusal.applied(&tenant, id)),
+                (Err(invalid), Some(credential)) => {
+                    let lost = edge.check_lease(&tenant, id, credential, words).await.err();
+                    if lost.is_none() && words == Words::Results {
+                        log_refusal(&tenant, id, invalid, false);
+                    }
+                    lost
+                }
+                (Err(_), None) => None,
             };
             if let Some(problem) = refused {
                 *answer = Err(problem);
             }
             let is_held = match answer {
                 Ok((_, applied)) => matches!(applied, Applied::Extended { .. }),
-                Err(problem) => !matches!(problem.code.status(), 404 | 409),
+                Err(problem) => !is_ended && !matches!(problem.code.status(), 404 | 409),
             };
             tasks.push((*id, is_held));
         }

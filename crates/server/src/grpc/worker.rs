@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-use api::json::{Int, Seconds};
+use api::json::Seconds;
 use api::{Code, Problem};
 use base::{Millis, ShardId};
 use bytes::Bytes;
-use cluster::{Operations, Unavailable};
+use cluster::Operations;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use proto::worker::{self as wire, ServerEvent, WorkerEvent};
 use proto::{Timestamp, framed};
@@ -29,11 +29,11 @@ use crate::grpc::claims::{Claims, Served, Wanted, Worker};
 use crate::grpc::exchange::{Replies, Requests};
 use crate::grpc::hello::{End, Features, Identity, Opening, draining, no_hello};
 use crate::grpc::payload;
-use crate::grpc::reports::{Form, Reported, Reports, report, report_bound};
+use crate::grpc::reports::{Form, Read, Reported, Reports, report, report_bound};
 use crate::grpc::status::{Kind, Status, text_of};
 use crate::http::{
-    COMMANDS_MAX, Edge, Piece, Words, batch_of, check_instance, dependencies_of, extension, slot_of, str_of,
-    task_not_found, trace_parent, trace_state, unavailable, undelivered,
+    COMMANDS_MAX, Edge, Piece, Refusal, Warnings, Words, artifacts_since, batch_of, check_instance, dependencies_of,
+    extension, slot_of, str_of, task_not_found, trace_parent, trace_state, undelivered, warn_of_retried,
 };
 use crate::settings::Release;
 
@@ -312,11 +312,7 @@ impl Stream {
             }
             WorkerEvent::Nack(nack) => {
                 reports.begin(Form::Nack, 1);
-                let delay =
-                    nack.delay_ms.or(nack.delay_seconds.and_then(|seconds| Some(u64::try_from(seconds).ok()? * 1000)));
-                let (delay, reason) = (delay.map(Millis), nack.reason);
-                let read = |lease| Ok((Op::Nack { lease, delay, reason }, Vec::new()));
-                self.on_lease(nack.task_id, nack.lease_token, scope::NACK, Words::Leases, reports, read);
+                self.on_nack(&nack, reports);
             }
             WorkerEvent::Abandon(abandon) => {
                 reports.begin(Form::Abandon, 1);
@@ -334,63 +330,43 @@ impl Stream {
     }
 
     fn on_heartbeat(&mut self, heartbeat: &wire::Heartbeat<'_>, reports: &mut Reports) {
-        let seconds = u64::try_from(heartbeat.extend_seconds).unwrap_or_default();
-        let length = heartbeat.extend_ms.unwrap_or(seconds * 1000);
+        let whole = u64::try_from(heartbeat.extend_seconds).unwrap_or_default();
+        let length = heartbeat.extend_ms.unwrap_or(whole * 1000);
         let length = (length > 0).then_some(Millis(length));
         let (id, token) = (heartbeat.task_id, heartbeat.lease_token);
-        let progress = heartbeat.progress.map(|percent| Int(percent.into()));
+        let progress = heartbeat.progress.map(f64::from);
         let text = Some(heartbeat.progress_text).filter(|text| !text.is_empty());
-        let supported = if progress.is_some() { self.check_members() } else { Ok(()) };
-        let read = |lease| supported.and_then(|()| Ok((extension(lease, length, progress, text)?, Vec::new())));
+        let read = |_: &Edge, lease, warnings: &Warnings| {
+            Ok(Read::Accepted(extension(lease, length, progress, text, warnings)?, Vec::new()))
+        };
         self.on_lease(id, token, scope::HEARTBEAT, Words::Leases, reports, read);
     }
 
-    fn on_abandon(&mut self, abandon: &wire::Abandon<'_>, reports: &mut Reports) {
-        let delay = match abandon.delay_ms {
-            None | Some(0) => Ok(Millis(0)),
-            Some(ms) => {
-                let delay = Seconds(i64::try_from(ms).unwrap_or(i64::MAX));
-                self.check_members().and_then(|()| self.edge.read_delay(Some(delay)))
-            }
+    fn on_nack(&mut self, nack: &wire::Nack<'_>, reports: &mut Reports) {
+        let delay = nack.delay_ms.map(seconds).or(nack.delay_seconds.map(|whole| Seconds(i64::from(whole) * 1000)));
+        let read = |edge: &Edge, lease, warnings: &Warnings| {
+            edge.warn_of_length("reason", nack.reason, warnings);
+            Ok(Read::Accepted(edge.read_nack(lease, delay, nack.reason, warnings)?, Vec::new()))
         };
-        let read = |lease| match delay? {
-            Millis(0) => Ok((Op::Release { lease }, Vec::new())),
-            delay => Ok((Op::Snooze { lease, delay }, Vec::new())),
+        self.on_lease(nack.task_id, nack.lease_token, scope::NACK, Words::Leases, reports, read);
+    }
+
+    fn on_abandon(&mut self, abandon: &wire::Abandon<'_>, reports: &mut Reports) {
+        let read = |edge: &Edge, lease, _: &Warnings| match edge.read_delay(abandon.delay_ms.map(seconds))? {
+            Millis(0) => Ok(Read::Accepted(Op::Release { lease }, Vec::new())),
+            delay => Ok(Read::Accepted(Op::Snooze { lease, delay }, Vec::new())),
         };
         let (id, token) = (abandon.task_id, abandon.lease_token);
         self.on_lease(id, token, scope::ABANDON, Words::Leases, reports, read);
     }
 
-    /// Refuses a report that members of an older version cannot apply. It would prevent the reports that are submitted with it.
-    fn check_members(&self) -> Result<(), Box<Problem>> {
-        match self.edge.node.behind(codec::SINCE) {
-            None => Ok(()),
-            Some(_) => Err(unavailable(Unavailable::Upgrading)),
-        }
-    }
-
     fn on_result(&mut self, result: &wire::Result<'_>, reports: &mut Reports) {
-        let artifacts = if result.artifacts.is_empty() { Ok(Vec::new()) } else { self.read_artifacts(result) };
-        let result_bytes_max = self.edge.shared.settings.limits.result_bytes_max;
-        let read = |lease| match read_result(result, lease, result_bytes_max)? {
-            // The attempt may be repeated, with other artifacts.
-            op @ Op::Nack { .. } => Ok((op, Vec::new())),
-            op => Ok((op, artifacts?)),
+        let is_retryable = result.status == "FAILED" && result.retryable;
+        let read = |edge: &Edge, lease, warnings: &Warnings| match read_submission(edge, result, lease, warnings) {
+            Ok((op, artifacts)) => Ok(Read::Accepted(op, artifacts)),
+            Err(problem) => Refusal::of(problem, is_retryable).map(Read::Refused),
         };
         self.on_lease(result.task_id, result.lease_token, scope::RESULT, Words::Results, reports, read);
-    }
-
-    fn read_artifacts(&self, result: &wire::Result<'_>) -> Result<Vec<Kept>, Box<Problem>> {
-        // A result of an unknown task is refused for that reason.
-        let Ok(id) = result.task_id.parse() else { return Ok(Vec::new()) };
-        self.check_members()?;
-        let offered = result.artifacts.iter().map(|artifact| Offered {
-            name: artifact.name,
-            url: artifact.url,
-            content_type: artifact.content_type,
-            content: Content::Bytes(artifact.content),
-        });
-        self.edge.read_artifacts(&id, offered)
     }
 
     /// Adds an operation on a lease, with the artifacts of a result, to the reports.
@@ -401,7 +377,7 @@ impl Stream {
         scope: &str,
         words: Words,
         reports: &mut Reports,
-        read: impl FnOnce(LeaseRef<'a>) -> Result<(Op<'a>, Vec<Kept>), Box<Problem>>,
+        read: impl FnOnce(&Edge, LeaseRef<'a>, &Warnings) -> Result<Read<'a>, Box<Problem>>,
     ) {
         let Some(task) = id.parse::<TaskId>().ok().filter(|task| self.edge.is_ours(task)) else {
             return reports.refuse(id, task_not_found(words));
@@ -420,7 +396,14 @@ impl Stream {
         };
         let lease = LeaseRef { tenant: &self.worker.principal.tenant, task: task.key, credential };
         let has_directory = self.edge.shared.settings.artifacts.directory.is_some();
-        reports.add(task, credential, !token.is_empty(), read(lease), has_directory);
+        let warnings = Warnings::default();
+        let read = read(&self.edge, lease, &warnings).and_then(|read| match &read {
+            // An operation that a member cannot apply would prevent the reports that are submitted with it.
+            Read::Accepted(op, _) => self.edge.require(op.since()).map(|()| read),
+            Read::Refused(_) => Ok(read),
+        });
+        self.edge.warning_log.write(lease.tenant, &warnings);
+        reports.add(task, lease, !token.is_empty(), read, has_directory);
     }
 
     fn on_reported(&mut self, reported: Reported) {
@@ -646,6 +629,38 @@ fn add_options<'a>(options: &'a TaskOptions, task: &mut wire::Task<'a>) {
     }
 }
 
+fn seconds(ms: u64) -> Seconds {
+    Seconds(i64::try_from(ms).unwrap_or(i64::MAX))
+}
+
+/// Converts a result to an operation and its artifacts.
+fn read_submission<'a>(
+    edge: &Edge,
+    result: &wire::Result<'a>,
+    lease: LeaseRef<'a>,
+    warnings: &Warnings,
+) -> Result<(Op<'a>, Vec<Kept>), Box<Problem>> {
+    let settings = &edge.shared.settings;
+    let op = read_result(result, lease, settings.limits.result_bytes_max)?;
+    edge.warn_of_length("error", result.error, warnings);
+    if matches!(op, Op::Nack { .. }) {
+        warn_of_retried(!result.result_json.is_empty(), !result.artifacts.is_empty(), warnings);
+        return Ok((edge.read_nack(lease, result.delay_ms.map(seconds), result.error, warnings)?, Vec::new()));
+    }
+    if result.artifacts.is_empty() {
+        return Ok((op, Vec::new()));
+    }
+    edge.require(artifacts_since())?;
+    let id = result.task_id.parse().map_err(|_| task_not_found(Words::Results))?;
+    let offered = result.artifacts.iter().map(|artifact| Offered {
+        name: artifact.name,
+        url: artifact.url,
+        content_type: artifact.content_type,
+        content: Content::Bytes(artifact.content),
+    });
+    Ok((op, edge.read_artifacts(&id, offered)?))
+}
+
 /// Converts a result to an operation.
 fn read_result<'a>(
     result: &wire::Result<'a>,
@@ -671,7 +686,7 @@ fn read_result<'a>(
             let text = "error required when status=FAILED";
             Err(Box::new(Problem::new(Code::InvalidResult, text).error(text)))
         }
-        "FAILED" if result.retryable => Ok(Op::Nack { lease, delay: result.delay_ms.map(Millis), reason: error }),
+        "FAILED" if result.retryable => Ok(Op::Nack { lease, delay: None, reason: error }),
         "FAILED" => Ok(Op::Fail { lease, result: json, error }),
         given => {
             let given: String = given.chars().take(100).collect();

@@ -82,6 +82,9 @@ impl Edge {
         let asked = body.limit.map_or(0, |limit| limit.0);
         let most =
             usize::try_from(asked).ok().filter(|most| *most > 0).map_or(CLEANED_DEFAULT, |most| most.min(CLEANED_MAX));
+        if asked > 0 {
+            call.warnings.changed("limit", asked, most as i64, "one request deletes no more; repeat it");
+        }
         let given = body.before.as_deref().filter(|text| !text.is_empty());
         let before = match given {
             None => self.now().0,

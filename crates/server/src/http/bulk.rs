@@ -246,7 +246,7 @@ impl Edge {
         let mut operations = cluster::Operations::with_capacity(128);
         operations.push(|bytes| codec::encode(op, bytes));
         let submitted = self.node.submit(shard, operations, None, Some(self.lane)).await;
-        let (position, mut outcomes) = submitted.map_err(unavailable)?;
+        let (position, mut outcomes) = submitted.map_err(|why| self.not_executed(op, why))?;
         Ok((position, outcomes.pop().ok_or_else(|| unavailable(Unavailable::Unknown))?))
     }
 }

@@ -22,6 +22,7 @@ use crate::http::dialect::{Dialect, codeq_header};
 use crate::http::error::invalid_body;
 use crate::http::headers;
 use crate::http::source::Source;
+use crate::http::warnings::Warnings;
 
 /// How long a read waits for a position: by default, and at most.
 const WAIT_DEFAULT: Millis = Millis(2_000);
@@ -37,6 +38,7 @@ pub(crate) struct Call {
     pub(crate) principal: Arc<Principal>,
     pub(crate) dialect: Dialect,
     pub(crate) from: Source,
+    pub(crate) warnings: Warnings,
 }
 
 /// The result of a route, or the problem to return.
@@ -62,7 +64,7 @@ impl Call {
 
     /// Checks an object for a field whose name is a misspelling of a known field.
     pub(crate) fn check_names(&self, object: &impl Object) -> Outcome<()> {
-        self.dialect.check(object.mistake())
+        object.mistakes().iter().try_for_each(|mistake| self.dialect.check(mistake, &self.warnings))
     }
 
     /// Parses the JSON body of a route that has required fields. Rejects an empty body.
@@ -96,7 +98,18 @@ impl Call {
     /// Rejects a parameter whose name is a misspelling of a known parameter of reads.
     fn check_names_of_read(&self) -> Outcome<()> {
         let mistake = |name| Mistake::of(name, names::meaning(name, &PARAMETERS_OF_READS));
-        self.dialect.check(self.pairs().find_map(|(name, _)| mistake(name)).as_ref())
+        let is_number = |text: &str| text.is_empty() || text.parse::<f64>().is_ok();
+        if self.query("waitSeconds").is_some_and(|text| !is_number(&text)) {
+            self.warnings.add("waitSeconds", "waitSeconds is not a number, so the request did not wait");
+        }
+        let mut mistakes = self.pairs().filter_map(|(name, _)| mistake(name));
+        mistakes.try_for_each(|mistake| self.dialect.check(&mistake, &self.warnings))
+    }
+
+    /// Warns of query parameters on a route that takes all its fields from the body.
+    pub(crate) fn warn_of_parameters(&self) {
+        let unknown = self.parameters().filter(|(name, _)| !matches!(&**name, "redirect" | "tenant"));
+        unknown.for_each(|(name, _)| self.warnings.unknown(&name));
     }
 
     /// The value of a header, if it is text.
@@ -175,11 +188,6 @@ pub(crate) fn named_tenant(head: &Parts) -> Option<Cow<'_, str>> {
         let value = codeq_header(&head.headers, "x-codeq-tenant")?;
         Some(String::from_utf8_lossy(value.as_bytes().trim_ascii()))
     })
-}
-
-/// The problem for a misspelled name.
-pub(crate) fn wrong_name(mistake: &Mistake) -> Box<Problem> {
-    Box::new(Problem::new(Code::InvalidField, mistake.to_string()).field(&*mistake.name))
 }
 
 /// Converts a credential to an owned one, for a query that outlives the request.

@@ -24,6 +24,7 @@ use crate::http::edge::Edge;
 use crate::http::error::{after_effect, invalid_body, unavailable};
 use crate::http::tasks::write_task;
 use crate::http::waiting::For;
+use crate::http::warnings::Warnings;
 
 /// Maximum wait for a task.
 const WAIT_MAX: Millis = Millis(30_000);
@@ -33,6 +34,8 @@ const CLAIM_AGAIN_MAX: u32 = 3;
 pub(crate) const COMMANDS_MAX: usize = 100;
 /// Maximum length of the name of an instance.
 const INSTANCE_MAX: usize = 64;
+/// Time for which a task with a damaged payload leaves its queue, so that claims get the tasks behind it.
+const DAMAGED_DELAY: Millis = Millis(30_000);
 
 /// A validated claim request.
 pub(crate) struct Wish<'a> {
@@ -66,7 +69,11 @@ impl Edge {
     pub(crate) async fn claim(&self, call: &Call) -> Outcome<Answer> {
         let body: ClaimBody<'_> = call.json()?;
         let wish = read_wish(&body, call, 1, self.names())?;
+        if let Some(Int(count @ 2..)) = body.count {
+            call.warnings.changed("count", count, 1, "use POST /v1/codeq/tasks/claim/batch to claim several tasks");
+        }
         let (position, grants) = self.serve_claim(call, &wish).await?;
+        warn_of_leases(&wish, &grants, &call.warnings);
         let Some(grant) = self.with_payloads(position, grants).await?.into_iter().next() else {
             return Ok(Answer::empty(204).at(position));
         };
@@ -83,6 +90,7 @@ impl Edge {
         };
         let wish = read_wish(&body, call, count, self.names())?;
         let (position, grants) = self.serve_claim(call, &wish).await?;
+        warn_of_leases(&wish, &grants, &call.warnings);
         let grants = self.with_payloads(position, grants).await?;
         if grants.is_empty() {
             return Ok(Answer::empty(204).at(position));
@@ -106,6 +114,9 @@ impl Edge {
         self.check_running()?;
         let (worker, workers) = (&call.principal.subject, &self.shared.workers);
         workers.on_claim(&call.principal.tenant, worker, call.header("user-agent").unwrap_or(""), &wish.commands);
+        if !wish.instance.is_empty() {
+            self.supports("instance", Claim::INSTANCE_SINCE, &call.warnings);
+        }
         let claimant = Claimant::of(call);
         let shards = self.shards_of(claimant, wish);
         self.redirect(call, shards.iter().map(|(shard, _)| *shard))?;
@@ -215,7 +226,7 @@ impl Edge {
                 lease: wish.lease,
                 bytes_max: wish.bytes_max,
                 // Members of an older version cannot apply a claim that has an instance, and know no limit that counts it.
-                instance: if wish.instance.is_empty() || self.node.behind(codec::SINCE).is_some() {
+                instance: if wish.instance.is_empty() || self.node.behind(Claim::INSTANCE_SINCE).is_some() {
                     ""
                 } else {
                     wish.instance
@@ -269,21 +280,41 @@ impl Edge {
         shards
     }
 
-    /// Loads the payloads of the grants into memory. If that fails, releases all leases.
+    /// Loads the payloads of the grants into memory. Delays the tasks whose payloads are damaged, and returns the
+    /// others. After any other failure, releases all leases.
     pub(crate) async fn with_payloads(&self, position: Position, grants: Vec<Grant>) -> Outcome<Vec<Grant>> {
         if grants.iter().all(|grant| matches!(grant.task.payload, queue::Payload::Resident(_))) {
             return Ok(grants);
         }
         let mut undelivered = Undelivered { edge: self, leases: releases(&grants), shard: position.shard };
         let mut whole = Vec::with_capacity(grants.len());
+        let (mut delays, mut damaged) = (Operations::default(), None);
         for grant in grants {
-            let view = Box::pin(self.with_payload_at(position, Arc::new(grant.task))).await;
-            let view =
-                view.map_err(|why| after_effect("the claim leased tasks, which now return to the queue", &why))?;
-            whole.push(Grant { task: Arc::unwrap_or_clone(view), ..grant });
+            let (tenant, id) = (grant.task.tenant.clone(), grant.task.id);
+            match Box::pin(self.with_payload_at(position, Arc::new(grant.task))).await {
+                Ok(view) => whole.push(Grant { task: Arc::unwrap_or_clone(view), ..grant }),
+                Err(why) if why.code == Code::DataDamaged => {
+                    let credential = queue::op::Credential::Token(grant.token);
+                    let lease = LeaseRef { tenant: &tenant, task: id.key, credential };
+                    delays.push(|bytes| codec::encode(&Op::Snooze { lease, delay: DAMAGED_DELAY }, bytes));
+                    damaged = Some(id);
+                }
+                Err(why) => return Err(after_effect("the claim leased tasks, which now return to the queue", &why)),
+            }
+        }
+        if !delays.is_empty() {
+            // If the cluster refuses the delays, the leases keep these tasks out of their queues until they expire.
+            let _ = Box::pin(self.node.submit(position.shard, delays, None, Some(self.lane))).await;
         }
         undelivered.leases = Operations::default();
-        Ok(whole)
+        match damaged {
+            Some(id) if whole.is_empty() => {
+                let detail =
+                    format!("the payload of task {id} is damaged on this server; claim again for the next task");
+                Err(Box::new(Problem::new(Code::DataDamaged, detail)))
+            }
+            _ => Ok(whole),
+        }
     }
 }
 
@@ -301,6 +332,17 @@ impl Drop for Undelivered<'_> {
             // `submit` queues the operations when it is called, so its future need not be awaited. If the node refuses them, the leases
             // expire.
             drop(self.edge.node.submit(self.shard, leases, None, None));
+        }
+    }
+}
+
+/// Warns of leases that the bounds of their queue have changed. A task's own time limit is not such a change.
+fn warn_of_leases(wish: &Wish<'_>, grants: &[Grant], warnings: &Warnings) {
+    let Some(asked) = wish.lease else { return };
+    for grant in grants {
+        if grant.task.options.as_ref().and_then(|options| options.attempt_timeout) != Some(grant.length) {
+            let rule = "queue.lease or the policy of the queue limits the length of leases";
+            warnings.changed_length("leaseSeconds", asked, grant.length, rule);
         }
     }
 }

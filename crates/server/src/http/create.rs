@@ -1,17 +1,18 @@
 //! `POST /tasks` and `POST /tasks/batch`.
 
 use api::json::Seconds;
-use api::v1::{CreateBatchBody, CreateBody, Task};
+use api::v1::{CreateBatchBody, CreateBody, Misplaced, Task};
 use api::{Code, Problem};
 use base::{Millis, Position, ScheduleTime, ShardId};
-use cluster::{Freshness, Operations, Unavailable};
+use cluster::{Freshness, Handle, Operations, Unavailable};
 use hyper::http::uri::Authority;
 use queue::id::shard_of;
 use queue::op::{Create, IdempotencyKey, Op, Schedule};
 use queue::options::TaskOptions;
 use queue::outcome::{Created, Outcome as Applied, Rejection, State, TaskView};
-use queue::policy::ATTEMPTS_MAX;
-use queue::{Payload, TaskId, codec, idempotency};
+use queue::policy::{ATTEMPTS_MAX, Policy};
+use queue::queue_policy::QueuePolicy;
+use queue::{Payload, QueueMachine, TaskId, codec, idempotency};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use crate::http::edge::Edge;
 use crate::http::error::{Words, invalid_body, rejected, unavailable};
 use crate::http::options::{Chosen, write_options};
 use crate::http::tasks::{location, payload_encoding, slot_of, str_of, trace_parent, trace_state, write_task};
+use crate::http::warnings::Warnings;
 use crate::http::{headers, trace};
 use crate::settings::Limits;
 
@@ -33,22 +35,28 @@ const WEBHOOK_MAX: usize = 2048;
 /// How long a response waits until this node has applied the leader's entry.
 const FIRST_TASK_WAIT: Millis = Millis(2_000);
 
+/// Refuses new tasks while the disk of a member is almost full.
+pub(crate) fn check_room(node: &Handle<QueueMachine>) -> Outcome<()> {
+    let Some(member) = node.lacks_room() else { return Ok(()) };
+    let detail =
+        format!("the disk of member {member} is almost full (storage.diskLow); free disk space there to create tasks");
+    Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(5_000)))
+}
+
 impl Edge {
-    /// Refuses new tasks while the disk of a member is almost full.
+    /// See [`check_room`].
     pub(crate) fn check_room(&self) -> Outcome<()> {
-        let Some(member) = self.node.lacks_room() else { return Ok(()) };
-        let detail = format!(
-            "the disk of member {member} is almost full (storage.diskLow); free disk space there to create tasks"
-        );
-        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(5_000)))
+        check_room(&self.node)
     }
 
     pub(crate) async fn create(&self, call: &Call) -> Outcome<Answer> {
         let body: CreateBody<'_> = call.required_json()?;
         let key = header_key(call)?;
         let limits = &self.shared.settings.limits;
+        call.warn_of_parameters();
+        check_outside_batch(&body, call)?;
         let create = read_create(&body, None, key.as_deref(), call, limits, self.now())?;
-        let create = self.with_trace(create, &self.trace(call))?;
+        let create = self.with_trace(self.fit_task(create, &call.warnings), &self.trace(call))?;
         self.check_running()?;
         self.check_room()?;
         let shard = shard_of(create.tenant, create.command, self.node.identity().shards);
@@ -62,6 +70,7 @@ impl Edge {
         let (position, applied) = self.submit_create(shard, &create).await?;
         Ok(match self.made(call, create, position, applied).await? {
             (position, Made::New(create, created)) => {
+                OwnValues::of(&create).compare(&created, &call.warnings);
                 Answer::json(202, |out| write_new(&create, &created, out)).at(position)
             }
             (position, Made::Known(view)) => {
@@ -76,23 +85,22 @@ impl Edge {
         headers::first(&call.head.headers, "traceparent")?;
         let mut options = TaskOptions::default();
         trace::read(&call.head.headers, &mut options);
-        options.stored().filter(|_| self.node.behind(codec::SINCE).is_none())
+        options.stored().filter(|options| self.supports("traceparent", options.since(), &call.warnings))
     }
 
     /// Adds a trace context to a new task. Refuses options that the producer has chosen while a member cannot store them.
     pub(crate) fn with_trace<'a>(&self, create: Create<'a>, trace: &Option<Arc<TaskOptions>>) -> Outcome<Create<'a>> {
         let options = match (create.options, trace) {
             (None, trace) => trace.clone(),
-            (Some(_), _) if self.node.behind(codec::SINCE).is_some() => {
-                return Err(unavailable(Unavailable::Upgrading));
-            }
             (own, None) => own,
             (Some(own), Some(trace)) => {
                 let TaskOptions { trace_parent, trace_state, .. } = trace.as_ref().clone();
                 TaskOptions { trace_parent, trace_state, ..own.as_ref().clone() }.stored()
             }
         };
-        Ok(Create { options, ..create })
+        let create = Create { options, ..create };
+        self.require(create.since())?;
+        Ok(create)
     }
 
     async fn submit_create(&self, shard: ShardId, create: &Create<'_>) -> Outcome<(Position, Applied)> {
@@ -107,6 +115,9 @@ impl Edge {
         let body: CreateBatchBody<'_> = call.required_json()?;
         let key = header_key(call)?;
         let limits = &self.shared.settings.limits;
+        call.warn_of_parameters();
+        Misplaced::Callbacks.check(body.callbacks)?;
+        body.unknown.iter().for_each(|name| call.warnings.unknown(name));
         let tasks = body.tasks.unwrap_or_default();
         if tasks.is_empty() {
             return Err(invalid_body("tasks is required and must not be empty").map_field("tasks"));
@@ -129,8 +140,12 @@ impl Edge {
         let mut calling = BTreeSet::new();
         for (place, task) in tasks.iter().enumerate() {
             let key = keys[place].as_deref();
-            let create = call.check_names(task).and_then(|()| read_create(task, Some("null"), key, call, limits, now));
-            let create = create.and_then(|create| self.with_trace(create, &trace));
+            let create = call.warnings.of_item("tasks", place, || {
+                call.check_names(task)?;
+                check_outside_batch(task, call)?;
+                let create = read_create(task, Some("null"), key, call, limits, now)?;
+                self.with_trace(self.fit_task(create, &call.warnings), &trace)
+            });
             match create.and_then(|create| self.check_target(create.webhook).map(|()| create)) {
                 Ok(create) => {
                     let shard = shard_of(create.tenant, create.command, self.node.identity().shards);
@@ -156,6 +171,11 @@ impl Edge {
                 }
                 Item::Refused(problem) => Err(problem),
             });
+        }
+        for (place, made) in answered.iter().enumerate() {
+            if let Ok(Made::New(create, created)) = made {
+                call.warnings.of_item("tasks", place, || OwnValues::of(create).compare(created, &call.warnings));
+            }
         }
         let answer = results(
             &answered,
@@ -244,6 +264,39 @@ impl Edge {
     }
 }
 
+/// The values of a new task that the policy of its queue can change.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnValues {
+    priority: u8,
+    max_attempts: Option<u32>,
+}
+
+impl OwnValues {
+    pub(crate) fn of(create: &Create<'_>) -> OwnValues {
+        OwnValues { priority: create.priority, max_attempts: create.max_attempts }
+    }
+
+    /// Warns of the values that the policy has changed for a new task.
+    pub(crate) fn compare(self, created: &Created, warnings: &Warnings) {
+        self.warn(created.priority.unwrap_or(self.priority), created.max_attempts, warnings);
+    }
+
+    /// Warns of the values that `policy` will change for a task that is created later.
+    pub(crate) fn foresee(self, policy: &QueuePolicy, general: &Policy, warnings: &Warnings) {
+        self.warn(policy.priority(self.priority), policy.attempts(self.max_attempts, general), warnings);
+    }
+
+    fn warn(self, priority: u8, max_attempts: u32, warnings: &Warnings) {
+        // 0 is also the priority of a task that names none.
+        if self.priority > 0 {
+            warnings.changed("priority", self.priority, priority, "the policy of the queue has priority tiers");
+        }
+        if let Some(asked) = self.max_attempts {
+            warnings.changed("maxAttempts", asked, max_attempts, "the policy of the queue allows no more");
+        }
+    }
+}
+
 /// Appends a new task. The outcome contains only the fields that the log decides; the others come from the request.
 fn write_new(create: &Create<'_>, created: &Created, out: &mut Vec<u8>) {
     let options = create.options.as_deref();
@@ -301,6 +354,14 @@ pub(crate) fn header_key(call: &Call) -> Outcome<Option<String>> {
     Ok((!text.trim().is_empty()).then(|| text.to_owned()))
 }
 
+/// Checks a task that is not part of a batch for the fields of batches.
+pub(crate) fn check_outside_batch(body: &CreateBody<'_>, call: &Call) -> Outcome<()> {
+    if body.name.is_some() {
+        call.warnings.add("name", "name has no effect outside a batch; use labels to find a task");
+    }
+    Misplaced::DependsOn.check(body.depends_on)
+}
+
 /// Converts a body to a create operation. Checks the fields in the order of the API contract. A missing payload becomes `absent`, or an
 /// error if that is `None`.
 pub(crate) fn read_create<'a>(
@@ -311,6 +372,8 @@ pub(crate) fn read_create<'a>(
     limits: &Limits,
     now: ScheduleTime,
 ) -> Outcome<Create<'a>> {
+    body.check_misplaced()?;
+    body.unknown.iter().for_each(|name| call.warnings.unknown(name));
     let command = body.command.as_deref().filter(|command| !command.is_empty());
     let command =
         limits.names.check(command.ok_or_else(|| invalid_body("command is required").map_field("command"))?)?;
@@ -318,13 +381,15 @@ pub(crate) fn read_create<'a>(
     let payload = body.payload.map(|payload| payload.0.get()).or(absent).ok_or_else(missing)?;
     let payload = check_payload(payload, limits)?;
     let schedule = read_schedule(body.run_at.as_deref(), body.delay.unwrap_or(Seconds(0)), limits, now)?;
+    warn_of_both_times(schedule, body.delay, &call.warnings);
     let webhook = check_webhook(body.webhook.as_deref().unwrap_or(""))?;
     let key = check_key(own_key(body), header_key)?;
     let tenant: &str = &call.principal.tenant;
     let priority = body.priority.map_or(0, |priority| priority.0);
     let max_attempts = body.max_attempts.map(|attempts| attempts.0);
-    let options = Chosen::read(body)?.check(key.is_some(), schedule, now)?.stored();
-    let create = Checked { tenant, command, payload, schedule, webhook, key, priority, max_attempts }.create();
+    let options = Chosen::read(body)?.check(key.is_some(), schedule, now, &call.warnings)?.stored();
+    let create =
+        Checked { tenant, command, payload, schedule, webhook, key, priority, max_attempts }.create(&call.warnings);
     Ok(Create { options, ..create })
 }
 
@@ -343,17 +408,35 @@ pub(crate) struct Checked<'a> {
 }
 
 impl<'a> Checked<'a> {
-    pub(crate) fn create(self) -> Create<'a> {
+    pub(crate) fn create(self, warnings: &Warnings) -> Create<'a> {
         let Checked { tenant, command, payload, schedule, webhook, key, .. } = self;
-        let priority = self.priority.clamp(0, 9) as u8;
+        let priority = nearest_priority(self.priority, warnings);
         let max_attempts = self.max_attempts.filter(|attempts| *attempts > 0);
-        let max_attempts = max_attempts.map(|attempts| attempts.min(i64::from(ATTEMPTS_MAX)) as u32);
+        let max_attempts = max_attempts.map(|asked| {
+            let allowed = asked.min(ATTEMPTS_MAX.into());
+            warnings.changed("maxAttempts", asked, allowed, "no task can have more");
+            allowed as u32
+        });
         let key = key.map(|text| IdempotencyKey {
             text,
             scope: idempotency::scope_digest(tenant, command, text),
             body: idempotency::body_digest(payload, priority, webhook, max_attempts, &schedule),
         });
         Create { tenant, command, priority, payload, schedule, webhook, max_attempts, key, options: None }
+    }
+}
+
+/// Returns the allowed priority that is nearest to `asked`. codeQ accepts any number.
+pub(crate) fn nearest_priority(asked: i64, warnings: &Warnings) -> u8 {
+    let priority = asked.clamp(0, 9);
+    warnings.changed("priority", asked, priority, "priorities are 0 to 9");
+    priority as u8
+}
+
+/// Warns of a delay beside a time. codeQ accepts both and uses the time.
+pub(crate) fn warn_of_both_times(schedule: Schedule, delay: Option<Seconds>, warnings: &Warnings) {
+    if let (Schedule::At(_), Some(Seconds(1..))) = (schedule, delay) {
+        warnings.add("delaySeconds", "delaySeconds has no effect beside runAt");
     }
 }
 

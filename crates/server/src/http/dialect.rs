@@ -17,8 +17,9 @@ use serde_json::value::RawValue;
 
 use crate::auth::Access;
 use crate::http::answer::Answer;
-use crate::http::call::{Outcome, wrong_name};
+use crate::http::call::Outcome;
 use crate::http::headers;
+use crate::http::warnings::Warnings;
 
 /// The conventions of requests and responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,11 +69,12 @@ impl Dialect {
     }
 
     /// Checks a name that resembles a known one. codeQ ignores all unknown names.
-    pub(crate) fn check(self, mistake: Option<&Mistake>) -> Outcome<()> {
-        match (self, mistake) {
-            (Dialect::Native, Some(mistake)) => Err(wrong_name(mistake)),
-            _ => Ok(()),
+    pub(crate) fn check(self, mistake: &Mistake, warnings: &Warnings) -> Outcome<()> {
+        match self {
+            Dialect::Native => return Err(mistake.problem()),
+            Dialect::Codeq => warnings.unknown(&mistake.name),
         }
+        Ok(())
     }
 
     /// The delay that a nack requests. For codeQ, 0 selects the backoff of the queue.
@@ -106,6 +108,11 @@ pub(crate) fn access_with_role(access: Access, headers: &HeaderMap, trusts_role:
     let is_admin =
         || headers.get("x-role").is_some_and(|role| role.as_bytes().trim_ascii().eq_ignore_ascii_case(b"admin"));
     if access == Access::Admin && trusts_role && is_admin() { Access::Producer } else { access }
+}
+
+/// Whether a request may come from a client of codeQ, whatever the dialect of the server. Our own clients name theirs.
+pub(crate) fn may_be_from_codeq(headers: &HeaderMap) -> bool {
+    Dialect::Codeq.of(headers) != Ok(Dialect::Native)
 }
 
 /// A request header of this server. `name` is in lower case and has the prefix `x-`, with which codeQ's clients spell it.

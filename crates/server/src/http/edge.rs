@@ -37,6 +37,7 @@ use crate::http::site::Site;
 use crate::http::source::Source;
 use crate::http::traffic::Traffic;
 use crate::http::waiting::Waiting;
+use crate::http::warnings::{WarningLog, Warnings};
 use crate::live::Live;
 use crate::metrics::Metrics;
 use crate::rate_limits::{Client, Quota, RateLimits};
@@ -114,6 +115,7 @@ pub(crate) struct Edge {
     pub(crate) node: Handle<QueueMachine>,
     /// The lane on which this thread receives its replies.
     pub(crate) lane: LaneId,
+    pub(crate) warning_log: WarningLog,
     seed: u64,
     requests: AtomicU64,
 }
@@ -122,7 +124,7 @@ impl Edge {
     pub(crate) fn new(shared: Arc<Services>, lane: LaneId) -> Edge {
         let node = shared.node.clone();
         let seed = getrandom::u64().expect("the operating system has random numbers");
-        Edge { shared, node, lane, seed, requests: AtomicU64::new(0) }
+        Edge { shared, node, lane, warning_log: WarningLog::default(), seed, requests: AtomicU64::new(0) }
     }
 
     /// Answers a request. Failures and panics become error responses.
@@ -213,16 +215,13 @@ impl Edge {
                 problem.hint =
                     Some("start the other nodes of the cluster, or name one that runs: codeq join ADDRESS".into())
             }
-            Code::UpgradeInProgress => {
-                let (major, minor) = queue::codec::SINCE;
-                if let Some(member) = self.node.behind(queue::codec::SINCE) {
-                    let needs = format!("the request needs version {major}.{minor} or later on every member");
-                    problem.detail = format!("{member}; {needs}. Finish the upgrade, then retry the request");
-                }
-            }
+            Code::UpgradeInProgress => self.explain_upgrade(problem),
             Code::Draining | Code::NotReady | Code::Overloaded | Code::TooStale => {
-                let leader = self.node.inspect().leader();
-                problem.leader = leader.map(|leader| (leader.public_url, leader.name));
+                let look = self.node.inspect();
+                if let (Code::TooStale, Some(why)) = (problem.code, look.why_behind(look.id)) {
+                    problem.detail = format!("this server is {why}; use another server, or retry the request");
+                }
+                problem.leader = look.leader().map(|leader| (leader.public_url, leader.name));
             }
             _ => {}
         }
@@ -246,7 +245,8 @@ impl Edge {
         if route.row.body == Takes::Archive {
             let principal = self.identify(&route, &head, from).await.map_err(plain)?;
             let dialect = settings.http.dialect.of(&head.headers).map_err(plain)?;
-            let call = Call { head, body: bytes::Bytes::new(), principal, dialect, from };
+            let call =
+                Call { head, body: bytes::Bytes::new(), principal, dialect, from, warnings: Warnings::default() };
             let restoring: Serving<'_> = Box::pin(self.restore(&call, body));
             let outcome = catch_panic(AssertUnwindSafe(restoring)).await;
             self.record_action(&route, &call, &outcome);
@@ -258,18 +258,27 @@ impl Edge {
             return Ok(home);
         }
         let declared = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-        if declared.is_some_and(|length| length > settings.limits.body_bytes_max as u64) {
+        let is_too_large = declared.is_some_and(|length| length > settings.limits.body_bytes_max as u64);
+        if is_too_large && !route.is_result() {
             return Err(plain(self.body_too_large()));
         }
         let principal = self.identify(&route, &head, from).await.map_err(plain)?;
         let dialect = settings.http.dialect.of(&head.headers).map_err(plain)?;
-        let body = self.read_body(&head.headers, body).await.map_err(plain)?;
-        let call = Call { head, body, principal, dialect, from };
+        let body = if is_too_large { Err(self.body_too_large()) } else { self.read_body(&head.headers, body).await };
+        let body = match body {
+            Err(problem) if problem.code == Code::BodyTooLarge && route.is_result() => {
+                return Err(plain(Box::pin(self.refuse_unread(&principal, &route.parameter, problem)).await));
+            }
+            body => body.map_err(plain)?,
+        };
+        let call = Call { head, body, principal, dialect, from, warnings: Warnings::default() };
         // A boxed future is only as large as its route needs. A panic ends this request and no other.
         let outcome = catch_panic(AssertUnwindSafe(self.dispatch(&route, &call))).await;
         self.record_action(&route, &call, &outcome);
         let prefix = || self.shared.site.prefix(&call.head.headers, from);
-        outcome.map(|answer| dialect.write(answer).below(prefix)).map_err(plain)
+        let answer = dialect.write(outcome.map_err(plain)?).below(prefix);
+        self.warning_log.write(&call.principal.tenant, &call.warnings);
+        Ok(answer.map_json(|json| call.warnings.append_to(json)))
     }
 
     /// Authenticates a request, checks its rights, and takes a token from its rate limit.

@@ -11,7 +11,7 @@ use queue::{Payload, TaskId, TaskView, record};
 
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Outcome};
-use crate::http::create::{check_payload, check_webhook, read_schedule};
+use crate::http::create::{check_payload, check_webhook, read_schedule, warn_of_both_times};
 use crate::http::edge::Edge;
 use crate::http::error::{Words, after_effect, rejected, task_not_found, unavailable};
 use crate::http::lease::check_unknown;
@@ -40,6 +40,8 @@ impl Edge {
         let schedule: Option<Schedule> =
             is_timed.then(|| read_schedule(body.run_at.as_deref(), delay, limits, self.now())).transpose()?;
         let webhook = body.webhook.as_deref().map(check_webhook).transpose()?;
+        schedule.into_iter().for_each(|schedule| warn_of_both_times(schedule, body.delay, &call.warnings));
+        self.check_callbacks(webhook.unwrap_or_default(), &call.warnings);
         let edit = Edit {
             tenant: &call.principal.tenant,
             task: id.key,
@@ -52,6 +54,10 @@ impl Edge {
         self.accept_webhook(id.shard, webhook.unwrap_or_default()).await?;
         match self.apply(&id, &Op::Edit(edit.clone())).await? {
             (position, Applied::Edited(view)) => {
+                if let Some(asked) = edit.max_attempts {
+                    let rule = "a waiting task has at least one more attempt";
+                    call.warnings.changed("maxAttempts", asked, view.max_attempts, rule);
+                }
                 let view = self.with_payload_at(position, std::sync::Arc::new(*view)).await;
                 let view = view.map_err(|why| after_effect("the task was edited", &why))?;
                 Ok(Answer::json(200, |out| write_task(&view, None, out)).at(position))

@@ -14,12 +14,13 @@ use queue::{Payload, TaskId, TaskView, codec, record};
 use crate::http::answer::Answer;
 use crate::http::batch::{Batch, Item, results};
 use crate::http::call::{Call, Outcome, task_id};
-use crate::http::create::{MapField, batch_too_large, check_payload};
+use crate::http::create::{MapField, batch_too_large, check_payload, nearest_priority};
 use crate::http::edge::Edge;
 use crate::http::edit::RECORD_TRIES;
 use crate::http::error::{Ended, Words, after_effect, invalid_body, rejected, task_not_found, unavailable};
 use crate::http::options::extension;
 use crate::http::tasks::{has_ended, str_of, write_task};
+use crate::http::warnings::Warnings;
 
 /// Maximum number of leases that one request extends.
 const HEARTBEATS_MAX: usize = 100;
@@ -29,8 +30,10 @@ impl Edge {
         let body: HeartbeatBody<'_> = call.json()?;
         let id = self.live_id(id, Words::Leases)?;
         let lease = self.lease_of(call, &id, body.lease_token.as_deref());
-        let op = extension(lease, read_length(body.extend), body.progress, body.progress_text.as_deref())?;
-        let (position, applied) = self.apply(&id, &op).await?;
+        let (length, warnings) = (read_length(body.extend), &call.warnings);
+        let op = extension(lease, length, body.progress, body.progress_text.as_deref(), warnings)?;
+        let (position, applied) = self.apply(&id, &self.fit_report(op, warnings)).await?;
+        warn_of_extension(length, &applied, warnings);
         if !matches!(applied, Applied::Extended { .. }) {
             return Err(self.refusal(call, &id, &applied, &lease.credential, Words::Leases).await);
         }
@@ -62,8 +65,12 @@ impl Edge {
             match call.check_names(item).and(check_unknown(item.unknown.as_deref())).and(id) {
                 Ok(id) => {
                     let lease = self.lease_of(call, &id, item.lease_token.as_deref());
-                    let text = item.progress_text.as_deref();
-                    match extension(lease, read_length(item.extend), item.progress, text) {
+                    let (text, warnings) = (item.progress_text.as_deref(), &call.warnings);
+                    let op = warnings.of_item("heartbeats", place, || {
+                        let op = extension(lease, read_length(item.extend), item.progress, text, warnings);
+                        op.map(|op| self.fit_report(op, warnings))
+                    });
+                    match op {
                         Ok(op) => batch.push(id.shard, (id, lease.credential), |_, bytes| codec::encode(&op, bytes)),
                         Err(problem) => batch.refuse(problem.map_field(&format!("heartbeats[{place}]"))),
                     }
@@ -84,6 +91,10 @@ impl Edge {
                 }
             });
         }
+        for (place, (item, answered)) in asked.iter().zip(&answered).enumerate() {
+            let (Ok(applied), warnings) = (answered, &call.warnings) else { continue };
+            warnings.of_item("heartbeats", place, || warn_of_extension(read_length(item.extend), applied, warnings));
+        }
         let begin = |place: usize, item: &mut Writer<'_>| {
             item.text("taskId", asked[place].task_id.as_deref().unwrap_or(""));
         };
@@ -96,7 +107,7 @@ impl Edge {
         let lease = self.lease_of(call, &id, body.lease_token.as_deref());
         let op = match self.read_delay(body.delay)? {
             Millis(0) => Op::Release { lease },
-            delay => Op::Snooze { lease, delay },
+            delay => self.fit_report(Op::Snooze { lease, delay }, &call.warnings),
         };
         let (position, applied) = self.apply(&id, &op).await?;
         let status = match applied {
@@ -118,8 +129,9 @@ impl Edge {
         let body: NackBody<'_> = call.json()?;
         let id = self.live_id(id, Words::Leases)?;
         let lease = self.lease_of(call, &id, body.lease_token.as_deref());
-        let delay = read_retry_delay(call.dialect.nack_delay(body.delay));
-        let op = Op::Nack { lease, delay, reason: body.reason.as_deref().unwrap_or("") };
+        let (delay, reason) = (call.dialect.nack_delay(body.delay), body.reason.as_deref().unwrap_or(""));
+        self.warn_of_length("reason", reason, &call.warnings);
+        let op = self.read_nack(lease, delay, reason, &call.warnings)?;
         let (position, applied) = self.apply(&id, &op).await?;
         match write_nack(&applied, None) {
             Some(body) => Ok(Answer::json(200, |out| out.extend_from_slice(&body)).at(position)),
@@ -131,6 +143,7 @@ impl Edge {
         let body: CancelBody<'_> = call.json()?;
         check_unknown(body.unknown.as_deref())?;
         let id = self.live_id(id, Words::Tasks)?;
+        self.warn_of_length("reason", body.reason.as_deref().unwrap_or(""), &call.warnings);
         let op = Op::Cancel {
             tenant: &call.principal.tenant,
             task: id.key,
@@ -205,7 +218,7 @@ impl Edge {
                 record: &row,
                 keep_attempts,
                 delay,
-                priority: body.priority.map(|priority| priority.0.clamp(0, 9) as u8),
+                priority: body.priority.map(|priority| nearest_priority(priority.0, &call.warnings)),
             });
             match self.apply(&id, &op).await? {
                 (position, Applied::Redriven(view)) => {
@@ -217,6 +230,29 @@ impl Edge {
             }
         }
         Err(rejected(&Rejection::RecordChanged, Words::Tasks, None))
+    }
+
+    /// The operation for a failed attempt. An absent or negative delay selects the backoff.
+    pub(crate) fn read_nack<'a>(
+        &self,
+        lease: LeaseRef<'a>,
+        delay: Option<Seconds>,
+        reason: &'a str,
+        warnings: &Warnings,
+    ) -> Outcome<Op<'a>> {
+        Ok(match delay {
+            None | Some(Seconds(..0)) => Op::Nack { lease, delay: None, reason },
+            Some(Seconds(0)) => Op::Nack { lease, delay: Some(Millis(0)), reason },
+            Some(_) => self.fit_report(Op::Retry { lease, delay: self.read_delay(delay)?, reason }, warnings),
+        })
+    }
+
+    /// Warns of an error or a reason of which the task keeps only the beginning.
+    pub(crate) fn warn_of_length(&self, field: &'static str, text: &str, warnings: &Warnings) {
+        let most = self.shared.settings.policy.error_bytes_max;
+        if text.len() > most {
+            warnings.add(field, format!("the task keeps the first {most} bytes of {field} (limits.maxErrorBytes)"));
+        }
     }
 
     /// The time until a returned task is ready. None if it is absent.
@@ -332,9 +368,12 @@ fn read_length(extend: Option<Seconds>) -> Option<Millis> {
     extend.map(|Seconds(ms)| ms).filter(|ms| *ms > 0).map(|ms| Millis(ms as u64))
 }
 
-/// The delay until the next attempt. `None` selects the delay of the queue's policy, as do negative values.
-pub(crate) fn read_retry_delay(delay: Option<Seconds>) -> Option<Millis> {
-    delay.map(|Seconds(ms)| ms).filter(|ms| *ms >= 0).map(|ms| Millis(ms as u64))
+/// Warns of an extension that is shorter than the worker has asked for.
+fn warn_of_extension(asked: Option<Millis>, applied: &Applied, warnings: &Warnings) {
+    if let (Some(asked), Applied::Extended { remaining, .. }) = (asked, applied) {
+        let rule = "the maximum length of a lease or of the attempt allows no more";
+        warnings.changed_length("extendSeconds", asked, asked.min(*remaining), rule);
+    }
 }
 
 /// The response to a nack, or `None` if it was refused.

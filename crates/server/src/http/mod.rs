@@ -43,6 +43,7 @@ mod questions;
 mod queues;
 mod reads;
 mod redirect;
+mod refused_results;
 mod result;
 mod routes;
 mod schedules;
@@ -59,7 +60,9 @@ mod tokens;
 mod topics;
 mod trace;
 mod traffic;
+mod upgrade;
 pub(crate) mod waiting;
+mod warnings;
 mod webhooks;
 mod workers;
 
@@ -71,13 +74,16 @@ pub(crate) use call::{named_tenant, owned};
 pub(crate) use claim::{COMMANDS_MAX, Claimant, Wish, check_instance, give_back, undelivered};
 pub(crate) use cluster::own_status;
 pub(crate) use connection::Reader;
-pub(crate) use create::{Checked, check_key, check_payload, check_webhook, is_json, schedule_of};
+pub(crate) use create::{
+    Checked, OwnValues, check_key, check_payload, check_webhook, is_json, schedule_of, warn_of_both_times,
+};
 pub(crate) use edge::{Edge, Services};
 pub(crate) use epochs::Epochs;
 pub(crate) use error::{Words, rejected, task_not_found, unavailable};
 pub(crate) use listener::{Listener, Serves, Threads};
 pub(crate) use options::{Chosen, extension};
-pub(crate) use result::encode_result;
+pub(crate) use refused_results::{Refusal, failed_attempt, log_refusal};
+pub(crate) use result::{artifacts_since, encode_result, warn_of_retried};
 pub(crate) use site::Site;
 pub(crate) use source::Source;
 pub(crate) use streams::STREAMS_MAX;
@@ -86,3 +92,4 @@ pub(crate) use tasks::{
 };
 pub(crate) use trace::{keep as keep_trace, read as read_trace};
 pub(crate) use waiting::For;
+pub(crate) use warnings::Warnings;

@@ -174,7 +174,7 @@ fn parameters(name: &str) -> Vec<Value> {
             one("errorContains", json!({"type": "string", "minLength": 2, "maxLength": 100})),
             one("fingerprint", json!({"type": "string", "pattern": "^[0-9a-f]{16}$"})),
             one("topic", text()),
-            list("label", json!({"type": "string", "pattern": "^[A-Za-z0-9._-]{1,64}:.{1,128}$"})),
+            list("label", json!({"type": "string", "pattern": "^[A-Za-z0-9._/-]{1,128}:.{1,128}$"})),
         ],
         "states" => vec![
             list("state", json!({"type": "string", "enum": STATES})),
@@ -241,6 +241,27 @@ fn closed(members: &[(&str, Value)], required: usize) -> Value {
     object
 }
 
+/// The answers that list the parts of their request that the server has changed or ignored.
+const WITH_WARNINGS: [&str; 17] = [
+    "Task",
+    "TaskAndResult",
+    "CreatedTasks",
+    "ClaimedTasks",
+    "Extended",
+    "ExtendedLeases",
+    "Abandoned",
+    "Nacked",
+    "ResultRecord",
+    "SubmittedResults",
+    "Subscribed",
+    "Schedule",
+    "Batch",
+    "Topic",
+    "CleanedUp",
+    "Queue",
+    "Depths",
+];
+
 fn all_schemas() -> Value {
     let all = [
         schemas(),
@@ -255,7 +276,13 @@ fn all_schemas() -> Value {
         Value::Object(schemas) => Some(schemas),
         _ => None,
     });
-    Value::Object(all.flatten().collect())
+    let mut all: Map<String, Value> = all.flatten().collect();
+    let text = || json!({"type": "string"});
+    let warnings = json!({"type": "array", "items": closed(&[("field", text()), ("detail", text())], 2)});
+    for name in WITH_WARNINGS {
+        all[name]["properties"]["warnings"] = warnings.clone();
+    }
+    Value::Object(all)
 }
 
 fn schemas() -> Value {
@@ -270,8 +297,14 @@ fn schemas() -> Value {
     let state = || json!({"type": "string", "enum": STATES});
     let codes: Vec<&str> = Code::ALL.iter().map(|code| code.name()).collect();
     let page = |name, items: Value| closed(&[(name, list(items)), ("nextCursor", text()), ("partial", flag())], 1);
-    let item_error =
-        [("error", text()), ("code", text()), ("status", integer()), ("definite", flag()), ("field", text())];
+    let item_error = [
+        ("error", text()),
+        ("code", text()),
+        ("status", integer()),
+        ("definite", flag()),
+        ("field", text()),
+        ("detail", text()),
+    ];
     let with_errors = |members: &[(&str, Value)], required| object(&[members, &item_error[..]].concat(), required);
     let nacked = [
         ("status", json!({"type": "string", "enum": ["requeued", "dlq", "cancelled"]})),
@@ -346,7 +379,7 @@ fn schemas() -> Value {
             ("traceParent", text()), ("traceState", text()), ("payloadEncoding", json!({"type": "string", "enum": ["text", "base64"]})),
             ("payloadBytes", integer()), ("payloadPreview", text()), ("cancelRequested", flag()), ("deadLetterTopic", text()),
             ("scheduleId", text()), ("scheduledFor", time()), ("batchId", text()),
-            ("dependsOn", list(closed(&[("name", text()), ("taskId", text()), ("result", json!({}))], 2))),
+            ("dependsOn", list(closed(&[("name", text()), ("taskId", text()), ("result", json!({})), ("resultOmitted", flag())], 2))),
             ("result", json!({})), ("retry", backoff()), ("expiresAt", time()), ("attemptTimeoutSeconds", json!({"type": "number"})),
             ("labels", labels()), ("idempotencyMode", json!({"type": "string", "enum": ["untilEnded", "replace"]})),
             ("progress", json!({"type": "integer", "minimum": 0, "maximum": 100})), ("progressText", text()),
@@ -492,7 +525,7 @@ fn labels() -> Value {
 
 /// The progress that a worker reports.
 fn progress() -> Value {
-    json!({"type": ["integer", "null"], "minimum": 0, "maximum": 100})
+    json!({"type": ["number", "null"], "minimum": 0, "maximum": 100, "description": "percent; rounded down"})
 }
 
 /// A URL that receives calls.
@@ -511,28 +544,70 @@ fn schemas_of_topics() -> Value {
     let retention = || integer(topics::RETENTION_MAX);
     let limit = || json!({"type": "integer", "minimum": 1, "maximum": topics::LIMIT_MAX});
     let (week, month) = (7 * 86_400, 30 * 86_400);
-    json!({
-        "TopicPolicy": closed(&[
-            ("priorityTiers", json!({"type": "array", "items": integer(10), "minItems": 1, "maxItems": 10, "uniqueItems": true})),
-            ("maxAttempts", json!({"type": "integer", "minimum": 1, "maximum": 100})), ("deadLetterTopicRef", name()),
-            ("retentionSeconds", retention()), ("maxConsumers", integer(10_000)),
-            ("retention", closed(&[
-                ("completedSeconds", retention()), ("failedSeconds", retention()), ("deadLetteredSeconds", retention()),
-            ], 0)),
+    let policy = closed(
+        &[
+            (
+                "priorityTiers",
+                json!({"type": "array", "items": integer(10), "minItems": 1, "maxItems": 10, "uniqueItems": true}),
+            ),
+            ("maxAttempts", json!({"type": "integer", "minimum": 1, "maximum": 100})),
+            ("deadLetterTopicRef", name()),
+            ("retentionSeconds", retention()),
+            ("maxConsumers", integer(10_000)),
+            (
+                "retention",
+                closed(
+                    &[
+                        ("completedSeconds", retention()),
+                        ("failedSeconds", retention()),
+                        ("deadLetteredSeconds", retention()),
+                    ],
+                    0,
+                ),
+            ),
             ("backoff", backoff()),
-            ("lease", closed(&[("defaultSeconds", seconds(week)), ("minSeconds", seconds(week)), ("maxSeconds", seconds(week))], 0)),
-            ("maxRunSeconds", seconds(month)), ("idempotencyWindowSeconds", seconds(month)),
-            ("limits", closed(&[
-                ("maxPending", limit()), ("maxInFlight", limit()), ("claimsPerMinute", limit()), ("claimBurst", limit()),
-                ("maxPayloadBytes", limit()), ("maxInFlightPerKey", limit()),
-                ("claimsPerMinutePerKey", limit()), ("claimBurstPerKey", limit()),
-            ], 0)),
-            ("fairnessWeights", json!({
-                "type": "object", "additionalProperties": {"type": "integer", "minimum": 1, "maximum": 100}, "maxProperties": 1_000,
-            })),
-        ], 3),
+            (
+                "lease",
+                closed(
+                    &[("defaultSeconds", seconds(week)), ("minSeconds", seconds(week)), ("maxSeconds", seconds(week))],
+                    0,
+                ),
+            ),
+            ("maxRunSeconds", seconds(month)),
+            ("idempotencyWindowSeconds", seconds(month)),
+            (
+                "limits",
+                closed(
+                    &[
+                        ("maxPending", limit()),
+                        ("maxInFlight", limit()),
+                        ("claimsPerMinute", limit()),
+                        ("claimBurst", limit()),
+                        ("maxPayloadBytes", limit()),
+                        ("maxInFlightPerKey", limit()),
+                        ("claimsPerMinutePerKey", limit()),
+                        ("claimBurstPerKey", limit()),
+                    ],
+                    0,
+                ),
+            ),
+            (
+                "fairnessWeights",
+                json!({
+                    "type": "object", "additionalProperties": {"type": "integer", "minimum": 1, "maximum": 100}, "maxProperties": 1_000,
+                }),
+            ),
+        ],
+        0,
+    );
+    let mut whole = policy.clone();
+    whole["required"] = json!(["priorityTiers", "maxAttempts", "deadLetterTopicRef"]);
+    whole["description"] = json!("with the header `Codeq-Payload: json`, no field is required");
+    json!({
+        "TopicPolicy": whole,
+        "TopicChanges": {"type": "object", "description": "the fields of a `TopicPolicy` to change; `null` removes a field"},
         "Topic": closed(&[
-            ("topicId", text()), ("tenantId", text()), ("topicName", name()), ("policy", reference("TopicPolicy")),
+            ("topicId", text()), ("tenantId", text()), ("topicName", name()), ("policy", policy),
             ("version", json!({"type": "integer", "minimum": 1})), ("createdAt", time()), ("updatedAt", time()),
         ], 7),
         "TopicPage": closed(&[
@@ -563,6 +638,7 @@ fn schemas_of_schedules() -> Value {
             ("runs", integer()), ("createdAt", time()), ("updatedAt", time()), ("cron", text()),
             ("intervalSeconds", json!({"type": "number"})),
             ("lastRun", closed(&[("at", time()), ("taskId", text()), ("local", time())], 2)),
+            ("blocked", closed(&[("code", text()), ("detail", text())], 2)),
             ("lastSkipped", closed(&[("from", time()), ("to", time())], 2)),
         ], 10),
         "SchedulePage": closed(&[

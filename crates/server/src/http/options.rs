@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::json::{Int, Seconds, Writer};
+use api::json::{Seconds, Writer};
 use api::v1::{CreateBody, TopicBackoff};
 use api::{Code, Problem};
 use base::{Millis, ScheduleTime};
@@ -13,6 +13,7 @@ use queue::queue_policy::OwnBackoff;
 
 use crate::http::call::Outcome;
 use crate::http::topics::{read_backoff, shown_backoff};
+use crate::http::warnings::Warnings;
 
 /// Maximum time from the creation of a task to its expiry: ten years.
 const EXPIRY_MAX: Millis = Millis(3_650 * 86_400_000);
@@ -21,7 +22,7 @@ const ATTEMPT_TIMEOUT: std::ops::RangeInclusive<i64> = 1_000..=30 * 86_400_000;
 /// Maximum number of labels of a task.
 const LABELS_MAX: usize = 16;
 /// Maximum length of a label's name in bytes.
-const LABEL_NAME_MAX: usize = 64;
+const LABEL_NAME_MAX: usize = 128;
 /// Maximum length of an ordering key or a fairness key in bytes.
 const KEY_MAX: usize = 128;
 /// Maximum length of a label's value in bytes.
@@ -69,7 +70,16 @@ impl<'a> Chosen<'a> {
     }
 
     /// Checks the properties of a task that becomes ready by `schedule`. `is_keyed`: it has an idempotency key.
-    pub(crate) fn check(self, is_keyed: bool, schedule: Schedule, now: ScheduleTime) -> Outcome<TaskOptions> {
+    pub(crate) fn check(
+        self,
+        is_keyed: bool,
+        schedule: Schedule,
+        now: ScheduleTime,
+        warnings: &Warnings,
+    ) -> Outcome<TaskOptions> {
+        if self.expires_at.is_some() && self.expires_in.is_some() {
+            warnings.add("expiresInSeconds", "expiresInSeconds has no effect beside expiresAt");
+        }
         let (expires_at, expires_in) = self.check_expiry(schedule, now)?;
         let attempt_timeout = match self.attempt_timeout {
             None => None,
@@ -130,6 +140,21 @@ impl<'a> Chosen<'a> {
     }
 }
 
+/// Returns the fields of a request that have set these options.
+pub(crate) fn chosen_fields(options: &TaskOptions) -> impl Iterator<Item = &'static str> {
+    let fields = [
+        ("retry", options.retry.is_some()),
+        ("expiresAt", options.expires_at.is_some()),
+        ("expiresInSeconds", options.expires_in.is_some()),
+        ("attemptTimeoutSeconds", options.attempt_timeout.is_some()),
+        ("labels", !options.labels.is_empty()),
+        ("idempotencyMode", options.idempotency_mode.is_some()),
+        ("orderingKey", options.ordering_key.is_some()),
+        ("fairnessKey", options.fairness_key.is_some()),
+    ];
+    fields.into_iter().filter_map(|(field, is_set)| is_set.then_some(field))
+}
+
 /// Checks an ordering key or a fairness key.
 fn check_key(field: &str, key: &str) -> Outcome<Option<Box<str>>> {
     match key {
@@ -181,11 +206,11 @@ fn check_labels(labels: BTreeMap<Box<str>, Box<str>>) -> Outcome<BTreeMap<Box<st
 }
 
 /// The rule for labels.
-pub(crate) const LABEL_RULE: &str = "the name of a label must have 1 to 64 characters from A-Z, a-z, 0-9, '.', '_' and '-', and its value 1 to 128 bytes without control characters";
+pub(crate) const LABEL_RULE: &str = "the name of a label must have 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', '-' and '/', and its value 1 to 128 bytes without control characters";
 
 /// Whether a task can have this label.
 pub(crate) fn is_label(name: &str, value: &str) -> bool {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'/');
     (1..=LABEL_NAME_MAX).contains(&name.len())
         && name.bytes().all(is_plain)
         && (1..=LABEL_VALUE_MAX).contains(&value.len())
@@ -196,19 +221,29 @@ pub(crate) fn is_label(name: &str, value: &str) -> bool {
 pub(crate) fn extension<'a>(
     lease: LeaseRef<'a>,
     length: Option<Millis>,
-    progress: Option<Int>,
+    progress: Option<f64>,
     text: Option<&'a str>,
+    warnings: &Warnings,
 ) -> Outcome<Op<'a>> {
-    let Some(Int(percent)) = progress else {
+    let Some(percent) = progress else {
         return match text {
             None => Ok(Op::Extend { lease, length }),
             Some(_) => Err(bad("progressText", "progressText requires progress")),
         };
     };
-    let percent = u8::try_from(percent).ok().filter(|percent| *percent <= 100);
-    let percent = percent.ok_or_else(|| bad("progress", "progress must be between 0 and 100"))?;
-    // The log need not contain what the task does not keep.
+    if !(0.0..=100.0).contains(&percent) {
+        return Err(bad("progress", "progress must be between 0 and 100"));
+    }
+    if percent > 0.0 && percent < 1.0 {
+        warnings.add("progress", format!("progress counts in percent, so {percent} is shown as 0"));
+    }
+    // Tasks have whole percents. Rounding down shows 100 only for finished work.
+    let percent = percent as u8;
     let text = text.unwrap_or_default();
+    if text.len() > PROGRESS_BYTES_MAX {
+        warnings.add("progressText", format!("the task keeps the first {PROGRESS_BYTES_MAX} bytes of progressText"));
+    }
+    // The log need not contain what the task does not keep.
     let text = &text[..text.floor_char_boundary(PROGRESS_BYTES_MAX)];
     Ok(Op::Progress { lease, length, percent, text })
 }
@@ -267,13 +302,18 @@ mod tests {
 
     fn read(json: &str) -> Outcome<TaskOptions> {
         let body: CreateBody<'_> = serde_json::from_str(json).expect("it is a body");
-        Chosen::read(&body)?.check(body.idempotency_key.is_some(), Schedule::After(Millis(5_000)), NOW)
+        Chosen::read(&body)?.check(
+            body.idempotency_key.is_some(),
+            Schedule::After(Millis(5_000)),
+            NOW,
+            &Warnings::default(),
+        )
     }
 
     /// Goal: a response shows the properties as the request had them.
     #[test]
     fn options_are_shown_as_they_were_set() {
-        let body = r#"{"retry":{"policy":"fixed","baseSeconds":0.5},"expiresAt":"2026-01-01T00:01:00.000Z","attemptTimeoutSeconds":1.5,"labels":{"customer":"7","region":"eu \"west\""},"idempotencyMode":"replace","idempotencyKey":"k","orderingKey":"a/1","fairnessKey":"a"}"#;
+        let body = r#"{"retry":{"policy":"fixed","baseSeconds":0.5},"expiresAt":"2026-01-01T00:01:00.000Z","attemptTimeoutSeconds":1.5,"labels":{"app.kubernetes.io/name":"7","region":"eu \"west\""},"idempotencyMode":"replace","idempotencyKey":"k","orderingKey":"a/1","fairnessKey":"a"}"#;
         let mut out = Vec::new();
         let mut object = Writer::object(&mut out);
         write_options(Some(&read(body).expect("it is valid")), NOW, &mut object);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::json::Writer;
+use api::json::{Seconds, Writer};
 use api::v1::{ResultBatchBody, ResultBody, ResultRecord};
 use api::{Code, Problem};
 use base::ScheduleTime;
@@ -11,17 +11,34 @@ use cluster::{Freshness, Unavailable};
 use queue::artifacts::Submit;
 use queue::op::{Credential, LeaseRef, Op};
 use queue::outcome::{Outcome as Applied, OwnedCredential};
+use queue::version::Version;
 use queue::{Answer as QueryAnswer, Query, TaskId, codec};
 
 use crate::artifacts::Kept;
+use crate::auth::Principal;
 use crate::http::answer::Answer;
 use crate::http::batch::{Batch, Item, results};
 use crate::http::call::{Call, Outcome, owned, task_id};
 use crate::http::create::{MapField, batch_too_large};
 use crate::http::edge::Edge;
 use crate::http::error::{Words, invalid_body, task_not_found, unavailable};
-use crate::http::lease::{read_retry_delay, write_nack};
+use crate::http::lease::write_nack;
+use crate::http::refused_results::{Refusal, failed_attempt, log_refusal};
 use crate::http::tasks::{artifacts_json, str_of};
+use crate::http::warnings::Warnings;
+
+/// The report of a worker about the end of an attempt.
+struct Report<'a> {
+    id: TaskId,
+    lease: LeaseRef<'a>,
+    content: Content<'a>,
+}
+
+#[expect(clippy::large_enum_variant, reason = "almost every result is accepted, and needs no allocation")]
+enum Content<'a> {
+    Accepted(Submission<'a>),
+    Refused(Refusal),
+}
 
 /// A validated result, with the fields that the response repeats.
 struct Submission<'a> {
@@ -32,9 +49,12 @@ struct Submission<'a> {
     error: &'a str,
 }
 
-impl Submission<'_> {
+impl Report<'_> {
     fn encode(&self, bytes: &mut Vec<u8>) {
-        encode_result(&self.op, &self.artifacts, bytes);
+        match &self.content {
+            Content::Accepted(submission) => encode_result(&submission.op, &submission.artifacts, bytes),
+            Content::Refused(refusal) => refusal.encode(self.lease, bytes),
+        }
     }
 }
 
@@ -50,41 +70,99 @@ pub(crate) fn encode_result(op: &Op<'_>, artifacts: &[Kept], bytes: &mut Vec<u8>
 }
 
 impl Edge {
-    /// Reads a result with its artifacts. Errors about the task or its lease take precedence over errors in the result.
-    async fn read_submission<'a>(
+    /// Reads the report about the task `id`.
+    fn read_report<'a>(&self, call: &'a Call, id: TaskId, body: &'a ResultBody<'_>) -> Outcome<Report<'a>> {
+        let lease = self.lease_of(call, &id, body.lease_token.as_deref());
+        let is_retryable = body.status.as_deref() == Some("FAILED") && body.retryable == Some(true);
+        let content = match self.read_submission(&id, body, lease, &call.warnings) {
+            Ok(submission) => Content::Accepted(submission),
+            Err(problem) => Content::Refused(Refusal::of(problem, is_retryable)?),
+        };
+        Ok(Report { id, lease, content })
+    }
+
+    /// Reads a result with its artifacts.
+    fn read_submission<'a>(
         &self,
-        call: &Call,
         id: &TaskId,
         body: &'a ResultBody<'_>,
         lease: LeaseRef<'a>,
+        warnings: &Warnings,
     ) -> Outcome<Submission<'a>> {
         let settings = &self.shared.settings;
-        let read = read_result(body, lease, settings.limits.result_bytes_max).and_then(|mut submission| {
-            let asked = body.artifacts.as_deref().unwrap_or_default();
-            // A failed attempt that may be retried keeps no artifacts.
-            if !asked.is_empty() && !matches!(submission.op, Op::Nack { .. }) {
-                submission.artifacts = self.read_artifacts(id, asked.iter().map(Into::into))?;
+        let mut submission = read_result(body, lease, settings.limits.result_bytes_max)?;
+        self.warn_of_length("error", submission.error, warnings);
+        let offered = body.artifacts.as_deref().unwrap_or_default();
+        if matches!(submission.op, Op::Nack { .. }) {
+            submission.op = self.read_nack(lease, body.delay, submission.error, warnings)?;
+            warn_of_retried(body.result.is_some(), !offered.is_empty(), warnings);
+            return Ok(submission);
+        }
+        if body.delay.is_some_and(|Seconds(ms)| ms > 0) {
+            warnings.add("delaySeconds", "delaySeconds has no effect unless the status is FAILED with retryable");
+        }
+        if !offered.is_empty() && !self.leaves_out("artifacts", artifacts_since(), warnings) {
+            submission.artifacts = self.read_artifacts(id, offered.iter().map(Into::into))?;
+            if submission.artifacts.len() < offered.len() {
+                warnings.add("artifacts", "artifacts without url and without content are not stored");
             }
-            Ok(submission)
-        });
-        match read {
-            Ok(submission) => Ok(submission),
-            Err(problem) => Err(self.look_first(call, id, &lease.credential).await.err().unwrap_or(problem)),
+        }
+        Ok(submission)
+    }
+
+    /// Returns the answer to a report that is invalid and leaves the lease. Errors about the task or its lease take
+    /// precedence.
+    async fn invalid_report(&self, call: &Call, id: &TaskId, body: &ResultBody<'_>, why: Box<Problem>) -> Box<Problem> {
+        if let Err(problem) = self.look_first(call, id, &call.credential(body.lease_token.as_deref())).await {
+            return problem;
+        }
+        log_refusal(&call.principal.tenant, id, &why, false);
+        why
+    }
+
+    /// Ends the attempt whose result is too large to be read. The lease token is in the unread body, so the name of the
+    /// worker proves the lease.
+    pub(crate) async fn refuse_unread(&self, worker: &Principal, id: &str, problem: Box<Problem>) -> Box<Problem> {
+        let (Ok(id), Ok(refusal)) = (self.live_id(id, Words::Results), Refusal::of(problem.clone(), false)) else {
+            return problem;
+        };
+        if self.check_bound_tasks(worker, vec![id]).await.is_err() {
+            return problem;
+        }
+        let lease = LeaseRef { tenant: &worker.tenant, task: id.key, credential: Credential::Worker(&worker.subject) };
+        match self.apply_with(&id, |bytes| refusal.encode(lease, bytes)).await {
+            Ok((_, Applied::Finished { .. })) => refusal.applied(&worker.tenant, &id),
+            _ => problem,
         }
     }
 
+    /// Returns the response to a report that was applied.
+    async fn answer_report(&self, call: &Call, report: &Report<'_>, mut applied: Applied) -> Outcome<Vec<u8>> {
+        let (Report { id, lease, content }, tenant) = (report, &call.principal.tenant);
+        match content {
+            Content::Accepted(submission) => {
+                if let Some(attempt) = failed_attempt(&submission.op) {
+                    self.confirm_refusal(tenant, id, attempt, &mut applied).await;
+                }
+                if let Some(body) = write_submitted(id, submission, &applied) {
+                    return Ok(body);
+                }
+            }
+            Content::Refused(_) if matches!(applied, Applied::Rejected(_)) => {}
+            Content::Refused(refusal) => return Err(refusal.applied(tenant, id)),
+        }
+        Err(self.refusal(call, id, &applied, &lease.credential, Words::Results).await)
+    }
+
     /// Writes artifacts to their directory, if there is one. A refused result must leave no files.
-    async fn store_artifacts(
-        &self,
-        call: &Call,
-        id: &TaskId,
-        credential: &Credential<'_>,
-        artifacts: &mut [Kept],
-    ) -> Outcome<()> {
+    async fn store_artifacts(&self, call: &Call, report: &mut Report<'_>) -> Outcome<()> {
         let settings = &self.shared.settings.artifacts;
-        if !artifacts.is_empty() && settings.directory.is_some() {
-            self.look_first(call, id, credential).await?;
-            Box::pin(settings.store(id, artifacts)).await?;
+        if let Content::Accepted(Submission { artifacts, .. }) = &mut report.content
+            && !artifacts.is_empty()
+            && settings.directory.is_some()
+        {
+            self.look_first(call, &report.id, &report.lease.credential).await?;
+            Box::pin(settings.store(&report.id, artifacts)).await?;
         }
         Ok(())
     }
@@ -93,14 +171,16 @@ impl Edge {
         let body: ResultBody<'_> =
             call.required_json().map_err(|problem| Box::new(problem.error("invalid request body")))?;
         let id = self.live_id(id, Words::Results)?;
-        let lease = self.lease_of(call, &id, body.lease_token.as_deref());
-        let mut submission = self.read_submission(call, &id, &body, lease).await?;
-        self.store_artifacts(call, &id, &lease.credential, &mut submission.artifacts).await?;
-        let (position, applied) = self.apply_with(&id, |bytes| submission.encode(bytes)).await?;
-        match write_submitted(&id, &submission, &applied) {
-            Some(body) => Ok(Answer::of_json(200, body).at(position)),
-            None => Err(self.refusal(call, &id, &applied, &lease.credential, Words::Results).await),
+        if body.task_id.as_deref().is_some_and(|named| !named.is_empty() && task_id(named) != Some(id)) {
+            call.warnings.add("taskId", "taskId has no effect: the path names the task");
         }
+        let mut report = match self.read_report(call, id, &body) {
+            Ok(report) => report,
+            Err(problem) => return Err(self.invalid_report(call, &id, &body, problem).await),
+        };
+        self.store_artifacts(call, &mut report).await?;
+        let (position, applied) = self.apply_with(&id, |bytes| report.encode(bytes)).await?;
+        Ok(Answer::of_json(200, self.answer_report(call, &report, applied).await?).at(position))
     }
 
     pub(crate) async fn submit_results(&self, call: &Call) -> Outcome<Answer> {
@@ -116,16 +196,18 @@ impl Edge {
         self.check_running()?;
         let mut seen = BTreeSet::new();
         let mut read = Vec::with_capacity(asked.len());
-        for item in &asked {
-            read.push(self.read_item(call, item, &mut seen).await);
+        for (place, item) in asked.iter().enumerate() {
+            read.push(self.read_item(call, place, item, &mut seen).await);
         }
-        self.redirect(call, read.iter().flatten().map(|(id, _)| id.shard))?;
+        self.redirect(call, read.iter().flatten().map(|report| report.id.shard))?;
         let mut batch = Batch::new();
         for (place, item) in read.into_iter().enumerate() {
-            match self.stored(call, item).await {
-                Ok((id, submission)) => {
-                    batch.push(id.shard, (id, submission), |(_, submission), bytes| submission.encode(bytes));
-                }
+            let stored = match item {
+                Ok(mut report) => self.store_artifacts(call, &mut report).await.map(|()| report),
+                Err(problem) => Err(problem),
+            };
+            match stored {
+                Ok(report) => batch.push(report.id.shard, report, Report::encode),
                 Err(problem) => batch.refuse(problem.map_field(&format!("results[{place}]"))),
             }
         }
@@ -134,14 +216,7 @@ impl Edge {
         for item in items {
             answered.push(match item {
                 Item::Refused(problem) => Err(problem),
-                Item::Applied(_, applied, (id, submission)) => match write_submitted(&id, &submission, &applied) {
-                    Some(record) => Ok(record),
-                    None => {
-                        let lease = self.lease_of(call, &id, None);
-                        let credential = credential_of(&submission.op).unwrap_or(lease.credential);
-                        Err(self.refusal(call, &id, &applied, &credential, Words::Results).await)
-                    }
-                },
+                Item::Applied(_, applied, report) => self.answer_report(call, &report, applied).await,
             });
         }
         let begin = |place: usize, item: &mut Writer<'_>| {
@@ -153,14 +228,17 @@ impl Edge {
     async fn read_item<'a>(
         &self,
         call: &'a Call,
+        place: usize,
         item: &'a ResultBody<'_>,
         seen: &mut BTreeSet<TaskId>,
-    ) -> Outcome<(TaskId, Submission<'a>)> {
-        call.check_names(item)?;
+    ) -> Outcome<Report<'a>> {
+        call.warnings.of_item("results", place, || call.check_names(item))?;
         let text = item.task_id.as_deref().unwrap_or("");
         let id = task_id(text).filter(|id| self.is_ours(id)).ok_or_else(|| task_not_found(Words::Results))?;
-        let lease = self.lease_of(call, &id, item.lease_token.as_deref());
-        let submission = self.read_submission(call, &id, item, lease).await?;
+        let report = match call.warnings.of_item("results", place, || self.read_report(call, id, item)) {
+            Ok(report) => report,
+            Err(problem) => return Err(self.invalid_report(call, &id, item, problem).await),
+        };
         // If a request has two results for one task, only the first one counts.
         if !seen.insert(id) {
             let problem = Problem::new(
@@ -169,20 +247,7 @@ impl Edge {
             );
             return Err(Box::new(problem.error("not-in-progress")));
         }
-        Ok((id, submission))
-    }
-
-    /// Returns an item of a batch after its artifacts are in their directory.
-    async fn stored<'a>(
-        &self,
-        call: &Call,
-        item: Outcome<(TaskId, Submission<'a>)>,
-    ) -> Outcome<(TaskId, Submission<'a>)> {
-        let (id, mut submission) = item?;
-        if let Some(credential) = credential_of(&submission.op) {
-            self.store_artifacts(call, &id, &credential, &mut submission.artifacts).await?;
-        }
-        Ok((id, submission))
+        Ok(report)
     }
 
     /// Checks whether the task would refuse every result, for example because the lease is lost.
@@ -212,10 +277,15 @@ impl Edge {
     }
 }
 
-fn credential_of<'a>(op: &Op<'a>) -> Option<Credential<'a>> {
-    match op {
-        Op::Complete { lease, .. } | Op::Fail { lease, .. } | Op::Nack { lease, .. } => Some(lease.credential),
-        _ => None,
+/// Returns the first version that can store artifacts.
+pub(crate) fn artifacts_since() -> Version {
+    Op::Submit(Submit { artifacts: Vec::new(), result: &[] }).since()
+}
+
+/// Warns of the parts of a report that a failed attempt does not keep if it may be retried.
+pub(crate) fn warn_of_retried(has_result: bool, has_artifacts: bool, warnings: &Warnings) {
+    for (field, _) in [("result", has_result), ("artifacts", has_artifacts)].into_iter().filter(|(_, has)| *has) {
+        warnings.add(field, format!("{field} has no effect if the attempt may be retried"));
     }
 }
 
@@ -250,8 +320,7 @@ fn read_result<'a>(body: &'a ResultBody<'_>, lease: LeaseRef<'a>, result_bytes_m
         }
         Some("FAILED") if error.trim().is_empty() => invalid("error required when status=FAILED", "error"),
         Some("FAILED") if retryable => {
-            let delay = read_retry_delay(body.delay);
-            let op = Op::Nack { lease, delay, reason: error };
+            let op = Op::Nack { lease, delay: None, reason: error };
             Ok(Submission { op, artifacts: Vec::new(), status: "FAILED", result: None, error })
         }
         Some("FAILED") => {

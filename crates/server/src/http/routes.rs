@@ -142,6 +142,7 @@ routes! {
     GET "/v1/codeq/admin/topics" Admin, "List the policies of queues" ["prefix", "page", "read"] No => [(200, Json("TopicPage"))] |edge, call, _| Box::pin(edge.list_topics(call));
     GET "/v1/codeq/admin/topics/{command}" Admin, "Read the policy of a queue" ["read"] No => [(200, Json("Topic"))] |edge, call, name| Box::pin(edge.show_topic(call, name));
     PUT "/v1/codeq/admin/topics/{command}" Admin, "Set the policy of a queue" ["ifMatch"] Required("TopicPolicy") => [(200, Json("Topic")), (201, Json("Topic"))] |edge, call, name| Box::pin(edge.put_topic(call, name));
+    PATCH "/v1/codeq/admin/topics/{command}" Admin, "Change fields of the policy of a queue" ["ifMatch"] Required("TopicChanges") => [(200, Json("Topic")), (201, Json("Topic"))] |edge, call, name| Box::pin(edge.patch_topic(call, name));
     DELETE "/v1/codeq/admin/topics/{command}" Admin, "Delete the policy of a queue" ["deletionPolicy", "ifMatch"] No => [(204, Nothing)] |edge, call, name| Box::pin(edge.delete_topic(call, name));
     GET "/v1/codeq/tenants/{tenant}" Viewer, "Read the limits of a tenant" ["read"] No => [(200, Json("TenantLimits"))] |edge, call, tenant| Box::pin(edge.show_tenant(call, tenant));
     PUT "/v1/codeq/tenants/{tenant}" Operator, "Limit the running tasks of a tenant" [] Required("TenantLimits") => [(200, Json("TenantLimits"))] |edge, call, tenant| Box::pin(edge.put_tenant(call, tenant));
@@ -219,6 +220,11 @@ impl Route<'_> {
     /// Runs the handler.
     pub(crate) fn serve<'a>(&'a self, edge: &'a Edge, call: &'a Call) -> Serving<'a> {
         (self.row.serve)(edge, call, &self.parameter)
+    }
+
+    /// Whether it submits the result of one task.
+    pub(crate) fn is_result(&self) -> bool {
+        self.row.body == Required("Result")
     }
 
     /// Whether it changes the cluster or this node.

@@ -11,6 +11,7 @@ use cluster::{Freshness, Unavailable};
 use queue::id::shard_of;
 use queue::op::{Create, IdempotencyKey, Schedule};
 use queue::outcome::{Outcome as Applied, Rejection};
+use queue::queue_policy::PolicyView;
 use queue::schedules::{
     Missed, Next, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, Slots, TASK_BYTES_MAX, TaskSchedule, scheduled,
 };
@@ -19,7 +20,7 @@ use queue::{Answer as QueryAnswer, Op, Query, idempotency};
 use crate::auth::EventTypes;
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Consistency, Outcome};
-use crate::http::create::{MapField, header_key, read_create};
+use crate::http::create::{MapField, OwnValues, check_outside_batch, header_key, read_create};
 use crate::http::cursor::{ListOf, invalid_cursor};
 use crate::http::dialect::Names;
 use crate::http::edge::Edge;
@@ -29,12 +30,19 @@ use crate::http::lease::check_unknown;
 use crate::http::lists::{is_reading, next_page, read_limit, write_end_of_page};
 use crate::http::queues::check_parameters;
 use crate::schedules::rule::{Rule, RuleText};
+use crate::schedules::unreadable;
 
 /// Default number of schedules on a page.
 const LIMIT_DEFAULT: usize = 50;
 
 /// Number of next runs in an answer.
 const NEXT_RUNS: usize = 5;
+
+/// A schedule with the reason why its task would be refused now.
+struct Found {
+    schedule: TaskSchedule,
+    blocked: Option<Box<Problem>>,
+}
 
 fn not_found() -> Box<Problem> {
     rejected(&Rejection::NoSchedule, Words::Tasks, None)
@@ -73,7 +81,9 @@ impl Edge {
             body.task.map(|task| task.get()).ok_or_else(|| invalid_body("task is required").map_field("task"))?;
         let mut task: CreateBody<'_> = serde_json::from_str(request)
             .map_err(|error| invalid_body(format!("invalid task: {error}")).map_field("task"))?;
-        call.check_names(&task)?;
+        call.check_names(&task)
+            .and_then(|()| check_outside_batch(&task, call))
+            .map_err(|problem| problem.map_field("task"))?;
         let in_task = |name: &str, detail: &str| {
             Err(Box::new(Problem::new(Code::InvalidSchedule, detail).field(format!("task.{name}"))))
         };
@@ -95,15 +105,27 @@ impl Edge {
         }
         task.command = Some(Text(of.command.into()));
         let create = read_create(&task, None, None, call, &self.shared.settings.limits, self.now());
-        let create = create.map_err(|problem| problem.map_field("task"))?;
+        let create = self.fit_task(create.map_err(|problem| problem.map_field("task"))?, &call.warnings);
         self.check_running()?;
         self.redirect(call, [shard])?;
         self.accept_webhook(shard, create.webhook).await.map_err(|problem| problem.map_field("task"))?;
+        self.check_policy(call, &create).await?;
         let is_new = self.find_schedule(shard, &of, Freshness::Linearizable).await?.1.is_none();
         let rule = serde_json::to_string(&rule).expect("texts and numbers are JSON values");
         let set = SetSchedule { name: of.name, rule: &rule, missed, request, task: create };
         let status = if is_new { 201 } else { 200 };
         self.change_schedule(shard, &of, ScheduleOp::Set(Box::new(set)), status).await
+    }
+
+    /// Refuses the task of a schedule if the policy of its queue refuses it at every run.
+    async fn check_policy(&self, call: &Call, task: &Create<'_>) -> Outcome<()> {
+        let (_, queue) = self.queue_now(&call.principal.tenant, task.command, Freshness::Linearizable).await?;
+        let Some(PolicyView { policy, .. }) = queue.policy else { return Ok(()) };
+        OwnValues::of(task).foresee(&policy, &self.shared.settings.policy, &call.warnings);
+        match policy.limits.payload_bytes.filter(|most| task.payload.len() as u64 > *most) {
+            Some(most) => Err(rejected(&Rejection::PayloadTooLarge { most }, Words::Tasks, None).map_field("task")),
+            None => Ok(()),
+        }
     }
 
     pub(crate) async fn pause_schedule(&self, call: &Call, path: &str, is_paused: bool) -> Outcome<Answer> {
@@ -155,7 +177,7 @@ impl Edge {
         shard: ShardId,
         of: &ScheduleName<'_>,
         freshness: Freshness,
-    ) -> Outcome<(Position, Option<TaskSchedule>)> {
+    ) -> Outcome<(Position, Option<Found>)> {
         let (command, name) = (Some(of.command.into()), Some(of.name.into()));
         let query = SchedulesOf { tenant: of.tenant.into(), command, name, after: None, limit: 1 };
         let (position, found) = self.ask_schedules(shard, query, freshness).await?;
@@ -167,10 +189,16 @@ impl Edge {
         shard: ShardId,
         of: SchedulesOf,
         freshness: Freshness,
-    ) -> Outcome<(Position, Vec<TaskSchedule>)> {
+    ) -> Outcome<(Position, Vec<Found>)> {
         let asked = self.node.ask(shard, Query::Schedules(of), freshness, None, Some(self.lane)).await;
         match asked.map_err(unavailable)? {
-            (position, QueryAnswer::Schedules(page)) => Ok((position, page.found)),
+            (position, QueryAnswer::Schedules(page)) => {
+                let found = page.found.into_iter().zip(page.refusals).map(|(schedule, refusal)| {
+                    let refused = refusal.map(|why| rejected(&why, Words::Tasks, None));
+                    Found { schedule, blocked: refused.or_else(|| self.check_room().err()) }
+                });
+                Ok((position, found.collect()))
+            }
             _ => Err(unavailable(Unavailable::Unknown)),
         }
     }
@@ -197,7 +225,7 @@ impl Edge {
         self.check_room()?;
         self.redirect(call, [shard])?;
         let (_, schedule) = self.find_schedule(shard, &of, Freshness::Linearizable).await?;
-        let schedule = schedule.ok_or_else(not_found)?;
+        let schedule = schedule.ok_or_else(not_found)?.schedule;
         let task = schedule.task();
         let Create { tenant, command, priority, payload, webhook, max_attempts, .. } = task.clone();
         let key = key.as_deref().map(|text| IdempotencyKey {
@@ -242,10 +270,10 @@ impl Edge {
             age = age.max(reading.age(&self.node)?);
             found.extend(schedules);
         }
-        found.sort_by(|one, other| (&one.command, &one.name).cmp(&(&other.command, &other.name)));
+        found.sort_by_key(|found| found.schedule.key());
         let has_more = found.len() > limit;
         found.truncate(limit);
-        let next = found.last().filter(|_| has_more).map(|last| {
+        let next = found.last().filter(|_| has_more).map(|Found { schedule: last, .. }| {
             let mut place = Vec::new();
             [&last.command, &last.name].into_iter().for_each(|text| place.put_bytes(text.as_bytes()));
             list.seal(&place)
@@ -254,7 +282,7 @@ impl Edge {
         if let EventTypes::Listed(listed) = &call.principal.event_types
             && !listed.is_empty()
         {
-            found.retain(|schedule| listed.contains(&*schedule.command));
+            found.retain(|found| listed.contains(&*found.schedule.command));
         }
         let answer = Answer::json(200, |out| {
             let mut body = Writer::object(out);
@@ -285,7 +313,7 @@ fn write_run(rule: Option<&Rule>, time: ScheduleTime, run: &mut Writer<'_>) {
     }
 }
 
-fn write_schedule(schedule: &TaskSchedule, out: &mut Vec<u8>) {
+fn write_schedule(Found { schedule, blocked }: &Found, out: &mut Vec<u8>) {
     let text: RuleText = serde_json::from_str(&schedule.rule).unwrap_or_default();
     // A member with another version may have accepted a rule that this one cannot read.
     let rule = text.parse().ok();
@@ -334,6 +362,14 @@ fn write_schedule(schedule: &TaskSchedule, out: &mut Vec<u8>) {
             skipped.time("from", first.0);
             skipped.time("to", last.0);
             skipped.end();
+        });
+    }
+    if let Some(problem) = if rule.is_some() { blocked.clone() } else { Some(unreadable()) } {
+        body.value("blocked", |out| {
+            let mut blocked = Writer::object(out);
+            blocked.text("code", problem.code.name());
+            blocked.text("detail", &problem.detail);
+            blocked.end();
         });
     }
     body.time("createdAt", schedule.created_at.0);

@@ -41,9 +41,12 @@ fn invalid(detail: &str, field: &str) -> Box<Problem> {
 }
 
 impl Edge {
-    fn subscription_length(&self, asked: Option<Seconds>) -> Millis {
+    fn subscription_length(&self, call: &Call, asked: Option<Seconds>) -> Millis {
         let asked = asked.map(|Seconds(ms)| Millis(ms.max(0) as u64)).filter(|length| *length > Millis(0));
-        asked.unwrap_or(self.shared.webhooks.settings().subscription_length).clamp(LENGTH.0, LENGTH.1)
+        let length = asked.unwrap_or(self.shared.webhooks.settings().subscription_length).clamp(LENGTH.0, LENGTH.1);
+        let rule = "this is the nearest length that a subscription can have";
+        call.warnings.changed_length("ttlSeconds", asked.unwrap_or(length), length, rule);
+        length
     }
 
     pub(crate) async fn subscribe(&self, call: &Call) -> Outcome<Answer> {
@@ -71,6 +74,12 @@ impl Edge {
             return Err(Box::new(problem.error("groupId is required")));
         }
         let interval = body.min_interval.map(|Seconds(ms)| Millis(ms.max(0) as u64));
+        let min_interval = interval.unwrap_or(settings.subscription_interval).min(INTERVAL_MAX);
+        let asked = interval.unwrap_or(min_interval);
+        call.warnings.changed_length("minIntervalSeconds", asked, min_interval, "this is the maximum");
+        if mode != Mode::Group && !group.is_empty() {
+            call.warnings.add("groupId", "groupId has no effect unless deliveryMode is group");
+        }
         let mut id = SubscriptionId::default();
         getrandom::fill(&mut id).expect("the operating system has random numbers");
         let add = Subscribe {
@@ -80,8 +89,8 @@ impl Edge {
             commands,
             mode,
             group: if mode == Mode::Group { group } else { "" },
-            min_interval: interval.unwrap_or(settings.subscription_interval).min(INTERVAL_MAX),
-            length: self.subscription_length(body.length),
+            min_interval,
+            length: self.subscription_length(call, body.length),
             tenant_max: settings.subscriptions_max,
         };
         self.change_subscription(call, id, &SubscriptionOp::Add(add)).await
@@ -90,7 +99,7 @@ impl Edge {
     pub(crate) async fn renew_subscription(&self, call: &Call, id: &str) -> Outcome<Answer> {
         let body: RenewBody<'_> = call.json()?;
         let id = read_id(id)?;
-        let length = self.subscription_length(body.length);
+        let length = self.subscription_length(call, body.length);
         self.change_subscription(call, id, &SubscriptionOp::Renew { tenant: &call.principal.tenant, id, length }).await
     }
 

@@ -1,4 +1,5 @@
-//! Topics: `GET /admin/topics`, and `GET`, `PUT` and `DELETE /admin/topics/{command}`. A topic is the policy of the queue with its name.
+//! Topics: `GET /admin/topics`, and `GET`, `PUT`, `PATCH` and `DELETE /admin/topics/{command}`. A topic is the policy of
+//! the queue with its name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,17 +7,18 @@ use std::sync::Arc;
 use api::v1::{Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};
 use api::{Code, Problem};
 use base::Millis;
+use cluster::Freshness;
 use queue::id::shard_of;
 use queue::op::SetPolicy;
 use queue::outcome::{Outcome as Applied, Rejection};
 use queue::queue_policy::{OwnBackoff, OwnLease, OwnRetention, PolicyView, QueueLimits, QueuePolicy, Rate};
 use queue::{BackoffPolicy, Op};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Consistency, Outcome};
-use crate::http::dialect::Names;
+use crate::http::dialect::{Names, may_be_from_codeq};
 use crate::http::edge::Edge;
 use crate::http::error::{Words, invalid_body, rejected, unavailable};
 use crate::http::options::is_key;
@@ -30,8 +32,18 @@ pub(crate) const LIMIT_MAX: u64 = 1_000_000_000;
 const WEIGHT_MAX: u8 = 100;
 /// Maximum number of fairness keys with a weight.
 const WEIGHTS_MAX: usize = 1_000;
+/// How many times to read a policy and try to change it, if another request changes it in between.
+const CHANGE_TRIES: u32 = 5;
 const WEEK: Millis = Millis(7 * 86_400_000);
 const MONTH: Millis = Millis(30 * 86_400_000);
+
+/// The members of a policy that are objects.
+const PARTS: [&str; 4] = ["retention", "backoff", "lease", "limits"];
+
+const TIERS_RULE: &str = "have 1 to 10 different numbers from 0 to 10";
+const ATTEMPTS_RULE: &str = "be between 1 and 100";
+const LABEL_RULE: &str =
+    "be a name other than topicName, with 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'";
 
 impl Edge {
     pub(crate) async fn show_topic(&self, call: &Call, name: &str) -> Outcome<Answer> {
@@ -53,8 +65,45 @@ impl Edge {
     pub(crate) async fn put_topic(&self, call: &Call, name: &str) -> Outcome<Answer> {
         check_name(name, self.names())?;
         check_parameters(call)?;
-        let policy = read_policy(&read_body(&call.body)?, name, self.shared.settings.limits.payload_bytes_max)?;
-        self.set_policy(call, name, Some(Arc::new(policy))).await
+        let topic = read_body(&call.body)?;
+        if may_be_from_codeq(&call.head.headers) {
+            check_required(&topic)?;
+        }
+        let policy = self.checked_policy(call, name, &topic)?;
+        self.set_policy(call, name, Some(policy), asked_version(call)?).await
+    }
+
+    /// Changes the fields that the body names, as a JSON merge patch (RFC 7396). Creates the policy if there is none.
+    pub(crate) async fn patch_topic(&self, call: &Call, name: &str) -> Outcome<Answer> {
+        check_name(name, self.names())?;
+        check_parameters(call)?;
+        let changes: Map<String, Value> = read_strictly(&call.body, &PARTS)?;
+        let asked = asked_version(call)?;
+        self.check_running()?;
+        let mut tries = 1;
+        loop {
+            let (_, queue) = self.queue_now(&call.principal.tenant, name, Freshness::Linearizable).await?;
+            let known = queue.policy.as_ref();
+            let topic = known.map(|known| shown(&known.policy)).unwrap_or_default();
+            let mut topic = serde_json::to_value(topic).expect("a policy consists of JSON values");
+            merge(&mut topic, &changes);
+            let policy = self.checked_policy(call, name, &read_body(topic.to_string().as_bytes())?)?;
+            let version = asked.unwrap_or(known.map_or(0, |known| known.version));
+            match self.set_policy(call, name, Some(policy), Some(version)).await {
+                Err(why) if why.code == Code::VersionMismatch && asked.is_none() && tries < CHANGE_TRIES => tries += 1,
+                answer => return answer,
+            }
+        }
+    }
+
+    fn checked_policy(&self, call: &Call, name: &str, topic: &TopicPolicy) -> Outcome<Arc<QueuePolicy>> {
+        let policy = read_policy(topic, name, self.shared.settings.limits.payload_bytes_max)?;
+        if let Some(asked) = policy.lease.default {
+            let length = policy.lease(&self.shared.settings.policy).clamp(None);
+            let rule = "maxRunSeconds or queue.lease limits it; set lease.minSeconds or lease.maxSeconds";
+            call.warnings.changed_length("lease.defaultSeconds", asked, length, rule);
+        }
+        Ok(Arc::new(QueuePolicy { backoff: self.fit_backoff("backoff", policy.backoff, &call.warnings), ..policy }))
     }
 
     pub(crate) async fn delete_topic(&self, call: &Call, name: &str) -> Outcome<Answer> {
@@ -65,12 +114,17 @@ impl Edge {
             let problem = Problem::new(Code::ConfirmationRequired, detail).error("deletionPolicy=Delete is required");
             return Err(Box::new(problem.field("deletionPolicy")));
         }
-        self.set_policy(call, name, None).await
+        self.set_policy(call, name, None, asked_version(call)?).await
     }
 
-    async fn set_policy(&self, call: &Call, name: &str, policy: Option<Arc<QueuePolicy>>) -> Outcome<Answer> {
+    async fn set_policy(
+        &self,
+        call: &Call,
+        name: &str,
+        policy: Option<Arc<QueuePolicy>>,
+        version: Option<u64>,
+    ) -> Outcome<Answer> {
         let (tenant, by) = (&call.principal.tenant, &*call.principal.subject);
-        let version = call.header("if-match").map(read_version).transpose()?;
         self.check_running()?;
         let shard = shard_of(tenant, name, self.node.identity().shards);
         self.redirect(call, [shard])?;
@@ -105,6 +159,10 @@ fn check_name(name: &str, names: Names) -> Outcome<()> {
     names.check(name).map(|_| ()).map_err(|_| broken("topicName", "be a valid queue name"))
 }
 
+fn asked_version(call: &Call) -> Outcome<Option<u64>> {
+    call.header("if-match").map(read_version).transpose()
+}
+
 /// Reads the version in `If-Match`. 0 means that the queue must not have a policy.
 fn read_version(text: &str) -> Outcome<u64> {
     let text = text.trim();
@@ -117,7 +175,32 @@ fn read_version(text: &str) -> Outcome<u64> {
 }
 
 fn read_body(body: &[u8]) -> Outcome<TopicPolicy> {
-    read_strictly(body, &["retention", "backoff", "lease", "limits"])
+    read_strictly(body, &PARTS)
+}
+
+/// Refuses a policy without the fields that codeQ requires.
+fn check_required(topic: &TopicPolicy) -> Outcome<()> {
+    let missing = match topic {
+        _ if topic.priority_tiers.is_empty() => broken("priorityTiers", TIERS_RULE),
+        _ if topic.max_attempts == 0 => broken("maxAttempts", ATTEMPTS_RULE),
+        _ if topic.dead_letter_topic_ref.is_empty() => broken("deadLetterTopicRef", LABEL_RULE),
+        _ => return Ok(()),
+    };
+    Err(Box::new(Problem { hint: Some("PATCH changes single fields, and requires none".into()), ..*missing }))
+}
+
+/// Changes the members of `object` that `changes` names. `null` removes a member.
+fn merge(object: &mut Value, changes: &Map<String, Value>) {
+    if !object.is_object() {
+        *object = Value::Object(Map::new());
+    }
+    for (name, change) in changes {
+        match (change, object.as_object_mut()) {
+            (Value::Null, Some(members)) => drop(members.remove(name)),
+            (Value::Object(changes), _) => merge(&mut object[name], changes),
+            (value, _) => object[name] = value.clone(),
+        }
+    }
 }
 
 /// Reads a body whose members `parts` are objects. Unknown fields are an error, because a misspelled limit would not hold.
@@ -150,15 +233,14 @@ fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) -> Outcome<
         tiers.iter().filter_map(|tier| u8::try_from(*tier).ok().filter(|tier| *tier <= 10)).collect();
     priority_tiers.sort_unstable();
     priority_tiers.dedup();
-    if priority_tiers.is_empty() || priority_tiers.len() != tiers.len() {
-        return Err(broken("priorityTiers", "have 1 to 10 different numbers from 0 to 10"));
+    if priority_tiers.len() != tiers.len() {
+        return Err(broken("priorityTiers", TIERS_RULE));
     }
-    let attempts = u32::try_from(topic.max_attempts).ok().filter(|attempts| (1..=100).contains(attempts));
-    let max_attempts = Some(attempts.ok_or_else(|| broken("maxAttempts", "be between 1 and 100"))?);
+    let attempts = count("maxAttempts", topic.max_attempts, 100).map_err(|_| broken("maxAttempts", ATTEMPTS_RULE))?;
+    let max_attempts = attempts.map(|attempts| attempts as u32);
     let label = &topic.dead_letter_topic_ref;
-    if label == name || Names::Plain.check(label).is_err() {
-        let rule = "be a name other than topicName, with 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'";
-        return Err(broken("deadLetterTopicRef", rule));
+    if label == name || !(label.is_empty() || Names::Plain.check(label).is_ok()) {
+        return Err(broken("deadLetterTopicRef", LABEL_RULE));
     }
     let kept = |field: &str, seconds: i64| {
         Ok::<_, Box<Problem>>(count(field, seconds, RETENTION_MAX)?.map(|seconds| Millis(seconds * 1000)))
@@ -236,7 +318,7 @@ pub(crate) fn read_backoff(part: &str, backoff: &TopicBackoff) -> Outcome<OwnBac
     }
     let base = length(&format!("{part}.baseSeconds"), backoff.base_seconds, Millis(1)..=WEEK)?;
     let max = length(&format!("{part}.maxSeconds"), backoff.max_seconds, base.unwrap_or(Millis(1))..=WEEK)?;
-    Ok(OwnBackoff { policy, base, max, keeps_base: false })
+    Ok(OwnBackoff { policy, base, max, keeps_base: base.is_some() && max.is_none() })
 }
 
 /// The inverse of [`read_backoff`].
@@ -346,7 +428,9 @@ mod tests {
     use super::*;
 
     fn read(body: &Value) -> Outcome<QueuePolicy> {
-        read_policy(&read_body(body.to_string().as_bytes())?, "mail", 65_536)
+        let topic = read_body(body.to_string().as_bytes())?;
+        check_required(&topic)?;
+        read_policy(&topic, "mail", 65_536)
     }
 
     fn least() -> Value {

@@ -74,10 +74,11 @@ impl Edge {
     /// Lets a shard record callbacks, if it does not yet. The call itself queues the operation, ahead of those that the caller submits next.
     /// While a member has an older version, tasks are accepted without callbacks.
     pub(crate) fn begin_callbacks(&self, shard: ShardId) -> impl Future<Output = ()> + use<> {
-        let is_needed = !self.shared.webhooks.has_begun(shard) && self.node.behind(codec::SINCE).is_none();
+        let begin = Op::Callback(CallbackOp::Begin);
+        let is_needed = !self.shared.webhooks.has_begun(shard) && self.node.behind(begin.since()).is_none();
         let begun = is_needed.then(|| {
             let mut operations = Operations::with_capacity(8);
-            operations.push(|bytes| codec::encode(&Op::Callback(CallbackOp::Begin), bytes));
+            operations.push(|bytes| codec::encode(&begin, bytes));
             (self.node.submit(shard, operations, None, Some(self.lane)), self.shared.clone())
         });
         async move {

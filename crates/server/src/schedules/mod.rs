@@ -4,18 +4,22 @@
 pub(crate) mod rule;
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use base::ShardId;
+use api::{Code, Problem};
+use base::{ScheduleTime, ShardId};
 use cluster::{Freshness, Handle};
 use futures_util::future::join_all;
-use queue::outcome::Outcome as Applied;
-use queue::schedules::{ScheduleKey, ScheduleOp, SchedulePage, TaskSchedule};
+use queue::outcome::{Outcome as Applied, Rejection};
+use queue::schedules::{ScheduleKey, ScheduleOp, TaskSchedule};
 use queue::{Answer, Op, Query, QueueMachine, codec};
 use tokio::sync::Notify;
 
 use self::rule::RuleText;
 use crate::bulk::led;
+use crate::http::create::check_room;
+use crate::http::{Words, rejected};
 
 /// Interval between checks for a change of leadership.
 const LOOK: Duration = Duration::from_millis(500);
@@ -29,19 +33,29 @@ const PAGE: usize = 100;
 /// A state of a schedule. Each step and each change by a client has a new version.
 type Version = (ShardId, ScheduleKey, u64);
 
-/// Schedules whose step was refused, with the time of the last attempt.
-type Refused = HashMap<Version, Instant>;
+/// A step that was not taken.
+#[derive(Clone, Copy)]
+struct Refusal {
+    /// The time of the last attempt.
+    at: Instant,
+    /// What prevents the step. `None`: a passing failure, such as an election.
+    cause: Option<Code>,
+}
+
+/// Schedules whose step was not taken.
+type Refused = HashMap<Version, Refusal>;
 
 /// Takes the due steps of all schedules whose shards this node leads. `wake` signals that a schedule may need a step.
-pub(crate) async fn run(node: &Handle<QueueMachine>, wake: &Notify) {
+/// `blocked` receives the number of schedules that cannot create their task.
+pub(crate) async fn run(node: &Handle<QueueMachine>, wake: &Notify, blocked: &AtomicU64) {
     let mut refused = Refused::new();
     loop {
-        // Those that still exist have been tried again by then.
-        refused.retain(|_, since| since.elapsed() < 2 * AGAIN);
-        let mut has_changed = false;
+        let (mut has_changed, mut still_refused) = (false, Refused::new());
         for shard in led(node) {
-            has_changed |= advance(node, shard, &mut refused).await;
+            has_changed |= advance(node, shard, &refused, &mut still_refused).await;
         }
+        refused = still_refused;
+        blocked.store(refused.values().filter(|refusal| refusal.cause.is_some()).count() as u64, Ordering::Relaxed);
         // A step can make the next one due at once, after an outage.
         if has_changed {
             continue;
@@ -53,58 +67,66 @@ pub(crate) async fn run(node: &Handle<QueueMachine>, wake: &Notify) {
     }
 }
 
-/// Takes one step of each due schedule. Returns whether a schedule has changed.
-async fn advance(node: &Handle<QueueMachine>, shard: ShardId, refused: &mut Refused) -> bool {
+/// Takes one step of each due schedule, and adds those that took none to `refused`. `before` has them from the previous
+/// round. Returns whether a schedule has changed.
+async fn advance(node: &Handle<QueueMachine>, shard: ShardId, before: &Refused, refused: &mut Refused) -> bool {
     let (mut after, mut has_changed) = (None, false);
     loop {
         let query = Query::DueSchedules { after, limit: PAGE };
         let Ok((_, Answer::Schedules(page))) = node.read(shard, query, Freshness::STALE).await else { return false };
         let Some(last) = page.last else { return has_changed };
-        let open = page.found.iter().map(|schedule| ((shard, schedule.key(), schedule.version), schedule));
-        let open = open.filter(|(version, _)| refused.get(version).is_none_or(|since| since.elapsed() >= AGAIN));
-        let (page, known) = (&page, &*refused);
-        let steps = open.map(|(version, schedule)| async move {
-            let is_taken = take_step(node, shard, schedule, page, !known.contains_key(&version)).await;
-            (version, is_taken)
-        });
-        for (version, is_taken) in join_all(steps).await {
-            has_changed |= is_taken;
-            if !is_taken {
-                refused.insert(version, Instant::now());
+        let now = page.now;
+        let steps = page.found.iter().map(|schedule| async move {
+            let version = (shard, schedule.key(), schedule.version);
+            let earlier = before.get(&version).copied();
+            if let Some(recent) = earlier.filter(|earlier| earlier.at.elapsed() < AGAIN) {
+                return Some((version, recent));
             }
+            let problem = take_step(node, shard, schedule, now).await.err()?;
+            let cause = problem.as_ref().map(|problem| problem.code);
+            if let Some(problem) = problem.filter(|_| earlier.is_none_or(|earlier| earlier.cause != cause)) {
+                log_blocked(schedule, &problem);
+            }
+            Some((version, Refusal { at: Instant::now(), cause }))
+        });
+        for refusal in join_all(steps).await {
+            has_changed |= refusal.is_none();
+            refused.extend(refusal);
         }
         after = Some(last);
     }
 }
 
-/// Proposes the next step of a schedule. Returns false if it was not taken. Logs why this node cannot do so if it is the first attempt.
+/// Proposes the next step of a schedule. The error has the cause, unless the failure is a passing one.
 async fn take_step(
     node: &Handle<QueueMachine>,
     shard: ShardId,
     schedule: &TaskSchedule,
-    page: &SchedulePage,
-    is_first: bool,
-) -> bool {
-    let TaskSchedule { tenant, command, name, .. } = schedule;
+    now: ScheduleTime,
+) -> Result<(), Option<Box<Problem>>> {
     let rule = serde_json::from_str::<RuleText>(&schedule.rule).ok().and_then(|text| text.parse().ok());
-    let Some(step) = rule.and_then(|rule| schedule.step(&rule, page.now)) else {
-        // A member with another version has accepted the schedule.
-        if is_first {
-            tracing::warn!(event = "schedule.unreadable", %tenant, %command, schedule = %name, "this version cannot read the schedule");
-        }
-        return false;
-    };
-    if step.run.is_some() && node.lacks_room().is_some() {
-        return false;
+    let step = rule.and_then(|rule| schedule.step(&rule, now)).ok_or_else(unreadable)?;
+    if step.run.is_some() {
+        check_room(node)?;
     }
     let mut bytes = Vec::new();
     codec::encode(&Op::Schedule(ScheduleOp::Step(step)), &mut bytes);
     match node.propose(shard, &bytes).await {
-        Ok((_, Applied::Created(_) | Applied::Done)) => true,
-        Ok((_, Applied::Rejected(why))) => {
-            tracing::debug!(event = "schedule.refused", %tenant, %command, schedule = %name, ?why, "a step was refused");
-            false
-        }
-        _ => false,
+        Ok((_, Applied::Created(_) | Applied::Done)) => Ok(()),
+        // A client has changed or deleted the schedule meanwhile.
+        Ok((_, Applied::Rejected(Rejection::RecordChanged | Rejection::NoSchedule))) => Err(None),
+        Ok((_, Applied::Rejected(why))) => Err(Some(rejected(&why, Words::Tasks, None))),
+        _ => Err(None),
     }
+}
+
+/// The problem of a schedule that a member with another version has accepted.
+pub(crate) fn unreadable() -> Box<Problem> {
+    Box::new(Problem::new(Code::InvalidSchedule, "this version cannot read the times of the schedule; set it again"))
+}
+
+fn log_blocked(schedule: &TaskSchedule, problem: &Problem) {
+    let (TaskSchedule { tenant, command, name, .. }, code) = (schedule, problem.code.name());
+    let text = format!("a schedule cannot create its task: {}", problem.detail);
+    tracing::warn!(event = "schedule.blocked", %tenant, %command, schedule = %name, code, "{text}");
 }

@@ -299,7 +299,6 @@ async fn values_out_of_range_are_refused() {
         (result("status", json!(null)), 400, "invalid_result", Some("status")),
         (result("status", json!("completed")), 400, "invalid_result", Some("status")),
         (result("status", json!("CANCELLED")), 400, "invalid_result", Some("status")),
-        (result("result", json!({"a": long(4 << 10)})), 413, "result_too_large", Some("result")),
         (result("status", json!("FAILED")), 400, "invalid_result", Some("error")),
         (result("retryable", json!(true)), 400, "invalid_field", Some("retryable")),
         (("/tasks/{id}/result", json!({"status": "FAILED", "error": " \t"})), 400, "invalid_result", Some("error")),

@@ -94,6 +94,7 @@ async fn a_task_goes_from_stream_to_stream() {
         panic!("no acknowledgement");
     };
     assert_eq!((ack.seq, ack.ok, ack.error_message, ack.replayed), (7, true, "", false));
+    assert_eq!(ack.warnings, ["priority: priority is 9, not 12: priorities are 0 to 9"]);
     assert_eq!(ack.created_at_ms, 0, "only a client with the feature gets details");
     let id = ack.task_id.to_owned();
 
@@ -194,6 +195,8 @@ async fn bad_tasks_are_refused_one_by_one() {
         keyed(b"[1,2]"),
         keyed(b"[2]"),
         CreateTask { payload: b"", ..good.clone() },
+        CreateTask { task_id: "order-7", ..good.clone() },
+        CreateTask { deduplication_key: "order-7", ..good.clone() },
     ];
     let count = tasks.len();
     let batch = ProducerEvent::CreateTaskBatch(CreateTaskBatch { tasks });
@@ -225,6 +228,11 @@ async fn bad_tasks_are_refused_one_by_one() {
         ("", ""),
         ("idempotency_conflict", "idempotency conflict"),
         ("", ""),
+        (
+            "invalid_field",
+            "taskId is not supported: the server chooses the id; use idempotencyKey to find a task again",
+        ),
+        ("invalid_field", "deduplicationKey is not supported; use idempotencyKey with an idempotencyMode"),
     ];
     assert_eq!(answers, expected);
     let [first, repeated, conflict] = [13, 14, 15].map(|place| (batch.acks[place].task_id, batch.acks[place].replayed));
@@ -235,7 +243,7 @@ async fn bad_tasks_are_refused_one_by_one() {
 }
 
 /// The rule for labels, as the server explains it.
-const LABEL_RULE: &str = "the name of a label must have 1 to 64 characters from A-Z, a-z, 0-9, '.', '_' and '-', and its value 1 to 128 bytes without control characters";
+const LABEL_RULE: &str = "the name of a label must have 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', '-' and '/', and its value 1 to 128 bytes without control characters";
 
 /// Goal: a task from a stream has the same options as one from a request. A worker receives them, reports its progress and snoozes the task.
 #[tokio::test]
@@ -385,9 +393,10 @@ async fn results_can_have_artifacts() {
         let [_, token] = receive(&mut worker, "mail").await;
         let artifact = |name| worker::Artifact { name, content: b"\xffa", ..Default::default() };
         let result = |id, token, name| Done { artifacts: vec![artifact(name)], ..completed(id, token) };
-        let refused = vec![result(&kept, &token, ".."), result(&lost, &token, "b")];
+        let [_, own_token] = receive(&mut worker, "mail").await;
+        let refused = vec![result(&lost, &token, "b"), result(&lost, &own_token, "..")];
         for (results, expected) in
-            [(refused, &["invalid_artifact", "lease_lost"][..]), (vec![result(&kept, &token, "a")], &[""])]
+            [(refused, &["lease_lost", "invalid_artifact"][..]), (vec![result(&kept, &token, "a")], &[""])]
         {
             worker.work(&WorkerEvent::ResultBatch(ResultBatch { results }));
             let message = worker.next().await;
@@ -748,10 +757,7 @@ async fn bad_events_are_refused_and_the_stream_continues() {
         |status, result_json: &'static [u8], error| Done { task_id, status, result_json, error, ..Default::default() };
     for (result, code) in [
         (done("DONE", b"", ""), "invalid_result"),
-        (done("COMPLETED", b"[1]", ""), "invalid_body"),
-        (done("COMPLETED", b"{\"a\":}", ""), "invalid_body"),
         (done("FAILED", b"", " "), "invalid_result"),
-        (done("COMPLETED", &[b' '; 5_000], ""), "result_too_large"),
         (Done { task_id: "", ..completed("", "") }, "task_not_found"),
         (completed(task_id, "1-1-x"), "lease_lost"),
         (completed("ba987654-3210-8005-8000-000000020000", ""), "task_not_found"),

@@ -142,3 +142,31 @@ async fn only_producers_change_schedules() {
     put(&producer, "report/x", &body).await.expect(201);
     server.stop().await;
 }
+
+/// Goal: a schedule whose task its queue refuses is not stored. If the queue's limit comes later, the schedule and a
+/// metric show that until the limit is gone.
+#[tokio::test]
+async fn a_blocked_schedule_shows_its_reason() {
+    let own = settings();
+    let clock = own.node.clock.clone();
+    let server = Running::start(own).await;
+    let client = server.client();
+    let until_blocked = async |count: f64| {
+        let wait = async { while client.metric("codeq_schedules_blocked").await != count {} };
+        tokio::time::timeout(std::time::Duration::from_secs(30), wait).await.expect("the metric follows");
+    };
+    let body = json!({"intervalSeconds": 3600, "task": {"payload": "more than ten bytes"}});
+    assert_eq!(put(&client, "report/hourly", &body).await.expect(201).get("blocked"), None);
+    let topic = "/v1/codeq/admin/topics/report";
+    client.send("PATCH", topic, Some(br#"{"limits": {"maxPayloadBytes": 10}}"#)).await.expect(201);
+    assert_eq!(put(&client, "report/other", &body).await.problem(413, "payload_too_large")["field"], "task.payload");
+    assert_eq!(get(&client, "report/hourly").await["blocked"]["code"], "payload_too_large");
+    clock.advance(Millis(3_600_000));
+    until_blocked(1.0).await;
+
+    client.send("PATCH", topic, Some(br#"{"limits": null}"#)).await.expect(200);
+    assert_eq!(claim(&client).await["scheduleId"], "hourly");
+    assert_eq!(get(&client, "report/hourly").await.get("blocked"), None);
+    until_blocked(0.0).await;
+    server.stop().await;
+}

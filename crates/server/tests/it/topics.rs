@@ -244,3 +244,34 @@ async fn a_tenant_has_limits() {
     claim(&client, json!({"commands": queues})).await.expect(200);
     server.stop().await;
 }
+
+/// Goal: a policy changes only what it names, and only codeQ's clients must name the fields that codeQ requires.
+#[tokio::test]
+async fn a_policy_changes_only_what_it_names() {
+    let mut own = settings();
+    own.policy.max_attempts = 20;
+    let server = Running::start(own).await;
+    let (client, path) = (server.client(), format!("{TOPICS}/mail"));
+    let send = async |client: &Client, method, body: Value| {
+        client.send(method, &path, Some(body.to_string().as_bytes())).await
+    };
+    let limits = json!({"limits": {"maxInFlight": 2}});
+    assert_eq!(send(&client, "PUT", limits.clone()).await.problem(422, "policy_invalid")["field"], "priorityTiers");
+    assert_eq!(send(&client, "PATCH", limits.clone()).await.expect(201)["policy"], limits);
+    for (asked, expected) in [(Value::Null, 20), (json!(25), 25)] {
+        let task = client.post("/tasks", json!({"command": "mail", "payload": 1, "maxAttempts": asked})).await;
+        assert_eq!(task.expect(202)["maxAttempts"], expected);
+    }
+    let more = json!({"maxAttempts": 3, "limits": {"maxPending": 9}});
+    let both = json!({"maxAttempts": 3, "limits": {"maxInFlight": 2, "maxPending": 9}});
+    assert_eq!(send(&client, "PATCH", more).await.expect(200)["policy"], both);
+    let fewer = json!({"maxAttempts": null, "limits": {"maxPending": null}});
+    assert_eq!(send(&client, "PATCH", fewer).await.expect(200)["policy"], limits);
+    send(&client, "PATCH", json!({"limits": {"maxInFlight": 0}})).await.problem(422, "policy_invalid");
+    send(&client, "PATCH", json!({"limit": {"maxInFlight": 1}})).await.problem(400, "invalid_body");
+    send(&client.header("If-Match", "1"), "PATCH", json!({})).await.problem(409, "version_mismatch");
+    assert_eq!(send(&client.header("Codeq-Payload", "json"), "PUT", limits).await.expect(200)["version"], 3);
+    let long = json!({"lease": {"defaultSeconds": 86_400}});
+    assert_eq!(send(&client, "PATCH", long).await.expect(200)["warnings"][0]["field"], "lease.defaultSeconds");
+    server.stop().await;
+}
