@@ -127,7 +127,7 @@ impl Model {
             max_attempts: rules.max_attempts.unwrap_or(general.max_attempts),
             backoff: rules.backoff.unwrap_or(general.backoff),
             backoff_base: rules.backoff_base.unwrap_or(general.backoff_base),
-            backoff_max: rules.backoff_max.unwrap_or(general.backoff_max),
+            backoff_max: rules.backoff_max.unwrap_or(general.inherited_max(rules.backoff_base, rules.keeps_base)),
             ..general
         }
     }

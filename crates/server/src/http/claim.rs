@@ -22,7 +22,7 @@ use crate::http::create::{MapField, batch_too_large};
 use crate::http::dialect::Names;
 use crate::http::edge::Edge;
 use crate::http::error::{after_effect, invalid_body, unavailable};
-use crate::http::tasks::write_task;
+use crate::http::tasks::{is_whole, write_task};
 use crate::http::waiting::For;
 use crate::http::warnings::Warnings;
 
@@ -283,7 +283,7 @@ impl Edge {
     /// Loads the payloads of the grants into memory. Delays the tasks whose payloads are damaged, and returns the
     /// others. After any other failure, releases all leases.
     pub(crate) async fn with_payloads(&self, position: Position, grants: Vec<Grant>) -> Outcome<Vec<Grant>> {
-        if grants.iter().all(|grant| matches!(grant.task.payload, queue::Payload::Resident(_))) {
+        if grants.iter().all(|grant| is_whole(&grant.task)) {
             return Ok(grants);
         }
         let mut undelivered = Undelivered { edge: self, leases: releases(&grants), shard: position.shard };
