@@ -58,7 +58,7 @@ pub(crate) const RULES: &[Rule] = &[
             except: &[
                 ("crates/server/build.rs", "the build compresses the dashboard, which the server embeds"),
                 ("crates/server/src/config/", "settings and tokens can be in files, which the server reads at start"),
-                ("crates/server/src/artifacts.rs", "artifacts can be files in a directory that clients share"),
+                ("crates/server/src/artifacts/files.rs", "artifacts can be files in a directory that clients share"),
                 ("crates/server/src/reload.rs", "the server reloads certificates and tokens when their files change"),
                 ("crates/cli/src/endpoint.rs", "a command reads its token from a file"),
                 ("crates/cli/src/profile.rs", "commands read the addresses of servers from a profile"),
