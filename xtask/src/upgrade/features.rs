@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result, ensure};
+use harness::eventually;
 use serde_json::{Value, json};
 
 use crate::faults::cluster::DEADLINE;
@@ -86,11 +87,12 @@ pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
 /// What an operator does: cancel a task, list tasks, and ask all members for their status and events.
 fn operations(clients: &Clients, queue: &str) -> Result<()> {
     let task = clients.producer.create(queue, json!({ "command": queue, "payload": 1, "delaySeconds": 600 }))?;
-    expect(&clients.reader.get(&format!("/v1/codeq/tasks?command={queue}"))?, "/tasks/0/id", &task["id"])?;
+    let list = format!("/v1/codeq/tasks?command={queue}");
+    eventually(DEADLINE, || expect(&clients.reader.get(&list)?, "/tasks/0/id", &task["id"]))?;
     clients.worker.post(&format!("{}/cancel", path_of(&task)?), &json!({}))?;
     expect(&clients.reader.get(&path_of(&task)?)?, "/state", &json!("CANCELLED"))?;
     // A busy member may miss the second that it has for its answer.
-    harness::eventually(DEADLINE, || {
+    eventually(DEADLINE, || {
         ["/cluster/status?all", "/cluster/timeline"].into_iter().try_for_each(|path| {
             let answer = harness::ask(clients.reader.0[0], "GET", path, None, "")?;
             let missing = answer.header("codeq-missing").unwrap_or_default();
