@@ -37,12 +37,11 @@ impl<S: StateMachine> State<S> {
     /// The members that are not present for this node, for its health reports.
     pub(crate) fn missing(&self) -> Vec<Missing> {
         let now = self.clock.now().mono;
-        let members = self.members();
-        let links = self.links.all().into_iter().filter(|link| members.get(link.id).is_some());
-        let missing = links.filter_map(|link| {
+        let missing = self.links.all().into_iter().filter_map(|link| {
             let contact = link.contact(now);
             let why = || self.trouble(&link, now).map_or_else(String::new, |trouble| trouble.text().to_owned());
-            (!contact.is_present(self.contact_max)).then(|| Missing { id: link.id, heard: contact.heard, why: why() })
+            let is_missing = !contact.is_present(self.contact_max) && self.member(link.id).is_some();
+            is_missing.then(|| Missing { id: link.id, heard: contact.heard, why: why() })
         });
         missing.collect()
     }

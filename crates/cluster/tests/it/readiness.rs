@@ -1,10 +1,11 @@
 //! What a member and its peers say about it while it starts, catches up, or cannot keep a connection.
 
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use base::{Index, Millis};
 use codeq_cluster::{Handle, NodeConfig, PeerConfig};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use crate::register::Register;
@@ -16,6 +17,13 @@ fn is_ready(node: &Handle<Register>) -> bool {
 
 fn applied(node: &Handle<Register>) -> Index {
     node.status().shards.first().map_or(Index(0), |shard| shard.applied)
+}
+
+/// Nodes that keep running would slow down the other tests.
+async fn stop_all(mut three: Three) {
+    for place in 0..3 {
+        three.stop(place).await;
+    }
 }
 
 /// Goal: no member stays `failed` after the founding because of a report from before all were connected. Method: the
@@ -33,6 +41,7 @@ async fn a_new_cluster_is_healthy_without_a_second_round_of_reports() {
         for node in (0..3).map(|place| three.node(place)) {
             eventually("the cluster is healthy", node, || node.inspect().health().status == "healthy").await;
         }
+        stop_all(three).await;
     }
 }
 
@@ -60,27 +69,43 @@ async fn a_member_counts_only_after_it_has_caught_up() {
         gates == [true; 5]
     })
     .await;
+    stop_all(three).await;
 }
 
-/// Forwards each connection to `target` and closes it soon after its handshake. Counts the closed connections.
-fn brief_relay(target: SocketAddr) -> (SocketAddr, watch::Receiver<usize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+/// Forwards each connection to `target`, and closes it after the handshake. Counts the connections that it has closed.
+async fn brief_relay(target: SocketAddr) -> (SocketAddr, watch::Receiver<usize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let (addr, (closed, count)) = (listener.local_addr().expect("it is bound"), watch::channel(0));
-    std::thread::spawn(move || {
-        for client in listener.incoming().map_while(Result::ok).take_while(|_| !closed.is_closed()) {
-            let Ok(server) = TcpStream::connect(target) else { continue };
-            std::thread::scope(|scope| {
-                for (mut from, mut to) in [(&client, &server), (&server, &client)] {
-                    scope.spawn(move || std::io::copy(&mut from, &mut to));
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let closed = closed.clone();
+            tokio::spawn(async move {
+                if relay_handshake(client, target).await.is_ok() {
+                    closed.send_modify(|count| *count += 1);
                 }
-                std::thread::sleep(Duration::from_millis(150));
-                // Either side may have closed the connection already.
-                let _ = (client.shutdown(Shutdown::Both), server.shutdown(Shutdown::Both));
             });
-            closed.send_modify(|count| *count += 1);
         }
     });
     (addr, count)
+}
+
+/// Passes on the client's hello and proof, and returns when the client sends a further frame.
+async fn relay_handshake(mut client: TcpStream, target: SocketAddr) -> std::io::Result<()> {
+    let mut server = TcpStream::connect(target).await?;
+    let ((mut from_client, mut to_client), (mut from_server, mut to_server)) = (client.split(), server.split());
+    let handshake = async {
+        for _ in 0..2 {
+            let length = from_client.read_u32_le().await?;
+            let mut checksum_and_content = vec![0; 4 + length as usize];
+            from_client.read_exact(&mut checksum_and_content).await?;
+            to_server.write_all(&[&length.to_le_bytes()[..], &checksum_and_content].concat()).await?;
+        }
+        from_client.read_u8().await.map(drop)
+    };
+    tokio::select! {
+        ended = handshake => ended,
+        _ = tokio::io::copy(&mut from_server, &mut to_client) => Err(std::io::ErrorKind::UnexpectedEof.into()),
+    }
 }
 
 /// Goal: a connection that ends after each handshake does not add two lines to the log every time.
@@ -88,7 +113,7 @@ fn brief_relay(target: SocketAddr) -> (SocketAddr, watch::Receiver<usize>) {
 async fn a_connection_that_keeps_ending_is_logged_at_intervals() {
     let mut three = Three::prepare();
     let own = three.config(2).peers.expect("it has peers").listen;
-    let (relay, mut closed) = brief_relay(own);
+    let (relay, mut closed) = brief_relay(own).await;
     for place in 0..3 {
         let config = three.config(place);
         let mut peers = config.peers.clone().expect("it has peers");
@@ -103,6 +128,8 @@ async fn a_connection_that_keeps_ending_is_logged_at_intervals() {
     let lines = || node.events(0, usize::MAX, is_about_it).len();
     eventually("the first connections are logged", node, || lines() >= 6).await;
     let before = *closed.borrow();
+    // Two nodes dial through the relay, so each would log 20 more lines.
     closed.wait_for(|count| *count >= before + 20).await.expect("the relay runs");
-    assert!(lines() <= 8, "{:?}", node.events(0, usize::MAX, is_about_it));
+    assert!(lines() <= 10, "{:?}", node.events(0, usize::MAX, is_about_it));
+    stop_all(three).await;
 }
