@@ -356,7 +356,7 @@ impl<S: StateMachine> State<S> {
         let version = |member: &Member| match reports.get(&member.id) {
             Some((_, report)) => Some((member.name.clone(), Some(report.build.clone()))),
             None => {
-                let link = self.links.get(member.id).filter(|link| link.is_up() || link.is_calling());
+                let link = self.links.get(member.id).filter(|link| !link.is_down());
                 link.map(|_| (member.name.clone(), None))
             }
         };

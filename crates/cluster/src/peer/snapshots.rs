@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::events::{Draft, Level};
 use crate::peer::links::Link;
+use crate::peer::older::refer_if_older;
 use crate::peer::transfer::Piece;
 use crate::state::State;
 
@@ -82,6 +83,9 @@ async fn try_send<S: StateMachine>(
     first: Index,
     message: Message,
 ) -> Result<bool, StorageError> {
+    if refer_if_older(state, link, shard).await {
+        return Ok(false);
+    }
     let Some(mut receipts) = link.begin_transfer(shard) else { return Ok(false) };
     let context = state.clone();
     let taken = tokio::task::spawn_blocking(move || {
