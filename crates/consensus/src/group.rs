@@ -185,6 +185,8 @@ pub struct Group {
     story: Story,
     /// The loss of entries that a message from the leader has revealed.
     lost: Option<LostLog>,
+    /// Whether the last request for a snapshot came from [`Group::want_snapshot`].
+    wants_snapshot: bool,
 }
 
 impl Group {
@@ -256,6 +258,7 @@ impl Group {
             spared: BTreeSet::new(),
             story: Story::default(),
             lost: None,
+            wants_snapshot: false,
         };
         group.tame_timeout();
         Ok(group)
@@ -387,6 +390,11 @@ impl Group {
             return;
         }
         let raft = &self.node.raft;
+        // After a request, the `raft` crate installs any snapshot from the commit index on, and drops the whole log. A
+        // leader may send a copy that it made earlier, which lacks entries that this member has acknowledged.
+        if message.snapshot().is_some_and(|snapshot| snapshot.index.0 < raft.pending_request_snapshot) {
+            return;
+        }
         // A leader never sends a commit index beyond this member's acknowledged entries. The `raft` crate panics if the log is shorter.
         let heartbeat = message.0.get_msg_type() == MessageType::MsgHeartbeat && message.0.term >= raft.term;
         if heartbeat && message.0.commit > raft.raft_log.last_index() {
@@ -508,8 +516,19 @@ impl Group {
     /// Requests a snapshot from the leader, although the leader could send entries. Returns false if the request is currently impossible.
     pub fn request_snapshot(&mut self) -> bool {
         let asked = self.node.request_snapshot().is_ok();
+        self.wants_snapshot &= !asked;
         self.tame_timeout();
         asked
+    }
+
+    /// Requests a snapshot like [`Group::request_snapshot`], or withdraws that request. Call it with every tick. This
+    /// member stores no entries until the snapshot arrives or the request is withdrawn.
+    pub fn want_snapshot(&mut self, is_wanted: bool) {
+        if is_wanted && self.request_snapshot() {
+            self.wants_snapshot = true;
+        } else if !is_wanted && std::mem::take(&mut self.wants_snapshot) {
+            self.node.raft.pending_request_snapshot = raft::INVALID_INDEX;
+        }
     }
 
     /// Handles a failed delivery to a member. The leader probes the end of the member's log before it sends more.

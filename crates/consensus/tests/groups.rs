@@ -778,3 +778,54 @@ fn a_hand_over_that_fails_is_told() {
     assert_eq!(told(&mut cluster.members[leader]), ["TransferStarted", "TransferFailed"]);
     assert_eq!(cluster.leader(), Some(leader));
 }
+
+/// Returns a group whose member 0 leads and has saved a checkpoint of everything.
+fn with_checkpoint() -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.members[0].group.campaign();
+    cluster.settle();
+    cluster.propose(0, "saved");
+    cluster.save(0, 1 << 20);
+    cluster
+}
+
+/// Goal: a member that waits for a snapshot stores no entries, and stores them again when it withdraws its request.
+/// Method: the leader has no checkpoint that is new enough, and needs the member for its quorum.
+#[test]
+fn a_withdrawn_request_for_a_snapshot_restores_the_quorum() {
+    let mut cluster = with_checkpoint();
+    cluster.propose(0, "not saved");
+    cluster.cut_off = Some(3);
+    cluster.members[1].group.want_snapshot(true);
+    cluster.propose(0, "waits");
+    let is_committed =
+        |cluster: &Cluster| cluster.members[0].group.status().commit == cluster.members[0].group.status().last;
+    assert!(!is_committed(&cluster));
+    cluster.members[1].group.want_snapshot(false);
+    cluster.tick(2);
+    cluster.save(0, 1 << 20);
+    cluster.tick(6);
+    assert!(is_committed(&cluster));
+}
+
+/// Goal: a member that has requested a snapshot refuses one that lacks entries that it has acknowledged. Method: the
+/// answer to an earlier request arrives again.
+#[test]
+fn a_requested_snapshot_must_cover_the_log() {
+    let mut cluster = with_checkpoint();
+    cluster.members[1].group.want_snapshot(true);
+    cluster.tick(4);
+    let sent = cluster.trace.iter().map(|bytes| Message::decode(bytes).expect("it was encoded here"));
+    let earlier = sent.into_iter().find(|message| message.snapshot().is_some()).expect("the leader has answered");
+    // The member stores an entry, and does not learn that it is committed.
+    let term = cluster.members[0].group.status().term;
+    cluster.members[0].group.propose(term, operations("acknowledged")).expect("it leads");
+    let messages = cluster.members[0].group.work().messages;
+    let member = &mut cluster.members[1].group;
+    messages.into_iter().filter(|message| message.to() == 2).for_each(|message| member.step(message));
+    let before = member.status();
+    assert!(before.last > before.commit);
+    member.want_snapshot(true);
+    member.step(earlier);
+    assert_eq!(member.status(), before);
+}

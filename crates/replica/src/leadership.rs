@@ -1,7 +1,7 @@
 //! Decides which nodes should lead: a stopping node transfers its groups, groups with the same leader are distributed, and the members'
 //! records follow their settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::machine::StateMachine;
 use base::{Millis, Mono, ShardId};
@@ -51,6 +51,8 @@ pub struct Leadership {
     out_until: Mono,
     /// The node must not lead, for a reason other than an operator's request.
     barred: bool,
+    /// Members that would transfer a group back.
+    avoided: BTreeSet<u64>,
 }
 
 /// When a learner becomes a voter.
@@ -81,6 +83,11 @@ impl Leadership {
     /// Sets whether the node avoids leading, if other nodes can lead.
     pub fn bar(&mut self, barred: bool) {
         self.barred = barred;
+    }
+
+    /// Sets the members to which this node transfers no group unless it must.
+    pub fn avoid(&mut self, members: BTreeSet<u64>) {
+        self.avoided = members;
     }
 
     /// Returns whether this node neither campaigns nor keeps its groups.
@@ -134,7 +141,8 @@ impl Leadership {
             self.next_try = now.mono + HAND_OVER_AGAIN;
             // A member with a full disk would transfer the group back.
             let heir = |shard| {
-                let progress = replica.progress(shard);
+                let mut progress = replica.progress(shard);
+                progress.retain(|member| !self.avoided.contains(&member.id));
                 successor(me, &progress, u64::MAX).filter(|heir| !is_full(*heir, &progress))
             };
             events.extend(transfers(me, replica, heir));
@@ -145,7 +153,7 @@ impl Leadership {
             self.next_spread = now.mono + SPREAD_PAUSE;
             let spread = |shard: ShardId| {
                 let progress = replica.progress(shard);
-                let preferred = preferred(shard, &progress)?;
+                let preferred = preferred(shard, &progress).filter(|id| !self.avoided.contains(id))?;
                 let is_fit = is_fit(preferred, &progress, LAG_MAX) && !is_full(preferred, &progress);
                 (preferred != me && is_fit).then_some(preferred)
             };

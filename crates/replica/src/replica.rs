@@ -202,6 +202,17 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shard_mut(shard).ask_for_snapshot();
     }
 
+    /// Sets whether this node waits for a snapshot of `shard` in place of a damaged checkpoint, see
+    /// [`Group::want_snapshot`]. Call it with every tick.
+    ///
+    /// # Panics
+    /// The node does not have the shard.
+    pub fn want_snapshot(&mut self, shard: ShardId, is_wanted: bool) {
+        let shard = self.shard_mut(shard);
+        let is_wanted = is_wanted && !shard.status().installing;
+        shard.group_mut().want_snapshot(is_wanted);
+    }
+
     /// Completes a restore from [`Effects::swaps`] after the staged file has become the shard's checkpoint. `machine` and `members` are the
     /// checkpoint's content. Returns the previous state, which can take long to drop. Cancels a save in progress.
     ///
