@@ -1,6 +1,6 @@
 //! `codeq recover`: recovers a cluster that has permanently lost a majority of its nodes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -18,8 +18,8 @@ pub(crate) enum RecoverCommand {
     Plan(PlanArgs),
     /// Convert one data directory into a new cluster with one node. Saves a copy of the old data in that directory first.
     ///
-    /// Use this command only if a majority of the nodes is permanently lost. With a majority, the cluster recovers automatically and loses
-    /// nothing.
+    /// Use this command only if a majority of the nodes is permanently lost, or if the data is damaged on all nodes.
+    /// Otherwise the cluster recovers automatically and loses nothing.
     #[command(after_help = "Example:\n  codeq recover apply /var/lib/codeq-a /var/lib/codeq-b")]
     Apply(ApplyArgs),
 }
@@ -39,6 +39,9 @@ pub(crate) struct ApplyArgs {
     /// If no directory has the latest data of every shard, combine the shards from several directories.
     #[arg(long)]
     merge: bool,
+    /// If the data is damaged in every directory, drop the damaged rows and list the affected tasks.
+    #[arg(long)]
+    drop_damaged: bool,
 }
 
 pub(crate) fn run(command: &RecoverCommand) -> ExitCode {
@@ -48,13 +51,21 @@ pub(crate) fn run(command: &RecoverCommand) -> ExitCode {
     }
 }
 
-fn look(directories: &[PathBuf]) -> Result<Vec<Survivor>, String> {
-    let look = |directory: &PathBuf| offline::look(directory).map_err(|error| error.to_string());
-    directories.iter().map(look).collect()
+fn look<E: ToString>(directories: &[PathBuf], look: fn(&Path) -> Result<Survivor, E>) -> Result<Vec<Survivor>, String> {
+    directories.iter().map(|directory| look(directory).map_err(|error| error.to_string())).collect()
+}
+
+/// Explains why no directory can be chosen, with the way out if the reason is damage.
+fn no_choice(why: &str, survivors: &[Survivor]) -> ExitCode {
+    let has_problem = |survivor: &Survivor| survivor.groups.iter().any(|group| group.problem.is_some());
+    match survivors.iter().all(has_problem) {
+        true => failed(&format!("{why}, or give up the damaged rows with codeq recover apply --drop-damaged")),
+        false => failed(why),
+    }
 }
 
 fn plan(args: &PlanArgs) -> ExitCode {
-    let survivors = match look(&args.directories) {
+    let survivors = match look(&args.directories, offline::look) {
         Ok(survivors) => survivors,
         Err(error) => return failed(&error),
     };
@@ -82,7 +93,7 @@ fn plan(args: &PlanArgs) -> ExitCode {
     }
     let named = |number: usize| survivors[number].path().display().to_string();
     match offline::choose(&survivors) {
-        Err(why) => return failed(&why),
+        Err(why) => return no_choice(&why, &survivors),
         Ok(Choice::One(number)) => {
             output::data(&format!("recommended: {}, which has the latest entries of every shard", named(number)));
         }
@@ -106,7 +117,8 @@ const LOSS: &str = "possible loss: acknowledged operations that only the missing
                     all leases end, and their tasks are delivered again";
 
 fn apply(args: &ApplyArgs) -> ExitCode {
-    let survivors = match look(&args.directories) {
+    let inspect = if args.drop_damaged { offline::look_despite_damage } else { offline::look };
+    let survivors = match look(&args.directories, inspect) {
         Ok(survivors) => survivors,
         Err(error) => return failed(&error),
     };
@@ -118,11 +130,13 @@ fn apply(args: &ApplyArgs) -> ExitCode {
                 "no directory has the latest entries of every shard: run codeq recover plan, then add --merge",
             );
         }
-        Err(why) => return failed(&why),
+        Err(why) if args.drop_damaged => return failed(&why),
+        Err(why) => return no_choice(&why, &survivors),
     };
     match offline::recover(&survivors, target, &sources, now()) {
         Ok((cluster, copy)) => {
             output::data(&format!("the old data was copied to {}", copy.display()));
+            cluster.losses.iter().for_each(|loss| output::data(loss));
             output::data(&begun(&cluster, survivors[target].path()));
             for other in survivors.iter().enumerate().filter(|(number, _)| *number != target).map(|(_, other)| other) {
                 output::data(&format!(

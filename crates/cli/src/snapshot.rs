@@ -28,7 +28,7 @@ pub(crate) enum SnapshotCommand {
     /// Show the contents of a backup. Needs no server.
     #[command(after_help = "Example:\n  codeq snapshot inspect backup.tar")]
     Inspect(FileArgs),
-    /// Verify the checksums of a backup. Needs no server. Exit status 6 if the backup is damaged.
+    /// Verify every row of a backup. Needs no server. Exit status 6 if the backup is damaged.
     #[command(after_help = "Example:\n  codeq snapshot verify backup.tar")]
     Verify(FileArgs),
     /// Restore a backup into an empty data directory or, with --yes, into the running cluster.

@@ -15,12 +15,13 @@ use data_encoding::HEXLOWER;
 use replica::NodeControl;
 use replica::forming::ClusterId;
 use storage::StorageError;
-use storage::backup::{Backup, BackupFile, Content, kept_name};
-pub use storage::backup::{NewFile, WholeFile, kept, trim};
+use storage::backup::{Backup, BackupFile, Content};
+pub use storage::backup::{NewFile, WholeFile};
 use storage::checkpoint::{CheckpointFile, Outgoing, Snapshots};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::actions::Right;
+use crate::damage::Damage;
 use crate::handle::Handle;
 use crate::http::manifest::FORMAT;
 pub use crate::http::manifest::{Manifest, SavedGroup, Verdict};
@@ -47,7 +48,7 @@ pub enum NoBackup {
     Busy,
     /// The user lacks the permission, with the one that is needed.
     NotAllowed(String),
-    /// The disk failed or is full.
+    /// The disk failed or is full, or a checkpoint is damaged.
     Failed(StorageError),
 }
 
@@ -65,15 +66,45 @@ impl Taken {
         self.backup.left()
     }
 
-    /// Writes the backup durably to a new file in a directory, under a name that [`kept`] finds. Returns the path and the size in bytes.
+    /// Writes the backup durably to a new file in a directory, under a name that [`kept`] and
+    /// [`crate::BackupDirectory`] find. Returns the path and the size in bytes.
     ///
     /// # Errors
-    /// The disk failed or is full.
-    pub fn keep_in(self, directory: &Path) -> Result<(PathBuf, u64), StorageError> {
-        let path = directory.join(kept_name(self.manifest.created_at_ms));
-        let bytes = self.backup.write_to(&path)?;
+    /// The disk failed or is full, or the file does not read back as it was written. No file remains.
+    pub fn keep_in(mut self, directory: &Path) -> Result<(PathBuf, u64), StorageError> {
+        let path = directory.join(storage::kept::name(self.manifest.created_at_ms, &self.manifest.cluster_id));
+        let mut file = NewFile::create(&path)?;
+        let failed = |cause| StorageError::Failed { doing: "write", file: path.display().to_string(), cause };
+        let bytes = io::copy(&mut self.backup, &mut file).map_err(failed)?;
+        // The checksums are those of copies whose rows were verified.
+        let written = BackupFile::open(file.partial())?;
+        for Verdict { part, problem, .. } in compare_checksums(&written)? {
+            if let Some(problem) = problem {
+                return Err(written.refused(format!("{part} is damaged: {problem}")));
+            }
+        }
+        file.finish()?;
         Ok((path, bytes))
     }
+}
+
+/// Returns the scheduled backups of all clusters in a directory with their times in milliseconds since the Unix epoch,
+/// oldest first. For a shared directory, use [`crate::BackupDirectory`].
+///
+/// # Errors
+/// The directory cannot be listed.
+pub fn kept(directory: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
+    let complete = storage::kept::list(directory)?.into_iter().filter(|file| file.is_complete);
+    Ok(complete.map(|file| (file.made_at, file.path)).collect())
+}
+
+/// Removes all but the newest `keep` scheduled backups, and all incomplete ones, whatever their cluster. For a shared
+/// directory, use [`crate::BackupDirectory`].
+///
+/// # Errors
+/// The directory cannot be listed, or a file cannot be removed.
+pub fn trim(directory: &Path, keep: usize) -> Result<(), StorageError> {
+    storage::kept::trim(storage::kept::list(directory)?, keep)
 }
 
 impl Read for Taken {
@@ -145,7 +176,7 @@ impl<S: StateMachine> Handle<S> {
                 return Err(NoBackup::NotRunning);
             }
             let origin = Origin { cluster: cluster.id, incarnation: cluster.incarnation, node, local, made_at };
-            take::<S>(&snapshots, &origin).map_err(NoBackup::Failed)
+            take::<S>(&snapshots, &state.damage, &origin).map_err(NoBackup::Failed)
         });
         let (manifest, backup) = taken.await.unwrap_or(Err(NoBackup::NotRunning))?;
         Ok(Taken { manifest, backup, _permit: permit })
@@ -163,11 +194,12 @@ struct Origin {
 
 fn take<S: StateMachine>(
     snapshots: &BTreeMap<ShardId, Arc<dyn Snapshots>>,
+    damage: &Damage,
     origin: &Origin,
 ) -> Result<(Manifest, Backup), StorageError> {
     let copies: BTreeMap<ShardId, Outgoing> = snapshots
         .iter()
-        .map(|(shard, snapshots)| Ok((*shard, snapshots.take()?)))
+        .map(|(shard, snapshots)| Ok((*shard, damage.unless_damaged(*shard, || snapshots.take())?)))
         .collect::<Result<_, StorageError>>()?;
     let groups: Vec<SavedGroup> =
         copies.iter().map(|(shard, copy)| describe::<S>(*shard, copy)).collect::<Result<_, StorageError>>()?;
@@ -252,14 +284,27 @@ fn sums_of(file: &BackupFile) -> Result<BTreeMap<String, String>, StorageError> 
     lines.ok_or_else(|| file.refused(format!("{SUMS} is damaged: it is not a list of checksums")))
 }
 
-/// Compares every part of a backup file with its checksum. The checksum of a group is in the manifest and in `SHA256SUMS`, so that a
-/// damaged list can be distinguished from a damaged group.
+/// Verifies a backup file: the checksum of every part, and the pages, indexes and rows of every checkpoint. Needs space
+/// for a copy of the largest checkpoint, beside the file or in the temporary directory.
 ///
 /// # Errors
-/// The file cannot be read at all.
+/// The file cannot be read at all, or there is no space for the copy.
 pub fn verify(path: &Path) -> Result<Vec<Verdict>, StorageError> {
     let file = BackupFile::open(path)?;
-    let (sums, mut list_problem) = match sums_of(&file) {
+    let mut verdicts = compare_checksums(&file)?;
+    // Earlier releases made backups of damaged checkpoints, with valid checksums.
+    for verdict in verdicts.iter_mut().filter(|verdict| verdict.problem.is_none()) {
+        if let Some(part) = file.part(&verdict.part).filter(|part| part.name.ends_with(".sqlite")) {
+            verdict.problem = file.find_damage(part)?;
+        }
+    }
+    Ok(verdicts)
+}
+
+/// Compares every part of a backup file with its checksum. The checksum of a group is in the manifest and in
+/// `SHA256SUMS`, so that a damaged list can be distinguished from a damaged group.
+fn compare_checksums(file: &BackupFile) -> Result<Vec<Verdict>, StorageError> {
+    let (sums, mut list_problem) = match sums_of(file) {
         Ok(sums) => (sums, None),
         Err(error) => (BTreeMap::new(), Some(error.to_string())),
     };
@@ -295,7 +340,7 @@ pub fn verify(path: &Path) -> Result<Vec<Verdict>, StorageError> {
     }
     // Valid checksums do not prove that the manifest is valid: another program may have written the file.
     if verdicts.iter().all(|verdict| verdict.problem.is_none())
-        && let Err(error) = manifest_of(&file)
+        && let Err(error) = manifest_of(file)
     {
         verdicts[0].problem = Some(error.to_string());
     }

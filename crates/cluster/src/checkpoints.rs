@@ -15,6 +15,7 @@ use storage::checkpoint::{Checkpoint, Snapshots};
 use storage::disk::Disk;
 use tokio::sync::Semaphore;
 
+use crate::damage::Damage;
 use crate::inbox::{Control, Inbox, Saved};
 use crate::readers::{patiently, readers};
 use crate::staging;
@@ -29,10 +30,11 @@ impl<D: Disk> Background<D> {
     pub(crate) fn start<S: StateMachine>(
         checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
         inbox: Arc<Inbox<S>>,
+        damage: Arc<Damage>,
     ) -> std::io::Result<(Background<D>, std::thread::JoinHandle<()>)> {
         let (sender, receiver) = sync_channel(JOBS_MAX);
         let thread = std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
-            if let Err(failure) = run(checkpoints, &receiver, &inbox) {
+            if let Err(failure) = run(checkpoints, &receiver, &inbox, &damage) {
                 inbox.control(Control::Failed(failure));
             }
         })?;
@@ -57,6 +59,7 @@ fn run<S: StateMachine, D: Disk>(
     mut checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
     jobs: &Receiver<Job<D>>,
     inbox: &Inbox<S>,
+    damage: &Damage,
 ) -> Result<(), StorageError> {
     let mut spent = Duration::ZERO;
     while let Ok(job) = jobs.recv() {
@@ -65,6 +68,9 @@ fn run<S: StateMachine, D: Disk>(
             Job::Write(shard, changes) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
                 patiently(|| checkpoint.write(&changes))?;
+                if let Some(found) = checkpoint.take_damage() {
+                    damage.note(&found);
+                }
                 spent += start.elapsed();
                 // The loop may be waiting for space in the queue.
                 inbox.wake();
@@ -83,11 +89,13 @@ fn run<S: StateMachine, D: Disk>(
             }
             Job::Install(shard, staged) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
+                damage.keep_aside(shard);
                 checkpoint.install(*staged)?;
                 inbox.control(Control::Installed(shard, readers(&**checkpoint)?));
             }
             Job::Restore(path, swap) => {
                 let checkpoint = checkpoints.get_mut(&swap.shard).expect("every shard has a checkpoint");
+                damage.keep_aside(swap.shard);
                 let members = staging::install::<S>(&mut **checkpoint, &path, &swap)?;
                 inbox.control(Control::Restored(swap.shard, Box::new(members), readers(&**checkpoint)?));
             }

@@ -3,6 +3,7 @@
 //! Each turn takes the queued requests, runs the replica, sends the replies, and then writes and syncs the log. Requests that arrive during
 //! the sync form the next turn's batch, so the batch size needs no timer. The replies of a turn are sent before the next sync begins.
 
+mod rebuilding;
 mod recall;
 mod reporting;
 
@@ -31,6 +32,7 @@ use crate::alarms::AlarmKind;
 use crate::checkpoints::Background;
 use crate::conditions::disk::{Slowness, full_disks, steps_back};
 use crate::config::{Durability, LoopHooks, NodeConfig, Observe};
+use crate::driver::rebuilding::Rebuilds;
 use crate::driver::recall::{Recalled, refuse_requests};
 use crate::errors::NodeError;
 use crate::events::counts::Standing;
@@ -44,6 +46,7 @@ use crate::readers::{Fail, READERS};
 use crate::replies::{Replies, ReplyTo};
 use crate::rows::Rows;
 use crate::scans::Scans;
+use crate::scrub::Scrub;
 use crate::state::State;
 use crate::status::{NodeStatus, Stage};
 
@@ -109,6 +112,7 @@ pub(crate) struct Driver<S: StateMachine, D: Disk> {
     /// Groups whose configuration was logged.
     configured: BTreeSet<ShardId>,
     recall: Recalled,
+    rebuilds: Rebuilds,
     stopping: bool,
 }
 
@@ -140,13 +144,19 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         let failed = |cause| {
             NodeError::Storage(storage::StorageError::Failed { doing: "start", file: "a thread".into(), cause })
         };
-        let inbox = state.inbox.clone();
-        let fail: Fail = Arc::new(move |failure| inbox.control(Control::Failed(failure)));
+        let (inbox, damage) = (state.inbox.clone(), state.damage.clone());
+        let fail: Fail = Arc::new(move |failure| {
+            if !damage.note(&failure) {
+                inbox.control(Control::Failed(failure));
+            }
+        });
         let [single, quick, slow] = readers;
-        let scans = Scans::start(quick, slow, &fail).map_err(failed)?;
+        let scans = Scans::start(quick, slow, &fail, &state.damage).map_err(failed)?;
         let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.rows.lock() = Some(rows);
-        let (background, thread) = Background::start(checkpoints, state.inbox.clone()).map_err(failed)?;
+        let (background, thread) =
+            Background::start(checkpoints, state.inbox.clone(), state.damage.clone()).map_err(failed)?;
+        let scrub = Scrub::start(state.clone(), config.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
             folder: folder.map(Path::to_owned),
             config,
@@ -167,6 +177,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
             asked_over: BTreeSet::new(),
             configured: BTreeSet::new(),
             recall: Recalled::default(),
+            rebuilds: Rebuilds::default(),
             stopping: false,
         };
         let records = driver.node.runner.replica.members(RECORDS);
@@ -197,7 +208,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
         *driver.state.rows.lock() = None;
         let Driver { config, state, prepare, observe, node, background, .. } = driver;
-        drop((node, background));
+        drop((scrub, node, background));
         let ended = thread.join();
         let recall = outcome?;
         ended.map_err(|_| NodeError::Panicked)?;
@@ -272,7 +283,8 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
             return;
         }
         let is_full = self.state.alarms.is_raised(AlarmKind::SpaceCritical);
-        self.node.leadership.bar(is_full);
+        let is_damaged = self.follow_damage(now);
+        self.node.leadership.bar(is_full || is_damaged);
         self.node.runner.replica.set_full(&full_disks(&self.state));
         self.node.runner.replica.step_back(is_full && steps_back(&self.state));
         self.node.tick(now, self.state.is_up());
@@ -546,6 +558,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         if let Some(rows) = &*self.state.rows.lock() {
             rows.replace(shard, readers);
         }
+        self.on_replaced(shard);
         let Some(Done::Restored(index)) = self.take(now, NodeControl::Restored(shard, members))? else { return Ok(()) };
         self.note_shown(shard);
         let (term, role) = self.part(shard);
@@ -585,6 +598,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         if let Some(rows) = &*self.state.rows.lock() {
             rows.replace(shard, readers);
         }
+        self.on_replaced(shard);
         let Some(Done::Installed(Installed { index, term, took })) = self.take(now, NodeControl::Installed(shard))?
         else {
             return Ok(());

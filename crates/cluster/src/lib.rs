@@ -8,13 +8,15 @@
 //!
 //! A node owns a data directory and runs N shards. One thread, the main loop, runs the replica: it takes queued requests, proposes them,
 //! writes the log, syncs once per batch, applies entries and sends replies. Further threads write checkpoints (one), read single rows from
-//! them (one), scan them (two) and run the peer connections (one). No call blocks an async runtime: clients await replies as futures.
+//! them (one), scan them (two), scrub them (one) and run the peer connections (one).
+//! No call blocks an async runtime: clients await replies as futures.
 //!
 //! Reading order: `builder` and `simple` (entry points for an application), `handle` and `calls` (requests to a node), `state` (data shared
 //! between threads), `driver` (the main loop), then its parts: `inbox` (requests from other threads), `replies`, `checkpoints`,
 //! `rows` and `scans` (work of other threads). Clusters: [`forming`] and `founding` (forming a cluster), `peer` (connections), `routes`
 //! (current leaders), `conditions` (monitoring), `operate` and `perform` (administrative actions), [`http`] (status and health over HTTP),
-//! [`events`] (event log and election history). Data safety: [`backup`], [`recovery`] and `restoring`. Diagnostics: [`bundle`].
+//! [`events`] (event log and election history). Data safety: `damage`, `scrub`, [`backup`], `kept`, `restoring`,
+//! [`recovery`] and [`salvage`]. Diagnostics: [`bundle`].
 //!
 //! Modules import each other in one direction: modules with plain values (`config`, `status`, `actions`, `health`) do not import `state`,
 //! `state` does not import the modules that work on it, and only `builder` imports `node`, which starts all parts.
@@ -30,6 +32,7 @@ mod clock;
 mod conditions;
 mod config;
 mod counters;
+mod damage;
 mod driver;
 mod errors;
 pub mod events;
@@ -42,6 +45,7 @@ mod health;
 mod histogram;
 pub mod http;
 mod inbox;
+mod kept;
 mod node;
 mod open;
 mod operate;
@@ -54,7 +58,9 @@ mod replies;
 mod restoring;
 mod routes;
 mod rows;
+pub mod salvage;
 mod scans;
+mod scrub;
 mod services;
 mod simple;
 mod staging;
@@ -80,6 +86,7 @@ pub use handle::Handle;
 pub use health::{Measured, Missing, NOTES_BYTES_MAX, Report};
 pub use histogram::Histogram;
 pub use http::view;
+pub use kept::BackupDirectory;
 pub use node::Node;
 pub use readers::RowsUnavailable;
 pub use replica::forming;

@@ -19,7 +19,7 @@ pub(crate) fn readers(checkpoint: &dyn Checkpoint) -> Result<[Box<dyn RowReader>
     Ok([checkpoint.reader()?, checkpoint.reader()?, checkpoint.reader()?])
 }
 
-/// Stops the node because of a storage failure.
+/// Reports a failed read. The node continues with a damaged checkpoint file, and stops after any other failure.
 pub(crate) type Fail = Arc<dyn Fn(StorageError) + Send + Sync>;
 
 /// Why a row could not be read.
@@ -29,7 +29,7 @@ pub enum RowsUnavailable {
     Overloaded,
     /// The node has not opened its checkpoints yet, or has stopped.
     NotRunning,
-    /// The disk failed or the checkpoint is damaged. The node stops and logs the reason.
+    /// The checkpoint is damaged, and the node raises an alarm; or the disk failed, and the node stops.
     Failed,
 }
 

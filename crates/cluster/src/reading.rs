@@ -23,7 +23,7 @@ const NEWEST_WAIT: Duration = Duration::from_millis(5);
 const RECENT: Millis = Millis(500);
 
 impl<S: StateMachine> Handle<S> {
-    /// Finds a row in a shard's last checkpoint. Searches `tables` in order. A damaged row stops the node.
+    /// Finds a row in a shard's last checkpoint. Searches `tables` in order. A damaged row raises an alarm.
     ///
     /// # Errors
     /// The row could not be read.
@@ -79,7 +79,7 @@ impl<S: StateMachine> Handle<S> {
         }
     }
 
-    /// Stops the node because of a row from [`Handle::find_row`] that the state machine cannot have written.
+    /// Marks a checkpoint as damaged, because it lacks a row or has one that the state machine cannot have written.
     pub fn row_is_damaged(&self, shard: ShardId, table: TableId, key: i64) {
         let rows = self.state.rows.lock().clone();
         if let Some(rows) = rows {

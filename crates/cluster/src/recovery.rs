@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use base::log::Entry;
 use base::machine::{ShardInfo, StateMachine};
 use base::rows::{Changes, Unreadable};
-use base::{Incarnation, Index, ScheduleTime, ShardId, Term};
+use base::{Incarnation, Index, Position, ScheduleTime, ShardId, Term};
 use data_encoding::HEXLOWER;
 use replica::forming::{ClusterId, Proposal};
 use replica::{Fault, Member, Members, replay};
@@ -16,13 +16,14 @@ pub use storage::aside::checkpoint_file;
 use storage::aside::{discard, interrupted};
 use storage::backup::BackupFile;
 pub use storage::checkpoint::CheckpointFile;
-use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint};
+use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint, verify_file};
 use storage::disk::RealDisk;
 use storage::identity::{DataDir, Identity, recorded};
 use storage::wal::{Recovered, look};
 
 use crate::backup::{Manifest, manifest_of};
 use crate::founding::{accept, discard_checkpoint, random_incarnation};
+use crate::salvage::{Mend, Mended, salvage};
 use crate::staging::{damaged, renew};
 
 /// A new cluster that begins with existing data.
@@ -38,6 +39,8 @@ pub struct NewCluster {
     pub incarnation: Incarnation,
     /// Its groups, with the last entry that each one contains.
     pub groups: Vec<(ShardId, Term, Index)>,
+    /// What was lost with damaged rows, one line each. See [`Survivor::look_despite_damage`].
+    pub losses: Vec<String>,
 }
 
 /// Restores a backup into an empty directory, as a cluster of one node. `now`: recorded as the creation time of the directory. After a
@@ -78,10 +81,15 @@ pub fn restore<S: StateMachine>(
 fn extract(file: &BackupFile, manifest: &Manifest, directory: &Path) -> Result<(), StorageError> {
     for group in &manifest.groups {
         let part = file.part(&group.file).ok_or_else(|| file.refused(format!("{} is missing", group.file)))?;
-        let hash = file.extract(part, &checkpoint_file(directory, ShardId(group.group)))?;
+        let path = checkpoint_file(directory, ShardId(group.group));
+        let hash = file.extract(part, &path)?;
         if HEXLOWER.encode(&hash) != group.sha256 {
             return Err(file.refused(format!("{} is damaged: its SHA-256 does not match", group.file)));
         }
+        verify_file(&path).map_err(|error| match error {
+            StorageError::Damaged { what, .. } => file.refused(format!("{} is damaged: {what}", group.file)),
+            other => other,
+        })?;
     }
     Ok(())
 }
@@ -115,7 +123,7 @@ fn settle<S: StateMachine>(
         created_at: now,
     })?;
     let (cluster, incarnation) = (alone.cluster, alone.incarnation);
-    Ok(NewCluster { node: node.into(), peer: String::new(), cluster, incarnation, groups })
+    Ok(NewCluster { node: node.into(), peer: String::new(), cluster, incarnation, groups, losses: Vec::new() })
 }
 
 /// A data directory of a cluster that has lost its quorum. The directory is locked, so that no node starts with it.
@@ -128,6 +136,8 @@ pub struct Survivor {
     /// Where its data is: the directory itself, or the copy that an interrupted recovery has left.
     data: PathBuf,
     log: Option<Recovered>,
+    /// Set if a recovery drops damaged rows.
+    mend: Option<Mend>,
 }
 
 /// The state of a group in a data directory.
@@ -155,6 +165,19 @@ impl Survivor {
     /// # Errors
     /// It is not a data directory, or a process uses it. Damage of a group is reported in [`SurvivingGroup::problem`].
     pub fn look<S: StateMachine>(path: &Path) -> Result<Survivor, StorageError> {
+        Survivor::inspect::<S>(path, None)
+    }
+
+    /// Inspects the data of a stopped node like [`Survivor::look`], but accepts damaged rows. A recovery from this
+    /// survivor drops them, and calls `mend` for each group.
+    ///
+    /// # Errors
+    /// It is not a data directory, or a process uses it.
+    pub fn look_despite_damage<S: StateMachine>(path: &Path, mend: Mend) -> Result<Survivor, StorageError> {
+        Survivor::inspect::<S>(path, Some(mend))
+    }
+
+    fn inspect<S: StateMachine>(path: &Path, mend: Option<Mend>) -> Result<Survivor, StorageError> {
         let copy = interrupted(path)?;
         let data = copy.clone().unwrap_or_else(|| path.to_owned());
         let Some(identity) = recorded(&data)? else {
@@ -168,10 +191,15 @@ impl Survivor {
         };
         let problem = log.as_ref().err().map(ToString::to_string);
         let log = log.ok();
-        let groups = (0..identity.shards)
-            .map(|number| look_at_group::<S>(&data, ShardId(number), log.as_ref(), problem.clone()))
-            .collect();
-        Ok(Survivor { identity, groups, directory, data, log })
+        let group = |shard: ShardId| {
+            let mut group = look_at_group::<S>(&data, shard, log.as_ref(), problem.clone());
+            if group.problem.is_none() && mend.is_none() {
+                group.problem = verify_file(&checkpoint_file(&data, shard)).err().map(|error| error.to_string());
+            }
+            group
+        };
+        let groups = (0..identity.shards).map(ShardId).map(group).collect();
+        Ok(Survivor { identity, groups, directory, data, log, mend })
     }
 
     /// The path of the directory.
@@ -197,11 +225,7 @@ fn look_at_group<S: StateMachine>(
         problem,
     };
     let path = checkpoint_file(directory, shard);
-    let meta = CheckpointFile::open(&path, S::schema()).and_then(|mut file| {
-        file.check()?;
-        Ok(file.meta().clone())
-    });
-    match meta {
+    match CheckpointFile::open(&path, S::schema()).map(|file| file.meta().clone()) {
         Err(error) => group.problem = group.problem.or(Some(error.to_string())),
         Ok(meta) => {
             let rest = own.map(|own| behind(&own.entries, &meta)).unwrap_or_default();
@@ -297,19 +321,19 @@ pub fn recover<S: StateMachine>(
     } else {
         data.clone()
     };
-    let mut staged = Vec::new();
+    let (mut staged, mut losses) = (Vec::new(), Vec::new());
     for (shard, source) in (0..).map(ShardId).zip(sources) {
         let to = directory.path().join(format!("recovered-{shard}.sqlite"));
         // An earlier attempt may have left this file.
         discard(&to)?;
-        stage::<S>(&survivors[*source], shard, &to)?;
+        losses.extend(stage::<S>(&survivors[*source], shard, &to)?);
         staged.push((shard, to));
     }
     directory.put_in_place(&copy, &staged)?;
     let shards: Vec<ShardId> = staged.iter().map(|(shard, _)| *shard).collect();
     let cluster = settle::<S>(directory, &identity.node, &shards, now)?;
     directory.settled()?;
-    Ok((NewCluster { peer, ..cluster }, copy))
+    Ok((NewCluster { peer, losses, ..cluster }, copy))
 }
 
 /// The node's peer address in its own checkpoint.
@@ -319,9 +343,11 @@ fn address<S: StateMachine>(data: &Path, identity: &Identity) -> Option<String> 
     members.get(identity.incarnation.0).map(|member| member.peer.clone())
 }
 
-/// Copies a group's checkpoint and applies the log entries after it.
-fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<(), StorageError> {
+/// Copies a group's checkpoint and applies the log entries after it. Returns what was lost with damaged rows.
+fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<Vec<String>, StorageError> {
     CheckpointFile::open(&checkpoint_file(&from.data, shard), S::schema())?.copy_to(to)?;
+    let Mended { operations, losses, .. } =
+        from.mend.map(|mend| salvage::<S>(to, shard, mend)).transpose()?.unwrap_or_default();
     let mut checkpoint = SqliteCheckpoint::open(to, S::schema())?;
     let meta = checkpoint.meta()?.ok_or_else(|| damaged(to, "it contains no committed checkpoint"))?;
     let info = ShardInfo { shard, incarnation: from.identity.cluster_incarnation };
@@ -329,12 +355,15 @@ fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<
     let mut machine = restored.map_err(|Unreadable(what)| damaged(to, &what))?;
     let entries = from.log.as_ref().and_then(|log| log.shards.get(&shard)).map_or(&[][..], |log| &log.entries);
     let rest = behind(entries, &meta);
-    let Some(last) = rest.last() else { return Ok(()) };
+    if rest.is_empty() && operations.is_empty() {
+        return Ok(losses);
+    }
     let unknown = |Fault { index, .. }| {
         damaged(from.path(), &format!("entry {index} of shard {shard} needs a newer release of codeq"))
     };
     let members = Members::decode(&meta.configuration).map_err(|_| damaged(to, "its members cannot be decoded"))?;
-    replay(shard, &mut machine, &members, rest).map_err(unknown)?;
+    let applied = Position { shard, term: meta.term, index: meta.index };
+    let Position { term, index, .. } = replay(applied, &mut machine, &members, rest, &operations).map_err(unknown)?;
     machine.freeze();
     let mut complete = false;
     while !complete {
@@ -342,7 +371,8 @@ fn stage<S: StateMachine>(from: &Survivor, shard: ShardId, to: &Path) -> Result<
         complete = machine.collect(ROWS_AT_ONCE, &mut changes);
         checkpoint.write(&changes)?;
     }
-    checkpoint.commit(&Meta { index: last.index, term: last.term, ..meta })
+    checkpoint.commit(&Meta { index, term, ..meta })?;
+    Ok(losses)
 }
 
 /// Rows written to a checkpoint in one step.

@@ -1,5 +1,4 @@
-//! The thread that reads single rows of checkpoints for clients, because ended tasks are not kept in memory. A damaged row or a failed read
-//! stops the node.
+//! The thread that reads single rows of checkpoints for clients, because ended tasks are not kept in memory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -41,7 +40,7 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    /// Starts the thread. It ends when all clones are dropped, or at the first failure. `folder`: the directory of the checkpoints.
+    /// Starts the thread. It ends when all clones are dropped. `folder`: the directory of the checkpoints.
     pub(crate) fn start(
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
         folder: Option<PathBuf>,
@@ -62,10 +61,10 @@ impl Rows {
         self.scans.replace(shard, quick, slow);
     }
 
-    /// Stops the node because of a row that has a valid checksum but cannot be decoded.
+    /// Reports a row that is missing, or that has a valid checksum but cannot be decoded.
     pub(crate) fn damaged(&self, shard: ShardId, table: &str, key: i64) {
         let file = checkpoint_name(self.folder.as_deref(), shard);
-        let what = format!("row {key} of table {table} cannot be decoded");
+        let what = format!("row {key} of table {table} cannot be decoded or is missing");
         (self.fail)(StorageError::Damaged { file, offset: None, what });
     }
 
@@ -106,16 +105,11 @@ fn run(
             }
             Ok(None)
         };
-        let found = patiently(find);
-        let failed = found.is_err();
-        let found = found.map_err(|error| {
+        let found = patiently(find).map_err(|error| {
             fail(error);
             RowsUnavailable::Failed
         });
         // The caller may no longer wait.
         let _ = reply.send(found);
-        if failed {
-            return;
-        }
     }
 }

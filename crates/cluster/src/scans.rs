@@ -1,5 +1,5 @@
 //! The threads that scan checkpoints for clients. The first thread runs short scans. It passes longer ones to the second thread, so that
-//! they do not delay the short ones. A damaged row or a failed read stops the node.
+//! they do not delay the short ones.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -13,6 +13,7 @@ use storage::StorageError;
 use storage::checkpoint::RowReader;
 use tokio::sync::{oneshot, watch};
 
+use crate::damage::Damage;
 use crate::readers::{Fail, RowsUnavailable, patiently};
 
 /// The checkpoints of all shards.
@@ -67,7 +68,11 @@ impl Time {
 }
 
 /// A scan. It runs until it has answered its client or its time is over; then it is called again, with the checkpoints as of that moment.
-type Scan = Box<dyn FnMut(&mut Readers, &Time) -> Result<ControlFlow<()>, StorageError> + Send>;
+struct Scan {
+    run: Box<dyn FnMut(&mut Readers, &Time) -> Result<ControlFlow<()>, StorageError> + Send>,
+    /// Tells the client that the checkpoints could not be read.
+    failed: oneshot::Sender<()>,
+}
 
 /// The queues of scans.
 #[derive(Clone)]
@@ -84,14 +89,16 @@ struct Queue {
 }
 
 impl Scans {
-    /// Starts the threads. They end when all clones are dropped, or at the first failure.
+    /// Starts the threads. They end when all clones are dropped.
     pub(crate) fn start(
         quick: BTreeMap<ShardId, Box<dyn RowReader>>,
         slow: BTreeMap<ShardId, Box<dyn RowReader>>,
         fail: &Fail,
+        damage: &Arc<Damage>,
     ) -> std::io::Result<Scans> {
-        let slow = Queue::start("codeq-scans", slow, LOOK_MAX, None, fail.clone())?;
-        let quick = Queue::start("codeq-lists", quick, QUICK_MAX, Some(slow.sender.clone()), fail.clone())?;
+        let slow = Queue::start("codeq-scans", slow, LOOK_MAX, None, fail.clone(), damage.clone())?;
+        let quick =
+            Queue::start("codeq-lists", quick, QUICK_MAX, Some(slow.sender.clone()), fail.clone(), damage.clone())?;
         Ok(Scans { quick, slow })
     }
 
@@ -120,11 +127,14 @@ impl Scans {
             }
             Ok(ControlFlow::Break(()))
         };
-        self.quick.sender.try_send(Box::new(look)).map_err(|refused| match refused {
+        let (failed, mut failure) = oneshot::channel();
+        self.quick.sender.try_send(Scan { run: Box::new(look), failed }).map_err(|refused| match refused {
             TrySendError::Full(_) => RowsUnavailable::Overloaded,
             TrySendError::Disconnected(_) => RowsUnavailable::NotRunning,
         })?;
-        answer.await.map_err(|_| RowsUnavailable::Overloaded)
+        answer
+            .await
+            .map_err(|_| if failure.try_recv().is_ok() { RowsUnavailable::Failed } else { RowsUnavailable::Overloaded })
     }
 }
 
@@ -135,6 +145,7 @@ impl Queue {
         longest: Duration,
         then: Option<SyncSender<Scan>>,
         fail: Fail,
+        damage: Arc<Damage>,
     ) -> std::io::Result<Queue> {
         let (sender, receiver): (_, Receiver<Scan>) = sync_channel(LOOKS_MAX);
         let replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>> = Arc::default();
@@ -144,6 +155,7 @@ impl Queue {
             let mut readers: Readers = readers.into_iter().map(named).collect();
             while let Ok(mut look) = receiver.recv() {
                 readers.extend(replacements.lock().drain(..).map(named));
+                readers.iter_mut().for_each(|(shard, reader)| reader.rows.verify_scans(damage.has(*shard)));
                 let time = Time { until: Instant::now() + longest, is_last: then.is_none() };
                 match patiently(|| look_once(&mut readers, &mut look, &time)) {
                     Ok(ControlFlow::Break(())) => {}
@@ -151,7 +163,11 @@ impl Queue {
                     Ok(ControlFlow::Continue(())) => {
                         let _ = then.as_ref().map(|then| then.try_send(look));
                     }
-                    Err(error) => return fail(error),
+                    Err(error) => {
+                        fail(error);
+                        // The caller may no longer wait.
+                        let _ = look.failed.send(());
+                    }
                 }
             }
         };
@@ -165,7 +181,7 @@ fn look_once(readers: &mut Readers, look: &mut Scan, time: &Time) -> Result<Cont
     for reader in readers.values_mut() {
         begun = begun.and_then(|()| reader.begin());
     }
-    let looked = begun.and_then(|()| look(readers, time));
+    let looked = begun.and_then(|()| (look.run)(readers, time));
     // Ending a scan that did not begin has no effect.
     let ended = readers.values_mut().map(|reader| reader.rows.end()).fold(Ok(()), Result::and);
     looked.and_then(|looked| ended.map(|()| looked))

@@ -13,7 +13,7 @@ use replica::{Members, RestoreId, restores};
 use sha2::{Digest, Sha256};
 use storage::StorageError;
 use storage::backup::{BackupFile, NewFile};
-use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint};
+use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint, verify_file};
 use storage::staging::{StagedPart, staged};
 use tokio::sync::Semaphore;
 
@@ -145,6 +145,7 @@ impl<S: StateMachine> Staging<S> {
 
     /// Prepares a complete part to replace a checkpoint.
     fn stage(&self, part: StagedPart, file: NewFile) -> Result<(), StorageError> {
+        verify_file(file.partial())?;
         renew::<S>(file.partial(), &Members::default(), part.incarnation)?;
         file.finish()?;
         let machine = read(&part)?;

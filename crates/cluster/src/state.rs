@@ -22,6 +22,7 @@ use crate::checkpoints::Copies;
 use crate::clock::Clock;
 use crate::config::{Compensate, Data, NodeConfig, PeerConfig};
 use crate::counters::Counters;
+use crate::damage::Damage;
 use crate::events::{Draft, Events, Level};
 use crate::health::{Measured, Report};
 use crate::inbox::Inbox;
@@ -89,6 +90,7 @@ pub(crate) struct State<S: StateMachine> {
     /// Staged parts of a backup that is being restored.
     pub(crate) staging: Staging<S>,
     pub(crate) copies: Copies,
+    pub(crate) damage: Arc<Damage>,
     pub(crate) inbox: Arc<Inbox<S>>,
     pub(crate) lanes: Mutex<Vec<Arc<Queue<S>>>>,
     pub(crate) rows: Mutex<Option<Rows>>,
@@ -154,6 +156,7 @@ impl<S: StateMachine> State<S> {
             measured: Mutex::default(),
             staging: Staging::new(directory),
             copies: Copies::default(),
+            damage: Arc::new(Damage::new(directory, config.shards)),
             inbox: Arc::new(Inbox::new(config.shards, config.inbox_depth)),
             lanes: Mutex::default(),
             rows: Mutex::default(),

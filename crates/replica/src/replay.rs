@@ -1,7 +1,8 @@
 //! Applies entries to a state machine without a group, to recover the data of the last remaining member of a cluster.
 
+use base::Position;
 use base::log::Entry;
-use base::machine::{Effects, StateMachine};
+use base::machine::{Effects, EntryInfo, StateMachine};
 use consensus::codec::{ELECTION, MEMBERS, OPERATIONS, RESTORE, TOKEN};
 use consensus::decode_changes;
 
@@ -10,17 +11,20 @@ use crate::members::Members;
 use crate::restores::RestoreStep;
 use crate::shard::Fault;
 
-/// Applies the entries after the last applied one, whether or not they were committed. Changes of members have no effect, because the
-/// caller defines the members of the new cluster. `members` are those of the state.
+/// Applies the entries after `applied`, whether or not they were committed. Changes of members have no effect, because
+/// the caller defines the members of the new cluster. `members` are those of the state. Then applies `corrections`, if
+/// there are any, as one more entry that does not advance the clocks. Returns the position of the new state.
 ///
 /// # Errors
 /// An entry cannot be read, or this build does not know its kind.
 pub fn replay<S: StateMachine>(
-    shard: base::ShardId,
+    applied: Position,
     machine: &mut S,
     members: &Members,
     entries: &[Entry],
-) -> Result<(), Fault> {
+    corrections: &[Vec<u8>],
+) -> Result<Position, Fault> {
+    let shard = applied.shard;
     let mut effects = Effects { woken: Vec::new(), signals: Vec::new() };
     for entry in entries {
         let fault = Fault { shard, index: entry.index };
@@ -49,5 +53,16 @@ pub fn replay<S: StateMachine>(
         effects.woken.clear();
         effects.signals.clear();
     }
-    Ok(())
+    let last = entries.last().map_or(applied, |last| Position { shard, term: last.term, index: last.index });
+    if corrections.is_empty() {
+        return Ok(last);
+    }
+    let index = last.index.next();
+    let entry =
+        EntryInfo { term: last.term, index: members.restores.seen(index), stamps: machine.stamps(), seed: [0; 16] };
+    machine.begin_entry(&entry, &mut effects);
+    for operation in corrections {
+        machine.apply(operation, &mut effects).map_err(|_| Fault { shard, index })?;
+    }
+    Ok(Position { index, ..last })
 }

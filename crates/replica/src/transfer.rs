@@ -129,11 +129,6 @@ impl SnapshotSender {
         self.sent
     }
 
-    /// Returns whether the receiver has all bytes.
-    pub fn is_complete(&self) -> bool {
-        self.received == Some(self.snapshot().length)
-    }
-
     /// Returns [`Receipt::Refused`] if the receiver has dropped bytes that it had acknowledged, and otherwise the receipt itself. The
     /// receiver drops them when another node sends a snapshot, such as the previous leader. Only the present leader then tries again.
     pub fn interpret(&self, receipt: Receipt) -> Receipt {

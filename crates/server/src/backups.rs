@@ -1,4 +1,5 @@
-//! Automatic backups. The leader writes them to a directory at an interval, and deletes the oldest.
+//! Automatic backups. The leader writes them to a directory at an interval, and deletes the oldest. Other clusters
+//! may use the same directory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base::{Index, Millis, ShardId};
-use cluster::backup::{NoBackup, kept, trim};
-use cluster::{AlarmKind, Freshness, Handle, Stage, StorageError};
+use cluster::backup::NoBackup;
+use cluster::{AlarmKind, BackupDirectory, Freshness, Handle, Stage, StorageError};
 use queue::{Query, QueueMachine};
 use tokio::sync::oneshot;
 
@@ -75,13 +76,15 @@ impl Backups {
 async fn run(settings: BackupSettings, node: Handle<QueueMachine>, last: &LastBackup) {
     let BackupSettings { directory, interval, keep } = settings;
     let Some(directory) = directory else { return };
+    let mut files = BackupDirectory::new(&directory);
     let mut saved = BTreeMap::new();
     let mut failed_at = None;
     let started = now();
     loop {
         // If the nodes share the directory, a previous leader may have written backups to it.
-        if let Ok(found) = kept(&directory) {
-            last.0.fetch_max(found.last().map_or(0, |(made_at, _)| *made_at), Ordering::Relaxed);
+        let cluster = node.cluster().map(|cluster| cluster.id);
+        if let Some(Ok(Some(made_at))) = cluster.map(|cluster| files.latest(cluster)) {
+            last.0.fetch_max(made_at, Ordering::Relaxed);
         }
         let due = last.age().is_none_or(|age| age >= interval);
         let leads = node.stage() == Stage::Running && node.leader(ShardId(0)) == node.id();
@@ -92,13 +95,13 @@ async fn run(settings: BackupSettings, node: Handle<QueueMachine>, last: &LastBa
         node.set_alarm(AlarmKind::BackupOld, text);
         // After a failure, wait before the next attempt. An immediate retry does not help against a full disk.
         let rests = failed_at.is_some_and(|at: u64| now().saturating_sub(at) < interval.0.min(60_000));
-        if due && leads && !rests {
+        if let Some(cluster) = cluster.filter(|_| due && leads && !rests) {
             let began = now();
             failed_at = None;
             match back_up(&node, &directory, &mut saved).await {
                 Ok(()) => {
                     last.0.store(began, Ordering::Relaxed);
-                    if let Err(error) = trim(&directory, keep) {
+                    if let Err(error) = files.trim(cluster, keep) {
                         tracing::warn!(event = "backup.kept", %error, "cannot delete old backups");
                     }
                 }
@@ -132,6 +135,7 @@ async fn back_up(
         NoBackup::InMemory => "the node keeps its data in memory".to_owned(),
         NoBackup::Busy => "another backup is in progress".to_owned(),
         NoBackup::NotAllowed(why) => why,
+        NoBackup::Failed(StorageError::Damaged { file, what, .. }) => format!("{file} is damaged: {what}"),
         NoBackup::Failed(error) => error.to_string(),
     })?;
     let groups: BTreeMap<ShardId, Index> =

@@ -1,5 +1,7 @@
 //! Functions on the data of a stopped server: backups, recovery, and inspection of checkpoints.
 
+mod salvage;
+
 use std::path::{Path, PathBuf};
 
 use base::{ScheduleTime, ShardId};
@@ -33,6 +35,14 @@ pub fn created_at(backup: &Manifest) -> String {
 /// The directory cannot be used.
 pub fn look(directory: &Path) -> Result<Survivor, StorageError> {
     Survivor::look::<QueueMachine>(directory)
+}
+
+/// Inspects the data of a stopped node for a recovery that drops its damaged rows.
+///
+/// # Errors
+/// The directory cannot be used.
+pub fn look_despite_damage(directory: &Path) -> Result<Survivor, StorageError> {
+    Survivor::look_despite_damage::<QueueMachine>(directory, salvage::mend)
 }
 
 /// Turns the survivor `target` into a single-node cluster. `sources` names the survivor from which each group is copied.

@@ -20,6 +20,27 @@ pub fn checkpoint_file(directory: &Path, shard: ShardId) -> PathBuf {
     directory.join(format!("shard-{shard}.sqlite"))
 }
 
+/// Gives a shard's damaged checkpoint and its SQLite log second names, under which they remain when a snapshot replaces
+/// them. Needs no disk space at once. Only the latest damaged file of a shard is kept. Returns its path.
+///
+/// # Errors
+/// The disk failed, or the file system has no hard links.
+pub fn keep_damaged(directory: &Path, shard: ShardId) -> Result<PathBuf, StorageError> {
+    let (file, kept) = (checkpoint_file(directory, shard), directory.join(format!("damaged-shard-{shard}.sqlite")));
+    let link = || -> io::Result<()> {
+        for extension in ["sqlite", "sqlite-wal", "sqlite-shm"] {
+            remove(&kept.with_extension(extension))?;
+        }
+        std::fs::hard_link(&file, &kept)?;
+        match std::fs::hard_link(file.with_extension("sqlite-wal"), kept.with_extension("sqlite-wal")) {
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
+            linked => linked,
+        }
+    };
+    link().map_err(|cause| StorageError::failed("create", &kept.display().to_string(), cause))?;
+    Ok(kept)
+}
+
 impl DataDir {
     /// Copies all files except the lock file and earlier copies into the new folder `folder` inside the directory, durably.
     ///
@@ -117,7 +138,7 @@ pub fn discard(path: &Path) -> Result<(), StorageError> {
     remove(path).map_err(|cause| StorageError::failed("remove", &path.display().to_string(), cause))
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
         done => done,

@@ -8,11 +8,12 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use sha2::{Digest, Sha256};
 
 use crate::StorageError;
-use crate::checkpoint::Outgoing;
+use crate::checkpoint::{Outgoing, verify_file};
 
 /// Size of a tar block in bytes.
 const BLOCK: usize = 512;
@@ -113,7 +114,9 @@ impl NewFile {
                 let text = "the file exists; choose another name, or delete it";
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
             }
-            OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&partial)
+            // In a shared directory, an existing name could be a link to another file.
+            crate::aside::remove(&partial)?;
+            OpenOptions::new().create_new(true).write(true).mode(0o600).open(&partial)
         };
         let file = create().map_err(|cause| StorageError::failed("create", &path.display().to_string(), cause))?;
         Ok(NewFile { path: path.into(), partial, file, is_whole: false })
@@ -214,52 +217,6 @@ impl Read for WholeFile {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.file.read(buffer)
     }
-}
-
-/// Returns the scheduled backups in a directory with their times in milliseconds since the Unix epoch, oldest first. It finds them by the
-/// names that [`kept_name`] returns.
-///
-/// # Errors
-/// The directory cannot be listed.
-pub fn kept(directory: &Path) -> Result<Vec<(u64, PathBuf)>, StorageError> {
-    let mut found = Vec::new();
-    for (name, path) in listed(directory)? {
-        let made_at = name.strip_prefix(KEPT).and_then(|rest| rest.strip_suffix(".tar"));
-        found.extend(made_at.and_then(|digits| digits.parse().ok()).map(|made_at| (made_at, path)));
-    }
-    found.sort();
-    Ok(found)
-}
-
-const KEPT: &str = "codeq-backup-";
-
-/// Returns the file name of a scheduled backup.
-pub fn kept_name(made_at: u64) -> String {
-    format!("{KEPT}{made_at}.tar")
-}
-
-/// Removes all but the newest `keep` scheduled backups, and all incomplete ones.
-///
-/// # Errors
-/// The directory cannot be listed, or a file cannot be removed.
-pub fn trim(directory: &Path, keep: usize) -> Result<(), StorageError> {
-    let all = kept(directory)?;
-    let old = all.len().saturating_sub(keep);
-    all[..old].iter().try_for_each(|(_, path)| crate::aside::discard(path))?;
-    let unfinished = |name: &str| name.starts_with(KEPT) && name.ends_with(".tar.partial");
-    let mut files = listed(directory)?.into_iter();
-    files.try_for_each(|(name, path)| if unfinished(&name) { crate::aside::discard(&path) } else { Ok(()) })
-}
-
-fn listed(directory: &Path) -> Result<Vec<(String, PathBuf)>, StorageError> {
-    let list = || -> io::Result<Vec<(String, PathBuf)>> {
-        let entry = |entry: io::Result<std::fs::DirEntry>| {
-            let entry = entry?;
-            Ok((entry.file_name().to_string_lossy().into_owned(), entry.path()))
-        };
-        std::fs::read_dir(directory)?.map(entry).collect()
-    };
-    list().map_err(|cause| StorageError::failed("list", &directory.display().to_string(), cause))
 }
 
 /// A part of a backup file.
@@ -369,6 +326,27 @@ impl BackupFile {
         Ok(hash)
     }
 
+    /// Verifies every row of the checkpoint in a part, and returns the first damage. SQLite reads only whole files, so
+    /// this needs space for a copy of the part: beside the backup or, failing that, in the temporary directory.
+    ///
+    /// # Errors
+    /// A disk failed, or neither directory has the space.
+    pub fn find_damage(&self, part: &Part) -> Result<Option<String>, StorageError> {
+        static NUMBER: AtomicU64 = AtomicU64::new(1);
+        let unique = format!("verify-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
+        let copy_to = |path: PathBuf| {
+            // The file is never finished, so it is removed when it is dropped.
+            let mut copy = NewFile::create(&path)?;
+            self.copy(part, &mut copy).map(|()| copy)
+        };
+        let beside = copy_to(format!("{}.{unique}", self.shown).into());
+        let copy = beside.or_else(|_| copy_to(std::env::temp_dir().join(format!("codeq-{unique}"))))?;
+        match verify_file(copy.partial()) {
+            Err(StorageError::Damaged { what, .. }) => Ok(Some(what)),
+            verified => verified.map(|()| None),
+        }
+    }
+
     /// Appends a part to a new file.
     ///
     /// # Errors
@@ -464,19 +442,6 @@ mod tests {
         std::fs::write(&path, &damaged).expect("it can be written");
         let damaged = BackupFile::open(&path).expect("it opens");
         assert!(damaged.broken().is_some_and(|why| why.contains("after first")), "{:?}", damaged.broken());
-    }
-
-    /// Goal: `trim` keeps the newest backups, by the time in their names, and leaves other files alone.
-    #[test]
-    fn the_oldest_backups_go() {
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        let partial = format!("{}.partial", kept_name(7));
-        let names = [kept_name(900), kept_name(1_000), kept_name(20), partial, "codeq-backup-x.tar".into()];
-        names.iter().for_each(|name| std::fs::write(folder.path().join(name), b"x").expect("it can be written"));
-        trim(folder.path(), 2).expect("they can be removed");
-        let times: Vec<u64> = kept(folder.path()).expect("it can be listed").iter().map(|(time, _)| *time).collect();
-        assert_eq!(times, [900, 1_000]);
-        assert_eq!(std::fs::read_dir(folder.path()).expect("it can be listed").count(), 3);
     }
 
     /// Goal: a backup does not overwrite an existing file, and a refused backup leaves no file behind.

@@ -5,10 +5,10 @@
 //! the checkpoints and replays the entries after them. Another node receives a checkpoint as a snapshot and installs it in place of its
 //! own. A [`backup`] holds copies of all checkpoints; a restore keeps its parts in [`staging`] until they replace the checkpoints.
 //!
-//! [`records`] keep events for operators. Nothing else depends on them.
+//! [`kept`] names and finds scheduled backups. [`records`] keep events for operators. Nothing else depends on them.
 //!
 //! The log uses the [`disk::Disk`] trait, so that a simulator can lose, tear and damage data. Storage never repairs or deletes damaged data
-//! silently: it returns [`StorageError::Damaged`], and the node stops.
+//! silently: it returns [`StorageError::Damaged`], and the node reports it.
 
 pub mod aside;
 pub mod backup;
@@ -16,6 +16,7 @@ pub mod checkpoint;
 pub mod disk;
 mod error;
 pub mod identity;
+pub mod kept;
 pub mod records;
 pub mod socket;
 pub mod space;

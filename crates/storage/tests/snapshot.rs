@@ -5,7 +5,7 @@ mod support;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::rng::SplitMix;
-use base::rows::{Changes, Column, Row, RowSource, Schema, Table, Value};
+use base::rows::{Changes, Column, Schema, Table, Value};
 use storage::StorageError;
 use storage::checkpoint::{
     Checkpoint, Incoming, MemoryCheckpoint, Meta, Outgoing, Snapshot, Snapshots, SqliteCheckpoint, Staged,
@@ -273,22 +273,20 @@ fn a_snapshot_of_another_build_or_kind_is_refused_by_name() {
         let mut sender = open(&from.file());
         sender.write(&things(1..3)).expect("it is written");
         sender.commit(&meta(7)).expect("it is written");
+        sender.close().expect("it can be closed");
         rusqlite::Connection::open(from.file()).expect("it opens").execute_batch(sql).expect("it runs");
-        bytes(&take(&sender))
+        std::fs::read(from.file()).expect("it can be read")
     };
     for (sql, refused) in [
         ("UPDATE format SET value = 4", "use a newer program"),
         ("DROP TABLE format", "the file is a database of another program"),
+        // Senders of earlier releases do not verify their rows.
+        ("UPDATE things SET size = 11 WHERE key = 1", "row 1 of table things has a wrong checksum"),
     ] {
         let bytes = changed_by(sql);
         let error = refusal(receive(&*snapshots, &announce(&bytes), &bytes));
         assert!(error.contains(refused), "{error}");
     }
-    // A row with a wrong checksum is found when the state is restored from the snapshot, before the installation.
-    let changed = changed_by("UPDATE things SET size = 11 WHERE key = 1");
-    let mut staged = receive(&*snapshots, &announce(&changed), &changed).expect("its outside is fine");
-    let unreadable = staged.for_each(THINGS, &mut |_, _, _: Row<'_>| Ok(())).expect_err("row 1 is damaged");
-    assert!(unreadable.0.contains("row 1 of table things has a wrong checksum"), "{unreadable:?}");
     for garbage in [&b""[..], b"this is not SQLite", &[0; 4096]] {
         refusal(receive(&*snapshots, &announce(garbage), garbage));
         refusal(receive(&*MemoryCheckpoint::new(SCHEMA).snapshots(), &announce(garbage), garbage));

@@ -37,13 +37,13 @@ fn status(addr: &str, id: &str) -> serde_json::Value {
 }
 
 /// Runs a command that must succeed. Returns its output.
-fn succeed(args: &[&str]) -> String {
+pub(crate) fn succeed(args: &[&str]) -> String {
     let End { status, output } = run(args, &[]);
     assert_eq!(status, Some(0), "{args:?}: {output}");
     output
 }
 
-fn shown(path: &Path) -> String {
+pub(crate) fn shown(path: &Path) -> String {
     path.display().to_string()
 }
 
@@ -214,7 +214,7 @@ impl Three {
         Three { folder: tempfile::tempdir().expect("a folder can be made"), http: [a, b, c], peers: [d, e, f] }
     }
 
-    fn data(&self, place: usize) -> PathBuf {
+    pub(crate) fn data(&self, place: usize) -> PathBuf {
         self.folder.path().join(format!("node-{place}"))
     }
 
@@ -242,7 +242,7 @@ impl Three {
         self.start_all_in(&[], &[])
     }
 
-    fn list(&self) -> String {
+    pub(crate) fn list(&self) -> String {
         let entries = (0..3).map(|place| format!("node-{place}={}", self.peer(place)));
         entries.collect::<Vec<_>>().join(",")
     }

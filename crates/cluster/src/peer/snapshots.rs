@@ -29,9 +29,11 @@ const WINDOW_BYTES: u64 = 1 << 20;
 /// Bytes per second of one snapshot. The limit leaves disk and network capacity for client requests.
 const BYTES_PER_SECOND_MAX: f64 = (32 << 20) as f64;
 
-/// Longest time without progress before a transfer is aborted, and longest time for the installation.
+/// Longest time without progress before a transfer is aborted.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Slowest rate at which the receiver verifies and installs a snapshot before it answers the last piece.
+const INSTALL_BYTES_PER_SECOND_MIN: u64 = 2 << 20;
 
 /// Pause after a failed transfer before the next one to the same member.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -59,11 +61,17 @@ async fn send<S: StateMachine>(
     let arrived = match try_send(&state, &link, shard, first, message).await {
         Ok(arrived) => arrived,
         Err(error) => {
-            let text = format!("cannot create a snapshot: {error}");
+            let text = match error {
+                // The alarm has the advice.
+                StorageError::Damaged { file, .. } => format!("cannot create a snapshot: {file} is damaged"),
+                error => format!("cannot create a snapshot: {error}"),
+            };
             tell(
                 &state,
                 shard,
-                Draft::new(Level::Warn, "raft.snapshot.failed", text).with("peer", state.name(link.id)),
+                Draft::new(Level::Warn, "raft.snapshot.failed", text)
+                    .with("peer", state.name(link.id))
+                    .repeats(format!("{} {shard}", link.id)),
             );
             false
         }
@@ -90,7 +98,8 @@ async fn try_send<S: StateMachine>(
     let context = state.clone();
     let taken = tokio::task::spawn_blocking(move || {
         let snapshots = context.copies.snapshots_of(shard);
-        snapshots.map(|snapshots| context.sending.get(shard, first, &*snapshots))
+        snapshots
+            .map(|snapshots| context.damage.unless_damaged(shard, || context.sending.get(shard, first, &*snapshots)))
     });
     // A panic has been logged already. Without snapshots, the node has not opened its checkpoints yet.
     let Ok(Some(copy)) = taken.await else { return Ok(false) };
@@ -108,7 +117,8 @@ async fn try_send<S: StateMachine>(
     let mut begun = (tokio::time::Instant::now(), 0);
     link.put_chunk(snapshot.first());
     loop {
-        let longest = if snapshot.is_complete() { INSTALL_TIMEOUT } else { PROGRESS_TIMEOUT };
+        let to_install = if snapshot.sent() == length { length / INSTALL_BYTES_PER_SECOND_MIN } else { 0 };
+        let longest = PROGRESS_TIMEOUT + Duration::from_secs(to_install);
         let Ok(Some(receipt)) = timeout(longest, receipts.recv()).await else { return Ok(false) };
         match snapshot.interpret(receipt) {
             Receipt::Arrived(count) => {

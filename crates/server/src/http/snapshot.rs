@@ -194,6 +194,10 @@ pub(crate) fn no_backup(why: NoBackup) -> Box<Problem> {
         NoBackup::Busy => Problem::new(Code::Overloaded, "this node is already creating a backup; retry the request")
             .retry_after(1000),
         NoBackup::NotAllowed(why) => Problem::new(Code::OperatorRequired, why),
+        NoBackup::Failed(cluster::StorageError::Damaged { what, .. }) => Problem::new(
+            Code::DataDamaged,
+            format!("the data of this node is damaged ({what}); make the backup on another node"),
+        ),
         NoBackup::Failed(error) => Problem::new(Code::Internal, format!("this node cannot create the file: {error}")),
     })
 }

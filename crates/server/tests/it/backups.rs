@@ -1,6 +1,6 @@
-//! Scheduled backups: failures, and intervals without new data.
+//! Scheduled backups: failures, intervals without new data, damage, and directories that clusters share.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::Millis;
@@ -11,7 +11,7 @@ use server::settings::Settings;
 use crate::server::{Running, settings_in};
 
 /// Waits until a condition that another thread fulfils is true.
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let waited = async {
         while !is_so().await {
             tokio::task::yield_now().await;
@@ -23,7 +23,18 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
 }
 
 fn listed(directory: &Path) -> usize {
-    std::fs::read_dir(directory).map_or(0, Iterator::count)
+    files(directory).len()
+}
+
+/// Returns the complete backups, oldest first.
+fn files(directory: &Path) -> Vec<PathBuf> {
+    cluster::backup::kept(directory).unwrap_or_default().into_iter().map(|(_, path)| path).collect()
+}
+
+/// Settings of a server with the data directory `name` in `folder`, which keeps one backup in `folder`.
+fn keeping_one(folder: &Path, name: &str, interval: Millis) -> Settings {
+    let backup = BackupSettings { directory: Some(folder.into()), interval, keep: 1 };
+    Settings { backup, ..settings_in(&folder.join(name)) }
 }
 
 /// Goal: a failed backup raises an alarm, and the server retries it. The alarm ends when a backup succeeds. Unchanged data is not saved
@@ -52,4 +63,46 @@ async fn a_backup_is_tried_again_and_skipped_while_nothing_changes() {
     client.create(json!({"command": "mail", "payload": 2})).await;
     until("another backup exists", async || listed(&directory) == 2).await;
     server.stop().await;
+}
+
+/// Goal: a cluster neither counts nor deletes the backups of another one, and recognises its own under the names of
+/// earlier releases too.
+#[tokio::test]
+async fn clusters_share_a_directory() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let (directory, hour) = (folder.path(), Millis(3_600_000));
+    for (count, name) in [(1, "a"), (2, "b"), (3, "c")] {
+        let server = Running::start(keeping_one(directory, name, hour)).await;
+        until("each cluster has a backup", async || listed(directory) == count).await;
+        server.stop().await;
+    }
+    for (made_at, path) in cluster::backup::kept(directory).expect("it can be listed").into_iter().take(2) {
+        std::fs::rename(path, directory.join(format!("codeq-backup-{made_at}.tar"))).expect("it can be renamed");
+    }
+    let before = files(directory);
+    let server = Running::start(keeping_one(directory, "b", Millis(1))).await;
+    until("the new backup has replaced the old one", async || !before[1].exists()).await;
+    server.stop().await;
+    assert!(before[0].exists() && before[2].exists(), "{:?}", files(directory));
+}
+
+/// Goal: a server with a damaged row makes no backup, and keeps the last good one.
+#[tokio::test]
+async fn damage_does_not_replace_a_good_backup() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let server = Running::start(keeping_one(folder.path(), "data", Millis(3_600_000))).await;
+    until("a backup exists", async || listed(folder.path()) == 1).await;
+    server.client().create(json!({"command": "mail", "payload": 1})).await;
+    server.stop().await;
+    let good = files(folder.path());
+    let connection = rusqlite::Connection::open(folder.path().join("data/shard-0.sqlite")).expect("it opens");
+    assert_eq!(connection.execute("UPDATE payloads SET payload = '3'", []).expect("it is written"), 1);
+    let mut settings = keeping_one(folder.path(), "data", Millis(1));
+    settings.node.scrub_interval = Millis(0);
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let has_failed = async || client.get("/cluster/alarms").await.text().contains("data-damaged");
+    until("the backup has found the damage", has_failed).await;
+    server.stop().await;
+    assert_eq!(files(folder.path()), good);
 }

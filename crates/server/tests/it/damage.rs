@@ -1,7 +1,9 @@
-//! Damaged data: the server never returns it. It stops, and logs which file is damaged and where.
+//! Damaged data: the server never returns it. It raises an alarm that names the file and the row, and serves the
+//! other data.
 
 use std::path::Path;
 
+use base::Millis;
 use base::checksum::crc32c;
 use base::rows::{RowWriter, Value};
 use cluster::{NodeError, StorageError};
@@ -10,6 +12,7 @@ use rusqlite::types::ValueRef;
 use serde_json::json;
 use server::Exit;
 
+use crate::backups::until;
 use crate::server::{Running, settings_in};
 
 /// Creates and completes a task, and stops the server. Its data stays in `path`. Returns the task's id.
@@ -35,20 +38,29 @@ async fn without_payload(path: &Path) -> String {
     id
 }
 
-/// Waits until the server stops because of damaged data. Returns its error.
-async fn says(server: Running, file: &Path) -> String {
-    match server.failed().await {
-        Exit::Node(NodeError::Storage(StorageError::Damaged { file: named, what, .. })) => {
-            assert_eq!(Path::new(&named), file);
-            what
-        }
-        other => panic!("{other}"),
-    }
+/// Starts a server whose requests alone find damage.
+async fn without_scrub(path: &Path) -> Running {
+    let mut settings = settings_in(path);
+    settings.node.scrub_interval = Millis(0);
+    Running::start(settings).await
+}
+
+/// Waits for the alarm about the checkpoint in `path`, checks that the server still accepts tasks, and stops it.
+/// Returns the alarm.
+async fn says(server: Running, path: &Path) -> String {
+    let client = server.client();
+    until("the alarm is raised", async || client.get("/cluster/alarms").await.text().contains("data-damaged")).await;
+    let alarms = client.get("/cluster/alarms").await.text();
+    assert!(alarms.contains(&format!("{} is damaged", path.join("shard-0.sqlite").display())), "{alarms}");
+    assert_eq!(client.get("/readyz").await.status, 200);
+    client.create(json!({"command": "other", "payload": 1})).await;
+    server.stop().await;
+    alarms
 }
 
 /// Goal: the server detects a row with a wrong checksum when it reads the row.
 #[tokio::test]
-async fn a_damaged_row_of_an_ended_task_stops_the_server() {
+async fn a_damaged_row_of_an_ended_task_raises_the_alarm() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("data");
     let id = completed(&path).await;
@@ -56,15 +68,17 @@ async fn a_damaged_row_of_an_ended_task_stops_the_server() {
     let connection = Connection::open(&file).expect("it opens");
     connection.execute("UPDATE completed_0 SET attempts = 7", []).expect("it is written");
     drop(connection);
-    let server = Running::start(settings_in(&path)).await;
-    server.client().get(&format!("/v1/codeq/tasks/{id}")).await.problem(500, "internal");
-    let what = says(server, &file).await;
+    let server = without_scrub(&path).await;
+    server.client().get(&format!("/v1/codeq/tasks/{id}")).await.problem(503, "data_damaged");
+    // A list reads only some columns, but does not return the changed one either.
+    server.client().get("/v1/codeq/tasks?state=COMPLETED").await.problem(503, "data_damaged");
+    let what = says(server, &path).await;
     assert!(what.contains("table completed_0 has a wrong checksum"), "{what}");
 }
 
 /// Goal: the server also detects a row with a valid checksum that does not decode to a task.
 #[tokio::test]
-async fn an_impossible_row_of_an_ended_task_stops_the_server() {
+async fn an_impossible_row_of_an_ended_task_raises_the_alarm() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("data");
     let id = completed(&path).await;
@@ -88,44 +102,100 @@ async fn an_impossible_row_of_an_ended_task_stops_the_server() {
     });
     connection.execute("UPDATE completed_0 SET checksum = ?", [checksum.expect("it reads")]).expect("it is written");
     drop(connection);
-    let server = Running::start(settings_in(&path)).await;
-    server.client().get(&format!("/v1/codeq/tasks/{id}")).await.problem(500, "internal");
-    let what = says(server, &file).await;
+    let server = without_scrub(&path).await;
+    server.client().get(&format!("/v1/codeq/tasks/{id}")).await.problem(503, "data_damaged");
+    let what = says(server, &path).await;
     assert!(what.contains("table completed cannot be decoded"), "{what}");
 }
 
-/// Goal: if the server cannot return a claimed task, the error says that the claim took effect. The task returns to its queue at once, so
-/// that the next claim gets it.
+/// Goal: the scrub finds a damaged row without any request, and the alarm ends when the row is gone.
 #[tokio::test]
-async fn a_claim_that_cannot_be_answered_is_undone_and_unknown() {
+async fn the_scrub_raises_and_clears_the_alarm() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("data");
-    without_payload(&path).await;
-    let server = Running::start(settings_in(&path)).await;
+    completed(&path).await;
+    let connection = Connection::open(path.join("shard-0.sqlite")).expect("it opens");
+    connection.execute("UPDATE completed_0 SET attempts = 7", []).expect("it is written");
+    let mut settings = settings_in(&path);
+    settings.node.scrub_interval = Millis(50);
+    let server = Running::start(settings).await;
     let client = server.client();
-    for route in ["/tasks/claim", "/tasks/claim/batch", "/tasks/claim"] {
-        let claim = json!({"leaseSeconds": 600, "waitSeconds": 30, "count": 1});
-        let problem = client.post(route, claim).await.problem(504, "outcome_unknown");
-        assert_eq!(problem["definite"], false);
-    }
+    let is_raised = async || client.get("/cluster/alarms").await.text().contains("data-damaged");
+    until("the alarm is raised", async || is_raised().await).await;
+    connection.execute("DELETE FROM completed_0", []).expect("it is written");
+    until("the alarm is over", async || !is_raised().await).await;
+    assert_eq!(client.metric("codeq_damage_found_total").await, 1.0);
     server.stop().await;
 }
 
-/// Goal: the same holds for a cancel. The server cannot write the task's record either, so it stops.
+/// Goal: a task that the server cannot return does not block its queue. The claim names it, and the next claim gets the
+/// task behind it.
+#[tokio::test]
+async fn a_claim_that_cannot_be_answered_delays_the_task() {
+    for route in ["/tasks/claim", "/tasks/claim/batch"] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("data");
+        let id = without_payload(&path).await;
+        let server = without_scrub(&path).await;
+        let client = server.client();
+        let next = client.create(json!({"command": "mail", "payload": 2})).await;
+        let claim = json!({"leaseSeconds": 600, "waitSeconds": 30, "count": 1});
+        let problem = client.post(route, claim.clone()).await.problem(503, "data_damaged");
+        assert!(problem["detail"].to_string().contains(&id), "{problem}");
+        assert!(client.post(route, claim).await.expect(200).to_string().contains(&next));
+        says(server, &path).await;
+    }
+}
+
+/// Goal: a claim of several tasks returns the intact ones.
+#[tokio::test]
+async fn a_batch_claim_leaves_out_a_damaged_task() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("data");
+    without_payload(&path).await;
+    let server = without_scrub(&path).await;
+    let next = server.client().create(json!({"command": "mail", "payload": 2})).await;
+    let claimed = server.client().post("/tasks/claim/batch", json!({"count": 2})).await.expect(200);
+    assert_eq!((claimed["tasks"].as_array().map(Vec::len), &claimed["tasks"][0]["id"]), (Some(1), &json!(next)));
+    says(server, &path).await;
+}
+
+/// Goal: if the server cannot return a cancelled task, the error says that the cancellation took effect. The server
+/// saves the task's record without the payload, restarts with it, and still knows that it is damaged.
 #[tokio::test]
 async fn a_cancel_that_cannot_be_answered_is_unknown() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("data");
     let id = without_payload(&path).await;
-    let mut settings = settings_in(&path);
-    settings.node.checkpoint_interval = base::Millis(3_600_000);
-    let server = Running::start(settings).await;
+    let server = without_scrub(&path).await;
     let problem = server.client().post(&format!("/tasks/{id}/cancel"), json!({})).await.problem(504, "outcome_unknown");
     assert_eq!(problem["definite"], false);
-    match server.stopped().await {
-        Err(Exit::Node(NodeError::Storage(StorageError::Damaged { what, .. }))) => {
-            assert!(what.contains("payloads has no row"), "{what}");
+    says(server, &path).await;
+    let what = says(Running::start(settings_in(&path)).await, &path).await;
+    assert!(what.contains("of table failed_0 has a wrong checksum"), "{what}");
+}
+
+/// Goal: a server that cannot write a checkpoint because of a destroyed page stops, and names the file.
+#[tokio::test]
+async fn a_destroyed_page_that_must_be_written_stops_the_server() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("data");
+    completed(&path).await;
+    let file = path.join("shard-0.sqlite");
+    let connection = Connection::open(&file).expect("it opens");
+    let offset = "SELECT (rootpage - 1) * 4096 FROM sqlite_master WHERE name = 'payloads'";
+    let offset: u32 = connection.query_row(offset, [], |row| row.get(0)).expect("it reads");
+    connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").expect("it runs");
+    drop(connection);
+    let mut bytes = std::fs::read(&file).expect("it can be read");
+    bytes[offset as usize..][..4_096].fill(0);
+    std::fs::write(&file, bytes).expect("it can be written");
+    let server = without_scrub(&path).await;
+    server.client().create(json!({"command": "mail", "payload": 2})).await;
+    match server.failed().await {
+        Exit::Node(NodeError::Storage(StorageError::Damaged { file: named, .. })) => {
+            assert_eq!(Path::new(&named), file)
         }
-        other => panic!("{other:?}"),
+        other => panic!("{other}"),
     }
 }

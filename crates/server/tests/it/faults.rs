@@ -46,7 +46,10 @@ impl Subscriber for Errors {
         event.record(&mut text);
         // Some tests cause missing payloads and storage failures on purpose, so ignore these errors. A server whose storage fails stops,
         // and other tests notice that.
-        if !["storage.missing", "storage.failed"].iter().any(|event| text.0.contains(&format!("event={event:?}"))) {
+        if !["storage.missing", "storage.damaged", "storage.failed"]
+            .iter()
+            .any(|event| text.0.contains(&format!("event={event:?}")))
+        {
             SEEN.lock().expect("it is never held while something panics").push(text.0);
         }
     }

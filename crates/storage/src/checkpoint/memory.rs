@@ -10,7 +10,9 @@ use base::{Index, Term};
 
 use crate::StorageError;
 use crate::checkpoint::snapshot::{Content, Target};
-use crate::checkpoint::{Checkpoint, Incoming, Meta, Outgoing, RowReader, Snapshot, Snapshots, Staged, StoredRow};
+use crate::checkpoint::{
+    Checkpoint, Incoming, Meta, Outgoing, RowReader, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged, StoredRow,
+};
 use crate::disk::{DiskFile, MemoryFile};
 
 /// The rows of a shard, in memory. Clones share the same checkpoint.
@@ -172,6 +174,11 @@ impl Snapshots for MemoryCheckpoint {
 
     fn begin(&self, snapshot: &Snapshot) -> Result<Incoming, StorageError> {
         Ok(Incoming::new(snapshot, Box::new(Vec::new())))
+    }
+
+    /// Rows in memory have no checksums.
+    fn scrub(&self, _cursor: ScrubCursor) -> Result<Scrubbed, StorageError> {
+        Ok(Scrubbed { bytes: 0, next: None })
     }
 }
 

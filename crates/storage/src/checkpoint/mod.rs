@@ -16,8 +16,8 @@ use base::{Index, Term};
 use crate::StorageError;
 
 pub use memory::MemoryCheckpoint;
-pub use snapshot::{Incoming, Outgoing, Snapshot, Snapshots, Staged};
-pub use sqlite::{CheckpointFile, Counted, SqliteCheckpoint};
+pub use snapshot::{Incoming, Outgoing, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
+pub use sqlite::{CheckpointFile, Counted, DroppedRow, SqliteCheckpoint, drop_damaged_rows, verify_file};
 
 /// Maximum time to wait for a lock of another program.
 pub const BUSY_MAX: Duration = Duration::from_secs(1);
@@ -52,6 +52,12 @@ pub trait Checkpoint: Send {
     /// # Errors
     /// The disk failed, or the checkpoint is damaged; or [`StorageError::Busy`].
     fn write(&mut self, changes: &Changes) -> Result<(), StorageError>;
+
+    /// Returns damage that [`Checkpoint::write`] has found since the last call and that did not prevent the write: a
+    /// stored value was unreadable, so the row that refers to it is damaged too.
+    fn take_damage(&mut self) -> Option<StorageError> {
+        None
+    }
 
     /// Makes all changes since the last commit durable in one step, including those that an earlier process has shown.
     ///
@@ -97,6 +103,9 @@ pub trait RowReader: Look<Error = StorageError> + Send {
     /// # Errors
     /// The disk failed.
     fn end(&mut self) -> Result<(), StorageError>;
+
+    /// Sets whether [`Look::scan`] verifies each row that it visits. That reads whole rows, so it is off by default.
+    fn verify_scans(&mut self, _verifies: bool) {}
 
     /// Returns the row with this key, and its slice. In a sliced table, the search begins with the newest slice.
     ///

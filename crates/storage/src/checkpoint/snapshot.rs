@@ -33,9 +33,11 @@ impl Snapshot {
     }
 }
 
-/// Sends and receives snapshots of one shard's checkpoint. All methods can run on any thread while the checkpoint is written.
+/// Sends and receives snapshots of one shard's checkpoint, and verifies it. All methods can run on any thread while the
+/// checkpoint is written.
 pub trait Snapshots: Send + Sync {
-    /// Copies the last committed checkpoint. The time depends on the checkpoint's size. An installation waits for the copy to finish.
+    /// Copies the last committed checkpoint, and verifies every row of the copy. The time depends on the checkpoint's
+    /// size. An installation waits for the copy to finish.
     ///
     /// # Errors
     /// The disk failed or is full, the checkpoint is damaged, or there is no checkpoint yet.
@@ -57,6 +59,36 @@ pub trait Snapshots: Send + Sync {
             _ => self.begin(snapshot),
         }
     }
+
+    /// Verifies some rows from `cursor` on, which takes milliseconds. Calls from the default cursor to the end verify
+    /// every row that exists all that time.
+    ///
+    /// # Errors
+    /// The checkpoint is damaged, or the disk failed.
+    fn scrub(&self, cursor: ScrubCursor) -> Result<Scrubbed, StorageError>;
+}
+
+/// The next row that [`Snapshots::scrub`] verifies. The default is the first row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubCursor {
+    pub(super) table: TableId,
+    pub(super) slice: u32,
+    pub(super) key: i64,
+}
+
+impl Default for ScrubCursor {
+    fn default() -> ScrubCursor {
+        ScrubCursor { table: 0, slice: 0, key: i64::MIN }
+    }
+}
+
+/// The result of a call of [`Snapshots::scrub`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scrubbed {
+    /// Size of the verified rows in bytes.
+    pub bytes: u64,
+    /// Where to continue. `None` after the last row.
+    pub next: Option<ScrubCursor>,
 }
 
 /// Size of the buffer for computing a SHA-256, in bytes.
@@ -167,8 +199,8 @@ impl Incoming {
         Ok(())
     }
 
-    /// Completes the transfer: makes the bytes durable, and verifies their length, their SHA-256, and that this program can read the
-    /// checkpoint. The rows are verified when they are read.
+    /// Completes the transfer: makes the bytes durable, and verifies their length, their SHA-256, that this program can
+    /// read the checkpoint, and every row.
     ///
     /// # Errors
     /// [`StorageError::BadSnapshot`], or the disk failed. Both remove the received bytes.

@@ -14,6 +14,7 @@ use rusqlite::types::ValueRef;
 use crate::StorageError;
 use crate::checkpoint::Meta;
 use crate::checkpoint::sqlite::snapshot::copy;
+use crate::checkpoint::sqlite::verify::verify;
 use crate::checkpoint::sqlite::{Rows, check_tables, error, name, open_read_only, read_meta};
 
 /// Maximum number of rows that [`CheckpointFile::counts`] returns.
@@ -99,17 +100,7 @@ impl CheckpointFile {
     /// # Errors
     /// The file is damaged or cannot be read.
     pub fn check(&mut self) -> Result<(), StorageError> {
-        let checked = self.connection.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0));
-        let verdict: String = checked.map_err(error(&self.path, "read"))?;
-        let shown = self.path.display().to_string();
-        if verdict != "ok" {
-            return Err(StorageError::damaged(&shown, None, verdict));
-        }
-        for table in 0..self.schema.tables.len() {
-            let read = self.for_each(table as TableId, &mut |_, _, _| Ok(()));
-            read.map_err(|Unreadable(what)| StorageError::damaged(&shown, None, what))?;
-        }
-        Ok(())
+        verify(&self.connection, &self.path)
     }
 
     /// Copies the checkpoint to a new file that any SQLite tool can open and only its owner can read.

@@ -4,6 +4,9 @@
 //! format of [`base::rows`]. A sliced table is a family `name_1`, `name_2`, …, which the schema's views combine. The table `checkpoint` has
 //! one row with the index of the checkpoint.
 //!
+//! A new row can take a value from a stored one. If that row is damaged, the new row gets an empty text instead, and
+//! the complement of its checksum. The damage thus stays detectable, and checkpoints can still be written and restored.
+//!
 //! A schema can grow: a later version adds columns and tables. Added columns follow `checksum`, where SQLite can add them without rewriting
 //! the table. Opening a file adds what is missing in one transaction. Snapshots and backups of an earlier version are read as they are.
 //!
@@ -17,10 +20,14 @@
 
 mod install;
 mod look;
+mod salvage;
 mod scan;
+mod scrub;
 mod snapshot;
+mod verify;
 mod write;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -29,9 +36,7 @@ use std::sync::{Arc, Mutex};
 
 use base::checksum::crc32c;
 use base::codec::Malformed;
-use base::rows::{
-    Change, Changes, Index as RowIndex, Row, RowSource, RowWriter, Schema, Table, TableId, Unreadable, Value,
-};
+use base::rows::{Change, Changes, Index as RowIndex, Row, RowSource, RowWriter, Schema, TableId, Unreadable, Value};
 use base::{Index, Term};
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
@@ -42,8 +47,10 @@ use crate::checkpoint::snapshot::Content;
 use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, RowReader, Snapshots, Staged, StoredRow};
 
 pub use look::{CheckpointFile, Counted};
+pub use salvage::{DroppedRow, drop_damaged_rows};
 pub(super) use snapshot::StagedFile;
 use snapshot::{SqliteSnapshots, Temporary};
+pub use verify::verify_file;
 
 /// The highest format that this program reads.
 const FORMAT_MAX: i64 = 3;
@@ -72,16 +79,23 @@ pub struct SqliteCheckpoint {
     log_is_found: bool,
     /// Locked while the file is replaced or copied.
     replacing: Arc<Mutex<()>>,
+    /// See [`Checkpoint::take_damage`].
+    damage: Cell<Option<StorageError>>,
 }
 
 /// Converts errors of SQLite. Damage and a failing disk call for different actions of the operator.
 fn error(path: &Path, doing: &'static str) -> impl Fn(rusqlite::Error) -> StorageError {
     move |cause| {
+        use rusqlite::Error::{InvalidColumnType, Utf8Error};
         use rusqlite::ErrorCode::{DatabaseBusy, DatabaseCorrupt, NotADatabase};
         let file = path.display().to_string();
         match cause.sqlite_error_code() {
             Some(DatabaseCorrupt | NotADatabase) => StorageError::damaged(&file, None, cause.to_string()),
             Some(DatabaseBusy) => StorageError::Busy { file },
+            // This program reads each value with the type that it has written.
+            None if matches!(cause, InvalidColumnType(..) | Utf8Error(..)) => {
+                StorageError::damaged(&file, None, cause.to_string())
+            }
             _ => StorageError::failed(doing, &file, std::io::Error::other(cause)),
         }
     }
@@ -151,6 +165,7 @@ impl SqliteCheckpoint {
             in_transaction: false,
             log_is_found,
             replacing,
+            damage: Cell::default(),
         };
         checkpoint.make_tables().map_err(&failed)?;
         let found = check_tables(&checkpoint.connection, path, &schema)?;
@@ -295,6 +310,10 @@ impl Checkpoint for SqliteCheckpoint {
         Ok(())
     }
 
+    fn take_damage(&mut self) -> Option<StorageError> {
+        self.damage.take()
+    }
+
     fn commit(&mut self, meta: &Meta) -> Result<(), StorageError> {
         self.show(meta)?;
         let kept = install::sync_log(&self.path).and_then(|()| self.copy_log());
@@ -326,6 +345,7 @@ impl Checkpoint for SqliteCheckpoint {
             schema: self.schema,
             version: -1,
             slices: BTreeMap::new(),
+            verifies_scans: false,
         };
         // SQLite opens its log at the first read. Reading now binds the connection to the log of this file, even if an installation
         // replaces the file later.
@@ -372,6 +392,7 @@ struct Found {
 /// Finds the tables of a file. Fails if they are not those of this program and schema, or of an earlier version of the schema.
 fn check_tables(connection: &Connection, path: &Path, schema: &Schema) -> Result<Found, StorageError> {
     let failed = error(path, "read");
+    verify::verify_catalog(connection, path)?;
     let foreign = |what: String| StorageError::Foreign { directory: path.display().to_string(), what };
     let mut statement =
         connection.prepare("SELECT name, sql FROM sqlite_master WHERE type = 'table'").map_err(&failed)?;
@@ -463,7 +484,12 @@ impl RowSource for Rows<'_> {
             while let Some(row) = rows.next().map_err(failed)? {
                 let damaged = |key: i64| unreadable(format!("row {key} of table {table_name} has a wrong checksum"));
                 let key = row.get(0).map_err(failed)?;
-                encode(row, &schema.tables[usize::from(table)], key, &mut bytes).ok_or_else(|| damaged(key))?;
+                // A state machine refers to stored values because it does not keep them, so it does not miss a lost one.
+                if encode(row, schema.tables[usize::from(table)].original_columns(), key, &mut bytes)
+                    == Condition::Damaged
+                {
+                    return Err(damaged(key));
+                }
                 visit(slice, key, Row(&bytes)).map_err(|Malformed| damaged(key))?;
             }
         }
@@ -478,6 +504,8 @@ struct SqliteReader {
     /// SQLite's schema version at which `slices` was read.
     version: i64,
     slices: BTreeMap<TableId, Vec<u32>>,
+    /// See [`RowReader::verify_scans`].
+    verifies_scans: bool,
 }
 
 impl SqliteReader {
@@ -522,7 +550,15 @@ impl RowReader for SqliteReader {
     }
 
     fn end(&mut self) -> Result<(), StorageError> {
-        self.connection.execute_batch("COMMIT").map_err(error(&self.path, "read"))
+        if self.connection.is_autocommit() {
+            return Ok(());
+        }
+        // After SQLite has found damage, a commit fails and leaves the transaction open.
+        self.connection.execute_batch("ROLLBACK").map_err(error(&self.path, "read"))
+    }
+
+    fn verify_scans(&mut self, verifies: bool) {
+        self.verifies_scans = verifies;
     }
 
     fn find(&mut self, table: TableId, key: i64) -> Result<Option<StoredRow>, StorageError> {
@@ -531,7 +567,7 @@ impl RowReader for SqliteReader {
         // One transaction, so that the list of slices and the row match.
         self.connection.execute_batch("BEGIN").map_err(&failed)?;
         let found = self.find_in_transaction(table, key);
-        self.connection.execute_batch("COMMIT").map_err(&failed)?;
+        self.end()?;
         found
     }
 }
@@ -554,30 +590,43 @@ fn read_row(
         return Ok(None);
     };
     let mut bytes = Vec::new();
-    let damaged = || {
-        let what = format!("row {key} of table {table_name} has a wrong checksum");
-        StorageError::damaged(&path.display().to_string(), None, what)
-    };
-    encode(row, &schema.tables[usize::from(table)], key, &mut bytes).ok_or_else(damaged)?;
-    Ok(Some(bytes))
+    match encode(row, schema.tables[usize::from(table)].original_columns(), key, &mut bytes) {
+        Condition::Intact => Ok(Some(bytes)),
+        Condition::ValueLost | Condition::Damaged => Err(wrong_checksum(path, &table_name, key)),
+    }
 }
 
-/// Encodes the values of a row in the format of [`base::rows`]. Returns `None` if the checksum is wrong. A file of an earlier version may
-/// lack added columns.
-fn encode(row: &rusqlite::Row<'_>, table: &Table, key: i64, bytes: &mut Vec<u8>) -> Option<()> {
+fn wrong_checksum(path: &Path, table: &str, key: i64) -> StorageError {
+    StorageError::damaged(&path.display().to_string(), None, format!("row {key} of table {table} has a wrong checksum"))
+}
+
+/// What the checksum of a row says about it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Intact,
+    /// The row was written without a stored value, because that value was damaged. Its other values are intact.
+    ValueLost,
+    Damaged,
+}
+
+/// Encodes the values of a row in the format of [`base::rows`], and compares them with its checksum, which follows the
+/// `original` columns. A file of an earlier version may lack added columns.
+fn encode(row: &rusqlite::Row<'_>, original: usize, key: i64, bytes: &mut Vec<u8>) -> Condition {
     bytes.clear();
     let mut writer = RowWriter::new(bytes);
-    let original = table.original_columns();
-    for column in 0..original {
-        writer.value(value(row, column + 1).ok()?);
+    for place in (1..row.as_ref().column_count()).filter(|place| *place != original + 1) {
+        match value(row, place) {
+            Ok(value) if place <= original => writer.value(value),
+            Ok(value) => writer.added(value),
+            Err(_) => return Condition::Damaged,
+        }
     }
-    for place in original + 2..row.as_ref().column_count() {
-        writer.added(value(row, place).ok()?);
+    let computed = checksum(key, bytes);
+    match row.get_ref(original + 1) {
+        Ok(ValueRef::Integer(stored)) if stored == i64::from(computed) => Condition::Intact,
+        Ok(ValueRef::Integer(stored)) if stored == i64::from(!computed) => Condition::ValueLost,
+        _ => Condition::Damaged,
     }
-    let ValueRef::Integer(expected) = row.get_ref(original + 1).ok()? else {
-        return None;
-    };
-    (expected == i64::from(checksum(key, bytes))).then_some(())
 }
 
 /// Returns one value of a row.

@@ -130,6 +130,9 @@ impl Look for SqliteReader {
         let mut bytes = Vec::new();
         while let Some(row) = rows.next().map_err(&failed)? {
             let (key, order) = (row.get(0).map_err(&failed)?, row.get(1).map_err(&failed)?);
+            if self.verifies_scans {
+                read_row(&self.connection, &self.path, &self.schema, scan.table, scan.slice, key)?;
+            }
             bytes.clear();
             let mut writer = RowWriter::new(&mut bytes);
             for place in 2..scan.wanted.len() + 2 {

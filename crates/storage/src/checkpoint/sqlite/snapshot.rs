@@ -19,8 +19,9 @@ use rusqlite::ffi::{Error as Failure, SQLITE_BUSY};
 use crate::StorageError;
 use crate::checkpoint::snapshot::{Content, Target};
 use crate::checkpoint::sqlite::install::{self, Step};
-use crate::checkpoint::sqlite::{NEVER_POISONED, Rows, check_tables, error, open_read_only, read_meta};
-use crate::checkpoint::{Incoming, Outgoing, Snapshot, Snapshots, Staged};
+use crate::checkpoint::sqlite::verify::{verify, verify_file};
+use crate::checkpoint::sqlite::{NEVER_POISONED, Rows, check_tables, error, open_read_only, read_meta, scrub};
+use crate::checkpoint::{Incoming, Outgoing, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
 
 /// Snapshots of one checkpoint file.
 pub(super) struct SqliteSnapshots {
@@ -45,6 +46,8 @@ impl Snapshots for SqliteSnapshots {
             copy(&source, &file.0).map_err(&failed)?;
             meta
         };
+        // Verifying the copy covers the very bytes that are sent, and does not prolong the transaction.
+        verify(&open_read_only(&file.0)?, &self.path)?;
         let name = file.0.display().to_string();
         let bytes = File::open(&file.0).map_err(|cause| StorageError::failed("open", &name, cause))?;
         Outgoing::new(meta, name, Box::new(bytes), Box::new(file))
@@ -54,6 +57,11 @@ impl Snapshots for SqliteSnapshots {
         let path = Temporary::new(&self.path, "in");
         let file = path.make()?;
         Ok(Incoming::new(snapshot, Box::new(Arriving { file, path, schema: self.schema })))
+    }
+
+    fn scrub(&self, cursor: ScrubCursor) -> Result<Scrubbed, StorageError> {
+        let _not_replaced = self.replacing.lock().expect(NEVER_POISONED);
+        scrub::step(&self.path, &self.schema, cursor)
     }
 }
 
@@ -146,7 +154,10 @@ impl Target for Arriving {
         let name = path.0.display().to_string();
         file.sync_all().map_err(|cause| StorageError::failed("sync", &name, cause))?;
         drop(file);
-        read_staged(path, schema)
+        let staged = read_staged(path, schema)?;
+        // Senders of earlier releases do not verify their snapshots.
+        verify_file(Path::new(&name))?;
+        Ok(staged)
     }
 }
 

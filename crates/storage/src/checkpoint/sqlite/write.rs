@@ -4,7 +4,7 @@ use base::codec::Malformed;
 use base::rows::{Row, RowWriter, Schema, TableId, Value};
 use rusqlite::Statement;
 
-use super::{SqliteCheckpoint, checksum, error, name, read_row};
+use super::{Condition, SqliteCheckpoint, checksum, error, name, read_row};
 use crate::StorageError;
 
 /// Number of rows in a statement, if there are that many. SQLite keeps its positions in the table and the indexes between them.
@@ -35,8 +35,12 @@ impl SqliteCheckpoint {
             for rows in rows.chunks(count) {
                 for (offset, &(key, row)) in (0..).step_by(width).zip(rows) {
                     if !bind(&mut statement, offset, (key, row), columns).map_err(&failed)? {
-                        let resolved = self.resolve(key, row)?;
+                        let (resolved, condition) = self.resolve(key, row)?;
                         bind(&mut statement, offset, (key, Row(&resolved)), columns).map_err(&failed)?;
+                        if condition == Condition::ValueLost {
+                            let marked = i64::from(!checksum(key, &resolved));
+                            statement.raw_bind_parameter(offset + columns.0 + 2, marked).map_err(&failed)?;
+                        }
                     }
                 }
                 statement.raw_execute().map_err(&failed)?;
@@ -64,9 +68,9 @@ impl SqliteCheckpoint {
         Ok(())
     }
 
-    /// Returns the row with its stored values filled in.
-    fn resolve(&self, key: i64, row: Row<'_>) -> Result<Vec<u8>, StorageError> {
-        let mut resolved = Vec::new();
+    /// Returns the row with its stored values filled in. An empty text takes the place of a damaged one.
+    fn resolve(&self, key: i64, row: Row<'_>) -> Result<(Vec<u8>, Condition), StorageError> {
+        let (mut resolved, mut condition) = (Vec::new(), Condition::Intact);
         let mut values = row.reader();
         while !values.is_empty() {
             let value = values.value().expect("rows are written by RowWriter");
@@ -74,13 +78,27 @@ impl SqliteCheckpoint {
                 RowWriter::new(&mut resolved).value(value);
                 continue;
             };
-            let file = self.path.display().to_string();
-            let missing =
-                || StorageError::damaged(&file, None, format!("{} has no row {key}", name(&self.schema, table, 0)));
-            let stored = read_row(&self.connection, &self.path, &self.schema, table, 0, key)?.ok_or_else(missing)?;
-            RowWriter::new(&mut resolved).value(Row(&stored).reader().value().map_err(|Malformed| missing())?);
+            match self.append_stored(table, key, &mut resolved) {
+                Err(damage @ StorageError::Damaged { .. }) => {
+                    self.damage.set(Some(damage));
+                    RowWriter::new(&mut resolved).text("");
+                    condition = Condition::ValueLost;
+                }
+                appended => appended?,
+            }
         }
-        Ok(resolved)
+        Ok((resolved, condition))
+    }
+
+    /// Appends the first value of the row `key` of `table` to `row`.
+    fn append_stored(&self, table: TableId, key: i64, row: &mut Vec<u8>) -> Result<(), StorageError> {
+        let missing = || {
+            let what = format!("{} has no row {key}", name(&self.schema, table, 0));
+            StorageError::damaged(&self.path.display().to_string(), None, what)
+        };
+        let stored = read_row(&self.connection, &self.path, &self.schema, table, 0, key)?.ok_or_else(missing)?;
+        RowWriter::new(row).value(Row(&stored).reader().value().map_err(|Malformed| missing())?);
+        Ok(())
     }
 }
 

@@ -1,0 +1,246 @@
+//! Damaged checkpoints and backups with real servers, as docs/operate/failures.md describes them.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::backup::{TASKS, Three, ask, claim, complete, shown, stop, succeed};
+use crate::process::{Codeq, eventually, ready, request, run};
+
+/// Without the scrub, only the action under test can find the damage.
+const NO_SCRUB: [&str; 2] = ["--storage-scrub-interval", "0"];
+
+/// Enough queues to use both shards.
+const QUEUES: [&str; 4] = ["mail", "greet", "resize", "report"];
+
+/// The payload that [`damage`] changes.
+const VICTIM: &str = "first of its queue";
+
+/// Creates a task with the payload [`VICTIM`] and another one in each queue. Returns the ids of the former.
+fn fill(addr: &str) -> [String; 4] {
+    QUEUES.map(|queue| {
+        let [first, _] = [VICTIM, "second"].map(|payload| {
+            let created = ask(addr, TASKS, Some(&json!({"command": queue, "payload": payload}).to_string()));
+            created.json()["id"].as_str().unwrap_or_else(|| panic!("{created:?}")).to_owned()
+        });
+        first
+    })
+}
+
+/// Flips one bit wherever a file contains `text`.
+fn flip(file: &Path, text: &str) {
+    let mut bytes = std::fs::read(file).expect("it can be read");
+    let places: Vec<usize> = (0..bytes.len()).filter(|place| bytes[*place..].starts_with(text.as_bytes())).collect();
+    assert!(!places.is_empty(), "{} does not contain {text}", file.display());
+    places.into_iter().for_each(|place| bytes[place] ^= 1);
+    std::fs::write(file, bytes).expect("it can be written");
+}
+
+/// Damages the payload [`VICTIM`] in both checkpoints of a stopped node.
+fn damage(data: &Path) {
+    for shard in ["0", "1"] {
+        // The copy includes the pages in SQLite's log.
+        let (file, copy) = (data.join(format!("shard-{shard}.sqlite")), data.with_extension("copy"));
+        succeed(&["debug", "db", "copy", &shown(&copy), "--shard", shard, "--data-dir", &shown(data)]);
+        flip(&copy, VICTIM);
+        std::fs::rename(copy, &file).expect("it can be renamed");
+        ["sqlite-wal", "sqlite-shm"].iter().for_each(|suffix| drop(std::fs::remove_file(file.with_extension(suffix))));
+    }
+}
+
+/// Starts three nodes, fills them, and restarts those at `places` with damaged checkpoints and these flags.
+fn with_damage(three: &Three, places: &[usize], flags: &[&str]) -> (Vec<Codeq>, [String; 4]) {
+    let mut nodes = three.start_all();
+    let victims = fill(&three.addr(0));
+    succeed(&["snapshot", "trigger", "--endpoints", &three.addr(0)]);
+    for &place in places {
+        stop(nodes.remove(place));
+        damage(&three.data(place));
+        nodes.insert(place, three.start(place, flags));
+    }
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    (nodes, victims)
+}
+
+fn lead(three: &Three, place: usize) {
+    let args = ["leader", "transfer", &format!("node-{place}"), "--endpoints", &three.addr(0)];
+    eventually("the node leads", || (run(&args, &[]).status == Some(0)).then_some(()));
+}
+
+fn is_intact(data: &Path) -> bool {
+    run(&["debug", "db", "check", "--data-dir", &shown(data)], &[]).status == Some(0)
+}
+
+fn has_alarm(addr: &str) -> bool {
+    ask(addr, "/cluster/alarms", None).body.contains("data-damaged")
+}
+
+fn task(addr: &str, id: &str) -> Value {
+    ask(addr, &format!("{TASKS}/{id}"), None).json()
+}
+
+fn claim_once(addr: &str) -> Value {
+    ask(addr, &format!("{TASKS}/claim"), Some(r#"{"commands":["mail"],"leaseSeconds":600}"#)).json()
+}
+
+/// Goal: a follower finds its damage without any request, rebuilds itself as the same member, and keeps the damaged
+/// files. Its backups and its tasks are then intact.
+#[test]
+fn a_damaged_follower_rebuilds_itself() {
+    let three = Three::new();
+    let (mut nodes, _) = with_damage(&three, &[1], &[]);
+    let (addr, data) = (three.addr(1), three.data(1));
+    let identity = std::fs::read(data.join("identity")).expect("it can be read");
+    let said = nodes[1].wait_for("storage.damaged");
+    assert!(said.contains(".sqlite is damaged") && said.contains("of table payloads has a wrong checksum"), "{said}");
+    (0..2).for_each(|_| drop(nodes[1].wait_for("storage.rebuilt")));
+    eventually("the alarm ends", || (!has_alarm(&addr)).then_some(()));
+    assert!(is_intact(&data));
+    assert_eq!(std::fs::read(data.join("identity")).expect("it can be read"), identity);
+    let kept = std::fs::read(data.join("damaged-shard-0.sqlite")).expect("the damaged file is kept");
+    assert!(kept.windows(VICTIM.len()).any(|window| window == b"girst of its queue"));
+    assert!(ask(&addr, "/metrics", None).body.contains("codeq_rebuilds_total 2"));
+    lead(&three, 1);
+    succeed(&["snapshot", "save", &shown(&three.folder.path().join("backup.tar")), "--endpoints", &addr]);
+    QUEUES.iter().for_each(|queue| assert_eq!(claim(&addr, queue)["payload"], VICTIM));
+    nodes.into_iter().for_each(stop);
+}
+
+/// Goal: a member that is needed for the quorum continues to store entries, is not ready, and makes no backup. It
+/// rebuilds itself once the third member is back.
+#[test]
+fn a_rebuild_waits_until_the_member_can_be_spared() {
+    let three = Three::new();
+    let (mut nodes, _) = with_damage(&three, &[1], &NO_SCRUB);
+    lead(&three, 1);
+    stop(nodes.remove(2));
+    let (addr, file) = (three.addr(1), three.folder.path().join("backup.tar"));
+    let refused = run(&["snapshot", "save", &shown(&file), "--endpoints", &addr], &[]);
+    assert!(refused.status != Some(0) && refused.output.contains("is damaged") && !file.exists(), "{refused:?}");
+    let leader = || ask(&addr, "/cluster/leader", None).json()["name"].clone();
+    eventually("the intact member leads", || (leader() == "node-0").then_some(()));
+    let readiness = ask(&addr, "/readyz?verbose", None);
+    assert!(readiness.status == 503 && readiness.body.contains("is damaged"), "{readiness:?}");
+    let body = r#"{"command":"mail","payload":3}"#;
+    eventually("writes continue", || {
+        (request(&three.addr(0), TASKS, None, Some(body)).ok()?.status == 202).then_some(())
+    });
+    assert!(has_alarm(&addr));
+    nodes.push(three.start(2, &[]));
+    nodes[1].wait_for("storage.rebuilt");
+    nodes.into_iter().for_each(stop);
+}
+
+/// Goal: a damaged leader does not pass its damage to a member that starts with an empty directory.
+#[test]
+fn a_new_member_receives_no_damage() {
+    let three = Three::new();
+    let (mut nodes, victims) = with_damage(&three, &[1], &NO_SCRUB);
+    lead(&three, 1);
+    stop(nodes.remove(2));
+    std::fs::remove_dir_all(three.data(2)).expect("it can be removed");
+    nodes.push(three.start(2, &["--initial-cluster", &three.list()]));
+    nodes[1].wait_for("storage.rebuilt");
+    ready(&three.addr(2));
+    assert!(is_intact(&three.data(2)));
+    victims.iter().for_each(|id| assert_eq!(task(&three.addr(2), id)["payload"], VICTIM));
+    nodes.into_iter().for_each(stop);
+}
+
+/// Goal: if the same task is damaged on all members, claims stop none of them and get the tasks behind it. A recovery
+/// drops only the damaged rows, and names their tasks.
+#[test]
+fn damage_on_all_members_leaves_the_other_tasks_available() {
+    let three = Three::new();
+    let (nodes, victims) = with_damage(&three, &[0, 1, 2], &NO_SCRUB);
+    let addr = three.addr(0);
+    for place in 0..3 {
+        eventually("the damage is found", || {
+            (task(&three.addr(place), &victims[0])["code"] == "data_damaged").then_some(())
+        });
+    }
+    let refused =
+        eventually("a claim meets the damage", || Some(claim_once(&addr)).filter(|it| it["code"] == "data_damaged"));
+    assert!(refused["detail"].as_str().is_some_and(|detail| detail.contains(&victims[0])), "{refused}");
+    let second = claim(&addr, "mail");
+    assert_eq!(second["payload"], "second");
+    assert_eq!(complete(&addr, &second).status, 200);
+    (0..3).for_each(|place| ready(&three.addr(place)));
+    // One of the damaged tasks ends, and the others stay live.
+    ask(&addr, &format!("{TASKS}/{}/cancel", victims[1]), Some("{}"));
+    succeed(&["snapshot", "trigger", "--endpoints", &addr]);
+    nodes.into_iter().for_each(stop);
+
+    let data = shown(&three.data(0));
+    let refused = run(&["recover", "apply", &data], &[]);
+    assert!(refused.status == Some(1) && refused.output.contains("--drop-damaged"), "{refused:?}");
+    let recovered = succeed(&["recover", "apply", &data, "--drop-damaged"]);
+    assert!(recovered.contains(&format!("task {} has lost its payload and is cancelled", victims[0])), "{recovered}");
+    assert!(recovered.contains(&format!("task {} is lost", victims[1])), "{recovered}");
+    let (server, addr) = Codeq::serve(&data, &["--shards", "2"]);
+    assert_eq!(task(&addr, &victims[0])["error"], "the payload was damaged");
+    assert_eq!(task(&addr, &victims[1])["code"], "task_not_found");
+    QUEUES[1..].iter().for_each(|queue| assert_eq!(claim(&addr, queue)["payload"], "second"));
+    succeed(&["snapshot", "save", &shown(&three.folder.path().join("backup.tar")), "--endpoints", &addr]);
+    stop(server);
+}
+
+/// Goal: a server does not start with a damaged row of a live task, and starts without that task after a recovery.
+#[test]
+fn a_damaged_live_task_is_dropped_by_a_recovery() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let (data, flags) = (folder.path().join("data"), ["--shards", "2"]);
+    let (server, addr) = Codeq::serve(&shown(&data), &flags);
+    for queue in QUEUES {
+        for key in [VICTIM, "second"] {
+            let body = json!({"command": queue, "payload": 1, "idempotencyKey": key});
+            assert_eq!(ask(&addr, TASKS, Some(&body.to_string())).status, 202);
+        }
+    }
+    stop(server);
+    damage(&data);
+    let start = ["serve", "--data-dir", &shown(&data), "--http-addr", "127.0.0.1:0", "--shards", "2"];
+    assert_eq!(run(&start, &[]).status, Some(8));
+    let recovered = succeed(&["recover", "apply", &shown(&data), "--drop-damaged"]);
+    assert_eq!(recovered.matches("is lost").count(), QUEUES.len(), "{recovered}");
+    let (server, addr) = Codeq::serve(&shown(&data), &flags);
+    let depth = |queue| ask(&addr, &format!("/v1/codeq/admin/queues/{queue}"), None).json()["ready"].clone();
+    assert_eq!(QUEUES.map(depth), [1, 1, 1, 1]);
+    stop(server);
+}
+
+/// Goal: a backup that an earlier release made of damaged rows fails verification and is not restored. Method: the
+/// backups of the released formats, with changed payloads and new, valid checksums.
+#[test]
+fn a_backup_of_damaged_rows_is_refused() {
+    for format in [1, 2] {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let path = |name: &str| folder.path().join(name);
+        let tool = |args: &[&str]| {
+            let output = Command::new(args[0]).args(&args[1..]).current_dir(folder.path()).output().expect("it runs");
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stdout).expect("it is text")
+        };
+        tool(&["tar", "xzf", &format!("{}/testdata/format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"))]);
+        tool(&["tar", "xf", "backup.tar"]);
+        let sum = || tool(&["sha256sum", "shard-0.sqlite"])[..64].to_owned();
+        let before = sum();
+        flip(&path("shard-0.sqlite"), "{\"");
+        let manifest = std::fs::read_to_string(path("manifest.json")).expect("it can be read");
+        std::fs::write(path("manifest.json"), manifest.replace(&before, &sum())).expect("it can be written");
+        let parts = ["manifest.json", "shard-0.sqlite", "shard-1.sqlite"];
+        std::fs::write(path("SHA256SUMS"), tool(&[&["sha256sum"][..], &parts].concat())).expect("it can be written");
+        tool(&[&["tar", "cf", "damaged.tar"][..], &parts, &["SHA256SUMS"]].concat());
+
+        let file = shown(&path("damaged.tar"));
+        let verdict = run(&["snapshot", "verify", &file], &[]);
+        assert!(verdict.status == Some(6) && verdict.output.contains("has a wrong checksum"), "{verdict:?}");
+        let refused = run(&["snapshot", "restore", &file, "--data-dir", &shown(&path("new"))], &[]);
+        assert!(refused.status == Some(1) && refused.output.contains("shard-0.sqlite is damaged"), "{refused:?}");
+        let (server, addr) = Codeq::serve(&shown(&path("running")), &["--shards", "2"]);
+        let refused = run(&["snapshot", "restore", &file, "--yes", "--endpoints", &addr], &[]);
+        assert!(refused.status == Some(1) && refused.output.contains("has a wrong checksum"), "{refused:?}");
+        stop(server);
+    }
+}

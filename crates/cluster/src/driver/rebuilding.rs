@@ -1,0 +1,176 @@
+//! What the loop does about damaged checkpoints: it reports them, keeps damaged members from leading, and replaces the
+//! checkpoints with snapshots from an intact leader.
+//!
+//! The member keeps its identity, its votes and its log until the snapshot is installed, and consensus accepts only a
+//! snapshot that covers the whole log. So the member forgets nothing that it has acknowledged. While it waits for the
+//! snapshot, it stores no new entries; so it waits only while the other members can commit without it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use base::machine::StateMachine;
+use base::{Millis, Mono, ShardId};
+use replica::leadership::RECORDS;
+use replica::{Configuration, Now};
+use storage::disk::Disk;
+
+use crate::alarms::AlarmKind;
+use crate::damage::Finding;
+use crate::driver::Driver;
+use crate::events::{Draft, Level};
+use crate::peer::reporting::report_to_all;
+
+/// A member waits this long for a snapshot, plus the time for its checkpoints at [`BYTES_PER_MS_MIN`].
+const ATTEMPT_MIN: Millis = Millis(60_000);
+const BYTES_PER_MS_MIN: u64 = 4 << 10;
+
+/// Time between two attempts, in which the member catches up with the log.
+const ATTEMPT_PAUSE: Millis = Millis(10_000);
+
+/// The damage that the loop has reported, by shard.
+#[derive(Default)]
+pub(super) struct Rebuilds(BTreeMap<ShardId, Attempts>);
+
+/// The attempts to get a snapshot. The leader may be unable to send one, and this member to store it.
+#[derive(Default)]
+struct Attempts {
+    /// Start of the current attempt.
+    since: Option<Mono>,
+    failed: u32,
+}
+
+impl Attempts {
+    /// Returns whether an attempt runs now. The first one lasts for `limit`, each later one twice as long as the last.
+    fn is_on(&mut self, now: Mono, limit: Millis) -> bool {
+        let since = *self.since.get_or_insert(now);
+        if now >= since && now - since >= Millis(limit.0 << self.failed.min(10)) {
+            (self.since, self.failed) = (Some(now + ATTEMPT_PAUSE), self.failed + 1);
+        }
+        self.since <= Some(now)
+    }
+}
+
+/// The other members that are present and have disk space, according to their health reports.
+#[derive(Default)]
+struct Others {
+    intact: BTreeSet<u64>,
+    damaged: BTreeSet<u64>,
+}
+
+impl Others {
+    /// Whether the member `me` can wait for a snapshot from `leader`.
+    fn can_spare(&self, me: u64, leader: u64, configuration: &Configuration) -> bool {
+        // Damaged members with lower ids go first, so they may be waiting too.
+        let stores = |id: u64| self.intact.contains(&id) || (self.damaged.contains(&id) && id > me);
+        // Of two voters, neither can ever be spared. Their writes wait for the snapshot.
+        let are_all_there = configuration.voters.iter().all(|id| *id == me || stores(*id));
+        self.intact.contains(&leader) && (configuration.is_majority(stores) || are_all_there)
+    }
+}
+
+impl<S: StateMachine, D: Disk> Driver<S, D> {
+    /// Acts on the damage of this node and of the other members. Returns whether this node must leave the leadership
+    /// to an intact voter.
+    pub(super) fn follow_damage(&mut self, now: Now) -> bool {
+        let (found, reports) = (self.state.damage.all(), self.state.reports());
+        let damaged = reports.iter().filter(|(_, (_, report))| report.has(AlarmKind::Damaged));
+        let damaged: BTreeSet<u64> = damaged.map(|(id, _)| *id).collect();
+        self.node.leadership.avoid(damaged.clone());
+        if found.is_empty() && self.rebuilds.0.is_empty() {
+            return false;
+        }
+        let mut others = Others::default();
+        for (id, (_, report)) in reports {
+            if self.state.is_present(id) && !report.has(AlarmKind::SpaceCritical) {
+                let set = if damaged.contains(&id) { &mut others.damaged } else { &mut others.intact };
+                set.insert(id);
+            }
+        }
+        let voters = &self.node.runner.replica.members(RECORDS).configuration.voters;
+        let has_successor = voters.iter().any(|id| others.intact.contains(id));
+        // At the start, the other members have not connected yet.
+        let has_source = voters.iter().any(|id| *id != self.state.me && !damaged.contains(id));
+        self.report_damage(now, &found, has_source);
+        self.request_snapshots(now, &others);
+        has_successor && !found.is_empty()
+    }
+
+    fn report_damage(&mut self, now: Now, found: &BTreeMap<ShardId, Finding>, has_source: bool) {
+        let advice = match has_source {
+            true => "this member replaces it with a snapshot while the other voters are running; check the disk",
+            false => "no intact member can replace it; see \"Data is damaged\" in docs/operate/failures.md",
+        };
+        let text = |Finding { file, what, .. }: &Finding| format!("{file} is damaged ({what}), and {advice}");
+        let has_changed = !found.keys().eq(self.rebuilds.0.keys());
+        self.rebuilds.0.retain(|shard, _| found.contains_key(shard));
+        for (shard, finding) in found {
+            self.rebuilds.0.entry(*shard).or_insert_with(|| {
+                self.state.counters.damage_found.fetch_add(1, Ordering::Relaxed);
+                let damaged = Draft::new(Level::Error, "storage.damaged", text(finding));
+                self.state.events.tell(damaged.with("shard", u64::from(shard.0)));
+                Attempts::default()
+            });
+        }
+        self.state.alarms.set(AlarmKind::Damaged, found.values().next().map(text), now.mono, &self.state.events);
+        if has_changed {
+            // Other damaged members must know before they count on this one.
+            report_to_all(&self.state);
+        }
+    }
+
+    fn request_snapshots(&mut self, now: Now, others: &Others) {
+        let bytes = self.state.measured.lock().checkpoint_bytes.unwrap_or_default();
+        let limit = Millis(ATTEMPT_MIN.0 + bytes / BYTES_PER_MS_MIN);
+        let replica = &mut self.node.runner.replica;
+        for shard in replica.shards() {
+            let can = others.can_spare(self.state.me, replica.leader(shard), &replica.members(shard).configuration);
+            let is_wanted = self.rebuilds.0.get_mut(&shard).is_some_and(|attempts| {
+                if !can {
+                    attempts.since = None;
+                }
+                can && attempts.is_on(now.mono, limit)
+            });
+            replica.want_snapshot(shard, is_wanted);
+        }
+    }
+
+    /// Ends the damage of a shard whose checkpoint a snapshot or a backup has replaced.
+    pub(super) fn on_replaced(&mut self, shard: ShardId) {
+        if self.state.damage.clear(shard, Instant::now()) {
+            self.state.counters.rebuilds.fetch_add(1, Ordering::Relaxed);
+            let text = format!("replaced the damaged checkpoint of shard {shard} with a verified one; check the disk");
+            self.state.events.tell(Draft::new(Level::Warn, "storage.rebuilt", text).with("shard", u64::from(shard.0)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: a member waits for a snapshot only from an intact leader, and only while the others commit without it.
+    /// Method: member 1 leads.
+    #[test]
+    fn a_rebuild_leaves_a_quorum() {
+        let can = |me: u64, voters: u64, intact: &[u64], damaged: &[u64]| {
+            let configuration = Configuration { voters: (1..=voters).collect(), ..Configuration::default() };
+            let others =
+                Others { intact: intact.iter().copied().collect(), damaged: damaged.iter().copied().collect() };
+            others.can_spare(me, 1, &configuration)
+        };
+        assert!(can(2, 3, &[1, 3], &[]));
+        assert!(!can(2, 3, &[1], &[]), "the third voter is down");
+        assert!(!can(2, 3, &[3], &[1]), "the leader is damaged");
+        assert!(can(2, 3, &[1], &[3]) && !can(3, 3, &[1], &[2]), "two damaged members take turns");
+        assert!(can(2, 2, &[1], &[]), "two voters have no other way");
+    }
+
+    /// Goal: a member whose snapshot does not arrive stores entries again for a while, and then waits twice as long.
+    #[test]
+    fn attempts_are_limited() {
+        let mut attempts = Attempts::default();
+        let is_on = |second: u64| attempts.is_on(Mono(second * 1_000), ATTEMPT_MIN);
+        assert_eq!([0, 59, 60, 69, 70, 189, 190].map(is_on), [true, true, false, false, true, true, false]);
+    }
+}

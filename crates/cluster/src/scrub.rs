@@ -1,0 +1,131 @@
+//! The scrub: a thread that verifies all rows of the checkpoints in the background, so that it finds damage before a
+//! client does.
+//!
+//! The log needs no scrub. A running node sends entries from memory, and reads its log only at the start, where it
+//! verifies every record.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use base::machine::StateMachine;
+use base::{Millis, ShardId};
+use storage::checkpoint::{ScrubCursor, Snapshots};
+
+use crate::events::{Draft, Level};
+use crate::state::State;
+
+/// Most bytes of rows that the scrub verifies in a second.
+const BYTES_PER_SECOND_MAX: f64 = (8 << 20) as f64;
+
+/// The scrub works for at most 1/`TIME_SHARE` of the time.
+const TIME_SHARE: u32 = 20;
+
+/// Interval at which a damaged checkpoint is verified again. Its damaged rows may have been deleted or rewritten.
+const RECHECK: Duration = Duration::from_secs(60);
+
+/// The thread. Dropping this value ends it.
+pub(crate) struct Scrub(Option<(Sender<()>, JoinHandle<()>)>);
+
+impl Scrub {
+    /// Starts the thread, unless `interval` is 0. The first pass begins at once, and one more after each `interval`.
+    pub(crate) fn start<S: StateMachine>(state: Arc<State<S>>, interval: Millis) -> std::io::Result<Scrub> {
+        if interval == Millis(0) {
+            return Ok(Scrub(None));
+        }
+        let (stop, stopped) = channel();
+        let scrubber = Scrubber { state, stopped };
+        let thread = std::thread::Builder::new().name("codeq-scrub".into());
+        let thread = thread.spawn(move || while scrubber.run_interval(interval.to_std()).is_continue() {})?;
+        Ok(Scrub(Some((stop, thread))))
+    }
+}
+
+impl Drop for Scrub {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            // A panic has been logged where it happened.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// The state of the thread. Its methods return `Break` when the node stops.
+struct Scrubber<S: StateMachine> {
+    state: Arc<State<S>>,
+    stopped: Receiver<()>,
+}
+
+impl<S: StateMachine> Scrubber<S> {
+    /// Makes one pass over all checkpoints. For the rest of the interval, verifies only the damaged ones.
+    fn run_interval(&self, interval: Duration) -> ControlFlow<()> {
+        let (begun, checkpoints) = (Instant::now(), self.state.copies.snapshots());
+        for (shard, checkpoint) in checkpoints.iter() {
+            self.verify(*shard, &**checkpoint)?;
+        }
+        self.state.counters.scrub_passes.fetch_add(1, Ordering::Relaxed);
+        let passed = Draft::new(Level::Debug, "storage.scrubbed", "the scrub has read all checkpoints");
+        self.state.events.tell(passed.with("durationMs", begun.elapsed().as_millis() as u64).unkept());
+        while interval.saturating_sub(begun.elapsed()) > RECHECK {
+            self.pause(RECHECK)?;
+            for (shard, checkpoint) in checkpoints.iter().filter(|(shard, _)| self.state.damage.has(**shard)) {
+                self.verify(*shard, &**checkpoint)?;
+            }
+        }
+        self.pause(interval.saturating_sub(begun.elapsed()))
+    }
+
+    /// Verifies one checkpoint up to its first damage, and notes the result.
+    fn verify(&self, shard: ShardId, checkpoint: &dyn Snapshots) -> ControlFlow<()> {
+        let (begun, mut next) = (Instant::now(), Some(ScrubCursor::default()));
+        while let Some(cursor) = next {
+            let step_begun = Instant::now();
+            let step = checkpoint.scrub(cursor);
+            let bytes = step.as_ref().map_or(0, |step| step.bytes);
+            self.state.counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
+            // No client waits for these reads, so their failure does not stop the node.
+            if let Err(error) = &step
+                && !self.state.damage.note(error)
+            {
+                let failed = Draft::new(Level::Warn, "storage.scrub_failed", format!("the scrub failed: {error}"));
+                self.state.events.tell(failed.repeats(shard.to_string()));
+            }
+            self.pause(pause_after(bytes, step_begun.elapsed()))?;
+            let Ok(step) = step else { return ControlFlow::Continue(()) };
+            next = step.next;
+        }
+        self.state.damage.clear(shard, begun);
+        ControlFlow::Continue(())
+    }
+
+    fn pause(&self, time: Duration) -> ControlFlow<()> {
+        match self.stopped.recv_timeout(time) {
+            Err(RecvTimeoutError::Timeout) => ControlFlow::Continue(()),
+            Ok(()) | Err(RecvTimeoutError::Disconnected) => ControlFlow::Break(()),
+        }
+    }
+}
+
+/// Longest pause between two steps. A step that has waited for the copy of a backup did not use that time.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The pause that keeps the scrub within its limits, after a step that verified `bytes` in the time `took`.
+fn pause_after(bytes: u64, took: Duration) -> Duration {
+    Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MAX).max(took * (TIME_SHARE - 1)).min(PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: a fast disk is read at the limited rate, and a slow one for the limited share of the time.
+    #[test]
+    fn the_stricter_limit_decides_the_pause() {
+        let pause = |took_ms| pause_after(1 << 20, Duration::from_millis(took_ms)).as_millis();
+        assert_eq!([1, 100, 60_000].map(pause), [125, 1_900, 30_000]);
+    }
+}

@@ -1,0 +1,72 @@
+//! What becomes of the tasks whose damaged rows a recovery has dropped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::rows::{RowSource, TableId, Unreadable};
+use base::{Incarnation, ShardId};
+use cluster::salvage::{DroppedRow, Mended};
+use queue::checkpoint::{LIVE, PAYLOADS};
+use queue::{Op, TaskId, TaskKey, codec, schema};
+
+/// Cancels live tasks that have lost their payloads, and removes what remains of live tasks that are lost.
+///
+/// # Errors
+/// A dropped row does not belong to a single task.
+pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSource) -> Result<Mended, Unreadable> {
+    let mut epochs = BTreeMap::new();
+    rows.for_each(table_id("epochs"), &mut |_, first, row| {
+        epochs.insert(first as u64, Incarnation(row.reader().number()?));
+        Ok(())
+    })?;
+    let mut mended = Mended::default();
+    for &DroppedRow { table, key } in dropped {
+        let loss = match schema().tables[usize::from(table)].name {
+            "live" | "completed" | "failed" | "dead" => "is lost",
+            "payloads" => "has lost its payload and is cancelled",
+            "artifacts" => "has lost its artifacts",
+            "idempotency" => "has lost its idempotency key",
+            name => return Err(Unreadable(format!("row {key} of table {name} has a wrong checksum and is required"))),
+        };
+        let incarnation = epochs.range(..=key as u64).next_back().map(|(_, incarnation)| *incarnation);
+        let id = TaskId::new(incarnation.unwrap_or_default(), shard, TaskKey(key as u64));
+        mended.losses.push(format!("task {id} {loss}"));
+        if table == LIVE {
+            mended.changes.delete(PAYLOADS, 0, key);
+        }
+    }
+    let without_payload: BTreeSet<i64> =
+        dropped.iter().filter(|row| row.table == PAYLOADS).map(|row| row.key).collect();
+    let mut live_tasks = 0;
+    rows.for_each(LIVE, &mut |_, key, row| {
+        live_tasks += 1;
+        if without_payload.contains(&key) {
+            mended.changes.put(PAYLOADS, 0, key, |row| row.text("null"));
+            let (tenant, task) = (row.reader().text()?, TaskKey(key as u64));
+            let mut operation = Vec::new();
+            codec::encode(&Op::Cancel { tenant, task, reason: "the payload was damaged", force: true }, &mut operation);
+            mended.operations.push(operation);
+        }
+        Ok(())
+    })?;
+    set_live_tasks(live_tasks, rows, &mut mended)?;
+    Ok(mended)
+}
+
+/// Corrects the number of live tasks in the row of the shard.
+fn set_live_tasks(live_tasks: u64, rows: &mut dyn RowSource, mended: &mut Mended) -> Result<(), Unreadable> {
+    let table = table_id("shard");
+    let column = schema().tables[usize::from(table)].column("live_tasks");
+    rows.for_each(table, &mut |_, key, row| {
+        let (mut reader, mut values) = (row.reader(), Vec::new());
+        while !reader.is_empty() {
+            values.push(reader.value()?);
+        }
+        values[column] = base::rows::Value::Int(live_tasks as i64);
+        mended.changes.put(table, 0, key, |row| values.iter().for_each(|value| row.value(*value)));
+        Ok(())
+    })
+}
+
+fn table_id(name: &str) -> TableId {
+    schema().tables.iter().position(|table| table.name == name).expect("the schema has that table") as TableId
+}

@@ -1,0 +1,44 @@
+//! Removes the damaged rows from a copy of a checkpoint, when no intact copy exists.
+
+use std::path::Path;
+
+use base::rows::{Schema, TableId};
+use rusqlite::Connection;
+
+use crate::StorageError;
+use crate::checkpoint::sqlite::verify::{damaged_keys, verify};
+use crate::checkpoint::sqlite::{check_tables, error, index_name, name};
+
+/// A row that [`drop_damaged_rows`] has removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DroppedRow {
+    /// The row's table.
+    pub table: TableId,
+    /// The row's key.
+    pub key: i64,
+}
+
+/// Removes the damaged rows and all indexes from the closed file at `path`, and returns these rows. The next
+/// [`super::SqliteCheckpoint::open`] builds new indexes.
+///
+/// # Errors
+/// [`StorageError::Damaged`] if the pages of the file are damaged, not only the values in them; or the disk failed.
+pub fn drop_damaged_rows(path: &Path, schema: Schema) -> Result<Vec<DroppedRow>, StorageError> {
+    let failed = error(path, "write");
+    let connection = Connection::open(path).map_err(&failed)?;
+    let mut dropped = Vec::new();
+    for (table, slice) in check_tables(&connection, path, &schema)?.tables {
+        let table_name = name(&schema, table, slice);
+        // SQLite refuses to delete a row whose values differ from those in an index.
+        for index in schema.tables[usize::from(table)].indexes {
+            let sql = format!("DROP INDEX IF EXISTS {}", index_name(&table_name, index));
+            connection.execute_batch(&sql).map_err(&failed)?;
+        }
+        for key in damaged_keys(&connection, &table_name, usize::MAX).map_err(&failed)? {
+            connection.execute(&format!("DELETE FROM {table_name} WHERE key = ?"), [key]).map_err(&failed)?;
+            dropped.push(DroppedRow { table, key });
+        }
+    }
+    verify(&connection, path)?;
+    Ok(dropped)
+}

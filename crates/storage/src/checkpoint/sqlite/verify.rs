@@ -1,0 +1,99 @@
+//! Verifies a whole checkpoint file: its pages, its indexes, and the checksum of every row.
+//!
+//! The definition of a table shows where its checksum is. So verification needs no schema, and works for the files of
+//! every release.
+
+use std::path::Path;
+
+use rusqlite::{Connection, Error, ErrorCode, OptionalExtension};
+
+use crate::StorageError;
+use crate::checkpoint::sqlite::{Condition, encode, error, open_read_only, read_meta, wrong_checksum};
+
+/// Verifies the checkpoint file at `path`. The time depends on the file's size.
+///
+/// # Errors
+/// [`StorageError::Damaged`] with the first damage, or the file cannot be read.
+pub fn verify_file(path: &Path) -> Result<(), StorageError> {
+    let connection = open_read_only(path)?;
+    connection.execute_batch("BEGIN").map_err(error(path, "read"))?;
+    verify(&connection, path)
+}
+
+/// Verifies the version of a file that the transaction of `connection` sees. Errors name `path`.
+pub(super) fn verify(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    verify_all(connection, path).map_err(|error| match error {
+        StorageError::Failed { file, cause, .. } if is_rejected_statement(&cause) => {
+            StorageError::damaged(&file, None, cause.to_string())
+        }
+        other => other,
+    })
+}
+
+/// Whether SQLite has rejected a statement. The statements here are valid for every checkpoint, so the file's header or
+/// its definitions have changed.
+fn is_rejected_statement(cause: &std::io::Error) -> bool {
+    match cause.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(Error::SqliteFailure(error, _) | Error::SqlInputError { error, .. }) => error.code == ErrorCode::Unknown,
+        _ => false,
+    }
+}
+
+fn verify_all(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    let failed = error(path, "read");
+    let damaged = |what: &str| StorageError::damaged(&path.display().to_string(), None, what);
+    let verdict: String = connection.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0)).map_err(&failed)?;
+    if verdict != "ok" {
+        return Err(damaged(&verdict.replace('\n', " ")));
+    }
+    verify_catalog(connection, path)?;
+    if !connection.table_exists(None, "checkpoint").map_err(&failed)? || read_meta(connection, path)?.is_none() {
+        return Err(damaged("the file holds no checkpoint"));
+    }
+    for table in tables_of_rows(connection).map_err(&failed)? {
+        if let Some(key) = damaged_keys(connection, &table, 1).map_err(&failed)?.first() {
+            return Err(wrong_checksum(path, &table, *key));
+        }
+    }
+    Ok(())
+}
+
+/// Verifies that SQLite's catalog lists each table of rows as its definition says. SQLite tolerates some differences,
+/// with which a whole slice would go unnoticed.
+pub(super) fn verify_catalog(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    let sql = "SELECT rootpage FROM sqlite_master WHERE sql GLOB 'CREATE TABLE [a-z]* (key INTEGER PRIMARY KEY, *'
+               AND NOT (type IS 'table' AND typeof(name) = 'text' AND instr(sql, 'CREATE TABLE ' || name || ' (') = 1)";
+    match connection.query_row(sql, [], |row| row.get::<_, i64>(0)).optional().map_err(error(path, "read"))? {
+        None => Ok(()),
+        Some(page) => {
+            let what = format!("the catalog has a wrong name or type for the table at page {page}");
+            Err(StorageError::damaged(&path.display().to_string(), None, what))
+        }
+    }
+}
+
+/// Returns the names of the tables that hold rows of a state machine.
+fn tables_of_rows(connection: &Connection) -> rusqlite::Result<Vec<String>> {
+    let mut statement = connection.prepare(
+        "SELECT name FROM sqlite_master AS m WHERE type = 'table' AND name != 'checkpoint'
+         AND EXISTS (SELECT 1 FROM pragma_table_info(m.name) WHERE name = 'checksum' AND cid > 0)",
+    )?;
+    statement.query_map([], |row| row.get(0))?.collect()
+}
+
+/// Returns the keys of the first `max` rows of `table` that are not intact.
+pub(super) fn damaged_keys(connection: &Connection, table: &str, max: usize) -> rusqlite::Result<Vec<i64>> {
+    let mut statement = connection.prepare(&format!("SELECT * FROM \"{}\"", table.replace('"', "\"\"")))?;
+    let original_columns = statement.column_index("checksum")? - 1;
+    let mut rows = statement.query([])?;
+    let (mut keys, mut bytes) = (Vec::new(), Vec::new());
+    while keys.len() < max
+        && let Some(row) = rows.next()?
+    {
+        let key = row.get(0)?;
+        if encode(row, original_columns, key, &mut bytes) != Condition::Intact {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
