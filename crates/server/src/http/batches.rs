@@ -24,7 +24,7 @@ use crate::batches::changes::{Change, not_found};
 use crate::batches::{find, summary_of};
 use crate::http::answer::Answer;
 use crate::http::call::{Call, Consistency, Outcome};
-use crate::http::create::{MapField, batch_too_large, header_key, read_create};
+use crate::http::create::{MapField, OwnValues, batch_too_large, header_key, read_create};
 use crate::http::cursor::{ListOf, invalid_cursor};
 use crate::http::edge::Edge;
 use crate::http::error::{Words, invalid_body, rejected, unavailable};
@@ -77,7 +77,7 @@ impl<'a> Given<'a> {
             return bad("dependsOn", Code::InvalidDependency, "a callback task has no name and no dependsOn".into());
         }
         let task = read_create(&self.task, None, None, call, &edge.shared.settings.limits, edge.now())?;
-        let task = edge.with_trace(task, trace)?;
+        let task = edge.with_trace(edge.fit_task(task, &call.warnings), trace)?;
         edge.check_target(task.webhook)?;
         let shard = shard_of(task.tenant, task.command, edge.node.identity().shards);
         Ok(NewPart { name, depends_on, when: self.when, shard, task })
@@ -144,7 +144,7 @@ impl Edge {
         self.check_running()?;
         self.check_room()?;
         let change = self.change_of(tenant, id);
-        if let Err(refusal) = self.check_queues(&tasks, given).await
+        if let Err(refusal) = self.check_queues(call, &tasks, given).await
             // The tasks of the first request can be the cause, and its repetition adds none.
             && !(is_new && change.exists().await?)
         {
@@ -164,7 +164,7 @@ impl Edge {
     }
 
     /// Refuses tasks that their queues would refuse now. Tasks that start later do not wait for room in their queues.
-    async fn check_queues(&self, tasks: &[NewPart<'_>], given: &[Given<'_>]) -> Outcome<()> {
+    async fn check_queues(&self, call: &Call, tasks: &[NewPart<'_>], given: &[Given<'_>]) -> Outcome<()> {
         let mut queues: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         tasks.iter().enumerate().for_each(|(place, part)| queues.entry(part.task.command).or_default().push(place));
         for (command, places) in queues {
@@ -176,7 +176,11 @@ impl Edge {
             let query = Query::Queue { tenant: first.task.tenant.into(), command: command.into() };
             let asked = self.node.ask(first.shard, query, Freshness::STALE, None, Some(self.lane)).await;
             let (_, QueryAnswer::Queue(queue)) = asked.map_err(unavailable)? else { continue };
-            let Some(limits) = queue.policy.as_ref().map(|own| own.policy.limits) else { continue };
+            let Some(own) = &queue.policy else { continue };
+            for place in &places {
+                OwnValues::of(&tasks[*place].task).foresee(&own.policy, &self.shared.settings.policy, &call.warnings);
+            }
+            let limits = own.policy.limits;
             let refused = |why, place: usize| Err(rejected(&why, Words::Tasks, None).map_field(&given[place].field));
             if let Some(most) = limits.payload_bytes
                 && let Some(place) = places.iter().find(|place| tasks[**place].task.payload.len() as u64 > most)
