@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 
-use crate::calls::{CallArgs, Form, call, seconds};
+use crate::calls::{CallArgs, Form, call, print_warnings, seconds};
 use crate::columns::columns;
 use crate::filter::{FilterArgs, PageArgs, cell, latest, print_list};
 use crate::operation::{BulkArgs, begin};
@@ -93,6 +93,7 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
                 args.call.print(&answer);
                 return Ok(());
             }
+            print_warnings(&answer);
             let body: Value = answer.json()?;
             let names = ["fingerprint", "count", "command", "lastAt", "error"];
             let header = ["FINGERPRINT", "COUNT", "QUEUE", "LAST", "ERROR"].map(str::to_owned).to_vec();

@@ -32,7 +32,7 @@ pub(super) struct StartArgs {
     /// Queues, separated by commas.
     #[arg(long, value_name = "QUEUE,…", value_delimiter = ',', required = true)]
     events: Vec<String>,
-    /// Number of concurrent claims.
+    /// Number of concurrent claims, at most 1024.
     #[arg(long, default_value_t = 1, allow_negative_numbers = true)]
     concurrency: i64,
     /// Lease duration.
@@ -61,6 +61,9 @@ pub(super) fn start(common: &Common, args: &StartArgs) -> Result<()> {
     let events: Vec<&str> = args.events.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
     if events.is_empty() {
         bail!("events are required");
+    }
+    if args.concurrency > LOOPS_MAX {
+        output::note(&format!("warning: --concurrency is {LOOPS_MAX}, not {}: this is the maximum", args.concurrency));
     }
     let session = Session::new(common)?;
     let wait = args.wait_seconds.clamp(0, 30) as u64;

@@ -46,10 +46,16 @@ impl Edge {
             if reached == Reached::OutOfTime && !time.is_last() {
                 return Ok(None);
             }
-            let (groups, is_partial) = grouping.most_frequent(limit);
+            let (groups, is_partial) = grouping.most_frequent(limit + 1);
             Ok(Some((groups, is_partial || reached == Reached::OutOfTime)))
         });
-        let ((groups, is_partial), positions, age) = looked.await?;
+        let ((mut groups, is_partial), positions, age) = looked.await?;
+        if groups.len() > limit {
+            groups.truncate(limit);
+            let detail =
+                format!("only the {limit} largest groups are listed; raise the limit up to {LIMIT_MAX}, or filter");
+            call.warnings.add("limit", detail);
+        }
         let answer = Answer::json(200, |out| {
             let mut body = Writer::object(out);
             body.value("groups", |out| {

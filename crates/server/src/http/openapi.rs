@@ -242,7 +242,7 @@ fn closed(members: &[(&str, Value)], required: usize) -> Value {
 }
 
 /// The answers that list the parts of their request that the server has changed or ignored.
-const WITH_WARNINGS: [&str; 17] = [
+const WITH_WARNINGS: [&str; 18] = [
     "Task",
     "TaskAndResult",
     "CreatedTasks",
@@ -260,6 +260,7 @@ const WITH_WARNINGS: [&str; 17] = [
     "CleanedUp",
     "Queue",
     "Depths",
+    "DeadGroups",
 ];
 
 fn all_schemas() -> Value {

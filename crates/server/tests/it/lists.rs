@@ -316,6 +316,8 @@ async fn dead_letters_are_grouped_by_their_error() {
     let fingerprint = text(&groups[1], "fingerprint");
     let of_group = list(&client, &format!("/dlq?fingerprint={fingerprint}&order=finished")).await;
     assert_eq!((of_group.len(), &of_group[0]), (2, &gone));
+    let cut = client.get("/v1/codeq/dlq/groups?limit=1").await.expect(200);
+    assert_eq!((answer.get("warnings"), &cut["warnings"][0]["field"]), (None, &json!("limit")));
     let one = client.get("/v1/codeq/dlq/groups?limit=1&command=sms").await.expect(200);
     assert_eq!(one["groups"].as_array().map(Vec::len), Some(1));
     server.stop().await;
