@@ -222,7 +222,7 @@ fn lines_are_created_as_they_come() {
     let long = format!("1\n\"{}\"\n3\n", "x".repeat(1 << 20));
     let refused = asked.with_input(&["task", "create", "long", "--lines"], long);
     let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(1) && said.contains("error: line 2: payload too large"), "{said}");
+    assert!(refused.status.code() == Some(1) && said.contains("error: line 2: payload has 1048578 bytes"), "{said}");
     assert_eq!(refused.stdout.iter().filter(|byte| **byte == b'\n').count(), 2, "{said}");
     asked.stop();
 }

@@ -16,7 +16,8 @@ use crate::artifacts::Kept;
 use crate::auth::Principal;
 use crate::grpc::status::text_of;
 use crate::http::{
-    Batch, Edge, Item, Refusal, Words, encode_result, failed_attempt, log_refusal, owned, str_of, unavailable,
+    Batch, Edge, Item, Refusal, Words, attempt_of, encode_result, failed_attempt, log_refusal, owned, str_of,
+    unavailable,
 };
 
 /// The kind of an event, which decides the kind of its acknowledgement.
@@ -81,7 +82,7 @@ enum Asked {
         checked: Option<OwnedCredential>,
         /// Set if the report is a result that ends its attempt with this refusal.
         refusal: Option<Refusal>,
-        /// The attempt that the report fails for good.
+        /// The attempt that the report or its refusal fails.
         fails: Option<u32>,
     },
 }
@@ -145,7 +146,7 @@ impl Reports {
             }
             Ok(Read::Refused(refused)) => {
                 self.batch.push(id.shard, (), |(), bytes| refused.encode(lease, bytes));
-                refusal = Some(refused);
+                (refusal, fails) = (Some(refused), attempt_of(&lease));
             }
             Err(problem) => {
                 checked = Some(owned(&lease.credential));
@@ -209,14 +210,18 @@ pub(super) fn report(
         let mut tasks = Vec::with_capacity(asked.len());
         for ((asked, answer), words) in asked.iter().zip(&mut answers).zip(words) {
             let Asked::Task { id, by_token, checked, refusal, fails } = asked else { continue };
-            if let (Some(attempt), Ok((_, applied))) = (fails, &mut *answer) {
-                edge.confirm_refusal(&tenant, id, *attempt, applied).await;
+            let mut is_repeated = false;
+            if let Ok((_, applied)) = answer
+                && let Some(earlier) = edge.earlier_refusal(&tenant, id, *fails, applied).await
+            {
+                (*applied, is_repeated) = (earlier, true);
             }
             let is_ended = refusal.is_some() && answer.is_ok();
             let refused = match (&*answer, checked) {
                 (Ok((_, Applied::Rejected(rejection))), _) => {
                     Some(edge.refused(&tenant, id, rejection, *by_token, words).await)
                 }
+                (Ok(_), _) if is_repeated => refusal.as_ref().map(Refusal::answer),
                 (Ok(_), _) => refusal.as_ref().map(|refusal| refusal.applied(&tenant, id)),
                 (Err(invalid), Some(credential)) => {
                     let lost = edge.check_lease(&tenant, id, credential, words).await.err();

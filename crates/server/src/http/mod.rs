@@ -82,7 +82,7 @@ pub(crate) use epochs::Epochs;
 pub(crate) use error::{Words, rejected, task_not_found, unavailable};
 pub(crate) use listener::{Listener, Serves, Threads};
 pub(crate) use options::{Chosen, extension};
-pub(crate) use refused_results::{Refusal, failed_attempt, log_refusal};
+pub(crate) use refused_results::{Refusal, attempt_of, failed_attempt, log_refusal};
 pub(crate) use result::{artifacts_since, encode_result, warn_of_retried};
 pub(crate) use site::Site;
 pub(crate) use source::Source;

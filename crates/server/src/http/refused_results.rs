@@ -53,10 +53,14 @@ impl Refusal {
 
     /// Logs the refusal after its operation was applied, and returns the answer for the worker.
     pub(crate) fn applied(&self, tenant: &str, id: &TaskId) -> Box<Problem> {
+        log_refusal(tenant, id, &self.problem, true);
+        self.answer()
+    }
+
+    /// Returns the answer for the worker.
+    pub(crate) fn answer(&self) -> Box<Problem> {
         let hint = Some("the attempt has ended with this error".into());
-        let problem = Box::new(Problem { hint, ..self.problem.as_ref().clone() });
-        log_refusal(tenant, id, &problem, true);
-        problem
+        Box::new(Problem { hint, ..self.problem.as_ref().clone() })
     }
 }
 
@@ -69,22 +73,34 @@ pub(crate) fn log_refusal(tenant: &str, id: &TaskId, problem: &Problem, attempt_
 /// Returns the attempt that an operation fails for good, if it has a lease token.
 pub(crate) fn failed_attempt(op: &Op<'_>) -> Option<u32> {
     match op {
-        Op::Fail { lease: LeaseRef { credential: Credential::Token(token), .. }, .. } => Some(token.attempt),
+        Op::Fail { lease, .. } => attempt_of(lease),
         _ => None,
     }
 }
 
+/// Returns the attempt that the token of a lease names.
+pub(crate) fn attempt_of(lease: &LeaseRef<'_>) -> Option<u32> {
+    match lease.credential {
+        Credential::Token(token) => Some(token.attempt),
+        Credential::Worker(_) | Credential::Unknown => None,
+    }
+}
+
 impl Edge {
-    /// Corrects the outcome of a report that fails `attempt`. The SDKs answer a refusal with such a report. It succeeds
-    /// without an effect if the refusal has already failed the task.
-    pub(crate) async fn confirm_refusal(&self, tenant: &Arc<str>, id: &TaskId, attempt: u32, applied: &mut Applied) {
-        if matches!(applied, Applied::Rejected(Rejection::NotLive))
-            && let Ok((_, Some(task))) = Box::pin(self.find_task(tenant, *id, Freshness::Linearizable, None)).await
-            && (task.state, task.attempts) == (State::Failed, attempt)
-            && OF_CONTENT.iter().any(|code| task.error.starts_with(code.name()))
-            && let Some(at) = task.finished_at
-        {
-            *applied = Applied::Finished { at, attempt };
-        }
+    /// If a report about `attempt` was rejected because a refusal has already failed this attempt, returns the outcome
+    /// of that refusal. The SDKs send a refused result again, or report the refusal as a failure. Neither has lost its
+    /// lease to another worker: the first gets the refusal again, and the second succeeds.
+    pub(crate) async fn earlier_refusal(
+        &self,
+        tenant: &Arc<str>,
+        id: &TaskId,
+        attempt: Option<u32>,
+        applied: &Applied,
+    ) -> Option<Applied> {
+        let attempt = attempt.filter(|_| matches!(applied, Applied::Rejected(Rejection::NotLive)))?;
+        let task = Box::pin(self.find_task(tenant, *id, Freshness::Linearizable, None)).await.ok()?.1?;
+        let was_refused = OF_CONTENT.iter().any(|code| task.error.starts_with(code.name()));
+        let at = task.finished_at.filter(|_| was_refused && (task.state, task.attempts) == (State::Failed, attempt))?;
+        Some(Applied::Finished { at, attempt })
     }
 }

@@ -23,7 +23,7 @@ use crate::http::create::{MapField, batch_too_large};
 use crate::http::edge::Edge;
 use crate::http::error::{Words, invalid_body, task_not_found, unavailable};
 use crate::http::lease::write_nack;
-use crate::http::refused_results::{Refusal, failed_attempt, log_refusal};
+use crate::http::refused_results::{Refusal, attempt_of, failed_attempt, log_refusal};
 use crate::http::tasks::{artifacts_json, str_of};
 use crate::http::warnings::Warnings;
 
@@ -137,18 +137,20 @@ impl Edge {
     }
 
     /// Returns the response to a report that was applied.
-    async fn answer_report(&self, call: &Call, report: &Report<'_>, mut applied: Applied) -> Outcome<Vec<u8>> {
+    async fn answer_report(&self, call: &Call, report: &Report<'_>, applied: Applied) -> Outcome<Vec<u8>> {
         let (Report { id, lease, content }, tenant) = (report, &call.principal.tenant);
         match content {
             Content::Accepted(submission) => {
-                if let Some(attempt) = failed_attempt(&submission.op) {
-                    self.confirm_refusal(tenant, id, attempt, &mut applied).await;
-                }
-                if let Some(body) = write_submitted(id, submission, &applied) {
+                let earlier = self.earlier_refusal(tenant, id, failed_attempt(&submission.op), &applied).await;
+                if let Some(body) = write_submitted(id, submission, earlier.as_ref().unwrap_or(&applied)) {
                     return Ok(body);
                 }
             }
-            Content::Refused(_) if matches!(applied, Applied::Rejected(_)) => {}
+            Content::Refused(refusal) if matches!(applied, Applied::Rejected(_)) => {
+                if self.earlier_refusal(tenant, id, attempt_of(lease), &applied).await.is_some() {
+                    return Err(refusal.answer());
+                }
+            }
             Content::Refused(refusal) => return Err(refusal.applied(tenant, id)),
         }
         Err(self.refusal(call, id, &applied, &lease.credential, Words::Results).await)

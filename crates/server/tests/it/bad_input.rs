@@ -384,7 +384,7 @@ async fn the_first_wrong_field_is_named() {
     target.stop().await;
 }
 
-/// Goal: very large but valid durations and numbers are clamped, without an overflow.
+/// Goal: very large but valid durations and numbers are clamped, without an overflow. Such a delay is refused.
 #[tokio::test]
 async fn absurd_values_are_clamped() {
     let server = Running::open().await;
@@ -401,8 +401,12 @@ async fn absurd_values_are_clamped() {
         let ms = client.post_text(&format!("{path}/heartbeat"), &beat).await.expect(200)["leaseMs"].clone();
         assert!(ms.as_u64() <= Some(43_200_000), "{absurd}: {ms}");
         let nack = format!(r#"{{"delaySeconds":{absurd},"reason":"x"}}"#);
-        let ms = client.post_text(&format!("{path}/nack"), &nack).await.expect(200)["delayMs"].clone();
-        assert!([json!(100), json!(900_000)].contains(&ms), "{absurd}: {ms}");
+        let nacked = client.post_text(&format!("{path}/nack"), &nack).await;
+        if absurd.starts_with('-') {
+            assert_eq!(nacked.expect(200)["delayMs"], 100, "{absurd}");
+        } else {
+            nacked.problem(400, "invalid_delay");
+        }
         client.post(&format!("{path}/cancel"), json!({})).await.expect(200);
         client.get(&format!("/v1/codeq{path}/result?waitSeconds={absurd}")).await.expect(200);
     }

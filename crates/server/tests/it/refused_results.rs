@@ -24,7 +24,8 @@ fn completed(token: &str, bytes: usize) -> Value {
     json!({"status": "COMPLETED", "leaseToken": token, "result": {"text": "x".repeat(bytes)}})
 }
 
-/// Goal: each kind of refusal fails the task. A worker that reports the refusal itself, as the SDKs do, succeeds.
+/// Goal: each kind of refusal fails the task. A worker that sends the result again gets the same refusal, and one that
+/// reports the refusal itself succeeds: the SDKs do both.
 #[tokio::test]
 async fn a_refused_result_fails_its_task() {
     let server = Running::open().await;
@@ -36,8 +37,10 @@ async fn a_refused_result_fails_its_task() {
         let [id, token] = leased(&client).await;
         let (path, mut result) = (format!("/tasks/{id}/result"), completed(&token, bytes));
         result["artifacts"] = artifacts;
-        client.post(&path, result).await.problem(status, code);
-        check_failed(&client, &id, code).await;
+        for _ in 0..2 {
+            client.post(&path, result.clone()).await.problem(status, code);
+            check_failed(&client, &id, code).await;
+        }
         client.post(&path, json!({"status": "FAILED", "error": code, "leaseToken": token})).await.expect(200);
         client.post(&path, completed(&token, 1)).await.problem(409, "lease_lost");
         check_failed(&client, &id, code).await;
@@ -89,7 +92,7 @@ async fn a_refused_result_on_a_stream_fails_its_task() {
         let [id, token] = leased(&client).await;
         let done = Done { task_id: &id, lease_token: &token, status: "COMPLETED", result_json, ..Done::default() };
         let reported = Done { status: "FAILED", error: code, result_json: b"", ..done.clone() };
-        for (result, expected) in [(done, code), (reported, "")] {
+        for (result, expected) in [(done.clone(), code), (done, code), (reported, "")] {
             worker.work(&WorkerEvent::Result(result));
             let message = worker.next().await;
             let Ok(Some(ServerEvent::ResultAck(ack))) = ServerEvent::read(&message) else { panic!("no answer") };

@@ -93,6 +93,7 @@ const ROUTES: [(Group, &str); 120] = [
     (Admin, "GET /v1/codeq/admin/topics"),
     (Admin, "GET /v1/codeq/admin/topics/{command}"),
     (Admin, "PUT /v1/codeq/admin/topics/{command}"),
+    (Admin, "PATCH /v1/codeq/admin/topics/{command}"),
     (Admin, "DELETE /v1/codeq/admin/topics/{command}"),
     (Admin, "POST /v1/codeq/admin/tasks/cleanup"),
     (Admin, "GET /v1/codeq/operations"),

@@ -29,7 +29,7 @@ async fn a_task_is_created_and_shown() {
     let before = now();
     let payload = r#"{"b" : [1, 2.50, 12345678901234567890123], "a":"<&>\u00e9 é", "a":null}"#;
     let body = format!(
-        r#"{{"command":"mail","payload":{payload},"priority":3,"webhook":"https://localhost/hook","idempotencyKey":"k1","maxAttempts":7,"unknown":[1]}}"#
+        r#"{{"command":"mail","payload":{payload},"priority":3,"webhook":"https://localhost/hook","idempotencyKey":"k1","maxAttempts":7}}"#
     );
     let created = client.post_text("/tasks", &body).await;
     let task = check_json(&created, 202);
@@ -397,7 +397,7 @@ async fn a_task_is_given_back_as_failed() {
         ("a", "{}", 100),
         ("b", r#"{"delaySeconds":-1}"#, 100),
         ("c", r#"{"delaySeconds":1.001}"#, 1_001),
-        ("d", r#"{"delaySeconds":1e9}"#, 900_000),
+        ("d", r#"{"delaySeconds":1e8}"#, 100_000_000_000),
     ] {
         let id = client.create(json!({"command": queue, "payload": 1})).await;
         client.post("/tasks/claim", json!({"commands": [queue]})).await.expect(200);
