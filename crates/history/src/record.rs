@@ -191,7 +191,7 @@ pub enum Call {
         /// Delay until the next attempt, in ms. Absent: the policy's backoff.
         delay: Option<u64>,
         /// The maximum of the backoff does not limit the delay.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        #[serde(default)]
         is_exact: bool,
         /// The reason.
         reason: Digest,
@@ -600,7 +600,7 @@ pub struct OptionValues {
     /// Maximum delay after a failed attempt.
     pub backoff_max: Option<u64>,
     /// An inherited maximum is raised to the base.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub keeps_base: bool,
     /// From this time on the schedule clock, no worker gets the task.
     pub expires_at: Option<u64>,
@@ -1260,7 +1260,7 @@ pub struct Rules {
     /// Maximum delay after a failed attempt.
     pub backoff_max: Option<u64>,
     /// An inherited maximum is raised to the base.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub keeps_base: bool,
     /// Default length of a lease.
     pub lease_default: Option<u64>,
