@@ -40,7 +40,7 @@ pub(crate) fn infer(used: &[Used], has_public_url: bool) -> Option<Inferred> {
 
 /// The effective value of one of codeQ's settings, from the environment or the file.
 fn find<'a>(used: &'a [Used], variable: &str) -> Option<&'a Used> {
-    let set = used.iter().filter(|one| one.name.variable == variable && !one.text.trim().is_empty());
+    let set = used.iter().filter(|one| one.name.variable == variable);
     set.max_by_key(|one| one.origin.rank())
 }
 

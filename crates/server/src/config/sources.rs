@@ -301,6 +301,10 @@ impl Walk<'_> {
         } else if let Some(setting) = by_file {
             self.gathered.offer_file(setting, &text, origin);
         } else if let Some(codeq) = of_codeq {
+            // For codeQ, an empty value is not set. Its Helm chart writes such keys.
+            if text.is_empty() {
+                return;
+            }
             self.holds_secret |= codeq.is_secret();
             self.gathered.codeq.push(Used { name: codeq, shown: name.to_owned(), text, origin });
         }
