@@ -23,6 +23,11 @@ pub(crate) fn node_in(url: &str) -> Option<&str> {
     url.strip_prefix("file://")?.split('/').next()
 }
 
+/// Reads a file on another thread, because a slow disk must not delay other requests.
+pub(crate) async fn read(path: PathBuf) -> io::Result<Vec<u8>> {
+    tokio::task::spawn_blocking(move || fs::read(path)).await?
+}
+
 /// Writes files below `directory`. When it returns, they survive a power failure.
 pub(super) fn write(directory: &Path, files: &[(PathBuf, Vec<u8>)]) -> io::Result<()> {
     let mut folders = BTreeSet::new();

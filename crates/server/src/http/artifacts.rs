@@ -79,9 +79,7 @@ impl Edge {
         let lost = |why: &str| not_found(&format!("the artifact is the file {}, and this node {why}", artifact.url));
         let directory = self.shared.settings.artifacts.directory.as_ref();
         let directory = directory.ok_or_else(|| lost("keeps no files (artifacts.mode)"))?;
-        let path = files::path(directory, id, &artifact.name);
-        let read = tokio::task::spawn_blocking(move || std::fs::read(path)).await;
-        match read.unwrap_or_else(|panic| Err(panic.into())) {
+        match files::read(files::path(directory, id, &artifact.name)).await {
             Ok(content) if Some(content.len() as u64) == artifact.size => {
                 Ok(Answer::artifact(artifact.content_type.as_deref().unwrap_or(BYTES), content))
             }
