@@ -197,7 +197,8 @@ func evaluate(t *testing.T, stages ...stage) []string {
 				vector, err := query.Exec(t.Context()).Vector()
 				check(t, err)
 				for _, result := range vector {
-					alert := rule.Alert + result.Metric.DropMetricName().String()
+					isName := func(name string) bool { return name == model.MetricNameLabel }
+					alert := rule.Alert + result.Metric.DropReserved(isName).String()
 					active[alert] = now
 					if begun, isKnown := since[alert]; isKnown {
 						active[alert] = begun
