@@ -53,8 +53,7 @@ mod tests {
 
     #[test]
     fn an_omitted_beginning_is_marked() {
-        let mut errors = Errors::default();
-        errors.add(&[b' '; KEPT_BYTES_MAX]);
+        let mut errors = Errors { kept: vec![b' '; KEPT_BYTES_MAX], ..Errors::default() };
         errors.add(b"the end\n");
         assert_eq!(errors.end(), "[8 earlier bytes omitted] the end");
     }
