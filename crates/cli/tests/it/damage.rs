@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::backup::{TASKS, Three, ask, claim, complete, shown, stop, succeed};
@@ -54,8 +55,10 @@ fn with_damage(three: &Three, places: &[usize], flags: &[&str]) -> (Vec<Codeq>, 
     let mut nodes = three.start_all();
     let victims = fill(&three.addr(0));
     succeed(&["snapshot", "trigger", "--endpoints", &three.addr(0)]);
+    // All stop before any starts: a member that falls behind could get no snapshot if the others are damaged.
+    places.iter().for_each(|place| nodes[*place].signal(Signal::SIGKILL));
     for &place in places {
-        stop(nodes.remove(place));
+        nodes.remove(place).end();
         damage(&three.data(place));
         nodes.insert(place, three.start(place, flags));
     }
