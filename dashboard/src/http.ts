@@ -1,4 +1,5 @@
 /** Requests to the server. All of them go through `request`, relative to the page, so that the dashboard works under any path. */
+import { notify } from "./ui/notices";
 
 /** Description of a failed request, from the server or from here. */
 export interface Problem {
@@ -146,8 +147,12 @@ export async function request<T>(method: string, path: string, options: Options 
   const position = response.headers.get("codeq-position");
   if (changesSomething && position !== null) remember(position);
   const contact = response.headers.get("codeq-last-contact-ms");
+  const value: unknown = text === "" ? undefined : JSON.parse(text);
+  // The server did not do exactly what the request asked for.
+  const { warnings = [] } = (value ?? {}) as { warnings?: { detail: string }[] };
+  if (changesSomething) for (const { detail } of warnings) notify(detail, "info");
   return {
-    value: (text === "" ? undefined : JSON.parse(text)) as T,
+    value: value as T,
     text,
     contactMs: contact === null ? undefined : Number(contact),
     node: response.headers.get("codeq-served-by") ?? undefined,
@@ -181,6 +186,22 @@ export async function read<T>(path: string, query: Query = {}, signal?: AbortSig
     changes.clear();
     return request<T>("GET", path, { query: { ...query, consistency: "stale" }, signal });
   }
+}
+
+/** Reads all pages of a list. */
+export async function readPages<T extends { nextCursor?: string }>(
+  path: string,
+  query: Query,
+  signal: AbortSignal,
+): Promise<T[]> {
+  const pages: T[] = [];
+  let cursor: string | undefined;
+  do {
+    const { value } = await read<T>(path, { ...query, cursor }, signal);
+    pages.push(value);
+    cursor = value.nextCursor;
+  } while (cursor !== undefined);
+  return pages;
 }
 
 /** Reads a route of the cluster. */

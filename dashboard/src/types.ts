@@ -32,6 +32,7 @@ export interface Task {
   expiresAt?: string;
   attemptTimeoutSeconds?: number;
   retry?: { policy?: string; baseSeconds?: number; maxSeconds?: number };
+  batchId?: string;
   /** Name of the schedule that created the task. */
   scheduleId?: string;
   /** The time of its run. Absent: a client requested the run. */
@@ -71,6 +72,8 @@ export interface Schedule {
   nextRuns: Run[];
   runs: number;
   lastRun?: Run & { taskId: string };
+  /** Why its queue refuses its task. */
+  blocked?: { code: string; detail: string };
   /** The first and the last run that were left out. */
   lastSkipped?: { from: string; to: string };
   createdAt: string;
@@ -150,9 +153,9 @@ export interface Queue {
 
 /** The policy of a queue. Members that are absent or 0 leave the decision to the settings. */
 export interface TopicPolicy {
-  priorityTiers: number[];
-  maxAttempts: number;
-  deadLetterTopicRef: string;
+  priorityTiers?: number[];
+  maxAttempts?: number;
+  deadLetterTopicRef?: string;
   maxConsumers?: number;
   limits?: { maxPending?: number; maxInFlight?: number; claimsPerMinute?: number };
 }

@@ -22,14 +22,18 @@ export function DeadLetters(): JSX.Element {
   const chosen = chosenIn(place.value.query, false);
   const found = useResource(
     JSON.stringify(chosen),
-    async (signal) => (await read<DeadGroups>("v1/codeq/dlq/groups", { ...chosen, limit: GROUPS_MAX }, signal)).value,
+    // One group more than the page shows reveals that there are more.
+    async (signal) =>
+      (await read<DeadGroups>("v1/codeq/dlq/groups", { ...chosen, limit: GROUPS_MAX + 1 }, signal)).value,
     EVERY_MS,
   );
-  const groups = found.value?.groups;
+  const groups = found.value?.groups.slice(0, GROUPS_MAX);
+  const hasMore = (found.value?.groups.length ?? 0) > GROUPS_MAX;
+  const isPartial = found.value?.partial === true;
   const total = groups?.reduce((sum, group) => sum + group.count, 0) ?? 0;
   const isFiltered = Object.keys(chosen).length > 0;
   const what = isFiltered ? "the matching dead letters" : "all dead letters";
-  const none = total === 0 ? "There are no dead letters" : undefined;
+  const none = total === 0 && !isPartial ? "There are no dead letters" : undefined;
   return (
     <>
       <div class="title">
@@ -48,7 +52,7 @@ export function DeadLetters(): JSX.Element {
         found.problem === undefined && <Loading />
       ) : (
         <section class={`panel${found.isPrevious ? " rows-old" : ""}`} aria-label="Dead letters by error">
-          {groups.length === 0 ? (
+          {groups.length === 0 && !isPartial ? (
             <Empty icon="completed" title={isFiltered ? "No dead letter matches" : "No dead letters"}>
               {!isFiltered && (
                 <p>
@@ -62,10 +66,16 @@ export function DeadLetters(): JSX.Element {
               <header>
                 <h2>
                   {plural(total, "dead letter")} in {plural(groups.length, "group")}
-                  {found.value?.partial === true && " so far: the search stopped after two seconds"}
+                  {isPartial && " so far: the search stopped at its limit"}
                 </h2>
               </header>
               <Groups groups={groups} chosen={chosen} />
+              {hasMore && (
+                <p class="pager">
+                  These are the {GROUPS_MAX} largest groups. Filter to see others. The buttons at the top also act on
+                  the groups that are not shown.
+                </p>
+              )}
             </>
           )}
         </section>

@@ -132,10 +132,11 @@ function Day({ elections }: { elections: readonly Election[] }): JSX.Element {
   const end = now.value;
   const recent = elections.filter((election) => end - Date.parse(election.wonAt) < DAY_MS);
   const worst = Math.max(0, ...recent.map((election) => election.outageMs ?? 0));
+  const more = recent.length >= ELECTIONS_MAX ? "At least " : "";
   const text =
     recent.length === 0
       ? "No elections in the last 24 hours"
-      : `${plural(recent.length, "election")} in the last 24 hours${worst === 0 ? "" : `, longest outage ${duration(worst)}`}`;
+      : `${more}${plural(recent.length, "election")} in the last 24 hours${worst === 0 ? "" : `, longest outage ${duration(worst)}`}`;
   return (
     <section class="panel day" aria-label="Last 24 hours">
       <p>{text}</p>

@@ -14,7 +14,8 @@ const TYPING_MS = 400;
 
 export function FilterBar({ chosen }: { chosen: Chosen }): JSX.Element {
   const hidden = FILTERS.slice(DIRECT).filter((filter) => filter.name !== "ids" && filter.name !== "fingerprint");
-  const used = FILTERS.slice(DIRECT).filter((filter) => chosen[filter.name] !== undefined);
+  // A field shows one value, but the address can have several.
+  const used = FILTERS.filter((filter, at) => (chosen[filter.name]?.length ?? 0) > (at < DIRECT ? 1 : 0));
   const [isOpen, setOpen] = useState(false);
   return (
     <div class="filters">
@@ -89,9 +90,10 @@ export function FilterField({
 }): JSX.Element {
   const given = isTime ? localTime(value) : value;
   const [text, setText] = useState(given);
-  useEffect(() => setText(given), [given]);
+  // The address has the text without the spaces around it, and the next word needs the last of them.
+  useEffect(() => setText((typed) => (typed.trim() === given ? typed : given)), [given]);
   useEffect(() => {
-    if (text === given) return;
+    if (text === given || text.trim() === given) return;
     const timer = setTimeout(
       () =>
         setQuery(

@@ -22,6 +22,7 @@ interface Rule {
   /** Setting that decides without a value. */
   setting?: string;
   options?: readonly string[];
+  hint?: string;
 }
 
 const rule = (path: string, label: string, flag: string, kind: Rule["kind"], more: Partial<Rule> = {}): Rule => ({
@@ -52,7 +53,10 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
   {
     title: "Attempts",
     rules: [
-      rule("maxAttempts", "Attempts", "max-attempts", "count", { setting: "queue.maxAttempts" }),
+      rule("maxAttempts", "Attempts", "max-attempts", "count", {
+        setting: "queue.maxAttempts",
+        hint: "Also the most that a task can ask for",
+      }),
       rule("backoff.policy", "Backoff", "backoff", "text", { setting: "queue.backoff.policy", options }),
       rule("backoff.baseSeconds", "First delay", "backoff-base", "seconds", { setting: "queue.backoff.base" }),
       rule("backoff.maxSeconds", "Longest delay", "backoff-max", "seconds", { setting: "queue.backoff.max" }),
@@ -119,30 +123,34 @@ function textsOf(policy: TopicPolicy | undefined): Texts {
   return Object.fromEntries(texts) as Texts;
 }
 
-/** Puts the texts into a policy, whose other members stay. */
-function withTexts(policy: TopicPolicy, texts: Texts): object {
-  const changed = structuredClone(policy) as unknown as Record<string, object | Value | undefined>;
-  for (const { path, kind } of RULES) {
-    const text = texts[path] ?? "";
-    const value = {
-      limit: () => (text === "" ? undefined : Number(text)),
-      count: () => Number(text),
-      seconds: () => secondsIn(text),
-      text: () => text,
-      numbers: () => text.split(",").map(Number),
-    }[kind]();
-    const [name = "", member] = path.split(".");
+/** The value that a text stands for. An empty text leaves the decision to the settings. */
+function valueOf({ kind }: Rule, text: string): Value | undefined {
+  if (text === "") return undefined;
+  if (kind === "text") return text;
+  if (kind === "numbers") return text.split(",").map(Number);
+  return kind === "seconds" ? secondsIn(text) : Number(text);
+}
+
+/** Says how to correct a text that stands for no value. */
+function adviceFor({ kind, label }: Rule, text: string): string | undefined {
+  if (text === "") return undefined;
+  // The server would read 0 as no value.
+  if (kind === "seconds" && !(secondsIn(text) > 0))
+    return `${label}: write a duration such as 250ms, 30s, 5m, 12h or 7d, or leave it empty`;
+  if (kind === "numbers" && !/^\d+(, ?\d+)*$/.test(text)) return `${label}: write numbers such as 0,5,9`;
+  return undefined;
+}
+
+/** Puts the texts of `rules` into a policy, whose other members stay. */
+function withTexts(policy: TopicPolicy, rules: readonly Rule[], texts: Texts): object {
+  const changed = structuredClone(policy) as Record<string, object | Value | undefined>;
+  for (const one of rules) {
+    const value = valueOf(one, texts[one.path] ?? "");
+    const [name = "", member] = one.path.split(".");
     changed[name] = member === undefined ? value : { ...(changed[name] as object | undefined), [member]: value };
   }
   return changed;
 }
-
-/** A new policy decides nothing. `codeq topic set` begins with the same one. */
-const newPolicy = (queue: string): TopicPolicy => ({
-  priorityTiers: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9],
-  maxAttempts: 5,
-  deadLetterTopicRef: `${queue}.dead`,
-});
 
 export interface Use {
   label: string;
@@ -285,19 +293,16 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
 }
 
 function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: () => void }): JSX.Element {
-  const known = topic?.policy ?? newPolicy(queue);
+  const known = topic?.policy ?? {};
   const settingOf = (one: Rule): string | undefined => settings.find(({ name }) => name === one.setting)?.value;
-  const base = textsOf(known);
-  // A policy always has a number of attempts. A new one keeps the present number.
-  const attempts = topic === undefined ? settings.find(({ name }) => name === "queue.maxAttempts")?.value : undefined;
-  const before = attempts === undefined ? base : { ...base, maxAttempts: attempts };
+  const before = textsOf(known);
   const [texts, setTexts] = useState(before);
   const changed = RULES.filter((one) => texts[one.path] !== before[one.path]);
-  const wrong = changed.find((one) => one.kind === "seconds" && Number.isNaN(secondsIn(texts[one.path] ?? "")));
-  const none = { limit: "none", count: "0", seconds: "0s", text: "", numbers: "" };
-  const flags = RULES.filter((one) => texts[one.path] !== base[one.path]).map(
-    (one) => ` ${one.flag} ${quoted(first(texts[one.path]) ?? none[one.kind])}`,
-  );
+  const advice = first(...changed.map((one) => adviceFor(one, texts[one.path] ?? "")));
+  const none = { limit: "none", count: "none", seconds: "0s", text: "", numbers: "" };
+  const flags = changed.map((one) => ` ${one.flag} ${quoted(first(texts[one.path]) ?? none[one.kind])}`);
+  // No flag removes the priorities.
+  const hasCommand = !changed.some((one) => one.kind === "numbers" && texts[one.path] === "");
   const placeholder = (one: Rule): string => {
     const setting = settingOf(one) ?? (one.kind === "limit" ? "No limit" : "");
     return one.options === undefined ? setting : `${setting} (setting)`;
@@ -308,16 +313,10 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
       title={`Policy of ${queue}`}
       action="Save"
       isWide
-      why={
-        wrong !== undefined
-          ? `${wrong.label}: write a duration such as 250ms, 30s, 5m, 12h or 7d`
-          : changed.length === 0
-            ? "Nothing has changed"
-            : undefined
-      }
-      command={`codeq topic set ${quoted(queue)}${flags.join("")} --endpoints ${endpoint()}`}
+      why={advice ?? (changed.length === 0 ? "Nothing has changed" : undefined)}
+      command={hasCommand ? `codeq topic set ${quoted(queue)}${flags.join("")} --endpoints ${endpoint()}` : undefined}
       act={async () => {
-        await request("PUT", address(queue), { body: withTexts(known, texts), version: topic?.version ?? 0 });
+        await request("PUT", address(queue), { body: withTexts(known, changed, texts), version: topic?.version ?? 0 });
         then();
         return `The policy of ${queue} applies from now on`;
       }}
@@ -333,6 +332,7 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
                 type={one.kind === "limit" || one.kind === "count" ? "number" : "text"}
                 min={1}
                 options={one.options}
+                hint={one.hint}
                 value={texts[one.path] ?? ""}
                 placeholder={placeholder(one)}
                 onInput={(text) => setTexts({ ...texts, [one.path]: text })}

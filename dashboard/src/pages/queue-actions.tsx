@@ -6,8 +6,9 @@ import { plural } from "../format";
 import { randomId, read, request } from "../http";
 import { useResource } from "../resource";
 import { go, to } from "../router";
+import { notCopied, optionFlags, optionTexts, optionsOf } from "../task-options";
 import type { Queue, QueuePage, Task } from "../types";
-import { endpoint, quoted } from "../ui/basics";
+import { Fact, Facts, endpoint, quoted } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 
 const MINUTE_S = 60;
@@ -75,11 +76,19 @@ export interface Draft {
   payload: string;
   priority: number;
   maxAttempts?: number;
+  /** The task that the new one is a copy of. */
+  original?: Task;
 }
 
 /** Opens the form for a new task. */
 export function createTask(draft: Draft): void {
   openDialog(() => <NewTask draft={draft} />);
+}
+
+/** Opens the form for a copy of a task. */
+export function cloneTask(original: Task, payload: string): void {
+  const { command, priority = 0, maxAttempts } = original;
+  createTask({ command, payload, priority, maxAttempts, original });
 }
 
 const NAMES_MAX = 8;
@@ -145,6 +154,8 @@ function NewTask({ draft }: { draft: Draft }): JSX.Element {
   const [priority, setPriority] = useState(String(draft.priority));
   const [delay, setDelay] = useState("");
   const [attempts, setAttempts] = useState(draft.maxAttempts === undefined ? "" : String(draft.maxAttempts));
+  const [keepsOptions, setKeepsOptions] = useState(true);
+  const options = draft.original !== undefined && keepsOptions ? optionsOf(draft.original) : {};
   // A repeated click, or a request that is sent again, creates one task.
   const [idempotencyKey] = useState(() => `dashboard-${randomId()}`);
   const mistake = mistakeIn(payload);
@@ -152,6 +163,7 @@ function NewTask({ draft }: { draft: Draft }): JSX.Element {
     priority === "0" ? "" : ` --priority ${priority}`,
     delay === "" ? "" : ` --delay ${delay}s`,
     attempts === "" ? "" : ` --max-attempts ${attempts}`,
+    optionFlags(options),
   ].join("");
   return (
     <ActionDialog
@@ -164,6 +176,7 @@ function NewTask({ draft }: { draft: Draft }): JSX.Element {
           command,
           priority: Number(priority),
           idempotencyKey,
+          ...options,
           ...(delay === "" ? {} : { delaySeconds: Number(delay) }),
           ...(attempts === "" ? {} : { maxAttempts: Number(attempts) }),
         });
@@ -186,11 +199,47 @@ function NewTask({ draft }: { draft: Draft }): JSX.Element {
           value={priority}
           onInput={setPriority}
           hint="9 is claimed first"
+          required
         />
         <Field label="Delay (seconds)" type="number" min={0} value={delay} onInput={setDelay} placeholder="0" />
         <Field label="Attempts" type="number" min={1} value={attempts} onInput={setAttempts} placeholder="Default" />
       </div>
+      {draft.original !== undefined && (
+        <CopiedOptions original={draft.original} isKept={keepsOptions} onChange={setKeepsOptions} />
+      )}
     </ActionDialog>
+  );
+}
+
+interface CopiedProps {
+  original: Task;
+  isKept: boolean;
+  onChange: (isKept: boolean) => void;
+}
+
+/** What a copy takes over from its original without a field of the form, and what it leaves behind. */
+function CopiedOptions({ original, isKept, onChange }: CopiedProps): JSX.Element {
+  const rows = optionTexts(optionsOf(original));
+  const left = notCopied(original);
+  return (
+    <>
+      {rows.length > 0 && (
+        <>
+          <label class="check">
+            <input type="checkbox" checked={isKept} onChange={(event) => onChange(event.currentTarget.checked)} />
+            Keep the options of the original
+          </label>
+          <Facts>
+            {rows.map(({ name, value }) => (
+              <Fact key={`${name} ${value}`} name={name}>
+                <code class="long">{isKept ? value : <del>{value}</del>}</code>
+              </Fact>
+            ))}
+          </Facts>
+        </>
+      )}
+      {left.length > 0 && <p>Not copied: {left.join(", ")}.</p>}
+    </>
   );
 }
 
@@ -238,7 +287,7 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
       <div class="pair">
         {waits && (
           <>
-            <Field label="Priority" type="number" min={0} max={9} value={priority} onInput={setPriority} />
+            <Field label="Priority" type="number" min={0} max={9} value={priority} onInput={setPriority} required />
             <Field
               label="Ready in (seconds)"
               type="number"
@@ -249,7 +298,7 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
             />
           </>
         )}
-        <Field label="Attempts" type="number" min={1} value={attempts} onInput={setAttempts} />
+        <Field label="Attempts" type="number" min={1} value={attempts} onInput={setAttempts} required />
       </div>
     </ActionDialog>
   );

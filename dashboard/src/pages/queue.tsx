@@ -271,7 +271,12 @@ function QueueWorkers({ name }: { name: string }): JSX.Element {
       ) : workers.value.workers.length === 0 ? (
         <Empty icon="workers" title="No worker has asked for tasks of this queue in the last hour" />
       ) : (
-        <WorkerTable workers={workers.value.workers} />
+        <>
+          <WorkerTable workers={workers.value.workers} />
+          {workers.value.nextCursor !== undefined && (
+            <p class="pager">This queue has more workers than this panel shows.</p>
+          )}
+        </>
       )}
     </Panel>
   );

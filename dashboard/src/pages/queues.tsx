@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 
 import { count, perSecond, plural, waited } from "../format";
-import { includesChanges, read } from "../http";
+import { includesChanges, read, readPages } from "../http";
 import { allows, columns, now, server, subscribe } from "../live";
 import { place, setQuery, to } from "../router";
 import { useResource } from "../resource";
@@ -67,20 +67,20 @@ function useLiveRows(query: Record<string, string>): {
 
 type Policies = ReadonlyMap<string, TopicPolicy>;
 
-const POLICIES_MAX = 500;
+const POLICIES_PAGE = 500;
 
-/** The policies by queue. Absent where there are none, or too many for one answer. */
+/** The policies by queue. Absent where there are none. */
 function usePolicies(): Policies | undefined {
   const { value } = useResource(
     "policies",
     async (signal) =>
       allows("operate").allowed
-        ? (await read<TopicPage>("v1/codeq/admin/topics", { limit: POLICIES_MAX }, signal)).value
+        ? readPages<TopicPage>("v1/codeq/admin/topics", { limit: POLICIES_PAGE }, signal)
         : undefined,
     RELOAD_MS,
   );
-  if (value === undefined || value.topics.length === 0 || value.nextCursor !== undefined) return undefined;
-  return new Map(value.topics.map((topic) => [topic.topicName, topic.policy]));
+  const topics = value?.flatMap((page) => page.topics) ?? [];
+  return topics.length === 0 ? undefined : new Map(topics.map((topic) => [topic.topicName, topic.policy]));
 }
 
 const SHOWN = [

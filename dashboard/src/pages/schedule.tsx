@@ -110,6 +110,9 @@ function Content({ schedule, task, tasks }: Loaded): JSX.Element {
   const { command, name, timeZone } = schedule;
   return (
     <>
+      {schedule.blocked !== undefined && (
+        <p class="notice warn">It cannot create its task: {schedule.blocked.detail}</p>
+      )}
       <section class="panel story" aria-label="State">
         <p>
           <b>{whenText(schedule)}</b>

@@ -3,13 +3,14 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { backoffText, clock, duration, exact, plural, timeText } from "../format";
-import { type Answer, problemOf, read, request, urlOf } from "../http";
+import { type Answer, problemOf, read, readPages, request, urlOf } from "../http";
 import { memberText } from "../json";
 import { type Period, errorText, periodsOf, wordsOf } from "../life";
 import { now, subscribe } from "../live";
 import { zone } from "../preferences";
 import { to } from "../router";
 import { useResource } from "../resource";
+import { optionFlags, optionsOf } from "../task-options";
 import type { History, HistoryEntry, Queue, Task, Workers } from "../types";
 import {
   Button,
@@ -31,7 +32,7 @@ import { ActionDialog, Field, openDialog } from "../ui/dialog";
 import { Icon, type IconName } from "../ui/icons";
 import { JsonText } from "../ui/json";
 import { notify } from "../ui/notices";
-import { createTask, editTask } from "./queue-actions";
+import { cloneTask, editTask } from "./queue-actions";
 import { retry } from "./tasks";
 
 interface Loaded {
@@ -41,17 +42,22 @@ interface Loaded {
   history: HistoryEntry[];
 }
 
-const HISTORY_MAX = 500;
+const HISTORY_PAGE = 500;
 
 async function load(id: string, signal: AbortSignal): Promise<Loaded> {
   const path = `v1/codeq/tasks/${encodeURIComponent(id)}`;
   const [answer, history] = await Promise.all([
     read<Task>(path, {}, signal),
-    read<History>(`${path}/history`, { limit: HISTORY_MAX }, signal),
+    readPages<History>(`${path}/history`, { limit: HISTORY_PAGE }, signal),
   ]);
   const task = answer.value;
   const result = task.state === "COMPLETED" ? await resultOf(path, signal) : undefined;
-  return { task, payload: memberText(answer.text, "payload"), result, history: history.value.entries };
+  return {
+    task,
+    payload: memberText(answer.text, "payload"),
+    result,
+    history: history.flatMap((page) => page.entries),
+  };
 }
 
 async function resultOf(path: string, signal: AbortSignal): Promise<string | undefined> {
@@ -235,9 +241,9 @@ function Wait({ command }: { command: string }): JSX.Element | null {
     async (signal) => {
       const [queue, workers] = await Promise.all([
         read<Queue>(`v1/codeq/queues/${encodeURIComponent(command)}`, {}, signal),
-        read<Workers>("v1/codeq/workers", { command }, signal),
+        readPages<Workers>("v1/codeq/workers", { command }, signal),
       ]);
-      return { queue: queue.value, workers: workers.value.workers.length };
+      return { queue: queue.value, workers: workers.flatMap((page) => page.workers).length };
     },
     WAIT_EVERY_MS,
   );
@@ -307,14 +313,8 @@ function Actions({
       <Button
         icon="copy"
         needs="produce"
-        onClick={() =>
-          createTask({
-            command: task.command,
-            payload: payload ?? "{}",
-            priority: task.priority ?? 0,
-            maxAttempts: task.maxAttempts,
-          })
-        }
+        why={payload === undefined ? "Your token does not show payloads" : undefined}
+        onClick={() => cloneTask(task, payload ?? "")}
       >
         Clone
       </Button>
@@ -540,8 +540,11 @@ function Events({ entries, id }: { entries: readonly HistoryEntry[]; id: string 
       aside={
         <span class="fine">
           {plural(entries.length, "event")},{" "}
-          <a href={urlOf(`v1/codeq/tasks/${id}/history`, { consistency: "stale", limit: HISTORY_MAX })} target="_blank">
-            as JSON
+          <a
+            href={urlOf(`v1/codeq/tasks/${id}/history`, { consistency: "stale", limit: HISTORY_PAGE })}
+            target="_blank"
+          >
+            {entries.length > HISTORY_PAGE ? `the first ${HISTORY_PAGE} as JSON` : "as JSON"}
           </a>
         </span>
       }
@@ -580,6 +583,8 @@ function Events({ entries, id }: { entries: readonly HistoryEntry[]; id: string 
 }
 
 function Commands({ task, payload }: { task: Task; payload: string | undefined }): JSX.Element {
+  const priority = (task.priority ?? 0) === 0 ? "" : ` --priority ${task.priority ?? 0}`;
+  const flags = `${priority} --max-attempts ${task.maxAttempts}${optionFlags(optionsOf(task))}`;
   return (
     <Panel title="As a command">
       <div class="body stack">
@@ -591,7 +596,7 @@ function Commands({ task, payload }: { task: Task; payload: string | undefined }
         {payload !== undefined && (
           <Command
             label="Create such a task"
-            text={`codeq task create ${quoted(task.command)} ${quoted(payload)} --endpoints ${endpoint()}`}
+            text={`codeq task create ${quoted(task.command)} ${quoted(payload)}${flags} --endpoints ${endpoint()}`}
           />
         )}
       </div>

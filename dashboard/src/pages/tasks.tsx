@@ -1,6 +1,6 @@
 /** Tasks of all queues, with filters in the address, and actions on some or all of them. */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 
 import { plural, short } from "../format";
 import { type Chosen, FILTERS, chosenIn } from "../filters";
@@ -71,7 +71,7 @@ function useTasks(
   const changed = useResource(
     ids.join(),
     async (signal) => {
-      if (ids.length === 0) return { tasks: new Map<string, Task>(), newer: 0 };
+      if (ids.length === 0) return { tasks: new Map<string, Task>(), isPartial: false, newer: 0 };
       const [now, latest] = await Promise.all([
         read<TaskPage>("v1/codeq/tasks", { ids, limit: PAGE_ROWS, include: "preview" }, signal),
         cursor === ""
@@ -79,21 +79,27 @@ function useTasks(
           : undefined,
       ]);
       const newer = latest?.value.tasks.filter((task) => !ids.includes(task.id)).length ?? 0;
-      return { tasks: new Map(now.value.tasks.map((task) => [task.id, task])), newer };
+      const tasks = new Map(now.value.tasks.map((task) => [task.id, task]));
+      return { tasks, isPartial: now.value.partial === true, newer };
     },
     EVERY_MS,
   );
   const current = changed.isPrevious ? undefined : changed.value;
-  const page =
-    first.value === undefined
-      ? undefined
-      : { ...first.value, tasks: first.value.tasks.map((task) => current?.tasks.get(task.id) ?? task) };
+  // A task that a complete answer lacks has been deleted.
+  const isComplete = current !== undefined && !current.isPartial;
+  const updated = (task: Task): Task | undefined => current?.tasks.get(task.id) ?? (isComplete ? undefined : task);
+  const page = first.value && { ...first.value, tasks: first.value.tasks.flatMap((task) => updated(task) ?? []) };
+  const isEmptied = ids.length > 0 && page?.tasks.length === 0;
+  const { reload } = first;
+  useEffect(() => {
+    if (isEmptied) reload();
+  }, [isEmptied, changed.at, reload]);
   return {
     page,
     problem: first.problem,
     isPrevious: first.isPrevious,
     newer: current?.newer ?? 0,
-    reload: first.reload,
+    reload,
   };
 }
 
@@ -106,6 +112,8 @@ function TaskList(): JSX.Element {
   const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
   const key = query.toString();
   useEffect(() => setSelected(new Set()), [key]);
+  // Selected tasks may have left the page since.
+  const ticked = page?.tasks.filter((task) => selected.has(task.id)) ?? [];
   const isFiltered = Object.keys(chosen).length > 0;
   return (
     <>
@@ -173,10 +181,10 @@ function TaskList(): JSX.Element {
           <Pager next={page.nextCursor} shown={page.tasks.length} what="tasks" />
         </section>
       )}
-      {selected.size > 0 && page !== undefined && (
+      {ticked.length > 0 && page !== undefined && (
         <SelectionBar
-          tasks={page.tasks.filter((task) => selected.has(task.id))}
-          hasMore={page.nextCursor !== undefined && selected.size === page.tasks.length}
+          tasks={ticked}
+          hasMore={page.nextCursor !== undefined && ticked.length === page.tasks.length}
           chosen={chosen}
           state={state}
           clear={() => setSelected(new Set())}
@@ -228,7 +236,10 @@ interface SelectionProps {
 }
 
 function SelectionBar({ tasks, hasMore, chosen, state, clear, reload }: SelectionProps): JSX.Element {
-  const [isAll, setAll] = useState(false);
+  const [wantsAll, setAll] = useState(false);
+  // An unticked task ends the selection of all that match, and ticking it again does not bring it back.
+  const isAll = wantsAll && hasMore;
+  useLayoutEffect(() => setAll(false), [hasMore]);
   const filter: Chosen = isAll ? chosen : { ids: tasks.map((task) => task.id) };
   const what = isAll ? "all matching tasks" : plural(tasks.length, "selected task");
   const queues = new Set(tasks.map((task) => task.command));

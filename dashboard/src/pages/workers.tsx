@@ -29,8 +29,8 @@ export function Workers(): JSX.Element {
       {page.problem !== undefined && <Failed problem={page.problem} retry={page.reload} />}
       {found?.missing !== undefined && found.missing.length > 0 && (
         <p class="notice warn">
-          {plural(found.missing.length, "node")} did not answer: {found.missing.join(", ")}. Workers that only talk to{" "}
-          {found.missing.length === 1 ? "it" : "them"} are missing here.
+          {plural(found.missing.length, "node")} did not report all workers: {found.missing.join(", ")}. Some of the
+          workers that only talk to {found.missing.length === 1 ? "it" : "them"} are missing here.
         </p>
       )}
       {found === undefined ? (

@@ -8,7 +8,7 @@ import { useEffect, useState } from "preact/hooks";
 import { plural } from "../format";
 import { type Problem, problemOf, read, request } from "../http";
 import type { Operation } from "../types";
-import { Button, Command, Failed, endpoint } from "./basics";
+import { Button, Command, Failed, endpoint, quoted } from "./basics";
 import { Confirm, Dialog, Field, closeDialog, openDialog } from "./dialog";
 import { Icon } from "./icons";
 import { notify } from "./notices";
@@ -141,6 +141,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
         : isConfirmed
           ? undefined
           : `Type ${bulk.confirm ?? ""} first`;
+  const flags = `${reason === "" ? "" : ` --reason ${quoted(reason)}`}${keeps ? " --attempts keep" : ""}`;
   const submit = (event: Event): void => {
     event.preventDefault();
     if (why === undefined) setCountdown(WAIT_S);
@@ -158,7 +159,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
           )}
         </p>
         <div class="pair">
-          <Field label="Tasks per second" type="number" min={1} max={500} value={rate} onInput={setRate} />
+          <Field label="Tasks per second" type="number" min={1} max={500} value={rate} onInput={setRate} required />
           {bulk.hasReason === true && (
             <Field label="Reason" value={reason} onInput={setReason} placeholder="Stored with each task" />
           )}
@@ -174,7 +175,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
         {counted.problem !== undefined && <Failed problem={counted.problem} />}
         <details>
           <summary>Command</summary>
-          <Command text={`${bulk.command} --rate ${rate} --endpoints ${endpoint()}`} />
+          <Command text={`${bulk.command}${flags} --rate ${rate} --endpoints ${endpoint()}`} />
         </details>
         <footer>
           {countdown === undefined ? (

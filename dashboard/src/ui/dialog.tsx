@@ -150,7 +150,7 @@ export function Confirm({
 
 interface FieldProps {
   label: string;
-  hint?: string;
+  hint?: string | undefined;
   value: string;
   onInput: (value: string) => void;
   type?: "text" | "number" | "datetime-local" | "search";
