@@ -67,7 +67,7 @@ impl Refusal {
 /// Logs that the result of a leased task was refused.
 pub(crate) fn log_refusal(tenant: &str, id: &TaskId, problem: &Problem, attempt_ended: bool) {
     let (code, detail) = (problem.code.name(), &problem.detail);
-    tracing::warn!(event = "result.refused", %tenant, task = %id, code, ?detail, attempt_ended, "a result was refused");
+    tracing::warn!(event = "result.refused", %tenant, task = %id, code, %detail, attempt_ended, "a result was refused");
 }
 
 /// Returns the attempt that an operation fails for good, if it has a lease token.

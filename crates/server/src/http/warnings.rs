@@ -123,7 +123,7 @@ impl WarningLog {
             let mut logged = self.0.lock();
             if logged.get(kind).is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
                 logged.insert(kind, Instant::now());
-                tracing::warn!(event = "request.adjusted", %tenant, ?field, "{detail}");
+                tracing::warn!(event = "request.adjusted", %tenant, %field, "{detail}");
             }
         }
     }
