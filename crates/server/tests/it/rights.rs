@@ -42,7 +42,7 @@ use Group::{
     Viewer,
 };
 
-const ROUTES: [(Group, &str); 120] = [
+const ROUTES: [(Group, &str); 121] = [
     (Producer, "POST /v1/codeq/tasks"),
     (Producer, "POST /v1/codeq/tasks/batch"),
     (Producer, "POST /v1/codeq/tasks/{id}/cancel"),
