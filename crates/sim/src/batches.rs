@@ -14,13 +14,13 @@ use crate::edge::{Content, Response};
 use crate::process::Process;
 use crate::world::World;
 
-/// Limits that a run reaches. A waiting task has about 25 bytes.
+/// Limits that a run reaches. A waiting task has 19 bytes.
 pub const LIMITS: BatchLimits = BatchLimits {
     tasks: 5,
-    bytes: 150,
+    bytes: 120,
     tenant_batches: 3,
     tenant_tasks: 14,
-    tenant_bytes: 250,
+    tenant_bytes: 190,
     idle_for: Millis(500),
     dormant_bytes: 80,
     kept_for: Millis(7_000),
