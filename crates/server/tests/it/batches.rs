@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::Millis;
 use serde_json::{Value, json};
-use server::Settings;
+use server::settings::Settings;
 
 use crate::client::{Client, text};
 use crate::server::{Running, settings, settings_in};
