@@ -4,6 +4,7 @@
 //! the sync form the next turn's batch, so the batch size needs no timer. The replies of a turn are sent before the next sync begins.
 
 mod rebuilding;
+mod rebuilds;
 mod recall;
 mod reporting;
 
@@ -32,7 +33,7 @@ use crate::alarms::AlarmKind;
 use crate::checkpoints::Background;
 use crate::conditions::disk::{Slowness, full_disks, steps_back};
 use crate::config::{Durability, LoopHooks, NodeConfig, Observe};
-use crate::driver::rebuilding::Rebuilds;
+use crate::driver::rebuilds::Rebuilds;
 use crate::driver::recall::{Recalled, refuse_requests};
 use crate::errors::NodeError;
 use crate::events::counts::Standing;
