@@ -36,7 +36,7 @@ impl Inspection {
     /// This node's damage, if another member can serve its clients. Otherwise the node stays in service for the sake of
     /// its undamaged data.
     pub(super) fn avoidable_damage(&self) -> Option<String> {
-        let has_substitute = || self.current_reports().any(|(_, report)| !report.has(AlarmKind::Damaged));
+        let has_substitute = || self.current_reports().any(|(id, _)| self.is_fit(id));
         self.own_damage().filter(|_| has_substitute()).cloned()
     }
 

@@ -1086,6 +1086,9 @@ mod tests {
         look.alarms.clone_from(&alarms);
         look.reports = BTreeMap::from([(2, (Millis(10), Report { alarms, ..Report::default() }))]);
         assert!(failed_checks(&look).is_empty());
+        let behind = vec![(3, "waiting for a snapshot of shard 0".into())];
+        look.reports.insert(3, (Millis(10), Report { behind, ..Report::default() }));
+        assert!(failed_checks(&look).is_empty(), "a member that is behind is no substitute");
         look.reports.insert(3, (Millis(10), Report::default()));
         assert_eq!(failed_checks(&look), ["storage: a row is damaged"]);
         assert_eq!([1, 2, 3].map(|id| look.is_fit(id)), [false, false, true]);
