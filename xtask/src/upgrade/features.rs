@@ -84,6 +84,25 @@ pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
     clients.worker.complete(&task, &json!({}))
 }
 
+/// What `upgraded` says while a member runs `release`: it warns of each part of a request that has no effect, and names
+/// the member when it refuses a new feature.
+pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str) -> Result<()> {
+    let client = Retrying(vec![upgraded]);
+    let created = client.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
+    let task = client.claim(queue)?;
+    if release.has_task_features {
+        let returned = client.report(&task, "nack", json!({ "delaySeconds": 3_600 }))?;
+        return expect(&returned, "/warnings/0/field", &json!("delaySeconds"));
+    }
+    expect(&created, "/warnings/0/field", &json!("labels"))?;
+    let result = json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] });
+    expect(&client.report(&task, "result", result)?, "/warnings/0/field", &json!("artifacts"))?;
+    let refused = harness::ask(upgraded, "PATCH", &format!("/v1/codeq/admin/topics/{queue}"), None, "{}")?;
+    let names_it = refused.text().contains(&format!("runs version {}", release.version));
+    ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
+    Ok(())
+}
+
 /// What an operator does: cancel a task, list tasks, and ask all members for their status and events.
 fn operations(clients: &Clients, queue: &str) -> Result<()> {
     let task = clients.producer.create(queue, json!({ "command": queue, "payload": 1, "delaySeconds": 600 }))?;

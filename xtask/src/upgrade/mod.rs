@@ -139,6 +139,9 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
         nodes.lead(leader)?;
         nodes.check_versions()?;
         usage.check().with_context(|| format!("after the upgrade of {name}"))?;
+        if place < NODES - 1 {
+            features::check_warnings(usage.release, usage.servers[place], &format!("warnings-{name}"))?;
+        }
     }
     Ok(())
 }
@@ -191,6 +194,7 @@ impl Usage {
     /// Uses every feature through every node, and begins batches that outlast this state.
     fn check(&mut self) -> Result<()> {
         self.states += 1;
+        let begun = Instant::now();
         for (first, plan) in [Plan::Finish, Plan::Extend, Plan::Cancel].into_iter().enumerate() {
             let clients = Clients::new(&self.servers, first, format!("{}-{first}", self.states));
             features::check(self.release, &clients)?;
@@ -201,6 +205,7 @@ impl Usage {
                 features::free_form_annotations(&clients)?;
             }
         }
+        println!("state {}: the release's features work ({:.1} s)", self.states, begun.elapsed().as_secs_f64());
         Ok(())
     }
 
