@@ -407,7 +407,7 @@ async fn absurd_values_are_clamped() {
         } else {
             nacked.problem(400, "invalid_delay");
         }
-        client.post(&format!("{path}/cancel"), json!({})).await.expect(200);
+        client.post(&format!("{path}/cancel"), json!({"force": true})).await.expect(200);
         client.get(&format!("/v1/codeq{path}/result?waitSeconds={absurd}")).await.expect(200);
     }
     // A long error text does not make the server refuse the result. The text is truncated at a character boundary.
