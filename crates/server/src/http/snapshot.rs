@@ -197,7 +197,8 @@ pub(crate) fn no_backup(why: NoBackup) -> Box<Problem> {
         NoBackup::Failed(cluster::StorageError::Damaged { what, .. }) => Problem::new(
             Code::DataDamaged,
             format!("the data of this node is damaged ({what}); make the backup on another node"),
-        ),
+        )
+        .retry_after(1000),
         NoBackup::Failed(error) => Problem::new(Code::Internal, format!("this node cannot create the file: {error}")),
     })
 }
