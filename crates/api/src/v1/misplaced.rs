@@ -4,7 +4,7 @@
 use serde_json::value::RawValue;
 
 use crate::json::Object;
-use crate::v1::CreateBody;
+use crate::v1::requests::CreateBody;
 use crate::{Code, Problem};
 
 /// A field that cannot take effect.

@@ -311,7 +311,7 @@ impl Edge {
             Some(id) if whole.is_empty() => {
                 let detail =
                     format!("the payload of task {id} is damaged on this server; claim again for the next task");
-                Err(Box::new(Problem::new(Code::DataDamaged, detail)))
+                Err(Box::new(Problem::new(Code::DataDamaged, detail).retry_after(100)))
             }
             _ => Ok(whole),
         }
