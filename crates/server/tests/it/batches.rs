@@ -170,7 +170,6 @@ async fn until_counts(client: &Client, batch: &Value, waiting: u64, active: u64)
             if shown["counts"]["waiting"] == waiting && shown["counts"]["active"] == active {
                 return shown;
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the batch reaches the counts")
