@@ -126,6 +126,8 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
         let undecoded = nodes.count_logged(place, "invalid message")? + nodes.count_logged(place, "invalid frame")?;
         ensure!(undecoded == 0, "{name} could not decode {undecoded} messages of its peers");
     }
+    // A running node would write into its folder while that is deleted, and a repeated run would find the files.
+    (0..NODES).try_for_each(|place| nodes.cluster.kill(place))?;
     Ok(pause)
 }
 
