@@ -56,8 +56,6 @@ pub struct NodeConfig {
     pub segment_bytes: u64,
     /// Longest time between checkpoints while the state changes.
     pub checkpoint_interval: Millis,
-    /// Time between the starts of two passes of the scrub, which verifies all rows of the checkpoints. 0 disables it.
-    pub scrub_interval: Millis,
     /// Log size since the last checkpoint that triggers the next one, in bytes.
     pub checkpoint_log_bytes: u64,
     /// Maximum number of waiting requests per shard. The node rejects further ones.
@@ -103,7 +101,6 @@ impl NodeConfig {
             durability: Durability::Fsync,
             segment_bytes: 64 << 20,
             checkpoint_interval: Millis(5_000),
-            scrub_interval: Millis::from_secs(6 * 3600),
             checkpoint_log_bytes: 64 << 20,
             inbox_depth: 4_096,
             leader_wait: Millis(2_000),

@@ -157,7 +157,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         *state.rows.lock() = Some(rows);
         let (background, thread) =
             Background::start(checkpoints, state.inbox.clone(), state.damage.clone()).map_err(failed)?;
-        let scrub = Scrub::start(state.clone(), config.scrub_interval).map_err(failed)?;
+        let scrub = Scrub::start(state.clone(), state.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
             folder: folder.map(Path::to_owned),
             config,

@@ -4,8 +4,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::ShardId;
 use base::machine::StateMachine;
+use base::{Millis, ShardId};
 use replica::Member;
 use replica::forming::{ClusterId, Plan, Proposal};
 use storage::StorageError;
@@ -30,6 +30,9 @@ use crate::services;
 use crate::state::State;
 use crate::status::{NodeStatus, Stage};
 
+/// Default time between the starts of two passes of the scrub, which verifies all rows of the checkpoints.
+const SCRUB_INTERVAL: Millis = Millis(6 * 3_600_000);
+
 /// A running node.
 pub struct Node<S: StateMachine> {
     handle: Handle<S>,
@@ -42,7 +45,16 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// The directory cannot be used or does not fit the configuration.
-    pub fn start(mut config: NodeConfig, hooks: Hooks<S>) -> Result<Node<S>, StartError> {
+    pub fn start(config: NodeConfig, hooks: Hooks<S>) -> Result<Node<S>, StartError> {
+        Node::start_with_scrub(config, hooks, SCRUB_INTERVAL)
+    }
+
+    /// Like [`Node::start`], which verifies all rows of the checkpoints every 6 hours, with another interval. 0 disables
+    /// the scrub.
+    ///
+    /// # Errors
+    /// The directory cannot be used or does not fit the configuration.
+    pub fn start_with_scrub(mut config: NodeConfig, hooks: Hooks<S>, interval: Millis) -> Result<Node<S>, StartError> {
         let clock = config.clock.clone();
         let directory = match &config.data {
             Data::Memory => None,
@@ -110,7 +122,7 @@ impl<S: StateMachine> Node<S> {
         greeting.accepted = founding.clone().filter(|founding| !founding.is_way_back());
         greeting.cluster = (identity.cluster != 0).then_some(ClusterId(identity.cluster));
         let folder = directory.as_deref().map(DataDir::path);
-        let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered));
+        let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered, interval));
         let peers = match (listener, &config.peers) {
             (Some(listener), Some(peers)) => {
                 let answer = |state, what, body| Box::pin(services::answer(state, what, body)) as _;

@@ -43,6 +43,8 @@ pub(crate) type Describe = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Vec<(Stri
 
 pub(crate) struct State<S: StateMachine> {
     pub(crate) clock: Clock,
+    /// Time between the starts of two passes of the scrub. 0 disables it.
+    pub(crate) scrub_interval: Millis,
     /// This node's Raft id.
     pub(crate) me: u64,
     /// The node has no peer address and is a cluster by itself.
@@ -127,10 +129,12 @@ impl<S: StateMachine> State<S> {
         own: Greeting,
         events: Events,
         compensate: Compensate<S>,
+        scrub_interval: Millis,
     ) -> State<S> {
         let status = NodeStatus::new(Stage::Starting("starting".into()), config.clock.now().mono);
         State {
             clock: config.clock.clone(),
+            scrub_interval,
             me: own.me.id,
             is_alone: config.peers.is_none(),
             peers: config.peers.clone().unwrap_or_else(PeerConfig::alone),

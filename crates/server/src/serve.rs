@@ -135,7 +135,8 @@ impl Server {
                 _ => Vec::new(),
             }),
         };
-        let node = Node::start(settings.node.clone(), hooks).map_err(Exit::Start)?;
+        let node =
+            Node::start_with_scrub(settings.node.clone(), hooks, settings.scrub_interval).map_err(Exit::Start)?;
         let drain_timeout = settings.drain_timeout.to_std();
         let name = HeaderValue::from_str(&node.handle().identity().node).unwrap_or(HeaderValue::from_static("codeq"));
         let live = Live::start(node.handle().clone(), observed, PolicyWatch::new(policy, metrics.clone()));

@@ -23,6 +23,8 @@ use crate::webhooks::WebhookSettings;
 pub struct Settings {
     /// Cluster node. Port 0 in its URL is replaced with the actual port of the listener.
     pub node: NodeConfig,
+    /// Time between the starts of two passes of the scrub. 0 disables it.
+    pub scrub_interval: Millis,
     /// Queue policy.
     pub policy: Policy,
     /// HTTP listener.

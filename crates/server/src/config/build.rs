@@ -123,6 +123,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting) -> Setting
     Settings {
         files: Files { peers: meeting.encryption.take(), http: encryption, roles },
         node: node_of(values, meeting),
+        scrub_interval: values.duration("storage.scrubInterval"),
         join_timeout: values.maybe_duration("cluster.joinTimeout"),
         policy: policy_of(values),
         http: HttpSettings {
@@ -302,7 +303,6 @@ fn node_of(values: &Values, meeting: Meeting) -> NodeConfig {
         },
         segment_bytes: values.number("storage.segmentBytes"),
         checkpoint_interval: values.duration("storage.checkpointInterval"),
-        scrub_interval: values.duration("storage.scrubInterval"),
         checkpoint_log_bytes: values.number("storage.checkpointLogBytes"),
         inbox_depth: values.count("limits.inboxDepth"),
         leader_wait: values.duration("cluster.leaderWait"),

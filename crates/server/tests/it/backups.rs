@@ -98,7 +98,7 @@ async fn damage_does_not_replace_a_good_backup() {
     let connection = rusqlite::Connection::open(folder.path().join("data/shard-0.sqlite")).expect("it opens");
     assert_eq!(connection.execute("UPDATE payloads SET payload = '3'", []).expect("it is written"), 1);
     let mut settings = keeping_one(folder.path(), "data", Millis(1));
-    settings.node.scrub_interval = Millis(0);
+    settings.scrub_interval = Millis(0);
     let server = Running::start(settings).await;
     let client = server.client();
     let has_failed = async || client.get("/cluster/alarms").await.text().contains("data-damaged");

@@ -41,7 +41,7 @@ async fn without_payload(path: &Path) -> String {
 /// Starts a server whose requests alone find damage.
 async fn without_scrub(path: &Path) -> Running {
     let mut settings = settings_in(path);
-    settings.node.scrub_interval = Millis(0);
+    settings.scrub_interval = Millis(0);
     Running::start(settings).await
 }
 
@@ -117,7 +117,7 @@ async fn the_scrub_raises_and_clears_the_alarm() {
     let connection = Connection::open(path.join("shard-0.sqlite")).expect("it opens");
     connection.execute("UPDATE completed_0 SET attempts = 7", []).expect("it is written");
     let mut settings = settings_in(&path);
-    settings.node.scrub_interval = Millis(50);
+    settings.scrub_interval = Millis(50);
     let server = Running::start(settings).await;
     let client = server.client();
     let is_raised = async || client.get("/cluster/alarms").await.text().contains("data-damaged");

@@ -118,6 +118,7 @@ pub(crate) fn settings() -> Settings {
             dialect: Dialect::Native,
             trusts_role_header: false,
         },
+        scrub_interval: Millis::from_secs(6 * 3600),
         join_timeout: None,
         auth: AuthSettings { open: Some(OpenMode { names: Vec::new() }), ..AuthSettings::default() },
         limits: Limits {
