@@ -151,11 +151,14 @@ impl<S: StateMachine> Handle<S> {
     pub fn if_stopped(&self, member: &str) -> Result<Numbers, Refused> {
         self.in_cluster()?;
         let member = find(&self.members(), member).ok_or_else(|| Refused::UnknownMember(member.into()))?;
-        let groups = voters(&self.status());
+        let mut groups = voters(&self.status());
         if groups.is_empty() {
             return Err(Refused::NoLeader);
         }
         let look = self.inspect();
+        // Until a change of the voters has ended, the former voters need their quorum too. Group 0 changes last.
+        let former = &look.members.configuration.voters_outgoing;
+        groups.extend((!former.is_empty()).then(|| (RECORDS, former.clone())));
         Ok(after(&groups, Step::Stop(member.id), |id| look.is_fit(id)))
     }
 

@@ -175,7 +175,8 @@ async fn a_majority_is_not_removed() {
     three.stop(down).await;
     let node = three.node(leader).clone();
     let risky = Numbers { group: 0, voters: 3, alive: 1, needed: 2 };
-    eventually("it is taken for dead", &node, || node.if_stopped(NAMES[other]) == Ok(risky)).await;
+    let is_noticed = || node.inspect().quorum().reachable == 2 && node.if_stopped(NAMES[other]) == Ok(risky);
+    eventually("it is taken for dead", &node, is_noticed).await;
     let refused = three.node(leader).remove(NAMES[other], false).await;
     assert_eq!(refused, Err(Refused::Guard(Numbers { group: 0, voters: 2, alive: 1, needed: 2 })));
     let refused = three.node(other).leave(false).await;

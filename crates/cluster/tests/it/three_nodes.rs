@@ -178,6 +178,8 @@ async fn a_checkpoint_without_the_new_member_is_followed_by_another() {
         let (node, new) = (three.node(leader), three.node(place).id());
         eventually("it votes in every group", node, || node.status().voters.values().all(|all| all.contains(&new)))
             .await;
+        let may_stop = |name: &&str| node.if_stopped(name).is_ok_and(|left| left.decides());
+        eventually("the change has ended, and any member may stop", node, || NAMES.iter().all(may_stop)).await;
     }
 }
 
