@@ -270,9 +270,10 @@ pub fn checks(look: &Inspection, draining: bool) -> Vec<Check> {
     };
     // Without a leader a member cannot tell whether it is behind. The check `leader` fails then.
     let can_tell = look.stage == Stage::Running && look.shards.iter().all(|shard| shard.consensus.leader != 0);
+    // A member with a full disk is behind by design. The check `storage` names that cause.
     let lag = look
         .why_behind(look.id)
-        .filter(|_| can_tell)
+        .filter(|_| can_tell && !steps_back(look))
         .or_else(|| list(groups(&|shard| shard.applied.0 == 0), "no entries applied yet in shard"))
         .or_else(|| list(groups(&|shard| lacks(shard) > LAG_MAX), "more than 10000 entries behind in shard"));
     vec![
