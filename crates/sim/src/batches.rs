@@ -14,7 +14,7 @@ use crate::edge::{Content, Response};
 use crate::process::Process;
 use crate::world::World;
 
-/// Limits that a run reaches. A waiting task has 19 bytes.
+/// Limits that a run reaches. Most waiting tasks have 19 bytes.
 pub const LIMITS: BatchLimits = BatchLimits {
     tasks: 5,
     bytes: 120,
@@ -171,12 +171,13 @@ impl World {
     fn addition(&mut self, tenant: &str, id: BatchId, is_new: bool, absent_at: Index) -> Vec<u8> {
         let count = 1 + self.rng.below(if is_new { 6 } else { 3 }) as usize;
         let queues: Vec<_> = (0..20).map(|_| self.some_queue()).filter(|queue| queue.0 == tenant).take(count).collect();
+        let payload = if self.rng.one_in(4) { r#""a part of a larger size""# } else { r#""part""# };
         let tasks = queues.iter().enumerate().map(|(place, (_, command, shard))| NewPart {
             name: if is_new && place == 0 { "a" } else { "" },
             depends_on: vec!["a"; usize::from(place == 1)],
             when: place.checked_sub(3).map(|place| When::NAMES[place].0),
             shard: *shard,
-            task: Create::new(tenant, command, b"\"part\""),
+            task: Create::new(tenant, command, payload.as_bytes()),
         });
         let key = self.rng.next_u64() as u8;
         let is_sealed = key < 128;
