@@ -7,11 +7,16 @@
 //!
 //! `testdata/format-2.tar.gz` has the same parts, from 0.3.0 (commit 4039923). Its checkpoints and its log both have policies, options of
 //! tasks, schedules, batches, callbacks, subscriptions and artifacts. `answers` in `expected.json` has the responses about them, by path.
+//!
+//! `testdata/format-3.tar.gz` has the same parts, from 0.4.0 (commit 802e01b). Its checkpoints and its log both have resident, dormant
+//! and closed batches, stored results, and delays above the maximum of the backoff.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
+use std::time::Duration;
 
+use anyhow::Context;
 use flate2::read::GzDecoder;
 use nix::sys::signal::Signal;
 use serde_json::{Map, Value, json};
@@ -33,7 +38,7 @@ const KEPT: [&str; 10] = [
     "30d",
 ];
 
-const FORMATS: [u32; 2] = [1, 2];
+const FORMATS: [u32; 3] = [1, 2, 3];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 
@@ -158,6 +163,42 @@ fn check_directory(format: u32) {
         assert_eq!(completed.status, 200, "{completed:?}");
     }
     stop(server);
+}
+
+/// Goal: the batches of each format that has some run to their end, and each task receives the results that it depends on.
+#[test]
+fn the_batches_of_each_format_continue() {
+    for format in FORMATS.into_iter().filter(|format| *format >= 2) {
+        let (folder, expected) = unpack(format);
+        let (server, addr) = start(&folder.path().join("data"));
+        let paths = expected["answers"].as_object().expect("an object").keys();
+        let batches: Vec<_> = paths.filter(|path| path.contains("/batches/") && path.ends_with("/tasks")).collect();
+        assert!(!batches.is_empty());
+        for path in batches {
+            (0..3).for_each(|number| complete_part(&addr, path, number));
+        }
+        stop(server);
+    }
+}
+
+/// Completes task `number` of a batch, after a redrive if it has failed.
+fn complete_part(addr: &str, path: &str, number: usize) {
+    let started =
+        || Some(ask(addr, path, None).json()["tasks"][number].clone()).filter(|part| part["taskId"].is_string());
+    let part = harness::eventually(Duration::from_secs(30), || started().context("it waits")).expect("the task starts");
+    let task = format!("{TASKS}/{}", part["taskId"].as_str().expect("it has an id"));
+    match part["state"].as_str() {
+        Some("COMPLETED") => return,
+        Some("FAILED") => assert_eq!(ask(addr, &format!("{task}/redrive"), Some("{}")).status, 200),
+        _ => {}
+    }
+    let claim = json!({"commands": [ask(addr, &task, None).json()["command"]], "waitSeconds": 30}).to_string();
+    // The queue can have other tasks before this one.
+    let claimed = std::iter::repeat_with(|| ask(addr, &format!("{TASKS}/claim"), Some(&claim)).json());
+    let claimed = claimed.take(5).find(|claimed| claimed["id"] == part["taskId"]).expect("the task is ready");
+    assert!(number < 2 || claimed["dependsOn"].is_array(), "the last task depends on others: {claimed}");
+    assert!(claimed["dependsOn"].as_array().into_iter().flatten().all(|on| on.get("result").is_some()), "{claimed}");
+    assert_eq!(ask(addr, &format!("{task}/result"), Some(DONE)).status, 200);
 }
 
 /// Goal: a backup of each format can be verified and restored. Every task of the backup is there, and no lease is valid.
