@@ -214,7 +214,7 @@ impl Model {
         match call {
             BatchCall::Add(request) => self.add_tasks(request)?,
             BatchCall::Cancel { tenant, id } => {
-                if !self.resident(*tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled {
+                if !self.resident(*tenant, *id)?.ok_or(Rejection::NoBatch)?.cancelled || self.has_adopted {
                     self.cancel_batch(*id);
                 }
             }
@@ -243,6 +243,7 @@ impl Model {
             match part.at {
                 Place::Waiting => part.at = Place::Ended(State::Cancelled),
                 Place::Live(task) => live.push(task),
+                Place::Ended(state) if self.has_adopted && state != State::Completed => live.extend(part.task),
                 Place::Started | Place::Ended(_) => {}
             }
         }

@@ -306,7 +306,11 @@ impl Batch {
                     self.enter(number, Stage::Ended { task: None, state: State::Cancelled, result: None });
                 }
                 Stage::Live(task) => self.cancel_task(task),
-                // The task is cancelled when it is reported.
+                // The task may have been redriven, with its report still under way.
+                Stage::Ended { task: Some(task), .. } if edition == Edition::Current && !part.has_completed() => {
+                    self.cancel_task(task);
+                }
+                // A started task is cancelled when it is reported.
                 Stage::Started | Stage::Ended { .. } => {}
             }
         }

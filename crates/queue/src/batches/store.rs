@@ -216,7 +216,8 @@ impl QueueMachine {
             BatchOp::Add(request) => self.add_tasks(request)?,
             BatchOp::Cancel { tenant, id } => {
                 let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
-                if !self.batches.resident.get(row).is_cancelled {
+                // A repetition reaches the tasks that were redriven since.
+                if self.batches.edition == Edition::Current || !self.batches.resident.get(row).is_cancelled {
                     self.change_batch(row, Batch::cancel);
                 }
             }

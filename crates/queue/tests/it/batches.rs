@@ -2,10 +2,12 @@
 
 use base::{Index, Millis, ShardId};
 use queue::batches::record::Found;
-use queue::batches::{AddTasks, BatchId, BatchLimit, BatchLimits, BatchOf, BatchOp, BatchView, NewPart, When, new_id};
+use queue::batches::{
+    AddTasks, BatchId, BatchLimit, BatchLimits, BatchOf, BatchOp, BatchView, NewPart, Report, When, new_id,
+};
 use queue::op::{Create, Redrive};
 use queue::outcome::Grant;
-use queue::{Answer, Op, Outcome, Query, Rejection, TaskId, codec};
+use queue::{Answer, Op, Outcome, Query, Rejection, State, TaskId, codec};
 
 use crate::support::{INFO, Shard, claim, lease};
 
@@ -245,6 +247,24 @@ fn a_cancelled_batch_does_not_succeed() {
     shard.apply(&Op::Batch(BatchOp::Cancel { tenant: "acme", id: id(1) }));
     send(&mut shard);
     assert_eq!(called(&shard, 1), [When::Ended]);
+}
+
+/// Goal: a cancellation reaches a redriven task that the batch still takes for failed, and so does its repetition.
+#[test]
+fn a_cancellation_reaches_redriven_tasks() {
+    let mut shard = adopted();
+    create(&mut shard, 1, vec![task("", &[])]);
+    let failed = fail(&mut shard);
+    redrive(&mut shard, failed);
+    // The report of a redrive in another shard would still be under way.
+    let outdated = Report { id: id(1), number: 0, task: Some(failed), state: Some(State::Failed), result: None };
+    shard.apply(&Op::Batch(BatchOp::Report(outdated)));
+    for _ in 0..2 {
+        shard.apply(&Op::Batch(BatchOp::Cancel { tenant: "acme", id: id(1) }));
+        send(&mut shard);
+        assert!(claim(&mut shard, "w").is_none());
+        redrive(&mut shard, failed);
+    }
 }
 
 /// Goal: a request that arrives after its first copy has created the batch, and after the batch has closed, creates
