@@ -264,7 +264,9 @@ impl Model {
         let mut batch = known.cloned().unwrap_or_else(|| Batch::new(request.tenant, self.index));
         batch.add(&request.tasks)?;
         self.check_batch_limits(known, &batch)?;
-        batch.requests.push(request.key);
+        if !self.has_adopted || request.is_new || !request.tasks.is_empty() {
+            batch.requests.push(request.key);
+        }
         batch.sealed = request.is_sealed;
         self.batches.insert(request.id, batch);
         self.start_parts(request.id);

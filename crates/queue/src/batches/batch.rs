@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use base::{Index, ScheduleTime, ShardId};
 
-use crate::batches::limits::{REQUESTS_MAX, Usage};
+use crate::batches::limits::Usage;
 use crate::batches::{
     AddTasks, BatchId, BatchOf, BatchView, CANCELLED, Counts, NewPart, PartView, RESULTS_BYTES_MAX, Report, When,
-    batch_text,
+    batch_text, legacy,
 };
 use crate::codec;
 use crate::id::TaskId;
@@ -126,7 +126,7 @@ pub(super) struct Batch {
     pub(super) is_cancelled: bool,
     /// A task has failed or was dead.
     pub(super) has_died: bool,
-    /// The last requests: their keys and digests.
+    /// The requests that have added tasks: their keys and digests.
     pub(super) requests: VecDeque<([u8; 16], [u8; 16])>,
     pub(super) created_at: ScheduleTime,
     pub(super) updated_at: ScheduleTime,
@@ -283,8 +283,13 @@ impl Batch {
 
     /// Adds the parts of a request, and starts those that can start.
     pub(super) fn add(&mut self, request: &AddTasks<'_>, parts: Vec<Part>, edition: Edition) {
-        self.requests.truncate(REQUESTS_MAX - 1);
-        self.requests.push_front((request.key, request.body));
+        if edition == Edition::Legacy {
+            self.requests.truncate(legacy::REQUESTS_MAX - 1);
+        }
+        // The limit on tasks also bounds the requests that can have an effect twice.
+        if edition == Edition::Legacy || request.is_new || !parts.is_empty() {
+            self.requests.push_front((request.key, request.body));
+        }
         self.is_sealed = request.is_sealed;
         let first = self.parts.len() as u32;
         parts.into_iter().for_each(|part| self.push(part));

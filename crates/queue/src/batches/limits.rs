@@ -12,9 +12,6 @@ pub const DEPENDENCIES_MAX: usize = 32;
 /// omitted.
 pub const RESULTS_BYTES_MAX: usize = 64 << 10;
 
-/// Number of requests that a batch remembers, so that a repeated one has no effect.
-pub(super) const REQUESTS_MAX: usize = 100;
-
 /// The limits that tests make small. All replicas of a shard must use the same ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimits {

@@ -267,6 +267,17 @@ fn a_cancellation_reaches_redriven_tasks() {
     }
 }
 
+/// Goal: a producer can repeat all its requests to an open batch, however many there were.
+#[test]
+fn every_request_to_a_batch_is_remembered() {
+    let mut shard = adopted();
+    for number in (0..200).chain(0..200) {
+        let request = request(&shard, 1, vec![task("", &[])]);
+        add(&mut shard, AddTasks { is_new: number == 0, key: [number; 16], is_sealed: false, ..request });
+    }
+    assert_eq!(view(&shard, 1).unwrap().counts.active, 200);
+}
+
 /// Goal: a request that arrives after its first copy has created the batch, and after the batch has closed, creates
 /// nothing.
 #[test]
