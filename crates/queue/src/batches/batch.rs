@@ -390,7 +390,7 @@ impl Batch {
     /// Returns the creation of a part, with its place in the batch and with the tasks on which it depends.
     fn creation<'a>(&self, number: u32, task: &'a [u8], edition: Edition) -> Create<'a> {
         let part = &self.parts[number as usize];
-        let mut left = RESULTS_BYTES_MAX;
+        let mut left = if edition == Edition::Legacy { legacy::RESULTS_BYTES_MAX } else { RESULTS_BYTES_MAX };
         let dependency = |on: &u32| {
             let on = &self.parts[*on as usize];
             let task_id = on.task().map(|task| task.to_string()).unwrap_or_default().into();

@@ -23,6 +23,9 @@ const TASKS_OF_SHARD_MAX: usize = 500_000;
 /// Maximum size of the waiting tasks and the results in a shard, and of an outbox that accepts results, in bytes.
 pub(super) const BYTES_MAX: usize = 64 << 20;
 
+/// Maximum size of the results that a task receives, in bytes.
+pub(super) const RESULTS_BYTES_MAX: usize = 64 << 10;
+
 /// Number of requests that a batch remembers.
 pub(super) const REQUESTS_MAX: usize = 100;
 

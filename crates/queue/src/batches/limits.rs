@@ -9,8 +9,8 @@ pub const TASKS_MAX: usize = 10_000;
 pub const DEPENDENCIES_MAX: usize = 32;
 
 /// Maximum size of the results that a task receives from those before it, in bytes. Further results are marked as
-/// omitted.
-pub const RESULTS_BYTES_MAX: usize = 64 << 10;
+/// omitted. One result of the default maximum size fits.
+pub const RESULTS_BYTES_MAX: usize = 1 << 20;
 
 /// The limits that tests make small. All replicas of a shard must use the same ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

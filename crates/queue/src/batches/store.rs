@@ -372,9 +372,11 @@ impl QueueMachine {
         let Some((id, part)) = place_of(view.options.as_ref().and_then(|options| options.batch.as_deref())) else {
             return;
         };
-        let is_wanted = part.reports_result || (part.has_name && self.outbox.bytes < legacy::BYTES_MAX);
-        let is_wanted = is_wanted && state == Some(State::Completed);
-        let result = view.result.clone().filter(|result| is_wanted && result.len() <= RESULTS_BYTES_MAX);
+        let is_wanted = |bytes: usize| match part.reports_result {
+            true => bytes <= RESULTS_BYTES_MAX,
+            false => part.has_name && bytes <= legacy::RESULTS_BYTES_MAX && self.outbox.bytes < legacy::BYTES_MAX,
+        };
+        let result = view.result.clone().filter(|result| state == Some(State::Completed) && is_wanted(result.len()));
         self.tell_batch(Report { id, number: part.number, task: Some(view.id), state, result });
     }
 }

@@ -155,7 +155,7 @@ fn a_result_is_stored_once() {
     let mut shard = adopted();
     let dependents = (0..500).map(|_| task("", &["a", "b"]));
     create(&mut shard, 1, [task("a", &[]), task("b", &[])].into_iter().chain(dependents).collect());
-    let result = format!("\"{}\"", "x".repeat(60_000));
+    let result = format!("\"{}\"", "x".repeat(600_000));
     complete(&mut shard, &result);
     complete(&mut shard, &result);
     shard.restart();

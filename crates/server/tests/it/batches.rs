@@ -301,12 +301,15 @@ async fn limits_are_named() {
     settings.limits.live_tasks_max = 10_002;
     let server = Running::start(settings).await;
     let client = server.client();
-    let tasks =
-        json!([{"name": "a", "command": "a", "payload": 1}, {"command": "b", "payload": 2, "dependsOn": ["a"]}]);
+    let named = |name: &str| json!({"name": name, "command": "a", "payload": 1});
+    let tasks = json!([named("one"), named("two"), {"command": "b", "payload": 2, "dependsOn": ["one", "two"]}]);
     client.post("/batches", json!({"tasks": tasks})).await.expect(201);
-    work(&client, "a", &json!("x".repeat(70_000))).await;
-    let input = work(&client, "b", &json!({})).await["dependsOn"][0].clone();
-    assert_eq!((&input["resultOmitted"], input.get("result")), (&json!(true), None));
+    let result = json!("x".repeat(600_000));
+    work(&client, "a", &result).await;
+    work(&client, "a", &result).await;
+    let inputs = work(&client, "b", &json!({})).await["dependsOn"].clone();
+    assert!(inputs[0]["result"] == result);
+    assert_eq!((&inputs[1]["resultOmitted"], inputs[1].get("result")), (&json!(true), None));
 
     let task = json!({"command": "many", "payload": 1});
     let body = json!({"open": true, "tasks": vec![&task; 10_000], "callbacks": {"ended": task}});
