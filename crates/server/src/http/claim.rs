@@ -309,8 +309,9 @@ impl Edge {
         undelivered.leases = Operations::default();
         match damaged {
             Some(id) if whole.is_empty() => {
-                let detail =
-                    format!("the payload of task {id} is damaged on this server; claim again for the next task");
+                let detail = format!(
+                    "the payload or an input of task {id} is damaged on this server; claim again for the next task"
+                );
                 Err(Box::new(Problem::new(Code::DataDamaged, detail).retry_after(100)))
             }
             _ => Ok(whole),

@@ -11,7 +11,7 @@ use queue::{Op, TaskId, TaskKey, codec, schema};
 /// Cancels live tasks that have lost their payloads, and removes what remains of live tasks that are lost.
 ///
 /// # Errors
-/// A dropped row does not belong to a single task.
+/// A dropped row is required by other state.
 pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSource) -> Result<Mended, Unreadable> {
     let mut epochs = BTreeMap::new();
     rows.for_each(table_id("epochs"), &mut |_, first, row| {
@@ -20,7 +20,12 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
     })?;
     let mut mended = Mended::default();
     for &DroppedRow { table, key } in dropped {
-        let loss = match schema().tables[usize::from(table)].name {
+        let name = schema().tables[usize::from(table)].name;
+        if let Some(loss) = loss_of_batch(name) {
+            mended.losses.push(format!("{loss} (row {key} of table {name})"));
+            continue;
+        }
+        let loss = match name {
             "live" | "completed" | "failed" | "dead" => "is lost",
             "payloads" => "has lost its payload and is cancelled",
             "artifacts" => "has lost its artifacts",
@@ -52,6 +57,15 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
     Ok(mended)
 }
 
+/// Describes the loss of a row of batches on which no other state depends.
+fn loss_of_batch(table: &str) -> Option<&'static str> {
+    match table {
+        "closed_batches" => Some("the record of a batch that has ended is lost"),
+        "batch_results" => Some("a batch has lost its copy of a result, and uses that of the task while it is kept"),
+        _ => None,
+    }
+}
+
 /// Corrects the number of live tasks in the row of the shard.
 fn set_live_tasks(live_tasks: u64, rows: &mut dyn RowSource, mended: &mut Mended) -> Result<(), Unreadable> {
     let table = table_id("shard");
@@ -69,4 +83,20 @@ fn set_live_tasks(live_tasks: u64, rows: &mut dyn RowSource, mended: &mut Mended
 
 fn table_id(name: &str) -> TableId {
     schema().tables.iter().position(|table| table.name == name).expect("the schema has that table") as TableId
+}
+
+#[cfg(test)]
+mod tests {
+    use base::rowstore::RowStore;
+
+    use super::*;
+
+    #[test]
+    fn only_rows_of_batches_that_no_task_waits_for_can_be_dropped() {
+        let losses = |table| {
+            let dropped = [DroppedRow { table: table_id(table), key: 7 }];
+            mend(ShardId(0), &dropped, &mut RowStore::default()).map(|mended| mended.losses.len()).ok()
+        };
+        assert_eq!(["closed_batches", "batch_results", "dormant_batches"].map(losses), [Some(1), Some(1), None]);
+    }
 }
