@@ -110,6 +110,7 @@ json_object! {
         lease_token: Text<'a> = "leaseToken",
         /// Delay until the task becomes ready.
         delay: Seconds = "delaySeconds",
+        ..unknown
     }
 }
 
@@ -122,6 +123,7 @@ json_object! {
                 reason: Text<'a> = "reason",
                 /// Lease token.
         lease_token: Text<'a> = "leaseToken",
+        ..unknown
     }
 }
 
@@ -144,6 +146,7 @@ json_object! {
         delay: Seconds = "delaySeconds",
         /// Files of the result.
         artifacts: Vec<ArtifactBody<'a>> = "artifacts",
+        ..unknown
     }
 }
 

@@ -103,6 +103,7 @@ impl Edge {
 
     pub(crate) async fn abandon(&self, call: &Call, id: &str) -> Outcome<Answer> {
         let body: ReleaseBody<'_> = call.json()?;
+        body.unknown.iter().for_each(|name| call.warnings.unknown(name));
         let id = self.live_id(id, Words::Leases)?;
         let lease = self.lease_of(call, &id, body.lease_token.as_deref());
         let op = match self.read_delay(body.delay)? {
@@ -127,6 +128,7 @@ impl Edge {
 
     pub(crate) async fn nack(&self, call: &Call, id: &str) -> Outcome<Answer> {
         let body: NackBody<'_> = call.json()?;
+        body.unknown.iter().for_each(|name| call.warnings.unknown(name));
         let id = self.live_id(id, Words::Leases)?;
         let lease = self.lease_of(call, &id, body.lease_token.as_deref());
         let (delay, reason) = (call.dialect.nack_delay(body.delay), body.reason.as_deref().unwrap_or(""));

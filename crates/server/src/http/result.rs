@@ -73,6 +73,8 @@ impl Edge {
     /// Reads the report about the task `id`.
     fn read_report<'a>(&self, call: &'a Call, id: TaskId, body: &'a ResultBody<'_>) -> Outcome<Report<'a>> {
         let lease = self.lease_of(call, &id, body.lease_token.as_deref());
+        // An unknown field of a report without a result may be meant as the result.
+        body.unknown.iter().filter(|_| body.result.is_none()).for_each(|name| call.warnings.unknown(name));
         let is_retryable = body.status.as_deref() == Some("FAILED") && body.retryable == Some(true);
         let content = match self.read_submission(&id, body, lease, &call.warnings) {
             Ok(submission) => Content::Accepted(submission),

@@ -143,3 +143,20 @@ async fn a_named_delay_is_kept() {
     }
     server.stop().await;
 }
+
+/// Goal: a worker learns that a field of its report had no effect.
+#[tokio::test]
+async fn unknown_fields_of_a_report_are_named() {
+    let server = Running::open().await;
+    let client = server.client();
+    for (route, body, field) in [
+        ("result", json!({"status": "COMPLETED", "output": 1}), "output"),
+        ("nack", json!({"error": "boom", "delaySeconds": 3600}), "error"),
+        ("abandon", json!({"until": "tomorrow"}), "until"),
+    ] {
+        client.create(mail("priority", json!(0))).await;
+        let path = format!("{}/{route}", claim(&client).await);
+        assert_eq!(warned(&client.post(&path, body).await.expect(200)), [field]);
+    }
+    server.stop().await;
+}
