@@ -178,7 +178,9 @@ impl Edge {
             let (_, QueryAnswer::Queue(queue)) = asked.map_err(unavailable)? else { continue };
             let Some(own) = &queue.policy else { continue };
             for place in &places {
-                OwnValues::of(&tasks[*place].task).foresee(&own.policy, &self.shared.settings.policy, &call.warnings);
+                let values = OwnValues::of(&tasks[*place].task);
+                let foresee = || values.foresee(&own.policy, &self.shared.settings.policy, &call.warnings);
+                if tasks[*place].when.is_none() { call.warnings.of_item("tasks", *place, foresee) } else { foresee() }
             }
             let limits = own.policy.limits;
             let refused = |why, place: usize| Err(rejected(&why, Words::Tasks, None).map_field(&given[place].field));
@@ -190,6 +192,13 @@ impl Edge {
             let starts = |part: &NewPart<'_>| part.when.is_none() && part.depends_on.is_empty();
             let new = places.iter().filter(|place| starts(&tasks[**place])).count() as u64;
             let waiting = queue.depth.ready_total() + queue.depth.delayed;
+            if let Some(most) = limits.pending.filter(|most| new > *most) {
+                let detail = format!(
+                    "the request starts {new} tasks in the queue {command}, whose policy allows {most} waiting tasks \
+                     (limits.maxPending); add them to an open batch in parts"
+                );
+                return Err(Box::new(Problem::new(Code::BatchTooLarge, detail)));
+            }
             if new > 0 && limits.pending.is_some_and(|most| waiting + new > most) {
                 return Err(rejected(&Rejection::QueueFull, Words::Tasks, None));
             }

@@ -323,3 +323,19 @@ async fn limits_are_named() {
     client.post("/batches", last).await.problem(507, "no_space");
     server.stop().await;
 }
+
+/// Goal: a batch learns what the policy of a queue changes, and that a retry cannot help if the queue is too small for it.
+#[tokio::test]
+async fn the_policy_of_a_queue_is_named() {
+    let server = Running::open().await;
+    let client = server.client().header("Codeq-Payload", "json");
+    let policy = json!({"maxAttempts": 2, "limits": {"maxPending": 2}}).to_string();
+    client.send("PUT", "/v1/codeq/admin/topics/small", Some(policy.as_bytes())).await.expect(201);
+    let task = json!({"command": "small", "payload": 1});
+    client.post("/batches", json!({"tasks": [task, task, task]})).await.problem(400, "batch_too_large");
+    let eager = json!({"command": "small", "payload": 1, "maxAttempts": 9});
+    let batch = client.post("/batches", json!({"tasks": [task, eager]})).await.expect(201);
+    assert_eq!(batch["warnings"][0]["field"], "tasks[1].maxAttempts");
+    client.post("/batches", json!({"tasks": [task]})).await.problem(429, "queue_full");
+    server.stop().await;
+}
