@@ -92,6 +92,8 @@ fn what_would_cost_the_majority_is_refused() {
     let list = plain.list();
     let mut nodes: Vec<Codeq> = (0..3).map(|place| plain.start(place, &["--initial-cluster", &list])).collect();
     (0..3).for_each(|place| ready(&plain.addr(place)));
+    // A member that is still behind would fail the check below before its death is noticed.
+    assert_eq!(plain.command(0, &["wait", "--ready", "--voters", "3"]).status, Some(0));
     assert_eq!(nodes.remove(2).stop(Signal::SIGKILL).status, None);
     eventually("it is taken for dead", || {
         let asked = plain.command(0, &["check", "quorum", "--node", "node-b"]);
