@@ -63,7 +63,7 @@ fn send(shard: &mut Shard) {
         && let Some(dispatch) = dispatches.pop()
     {
         for operation in [dispatch.operation, dispatch.confirmation] {
-            assert_eq!(shard.apply(&codec::decode(&operation).unwrap()), Outcome::Done);
+            assert_eq!(shard.apply(&codec::decode(&operation).expect("it was encoded")), Outcome::Done);
         }
     }
 }
@@ -83,8 +83,8 @@ fn fail(shard: &mut Shard) -> TaskId {
 }
 
 fn redrive(shard: &mut Shard, task: TaskId) {
-    let view = shard.task(task).unwrap();
-    let (ended_at, record) = (view.ended_at.unwrap(), shard.record(view));
+    let view = shard.task(task).expect("the task exists");
+    let (ended_at, record) = (view.ended_at.expect("it has ended"), shard.record(view));
     let (keep_attempts, priority, delay) = (false, None, Millis(0));
     let redrive = Redrive { tenant: "acme", task: task.key, ended_at, record: &record, keep_attempts, priority, delay };
     assert!(matches!(shard.apply(&Op::Redrive(redrive)), Outcome::Redriven(_)));
@@ -99,7 +99,7 @@ fn view(shard: &Shard, number: u64) -> Option<BatchView> {
 }
 
 fn called(shard: &Shard, number: u64) -> Vec<When> {
-    view(shard, number).unwrap().called.into_iter().map(|(when, _)| when).collect()
+    view(shard, number).expect("the batch exists").called.into_iter().map(|(when, _)| when).collect()
 }
 
 fn duties(shard: &Shard) -> queue::batches::BatchDuties {
@@ -125,7 +125,7 @@ fn pass(shard: &mut Shard, time: Millis) {
 
 fn rows(shard: &Shard, table: &str) -> usize {
     let tables = shard.tables();
-    tables.lines().find_map(|line| line.strip_prefix(table)?.strip_prefix(' ')?.parse().ok()).unwrap()
+    tables.lines().find_map(|line| line.strip_prefix(table)?.strip_prefix(' ')?.parse().ok()).expect("the table exists")
 }
 
 /// Goal: the results of ended batches take no room, so later dependents still receive their inputs. Version 0.3 dropped
