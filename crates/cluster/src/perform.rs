@@ -99,7 +99,7 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
     };
     let (name, id) = (&member.name, member.id);
     let groups = voters(&state.status.borrow());
-    let numbers = after(&groups, Step::Unvote(id), |id| state.is_present(id));
+    let numbers = after(&groups, Step::Unvote(id), |id| state.is_available(id));
     if numbers.voters == 0 || !(numbers.decides() || force) {
         return Err(Refused::Guard(numbers));
     }
@@ -131,7 +131,7 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
     let followed = wait_until(state, CHANGE_MAX, is_out).await;
     let rest = if followed { String::new() } else { "; some shards have not applied the change yet".into() };
     let warning = if numbers.tolerance() == 0 { "; the cluster tolerates no failure" } else { "" };
-    let numbers = after(&voters(&state.status.borrow()), Step::Unvote(id), |id| state.is_present(id));
+    let numbers = after(&voters(&state.status.borrow()), Step::Unvote(id), |id| state.is_available(id));
     let note = format!(
         "{name} was removed: {} voters remain, {} are needed for a quorum{warning}{rest}",
         numbers.voters, numbers.needed
@@ -150,7 +150,7 @@ async fn demote<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
         }
         return Ok(Done { position, ..done(state, RECORDS, format!("{name} does not vote until it is promoted")) });
     }
-    let numbers = after(&voters(&state.status.borrow()), Step::Unvote(id), |id| state.is_present(id));
+    let numbers = after(&voters(&state.status.borrow()), Step::Unvote(id), |id| state.is_available(id));
     if numbers.voters == 0 || !(numbers.decides() || force) {
         return Err(Refused::Guard(numbers));
     }
@@ -174,7 +174,7 @@ async fn promote<S: StateMachine>(state: &Arc<State<S>>, text: &str) -> Result<D
     if members.configuration.voters.contains(&id) {
         return Ok(done(state, RECORDS, format!("{name} is already a voter")));
     }
-    let numbers = after(&voters(&state.status.borrow()), Step::Vote(id), |id| state.is_present(id));
+    let numbers = after(&voters(&state.status.borrow()), Step::Vote(id), |id| state.is_available(id));
     if !numbers.decides() {
         return Err(Refused::Guard(numbers));
     }
@@ -243,7 +243,7 @@ async fn replace<S: StateMachine>(state: &Arc<State<S>>, text: &str, address: &s
         return Err(Refused::NotAdmitted(format!("{} itself has the address {address}", old.name)));
     }
     let step = Step::Succeed { of: old.id, by: newcomer.id };
-    let numbers = after(&voters(&state.status.borrow()), step, |id| state.is_present(id));
+    let numbers = after(&voters(&state.status.borrow()), step, |id| state.is_available(id));
     if !numbers.decides() {
         return Err(Refused::Guard(numbers));
     }

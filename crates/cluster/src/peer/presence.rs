@@ -34,6 +34,12 @@ impl<S: StateMachine> State<S> {
         id == self.me || contact().is_present(self.contact_max)
     }
 
+    /// Whether a change of the members may rely on a member. One that has died stays present for a moment after its
+    /// connection has ended.
+    pub(crate) fn is_available(&self, id: u64) -> bool {
+        self.is_present(id) && (id == self.me || self.contacts().get(&id).is_some_and(|contact| contact.connected))
+    }
+
     /// The members that are not present for this node, for its health reports.
     pub(crate) fn missing(&self) -> Vec<Missing> {
         let now = self.clock.now().mono;
