@@ -145,7 +145,8 @@ pub trait StateMachine: Sized + Send + 'static {
         (0, 0)
     }
 
-    /// Returns a version that can apply every operation. While no member is older, [`StateMachine::since`] is not called.
+    /// Returns a version that can apply every operation. While no member is older, [`StateMachine::since`] is not
+    /// called.
     fn newest() -> (u32, u32) {
         (u32::MAX, u32::MAX)
     }

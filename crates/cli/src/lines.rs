@@ -78,7 +78,8 @@ pub(crate) async fn create(
     if failed > 0 { Err(anyhow!("{failed} of {all} lines failed").into()) } else { Ok(()) }
 }
 
-/// Creates a task with a request of its own, and prints the warnings. They hold for all lines, which share their options.
+/// Creates a task with a request of its own, and prints the warnings. They hold for all lines, which share their
+/// options.
 async fn create_first(client: &Client, task: NewTask) -> Result<String, Error> {
     let body = serde_json::to_vec(&task.idempotency_key(&client::idempotency_key())).expect("a task is JSON");
     let answer = client.send(AnyRequest::post("/v1/codeq/tasks", body, Repeat::Always)).await?;

@@ -122,8 +122,8 @@ impl<S: StateMachine> Handle<S> {
         self.state.versions.behind(version)
     }
 
-    /// Like [`Handle::behind`], but only for a member that has reported an older version, never for one whose version is
-    /// not known yet.
+    /// Like [`Handle::behind`], but only for a member that has reported an older version, never for one whose version
+    /// is not known yet.
     pub fn older(&self, version: (u32, u32)) -> Option<String> {
         self.state.versions.older(version)
     }

@@ -49,8 +49,8 @@ impl<S: StateMachine> Node<S> {
         Node::start_with_scrub(config, hooks, SCRUB_INTERVAL)
     }
 
-    /// Like [`Node::start`], which verifies all rows of the checkpoints every 6 hours, with another interval. 0 disables
-    /// the scrub.
+    /// Like [`Node::start`], which verifies all rows of the checkpoints every 6 hours, with another interval. 0
+    /// disables the scrub.
     ///
     /// # Errors
     /// The directory cannot be used or does not fit the configuration.

@@ -908,8 +908,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
     }
 
-    /// Returns whether a follower should begin a round without reads, to learn whether it is behind. Until it has applied an
-    /// entry of the leader's term, it knows that it is.
+    /// Returns whether a follower should begin a round without reads, to learn whether it is behind. Until it has
+    /// applied an entry of the leader's term, it knows that it is.
     fn is_probe_due(&self, now: Now) -> bool {
         let can_tell = self.status.role != Role::Leader && self.applied_term == self.status.term;
         let is_due = self.catch_up.is_behind() || self.reads.is_idle_for(PROBE_INTERVAL, now.mono);

@@ -21,8 +21,8 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// Returns the clients whose producer uses the node `first`. Each stays with its node, so that a node which refuses a
-    /// feature is noticed.
+    /// Returns the clients whose producer uses the node `first`. Each stays with its node, so that a node which refuses
+    /// a feature is noticed.
     pub(super) fn new(servers: &[SocketAddr], first: usize, name: String) -> Clients {
         let at = |further: usize| Retrying(vec![servers[(first + further) % servers.len()]]);
         Clients { producer: at(0), worker: at(1), reader: at(2), name }

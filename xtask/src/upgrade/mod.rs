@@ -1,4 +1,5 @@
-//! `cargo xtask upgrade`: upgrades clusters of the released programs node by node under load, as `docs/upgrade.md` says.
+//! `cargo xtask upgrade`: upgrades clusters of the released programs node by node under load, as `docs/upgrade.md`
+//! says.
 //!
 //! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, that writes
 //! pause for less than [`PAUSE_MAX`], and that the replicas agree at the end.
@@ -61,8 +62,8 @@ enum Scenario {
 /// The longest time for which a write may wait.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Runs of a scenario until one has no longer pause. A busy machine can stall any process for a second, but a pause that
-/// the upgrade causes occurs in every run. No other failure is repeated.
+/// Runs of a scenario until one has no longer pause. A busy machine can stall any process for a second, but a pause
+/// that the upgrade causes occurs in every run. No other failure is repeated.
 const RUNS_MAX: u32 = 3;
 
 /// Connections and queues of the load.
@@ -148,8 +149,8 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
     Ok(())
 }
 
-/// An upgraded node takes snapshots from an old leader. The last old node cannot take any, and holds the gates shut until
-/// it is upgraded.
+/// An upgraded node takes snapshots from an old leader. The last old node cannot take any, and holds the gates shut
+/// until it is upgraded.
 fn behind(nodes: &mut Nodes<'_>) -> Result<()> {
     nodes.lead(2)?;
     nodes.stop(0)?;

@@ -8,8 +8,8 @@
 //! `testdata/format-2.tar.gz` has the same parts, from 0.3.0 (commit 4039923). Its checkpoints and its log both have policies, options of
 //! tasks, schedules, batches, callbacks, subscriptions and artifacts. `answers` in `expected.json` has the responses about them, by path.
 //!
-//! `testdata/format-3.tar.gz` has the same parts, from 0.4.0 (commit 802e01b). Its checkpoints and its log both have resident, dormant
-//! and closed batches, stored results, and delays above the maximum of the backoff.
+//! `testdata/format-3.tar.gz` has the same parts, from 0.4.0 (commit 802e01b). Its checkpoints and its log both have
+//! resident, dormant and closed batches, stored results, and delays above the maximum of the backoff.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -165,7 +165,8 @@ fn check_directory(format: u32) {
     stop(server);
 }
 
-/// Goal: the batches of each format that has some run to their end, and each task receives the results that it depends on.
+/// Goal: the batches of each format that has some run to their end, and each task receives the results that it depends
+/// on.
 #[test]
 fn the_batches_of_each_format_continue() {
     for format in FORMATS.into_iter().filter(|format| *format >= 2) {

@@ -30,8 +30,8 @@ const LOOK: Duration = Duration::from_millis(250);
 /// Interval between checks of the alarm conditions.
 const LOOK_FOR_ALARMS: Duration = Duration::from_secs(1);
 
-/// Checks the members in an endless loop. Sends a health report at every interval, and immediately when a member becomes
-/// unreachable or reachable, falls behind or catches up.
+/// Checks the members in an endless loop. Sends a health report at every interval, and immediately when a member
+/// becomes unreachable or reachable, falls behind or catches up.
 pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
     let (mut due, mut look) = (interval(state.peers.health_interval.to_std()), interval(LOOK));
     let (mut silent, mut one_way) = (BTreeMap::new(), OneWay::default());

@@ -199,7 +199,8 @@ pub struct QuorumView {
     pub needed: usize,
     /// Number of reachable voters.
     pub reachable: usize,
-    /// Number of further voters that may fail without loss of the quorum. Voters that are behind or damaged do not count.
+    /// Number of further voters that may fail without loss of the quorum. Voters that are behind or damaged do not
+    /// count.
     pub failure_tolerance: usize,
     /// The same as a sentence.
     pub summary: String,

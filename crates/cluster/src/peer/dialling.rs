@@ -31,8 +31,8 @@ use crate::state::State;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LAST: Duration = Duration::from_secs(1);
 
-/// A connection that ends sooner is brief. After `BRIEF_MAX` brief ones in a row, they count as failed attempts: the pause
-/// grows, and the log has them at growing intervals.
+/// A connection that ends sooner is brief. After `BRIEF_MAX` brief ones in a row, they count as failed attempts: the
+/// pause grows, and the log has them at growing intervals.
 const BRIEF: Duration = Duration::from_secs(1);
 const BRIEF_MAX: u32 = 3;
 

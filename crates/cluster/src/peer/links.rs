@@ -394,7 +394,8 @@ impl<S: StateMachine> Link<S> {
         }
     }
 
-    /// Whether the member's last health report from this node differs from `urgent`, or was encoded for another version.
+    /// Whether the member's last health report from this node differs from `urgent`, or was encoded for another
+    /// version.
     pub(crate) fn lacks_report(&self, urgent: &Urgent) -> bool {
         let (said, version) = &*self.reported.lock();
         self.is_up() && (said != urgent || *version != self.version())

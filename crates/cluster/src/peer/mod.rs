@@ -5,10 +5,11 @@
 //! the name again. Clients that wait for an answer on a broken connection receive `Unavailable`, which says whether the outcome is unknown
 //! or nothing was sent.
 //!
-//! Reading order: `wire` (the bytes), `since` (which versions read them), `stream` (the socket, plain or TLS), `handshake`
-//! (which nodes may connect), `links`, `outgoing`, `requests` and `answers` (the queues); then the modules that work on
-//! the node's state: `meeting`, `dialling` and `serving` (the connections), `presence` (which members count as present),
-//! `reporting`, `snapshots` and `older`, and `forming`, `admission` and `recall` (how a node joins a cluster).
+//! Reading order: `wire` (the bytes), `since` (which versions read them), `stream` (the socket, plain or TLS),
+//! `handshake` (which nodes may connect), `links`, `outgoing`, `requests` and `answers` (the queues); then the modules
+//! that work on the node's state: `meeting`, `dialling` and `serving` (the connections), `presence` (which members
+//! count as present), `reporting`, `snapshots` and `older`, and `forming`, `admission` and `recall` (how a node joins a
+//! cluster).
 
 pub(crate) mod admission;
 pub(crate) mod answers;

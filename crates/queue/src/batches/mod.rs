@@ -15,8 +15,8 @@
 //! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
 //! returns such a task.
 //!
-//! Reading order: `batch` (the rules of one batch), `store` (the operations), `resident`, `archive`, `record`, `limits`,
-//! `encoding`, `legacy`.
+//! Reading order: `batch` (the rules of one batch), `store` (the operations), `resident`, `archive`, `record`,
+//! `limits`, `encoding`, `legacy`.
 
 mod archive;
 mod batch;
@@ -137,8 +137,8 @@ pub struct AddTasks<'a> {
     pub id: BatchId,
     /// Creates the batch.
     pub is_new: bool,
-    /// For a new batch, an entry at which no closed batch had this id. The state machine cannot see closed batches, so it
-    /// refuses the request if one may have been created since. 0 under the rules of version 0.3.
+    /// For a new batch, an entry at which no closed batch had this id. The state machine cannot see closed batches, so
+    /// it refuses the request if one may have been created since. 0 under the rules of version 0.3.
     pub absent_at: Index,
     /// Identifies the request.
     pub key: [u8; 16],

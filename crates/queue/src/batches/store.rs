@@ -291,7 +291,8 @@ impl QueueMachine {
         Batch::decode(record).ok().filter(is_it).ok_or(Rejection::RecordChanged)
     }
 
-    /// Ends a batch that no redrive can continue: cancels it if it is open or has waiting tasks, and closes it otherwise.
+    /// Ends a batch that no redrive can continue: cancels it if it is open or has waiting tasks, and closes it
+    /// otherwise.
     fn expire_batch(&mut self, id: &BatchId, updated_at: ScheduleTime, record: &[u8]) -> Result<(), Rejection> {
         let now = self.clocks.schedule;
         let is_old = updated_at + self.batches.limits.kept_for <= now;

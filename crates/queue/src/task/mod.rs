@@ -484,7 +484,8 @@ impl QueueMachine {
         }
     }
 
-    /// Ends a failed attempt of a leased task. Retries the task after `delay`, or makes it a dead letter after the last attempt.
+    /// Ends a failed attempt of a leased task. Retries the task after `delay`, or makes it a dead letter after the last
+    /// attempt.
     ///
     /// Returns the delay, or `None` if the task has ended.
     pub(crate) fn end_attempt(

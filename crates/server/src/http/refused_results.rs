@@ -1,8 +1,8 @@
 //! Results that the server refuses, over HTTP and gRPC.
 //!
-//! A result whose content is refused ends its attempt, with the reason as the error. Otherwise a worker that ignores the
-//! answer would leave the task to its lease, and every further attempt would be refused too. A report without a valid
-//! status is not a result: the worker keeps its lease and can correct it.
+//! A result whose content is refused ends its attempt, with the reason as the error. Otherwise a worker that ignores
+//! the answer would leave the task to its lease, and every further attempt would be refused too. A report without a
+//! valid status is not a result: the worker keeps its lease and can correct it.
 
 use std::sync::Arc;
 

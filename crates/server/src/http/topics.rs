@@ -1,5 +1,5 @@
-//! Topics: `GET /admin/topics`, and `GET`, `PUT`, `PATCH` and `DELETE /admin/topics/{command}`. A topic is the policy of
-//! the queue with its name.
+//! Topics: `GET /admin/topics`, and `GET`, `PUT`, `PATCH` and `DELETE /admin/topics/{command}`. A topic is the policy
+//! of the queue with its name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

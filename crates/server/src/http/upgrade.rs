@@ -1,7 +1,7 @@
 //! Requests while a member runs an older version.
 //!
-//! A request that the older version accepted still succeeds: the parts that this version cannot apply are left out, with
-//! a warning. Every other request that it cannot apply gets `upgrade_in_progress`.
+//! A request that the older version accepted still succeeds: the parts that this version cannot apply are left out,
+//! with a warning. Every other request that it cannot apply gets `upgrade_in_progress`.
 
 use api::Problem;
 use cluster::Unavailable;

@@ -175,7 +175,8 @@ async fn until_counts(client: &Client, batch: &Value, waiting: u64, active: u64)
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the batch reaches the counts")
 }
 
-/// Goal: the tasks of an acknowledged batch are in their queues, so a later task with the same ordering key follows them.
+/// Goal: the tasks of an acknowledged batch are in their queues, so a later task with the same ordering key follows
+/// them.
 #[tokio::test]
 async fn an_acknowledged_batch_is_in_its_queues() {
     for shards in [1, 4] {
@@ -215,8 +216,8 @@ async fn an_acknowledged_cancellation_is_in_all_queues() {
     server.stop().await;
 }
 
-/// Goal: batches that have left memory behave like the others after a restart: they take tasks, continue after a redrive
-/// with their results, and recognise a repeated request.
+/// Goal: batches that have left memory behave like the others after a restart: they take tasks, continue after a
+/// redrive with their results, and recognise a repeated request.
 #[tokio::test]
 async fn batches_outside_memory_continue() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -294,7 +295,8 @@ async fn a_batch_expires_only_if_nothing_can_continue_it() {
     server.stop().await;
 }
 
-/// Goal: each limit gives a definite error that says whether a retry can help, and a worker sees which input is omitted.
+/// Goal: each limit gives a definite error that says whether a retry can help, and a worker sees which input is
+/// omitted.
 #[tokio::test]
 async fn limits_are_named() {
     let mut settings = roomy();
@@ -324,7 +326,8 @@ async fn limits_are_named() {
     server.stop().await;
 }
 
-/// Goal: a batch learns what the policy of a queue changes, and that a retry cannot help if the queue is too small for it.
+/// Goal: a batch learns what the policy of a queue changes, and that a retry cannot help if the queue is too small for
+/// it.
 #[tokio::test]
 async fn the_policy_of_a_queue_is_named() {
     let server = Running::open().await;

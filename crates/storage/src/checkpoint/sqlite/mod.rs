@@ -484,7 +484,8 @@ impl RowSource for Rows<'_> {
             while let Some(row) = rows.next().map_err(failed)? {
                 let damaged = |key: i64| unreadable(format!("row {key} of table {table_name} has a wrong checksum"));
                 let key = row.get(0).map_err(failed)?;
-                // A state machine refers to stored values because it does not keep them, so it does not miss a lost one.
+                // A state machine refers to stored values because it does not keep them, so it does not miss a lost
+                // one.
                 if encode(row, schema.tables[usize::from(table)].original_columns(), key, &mut bytes)
                     == Condition::Damaged
                 {
