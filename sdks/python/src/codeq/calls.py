@@ -24,7 +24,8 @@ from urllib.parse import quote, urlsplit
 
 from .convert import dump
 from .errors import Error, OutcomeUnknown, Problem, Refused, Unavailable
-from .task import Task
+from .session import Sessions
+from .task import NewTask, Task
 
 T = TypeVar("T")
 
@@ -124,6 +125,7 @@ class Calls:
             raise ValueError("there is no endpoint; pass at least one server URL")
         self.timeout = timeout
         self.retry_for = retry_for
+        self._sessions = Sessions()
         self._preferred = 0
         self._is_outage = False
         """Whether an outage was logged that has not ended yet."""
@@ -182,35 +184,58 @@ class Calls:
         # Every node accepts every request. `redirect=false` makes a node forward the request instead of redirecting the client.
         return self.call(Request("POST", f"{path}?redirect=false", body), retry_for)
 
-    def create(self, task: bytes) -> Flow[Task]:
-        """Creates a task. The task has an idempotency key, so repeating the request does not create a second one."""
-        answer = yield from self.post("/v1/codeq/tasks", task)
-        return Task.parse(answer.json())
+    def create(self, task: NewTask) -> Flow[Task]:
+        """Creates a task. The task gets an idempotency key, so repeating the request does not create a second one."""
+        with self._sessions.keys() as keys:
+            try:
+                answer = yield from self.post("/v1/codeq/tasks", task.text if task.has_key else task.with_key(keys.issue(0)))
+            except Error as error:
+                if _is_settled(error):
+                    keys.settle(0)
+                raise
+            created = Task.parse(answer.json())
+            keys.settle(0)
+            return created
 
-    def create_many(self, tasks: Sequence[bytes]) -> Flow[list[Task | Error]]:
+    def create_many(self, tasks: Sequence[NewTask]) -> Flow[list[Task | Error]]:
         """Creates tasks in batches and returns a task or an error for each."""
         results: list[Task | Error] = []
         while len(results) < len(tasks):
-            batch = fitting(tasks[len(results) :])
-            results += yield from self._create_batch(batch)
+            batch = tasks[len(results) : len(results) + BATCH_MAX]
+            batch = batch[: len(fitting([task.text for task in batch]))]
+            with self._sessions.keys() as keys:
+                texts = [task.text if task.has_key else task.with_key(keys.issue(place)) for place, task in enumerate(batch)]
+                for place, result in enumerate((yield from self._create_batch(texts))):
+                    results.append(result)
+                    if isinstance(result, Task) or _is_settled(result):
+                        keys.settle(place)
         return results
 
     def _create_batch(self, tasks: Sequence[bytes]) -> Flow[list[Task | Error]]:
         until = time.monotonic() + self.retry_for
         results: dict[int, Task | Error] = {}
         waiting, tries = list(range(len(tasks))), 0
+        unsure: set[int] = set()
         while waiting:
             tries += 1
             items = yield from self._create_once([tasks[place] for place in waiting], until - time.monotonic())
-            results.update(zip(waiting, items, strict=True))
-            again = {place for place, item in zip(waiting, items, strict=True) if isinstance(item, ItemProblem)}
+            again = []
+            for place, item in zip(waiting, items, strict=True):
+                result = item.problem.as_error() if isinstance(item, ItemProblem) else item
+                if isinstance(item, ItemProblem):
+                    again.append(place)
+                    if item.maybe_done or not item.problem.definite:
+                        unsure.add(place)
+                # An earlier attempt may have created the task, whatever the last one says.
+                is_unknown = place in unsure and isinstance(result, Error) and result.definite
+                results[place] = OutcomeUnknown(str(result)) if is_unknown else result
             rest = max([pause(tries)] + [_named(item.problem) for item in items if isinstance(item, ItemProblem)])
-            waiting = sorted(again)
+            waiting = again
             if waiting and rest >= until - time.monotonic():
                 break
             if waiting:
                 yield Pause(rest)
-        return [item.problem.as_error() if isinstance(item, ItemProblem) else item for _, item in sorted(results.items())]
+        return [result for _, result in sorted(results.items())]
 
     def _create_once(self, tasks: Sequence[bytes], retry_for: float) -> Flow[list[Task | Error]]:
         try:
@@ -227,7 +252,7 @@ class Calls:
             return [error] * len(tasks)
         if len(items) != len(tasks):
             return [OutcomeUnknown(f"the server returned {len(items)} results for {len(tasks)} tasks")] * len(tasks)
-        return [Task.parse(item["task"]) if item.get("task") else _item_error(item) for item in items]
+        return [Task.parse(item["task"]) if item.get("task") else _item_error(item, answer) for item in items]
 
     def task(self, task: str) -> Flow[Task]:
         """Reads a task."""
@@ -330,9 +355,7 @@ class Calls:
             if item.get("result"):
                 results.append(Settled(item["result"]["status"], item["result"].get("delayMs", 0) / 1000))
                 continue
-            refusal_of_item = _item_error(item)
-            refusal_of_item.maybe_done = answer.maybe_done
-            results.append(refusal_of_item)
+            results.append(_item_error(item, answer))
         return results
 
     def _settled(self, report: Report, refusal: Refused) -> Flow[Settled | Error]:
@@ -414,9 +437,16 @@ class ItemProblem(Error):
         self.problem = problem
 
 
-def _item_error(item: dict[str, Any]) -> Error:
+def _item_error(item: dict[str, Any], answer: Answer) -> Error:
     problem = Problem.of(item)
-    return Refused(problem) if problem.is_final() else ItemProblem(problem)
+    error = Refused(problem) if problem.is_final() else ItemProblem(problem)
+    error.maybe_done = answer.maybe_done
+    return error
+
+
+def _is_settled(error: Error) -> bool:
+    """Whether no attempt of a failed creation has had an effect."""
+    return error.definite and not error.maybe_done
 
 
 def _named(problem: Problem | None) -> float:

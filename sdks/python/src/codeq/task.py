@@ -46,7 +46,7 @@ class TaskOptions(TypedDict, total=False):
     max_attempts: int
     """Number of attempts before the task becomes a dead letter. Default: the server's setting, normally 5."""
     key: str
-    """Idempotency key: creating a task again with the same key returns the first task. Default: a random key."""
+    """Idempotency key: creating a task again with the same key returns the first task. Default: a key of the SDK."""
     key_mode: KeyMode
     """How long the idempotency key is bound. Default: `window`."""
     ordering_key: str
@@ -124,6 +124,18 @@ class Task:
         return self.state in ENDED
 
 
+@dataclass(frozen=True)
+class NewTask:
+    """The JSON text of a task to create."""
+
+    text: bytes
+    has_key: bool
+
+    def with_key(self, key: str) -> bytes:
+        """Returns the text with an idempotency key that needs no escapes."""
+        return b'%b,"idempotencyKey":"%b"}' % (self.text[:-1], key.encode())
+
+
 def new_task(
     queue: str,
     payload: object,
@@ -141,13 +153,12 @@ def new_task(
     expires_at: datetime | None = None,
     attempt_timeout: float | timedelta | None = None,
     labels: Mapping[str, str] | None = None,
-) -> bytes:
-    """Returns the JSON text of a task to create.
-
-    Without a key, the task gets a random one, so that the creation can be repeated.
-    """
-    members: dict[str, object] = {"command": queue, "payload": payload, "idempotencyKey": key or secrets.token_hex(16)}
+) -> NewTask:
+    """Returns a task to create. A mode without a key gets a random key, because the keys of sessions have no mode."""
+    key = key or (secrets.token_hex(16) if key_mode else None)
+    members: dict[str, object] = {"command": queue, "payload": payload}
     options: dict[str, object] = {
+        "idempotencyKey": key,
         "priority": priority,
         "maxAttempts": max_attempts,
         "idempotencyMode": key_mode,
@@ -163,7 +174,7 @@ def new_task(
         lengths = {"baseSeconds": backoff.base, "maxSeconds": backoff.max}
         own = {name: seconds(length) for name, length in lengths.items() if length is not None}
         options["retry"] = {**own, "policy": backoff.policy} if backoff.policy else own
-    return dump(members | {name: value for name, value in options.items() if value is not None})
+    return NewTask(dump(members | {name: value for name, value in options.items() if value is not None}), key is not None)
 
 
 def seconds(length: float | timedelta) -> float:

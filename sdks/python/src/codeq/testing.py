@@ -20,6 +20,7 @@ from urllib.parse import unquote
 from .calls import Answer, Attempt, Pause
 from .convert import Mismatch
 from .job import Job, Release, completed, context_of, failed
+from .session import PREFIX
 from .task import ENDED, Task
 from .transport import Transport
 
@@ -154,6 +155,8 @@ class TestServer(Transport):
         if new.get("delaySeconds") or new.get("runAt"):
             task["state"] = "DELAYED"
         self._tasks[task["id"]] = task
+        if new["idempotencyKey"].startswith(PREFIX):
+            del task["idempotencyKey"]  # As at the server, a task does not show the key of a session.
         self._keys[key] = task["id"]
         return {"task": task}
 

@@ -7,6 +7,7 @@ import os
 import ssl
 import time
 from abc import ABC, abstractmethod
+from contextlib import closing
 from typing import TypeVar
 from weakref import WeakKeyDictionary
 
@@ -34,34 +35,36 @@ class Transport(ABC):
         """Sends a request and waits for the answer, with asyncio."""
 
     def drive(self, flow: Flow[T]) -> T:
-        """Runs a flow to its end."""
+        """Runs a flow to its end. If the caller is interrupted, the flow is closed at once."""
         reply: Answer | Missed | None = None
-        while True:
-            try:
-                step = flow.send(reply)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            if isinstance(step, Pause):
-                reply = None
-                self.pause(step)
-            else:
-                reply = self.send(step)
+        with closing(flow):
+            while True:
+                try:
+                    step = flow.send(reply)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                if isinstance(step, Pause):
+                    reply = None
+                    self.pause(step)
+                else:
+                    reply = self.send(step)
 
     async def adrive(self, flow: Flow[T]) -> T:
-        """Runs a flow to its end, with asyncio."""
+        """Runs a flow to its end, with asyncio. If the caller is cancelled, the flow is closed at once."""
         reply: Answer | Missed | None = None
-        while True:
-            try:
-                step = flow.send(reply)
-            except StopIteration as end:
-                result: T = end.value
-                return result
-            if isinstance(step, Pause):
-                reply = None
-                await asyncio.sleep(step.seconds)
-            else:
-                reply = await self.asend(step)
+        with closing(flow):
+            while True:
+                try:
+                    step = flow.send(reply)
+                except StopIteration as end:
+                    result: T = end.value
+                    return result
+                if isinstance(step, Pause):
+                    reply = None
+                    await asyncio.sleep(step.seconds)
+                else:
+                    reply = await self.asend(step)
 
     def pause(self, step: Pause) -> None:
         """Waits before the next attempt."""

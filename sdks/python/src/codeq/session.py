@@ -1,0 +1,87 @@
+"""Idempotency keys for tasks whose creator names none.
+
+A key is `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest sequence that the producer may still send, so
+the server can forget the keys below it. A server that does not know sessions treats the text as an ordinary key.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+PREFIX = "codeq-session:"
+
+
+class Session:
+    """Numbers the creations of one application in one process."""
+
+    def __init__(self) -> None:
+        """Starts a session whose id is the time in milliseconds and 80 random bits."""
+        self.process = os.getpid()
+        self.is_abandoned = False
+        """Whether a creation was given up with an unknown outcome. Its sequence holds the floor for ever."""
+        self._id = f"{time.time_ns() // 1_000_000:012x}{secrets.token_hex(10)}"
+        self._last = 0
+        self._floor = 1
+        self._settled: set[int] = set()
+        """The settled sequences above the floor."""
+        self._lock = threading.RLock()  # A signal handler may create a task.
+
+    def issue(self) -> tuple[int, str]:
+        """Returns the next sequence and its key."""
+        with self._lock:
+            sequence = self._last = self._last + 1
+            return sequence, f"{PREFIX}{self._id}:{sequence}:{self._floor}"
+
+    def settle(self, sequence: int) -> None:
+        """Notes that the key of `sequence` has a definite answer and is never sent again."""
+        with self._lock:
+            self._settled.add(sequence)
+            while self._floor in self._settled:
+                self._settled.remove(self._floor)
+                self._floor += 1
+
+
+class Keys:
+    """The keys of one request, by the place of their task in it."""
+
+    def __init__(self, session: Session) -> None:
+        """Issues no key yet."""
+        self._session = session
+        self.unsettled: dict[int, int] = {}
+
+    def issue(self, place: int) -> str:
+        """Returns a new key for the task at `place`."""
+        self.unsettled[place], key = self._session.issue()
+        return key
+
+    def settle(self, place: int) -> None:
+        """Notes that the task at `place` has a definite answer. Does nothing if the task has a key of its own."""
+        if place in self.unsettled:
+            self._session.settle(self.unsettled.pop(place))
+
+
+class Sessions:
+    """The current session of an application."""
+
+    def __init__(self) -> None:
+        """Starts the first session."""
+        self._current = Session()
+
+    @contextmanager
+    def keys(self) -> Iterator[Keys]:
+        """Issues the keys of one request. If the block leaves one unsettled, later tasks get a new session."""
+        session = self._current
+        if session.is_abandoned or session.process != os.getpid():
+            # No lock: it could be held during a fork. Threads that race here start a session each, which is harmless.
+            session = self._current = Session()
+        keys = Keys(session)
+        try:
+            yield keys
+        finally:
+            if keys.unsettled:
+                session.is_abandoned = True

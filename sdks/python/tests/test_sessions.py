@@ -1,0 +1,146 @@
+"""The idempotency keys that the SDK makes. The test mode is the server, and a wrapper records and disturbs requests."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import multiprocessing
+import re
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from codeq import Codeq, OutcomeUnknown, Refused, Task, Unavailable
+from codeq.calls import Answer, Attempt, Missed
+from codeq.testing import TestServer
+from codeq.transport import Transport
+
+
+class Recorder(Transport):
+    def __init__(self, retry_for: float = 30) -> None:
+        """Replaces the transport of a new application."""
+        self.app = Codeq(retry_for=retry_for)
+        self.app._transport = self
+        self.server = TestServer(self.app)
+        self.keys: list[str] = []
+        self.replies: list[Answer | Missed] = []
+        """What the next requests get instead of the server's answer."""
+
+    def send(self, attempt: Attempt) -> Answer | Missed:
+        body = json.loads(attempt.request.body or b"")
+        self.keys += [task["idempotencyKey"] for task in body.get("tasks", [body])]
+        return self.replies.pop(0) if self.replies else self.server.send(attempt)
+
+    async def asend(self, attempt: Attempt) -> Answer | Missed:
+        answer = self.send(attempt)
+        if b'"slow"' in (attempt.request.body or b""):
+            await asyncio.Event().wait()
+        return answer
+
+    def numbers(self) -> list[tuple[int, int, int]]:
+        """Returns session, sequence and floor of each key. Sessions are numbered in the order of their appearance."""
+        parts = [key.split(":") for key in self.keys]
+        sessions = list(dict.fromkeys(part[1] for part in parts))
+        return [(sessions.index(session), int(sequence), int(floor)) for _, session, sequence, floor in parts]
+
+
+LOST = Missed("reset", was_sent=True)
+
+
+def test_definite_answers_raise_the_floor() -> None:
+    recorder = Recorder(retry_for=0)
+    task = recorder.app.create("a", {})
+    with pytest.raises(Refused):
+        recorder.app.create("no spaces", {})
+    recorder.replies = [Missed("refused", was_sent=False)]
+    with pytest.raises(Unavailable):
+        recorder.app.create("a", {})
+    recorder.app.create("b", {})
+    assert recorder.numbers() == [(0, 1, 1), (0, 2, 2), (0, 3, 3), (0, 4, 4)]
+    found = re.fullmatch("codeq-session:([0-9a-f]{12})[0-9a-f]{20}:1:1", recorder.keys[0])
+    assert found
+    assert abs(int(found[1], 16) / 1000 - time.time()) < 60
+    shown = recorder.server.drive(recorder.app._calls.post(f"/v1/codeq/tasks/{task.id}/cancel", b"{}")).json()
+    assert "idempotencyKey" not in shown
+
+
+def test_a_repeat_sends_the_same_key() -> None:
+    recorder = Recorder()
+    recorder.replies = [LOST]
+    recorder.app.create("a", {})
+    recorder.app.create("a", {})
+    assert recorder.numbers() == [(0, 1, 1), (0, 1, 1), (0, 2, 2)]
+
+
+def test_an_unknown_outcome_ends_the_session() -> None:
+    recorder = Recorder(retry_for=0)
+    recorder.replies = [LOST]
+    with pytest.raises(OutcomeUnknown):
+        recorder.app.create("a", {})
+    recorder.app.create("a", {})
+    assert recorder.numbers() == [(0, 1, 1), (1, 1, 1)]
+
+
+def test_an_open_creation_holds_the_floor_and_its_cancellation_ends_the_session() -> None:
+    recorder = Recorder()
+
+    async def play() -> None:
+        slow = asyncio.create_task(recorder.app.acreate("slow", {}))
+        await asyncio.sleep(0)
+        for _ in range(2):
+            await recorder.app.acreate("a", {})
+        slow.cancel()
+        await asyncio.wait([slow])
+        await recorder.app.acreate("a", {})
+
+    asyncio.run(play())
+    assert recorder.numbers() == [(0, 1, 1), (0, 2, 1), (0, 3, 1), (1, 1, 1)]
+
+
+def test_many_tasks_get_their_keys_request_by_request() -> None:
+    recorder = Recorder()
+    assert all(isinstance(task, Task) for task in recorder.app.create_many("a", range(250)))
+    assert recorder.numbers() == [(0, number + 1, number // 100 * 100 + 1) for number in range(250)]
+
+
+def test_an_item_stays_unknown_after_a_later_definite_error() -> None:
+    def items(status: int, definite: bool) -> Answer:
+        return Answer(200, json.dumps({"results": [{"status": status, "code": "x", "definite": definite}]}).encode())
+
+    recorder = Recorder()
+    recorder.replies = [items(504, False), items(409, True)]
+    assert isinstance(recorder.app.create_many("a", [1])[0], OutcomeUnknown)
+    recorder.app.create("a", {})
+    assert recorder.numbers() == [(0, 1, 1), (0, 1, 1), (1, 1, 1)]
+
+
+def test_keys_and_modes_of_the_user_use_no_session() -> None:
+    recorder = Recorder()
+    recorder.app.create("a", {}, key="mine")
+    recorder.app.create("a", {}, key_mode="untilEnded")
+    assert re.fullmatch("mine [0-9a-f]{32}", " ".join(recorder.keys))
+
+
+def test_threads_share_a_session() -> None:
+    recorder = Recorder()
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda number: recorder.app.create("a", number), range(400)))
+    recorder.app.create("a", {})
+    numbers = recorder.numbers()
+    assert sorted(sequence for _, sequence, _ in numbers) == list(range(1, 402))
+    assert numbers[-1] == (0, 401, 401)
+
+
+def test_a_forked_process_has_its_own_session() -> None:
+    recorder = Recorder()
+    recorder.app.create("a", {})
+
+    def child() -> None:
+        recorder.app.create("a", {})
+        assert recorder.numbers() == [(0, 1, 1), (1, 1, 1)]
+
+    process = multiprocessing.get_context("fork").Process(target=child)
+    process.start()
+    process.join()
+    assert process.exitcode == 0
