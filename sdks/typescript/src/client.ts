@@ -1,7 +1,8 @@
 /** The client: settings, producers and access to every route. */
 import { type Call, Calls, type Token } from "./calls.js";
 import { type Endpoint, HttpEndpoint, type Tls } from "./connection.js";
-import { checkNumber, createAll, post, taskJson } from "./creation.js";
+import { checkNumber, type Draft, draft, post } from "./creation.js";
+import { Creator } from "./creator.js";
 import { CodeqError, CreateManyError, TaskError } from "./errors.js";
 import type { Handler, Handlers, PayloadOf, ResultOf } from "./handlers.js";
 import { type CancelOptions, type CreateOptions, type ResultOptions, type State, Task, type TaskRecord } from "./task.js";
@@ -38,6 +39,7 @@ interface Ended {
  */
 export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   readonly #calls: Calls;
+  readonly #creator: Creator;
   readonly #workers = new Set<Worker>();
 
   /** `servers` replaces the connections, for the test mode. */
@@ -49,6 +51,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     checkNumber("timeoutMs", timeoutMs, 1);
     checkNumber("retryMs", retryMs, 0);
     this.#calls = new Calls(servers ?? connect(options), token === "" ? undefined : token, timeoutMs, retryMs);
+    this.#creator = new Creator(this.#calls);
   }
 
   /** Creates a task. The payload can be any JSON value. `retryMs` replaces the setting of the client. */
@@ -57,9 +60,9 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     payload: PayloadOf<H[Queue]>,
     options: CreateOptions & { retryMs?: number } = {},
   ): Promise<Task<ResultOf<H[Queue]>>> {
-    const call = { ...post("/v1/codeq/tasks", taskJson(queue, payload, options)), retryMs: options.retryMs };
-    const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
-    return new Task(this, body, isReplayed);
+    const creation = await this.#creator.create(draft(queue, payload, options), options.retryMs);
+    if ("error" in creation) throw creation.error;
+    return new Task(this, creation.task, creation.isReplayed);
   }
 
   /**
@@ -73,16 +76,16 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   ): Promise<Task<ResultOf<H[Queue]>>[]> {
     const failures: (CodeqError | null)[] = payloads.map(() => null);
     const tasks: (Task<ResultOf<H[Queue]>> | null)[] = payloads.map(() => null);
-    const bodies = new Map<number, string>();
+    const bodies = new Map<number, Draft>();
     for (const [place, payload] of payloads.entries()) {
       try {
-        bodies.set(place, taskJson(queue, payload, typeof options === "function" ? options(payload, place) : options));
+        bodies.set(place, draft(queue, payload, typeof options === "function" ? options(payload, place) : options));
       } catch (error) {
         if (!(error instanceof CodeqError)) throw error;
         failures[place] = error;
       }
     }
-    const creations = await createAll(this.#calls, [...bodies.values()], this.#calls.retryMs);
+    const creations = await this.#creator.createAll([...bodies.values()]);
     for (const [index, place] of [...bodies.keys()].entries()) {
       const creation = creations[index];
       if (creation && "task" in creation) tasks[place] = new Task(this, creation.task, creation.isReplayed);

@@ -1,12 +1,10 @@
-/** Creates tasks in batches, and checks new tasks. */
+/** Checks new tasks and writes their requests. */
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 
-import type { Call, Calls } from "./calls.js";
-import { CodeqError, describe, type Problem } from "./errors.js";
-import { isFinal, pauseMs } from "./repeat.js";
-import type { CreateOptions, TaskRecord } from "./task.js";
+import type { Call } from "./calls.js";
+import { CodeqError, describe } from "./errors.js";
+import type { CreateOptions } from "./task.js";
 
 /** Default limit of tasks in a batch on the server. */
 const BATCH_MAX = 100;
@@ -15,10 +13,12 @@ export const BATCH_BYTES_MAX = 4 << 20;
 /** The largest payload that a server can be configured to accept. A server may close the connection before it has read a larger one. */
 const PAYLOAD_BYTES_MAX = 3 << 20;
 
-/** The outcome for one task. */
-export type Creation = { task: TaskRecord; isReplayed: boolean } | { error: CodeqError; isRepeated: boolean };
-
-type Item = { task: TaskRecord; replayed?: boolean } | ({ task?: undefined } & Problem);
+/** A new task as a JSON object. */
+export interface Draft {
+  readonly json: string;
+  /** Whether it has an idempotency key. The others get one of the client's session. */
+  readonly isKeyed: boolean;
+}
 
 /** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
 export function post(path: string, body: string): Call {
@@ -26,9 +26,11 @@ export function post(path: string, body: string): Call {
 }
 
 /** Returns the request body of a new task. JSON would turn invalid numbers and dates into `null`, so they are checked here. */
-export function taskJson(queue: string, payload: unknown, options: CreateOptions): string {
-  const { priority, runAt, expiresAt, maxAttempts, idempotencyKey = randomUUID() } = options;
+export function draft(queue: string, payload: unknown, options: CreateOptions): Draft {
+  const { priority, runAt, expiresAt, maxAttempts } = options;
   const { idempotencyMode, orderingKey, fairnessKey, backoff, labels } = options;
+  // A mode binds the key to its task, which the keys of a session are not.
+  const idempotencyKey = options.idempotencyKey ?? (idempotencyMode === undefined ? undefined : randomUUID());
   if (typeof queue !== "string") {
     throw new CodeqError("invalid_command", "the name of the queue must be a string", { field: "command" });
   }
@@ -55,7 +57,7 @@ export function taskJson(queue: string, payload: unknown, options: CreateOptions
   }
   const keys = { idempotencyKey, idempotencyMode, orderingKey, fairnessKey };
   const rest = JSON.stringify({ command: queue, priority, runAt, expiresAt, maxAttempts, ...times, ...keys, retry, labels });
-  return `${rest.slice(0, -1)},"payload":${json}}`;
+  return { json: `${rest.slice(0, -1)},"payload":${json}}`, isKeyed: idempotencyKey !== undefined };
 }
 
 function payloadJson(payload: unknown): string {
@@ -89,58 +91,14 @@ function seconds(field: string, ms: number | undefined, min: number, code?: stri
   return ms === undefined ? undefined : Math.round(ms) / 1000;
 }
 
-/** Returns the number of items at the start of `items` that fit into one request. */
-export function batchLength(items: readonly string[], max = BATCH_MAX): number {
+/** Returns the number of items from `start` on that fit into one request. */
+export function batchLength(items: readonly { json: string }[], start = 0): number {
   let bytes = 0;
   let length = 0;
-  while (length < Math.min(items.length, max)) {
-    bytes += Buffer.byteLength(items[length] ?? "");
+  while (length < Math.min(items.length - start, BATCH_MAX)) {
+    bytes += Buffer.byteLength(items[start + length]!.json);
     if (bytes > BATCH_BYTES_MAX) break;
     length += 1;
   }
   return Math.max(length, 1);
-}
-
-/** Creates tasks and repeats those that no server accepted. Returns an outcome for each task. */
-export async function createAll(calls: Calls, tasks: readonly string[], retryMs: number): Promise<Creation[]> {
-  const end = performance.now() + retryMs;
-  const creations: Creation[] = [];
-  for (let tries = 1, open = [...tasks.keys()]; ; tries += 1) {
-    for (let rest = open; rest.length > 0; ) {
-      const length = batchLength(rest.map((place) => tasks[place] ?? ""));
-      const batch = rest.slice(0, length);
-      rest = rest.slice(length);
-      const left = Math.max(end - performance.now(), 0);
-      const created = await createBatch(calls, batch.map((place) => tasks[place] ?? ""), left);
-      for (const [index, place] of batch.entries()) creations[place] = created[index]!;
-    }
-    open = open.filter((place) => {
-      const creation = creations[place];
-      return creation && "error" in creation && creation.isRepeated;
-    });
-    const wait = pauseMs(tries);
-    if (open.length === 0 || performance.now() + wait >= end) return creations;
-    await sleep(wait);
-  }
-}
-
-/** Creates one batch. Splits it if the server accepts only smaller ones. */
-async function createBatch(calls: Calls, tasks: readonly string[], retryMs: number): Promise<Creation[]> {
-  try {
-    const call = { ...post("/v1/codeq/tasks/batch", `{"tasks":[${tasks.join(",")}]}`), retryMs };
-    const { body, isMaybeDone } = await calls.call<{ results: Item[] }>(call);
-    return body.results.map((item) =>
-      item.task
-        ? { task: item.task, isReplayed: item.replayed === true && !isMaybeDone }
-        : { error: CodeqError.of(item, item.definite && !isMaybeDone), isRepeated: !isFinal(item) },
-    );
-  } catch (error) {
-    if (!(error instanceof CodeqError)) throw error;
-    if (tasks.length > 1 && (error.status === 400 || error.status === 413)) {
-      const half = Math.ceil(tasks.length / 2);
-      const first = await createBatch(calls, tasks.slice(0, half), retryMs);
-      return [...first, ...(await createBatch(calls, tasks.slice(half), retryMs))];
-    }
-    return tasks.map(() => ({ error, isRepeated: false }));
-  }
 }

@@ -50,6 +50,18 @@ export class CodeqError extends Error {
     const text = problem.detail ?? problem.error ?? `status ${problem.status}`;
     return new CodeqError(problem.code, text + hint, { ...problem, definite });
   }
+
+  /** Converts what a call threw. Another error than a `CodeqError` leaves the outcome unknown. */
+  static from(error: unknown): CodeqError {
+    return error instanceof CodeqError ? error : new CodeqError("unavailable", describe(error), { cause: error, definite: false });
+  }
+
+  /** Returns this error for a call of which an earlier request may have had an effect. */
+  indefinite(): CodeqError {
+    const { code, status, field, taskId, requestId, cause } = this;
+    const text = this.message.slice(0, -` (${code})`.length);
+    return new CodeqError(code, text, { status, field, taskId, requestId, cause, definite: false });
+  }
 }
 
 /** Some tasks of `createMany` were not created. */

@@ -3,6 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { type Answer, type Endpoint, type Exchange, Missed } from "./connection.js";
 import type { Problem } from "./errors.js";
+import { SESSION_PREFIX } from "./session.js";
 import type { CreateOptions, TaskRecord } from "./task.js";
 
 /** Default limit of attempts on the server. */
@@ -44,6 +45,8 @@ export class MemoryServer implements Endpoint {
   readonly #claimed = new Set<string>();
   /** Functions of waiting requests. `look` is called after every change. */
   readonly #waiting = new Set<{ look: () => void; fail: (error: Error) => void }>();
+  /** For each producer session, its highest floor and the tasks of the sequences from there on. */
+  readonly #sessions = new Map<string, { floor: number; tasks: Map<number, Stored> }>();
   #grants = 0;
 
   async exchange({ method, path, body, signal }: Exchange): Promise<Answer> {
@@ -106,7 +109,8 @@ export class MemoryServer implements Endpoint {
     if (!/^[A-Za-z0-9._:-]{1,128}$/.test(command)) {
       return problem(400, "invalid_command", "command must have 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'");
     }
-    const first = [...this.#tasks.values()].findLast((task) => task.command === command && task.idempotencyKey === key);
+    if (key?.startsWith(SESSION_PREFIX)) return this.#createInSession(input, key);
+    const first = key === undefined ? undefined : [...this.#tasks.values()].findLast((task) => task.command === command && task.idempotencyKey === key);
     if (first && mode === "replace" && ["DELAYED", "READY"].includes(first.state)) this.#end(first, "CANCELLED", "REPLACED");
     if (first && (mode === "window" || !isEnded(first))) {
       const isSame = mode !== "window" || JSON.stringify(first.payload) === JSON.stringify(payload);
@@ -126,6 +130,21 @@ export class MemoryServer implements Endpoint {
     };
     this.#tasks.set(task.id, task);
     this.#changed();
+    return task;
+  }
+
+  #createInSession(input: Stored, key: string): Stored | Problem {
+    const [, id = "", sequenceText, floorText] = key.split(":");
+    const sequence = Number(sequenceText);
+    const session = this.#sessions.get(id) ?? { floor: 1, tasks: new Map<number, Stored>() };
+    this.#sessions.set(id, session);
+    if (sequence < session.floor) return problem(409, "sequence_settled", "the producer has settled this sequence");
+    session.floor = Math.max(session.floor, Number(floorText));
+    for (const settled of session.tasks.keys()) if (settled < session.floor) session.tasks.delete(settled);
+    const first = session.tasks.get(sequence);
+    if (first) return Object.assign({ isReplayed: true }, first);
+    const task = this.#create({ ...input, idempotencyKey: undefined });
+    if (!("code" in task)) session.tasks.set(sequence, task);
     return task;
   }
 

@@ -64,7 +64,7 @@ export class Reports {
 
   #send(): void {
     while (this.#running < CALLS_MAX && this.#waiting.length > 0) {
-      const batch = this.#waiting.splice(0, batchLength(this.#waiting.map((report) => report.json)));
+      const batch = this.#waiting.splice(0, batchLength(this.#waiting));
       this.#running += 1;
       void this.#tellAll(batch).finally(() => {
         this.#running -= 1;

@@ -1,0 +1,92 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { Codeq, CreateManyError } from "../src/index.js";
+import { Sessions } from "../src/session.js";
+import { TestCodeq } from "../src/testing.js";
+import { startFake } from "./server.js";
+
+interface Sent {
+  idempotencyKey: string;
+  payload: unknown;
+}
+
+/** Returns the sequence and the floor of a key. */
+const numbers = (key: string): string => key.split(":").slice(2).join(":");
+const session = (key = ""): string | undefined => key.split(":")[1];
+
+/** Starts a server that records the keys. It loses its answer to the payload `lost`, and defers `busy` once. */
+async function startRecorder(): Promise<{ url: string; stop: () => Promise<void>; keys: string[] }> {
+  const keys: string[] = [];
+  const fake = await startFake((request, response, text) => {
+    const body = JSON.parse(text) as Sent & { tasks?: Sent[] };
+    const tasks = body.tasks ?? [body];
+    const results = tasks.map(({ idempotencyKey, payload }) => {
+      const isDeferred = payload === "busy" && !keys.includes(idempotencyKey);
+      keys.push(idempotencyKey);
+      return isDeferred ? { status: 503, code: "overloaded", definite: true } : { task: { id: idempotencyKey } };
+    });
+    if (tasks.some(({ payload }) => payload === "lost")) request.socket.destroy();
+    else if (body.payload === "bad") response.writeHead(400).end('{"code":"invalid_body","definite":true}');
+    else response.end(JSON.stringify(body.tasks ? { results } : results[0]?.task));
+  });
+  return { ...fake, keys };
+}
+
+test("the floor is the lowest sequence that is not settled", () => {
+  const sessions = new Sessions();
+  const [first, second] = [sessions.key(), sessions.key()];
+  assert.match(first.text, /^codeq-session:[0-9a-f]{32}:1:1$/);
+  assert(Math.abs(parseInt(first.session.id.slice(0, 12), 16) - Date.now()) < 60_000);
+  sessions.end(second, true);
+  assert.equal(numbers(sessions.key().text), "3:1");
+  sessions.end(first, true);
+  assert.equal(numbers(sessions.key().text), "4:3");
+});
+
+test("a definite answer settles a key, and an unknown outcome starts a new session", async () => {
+  const { url, stop, keys } = await startRecorder();
+  await using codeq = new Codeq({ endpoints: url, retryMs: 0 });
+  await codeq.create("a", 1);
+  await assert.rejects(codeq.create("b", "bad"), { definite: true });
+  await assert.rejects(codeq.create("a", "lost"), { definite: false });
+  await codeq.create("a", 1);
+  assert.deepEqual(keys.map(numbers), ["1:1", "2:2", "3:3", "1:1"]);
+  assert.equal(session(keys[0]), session(keys[2]));
+  assert.notEqual(session(keys[0]), session(keys[3]));
+  await codeq.create("a", 1, { idempotencyKey: "own" });
+  await codeq.create("a", 1, { idempotencyMode: "untilEnded" });
+  assert.match(keys.slice(4).join(), /^own,[0-9a-f-]{36}$/);
+  await stop();
+});
+
+test("createMany makes its keys request by request, and repeats a task with its key", async () => {
+  const { url, stop, keys } = await startRecorder();
+  await using codeq = new Codeq({ endpoints: url });
+  await codeq.createMany("a", Array.from({ length: 102 }, (_, place) => (place === 4 ? "busy" : place)));
+  assert.deepEqual(keys.slice(99).map(numbers), ["100:1", "5:1", "101:101", "102:101"]);
+  await stop();
+});
+
+test("createMany sends no more tasks after a request has failed", async () => {
+  const { url, stop, keys } = await startRecorder();
+  await using codeq = new Codeq({ endpoints: url, retryMs: 0 });
+  await assert.rejects(codeq.createMany("a", Array.from({ length: 101 }, () => "lost")), (error) => {
+    assert(error instanceof CreateManyError);
+    assert.deepEqual(error.failures.slice(99).map((failure) => failure?.definite), [false, true]);
+    return true;
+  });
+  await codeq.create("a", 1);
+  assert.deepEqual(keys.slice(99).map(numbers), ["100:1", "1:1"]);
+  await stop();
+});
+
+test("the test mode repeats a sequence until the floor has passed it", async () => {
+  await using codeq = new TestCodeq();
+  const key = (text: string): { idempotencyKey: string } => ({ idempotencyKey: `codeq-session:${"0".repeat(32)}:${text}` });
+  const first = await codeq.create("a", 1, key("1:1"));
+  assert.equal((await codeq.create("a", 1, key("1:1"))).id, first.id);
+  await codeq.create("a", 2, key("2:2"));
+  await assert.rejects(codeq.create("a", 1, key("1:1")), { code: "sequence_settled" });
+  assert.equal(codeq.tasks().length, 2);
+});
