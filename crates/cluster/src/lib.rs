@@ -36,6 +36,7 @@ mod config;
 mod consistency;
 mod counters;
 mod damage;
+mod disk_defaults;
 mod driver;
 mod errors;
 pub mod events;
@@ -83,6 +84,7 @@ pub use base::{Incarnation, Index, LeaseTime, Millis, Position, ScheduleTime, Sh
 pub use builder::Builder;
 pub use clock::Clock;
 pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room};
+pub use disk_defaults::DiskDefaults;
 pub use counters::{Counters, DamageCounters};
 pub use errors::{NodeError, StartError};
 pub use events::counts::ElectionCounts;
