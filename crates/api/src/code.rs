@@ -146,6 +146,8 @@ codes! {
     LeaseLost "lease_lost" 409 "lease lost";
     /// The idempotency key was already used with a different body.
     IdempotencyConflict "idempotency_conflict" 409 "idempotency key conflict";
+    /// The session key is a late duplicate: its producer has settled the sequence. No task was created.
+    SequenceSettled "sequence_settled" 409 "sequence settled";
     /// The task has finished and cannot be cancelled.
     AlreadyFinished "already_finished" 409 "task already finished";
     /// A worker holds the task, so it cannot be edited.
@@ -162,6 +164,8 @@ codes! {
     BatchSealed "batch_sealed" 409 "batch sealed";
     /// The tenant has as many schedules as the server stores. Delete one first.
     TooManySchedules "too_many_schedules" 409 "too many schedules";
+    /// The queue has live tasks, dead letters or schedules, so it cannot be deleted. Remove them first.
+    QueueNotEmpty "queue_not_empty" 409 "queue not empty";
     /// The request body exceeds `limits.maxBodyBytes`.
     BodyTooLarge "body_too_large" 413 "body too large";
     /// The payload exceeds `limits.maxPayloadBytes`, or the limit of its queue.
@@ -202,6 +206,8 @@ codes! {
     TooManyWaiters "too_many_waiters" 429 "too many waiting requests";
     /// The queue has as many waiting tasks as its policy allows. Retry later.
     QueueFull "queue_full" 429 "queue full";
+    /// The live tasks of the tenant have reached its quota of tasks or bytes. Retry after tasks have ended.
+    QuotaExceeded "quota_exceeded" 429 "quota exceeded";
     /// The token has too many live connections of dashboards at this node. Poll, or close some.
     TooManyStreams "too_many_streams" 429 "too many streams";
     /// The dashboards at this node show too many different lists of queues. Poll, or use another node.

@@ -160,7 +160,34 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::VersionMismatch, format!("{detail}; read it again, then repeat the change"))
                 .field("If-Match")
         }
+        Rejection::QueueHasTasks => Problem::new(
+            Code::QueueNotEmpty,
+            "the queue has live tasks or dead letters; purge them, and wait for leased tasks or cancel them",
+        ),
+        Rejection::QueueHasSchedules => Problem::new(Code::QueueNotEmpty, "the queue has schedules; delete them first"),
+        Rejection::TaskQuota { most } => quota_exceeded(&format!("{most} live tasks (maxTasks)")),
+        Rejection::ByteQuota { most } => quota_exceeded(&format!("{most} bytes of payloads (maxBytes)")),
+        Rejection::SequenceSettled => Problem::new(
+            Code::SequenceSettled,
+            "a later key of this session has a floor above this sequence; use a new sequence for a new task",
+        )
+        .field("idempotencyKey"),
+        Rejection::TooManySessions => {
+            let detail = "the tenant has as many producer sessions as a shard stores; reuse clients, or shorten \
+                          queue.idempotencyWindow";
+            Problem::new(Code::NoSpace, detail).retry_after(60_000)
+        }
+        Rejection::TooManyUnsettled => {
+            let detail = "the producer session has as many unsettled sequences as a shard stores; raise the floor in \
+                          its keys, or start a new session";
+            Problem::new(Code::NoSpace, detail).retry_after(1000)
+        }
     })
+}
+
+fn quota_exceeded(quota: &str) -> Problem {
+    let detail = format!("the tenant has reached its quota of {quota} in this shard; retry after tasks have ended");
+    Problem::new(Code::QuotaExceeded, detail).retry_after(1000)
 }
 
 fn batch_limit(limit: BatchLimit) -> Problem {

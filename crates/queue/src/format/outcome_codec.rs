@@ -66,6 +66,13 @@ const UNKNOWN_DEPENDENCY: u8 = 46;
 const DUPLICATE_NAME: u8 = 47;
 const BATCH_LIMIT: u8 = 48;
 const BATCH_DORMANT: u8 = 49;
+const QUEUE_HAS_TASKS: u8 = 50;
+const QUEUE_HAS_SCHEDULES: u8 = 51;
+const TASK_QUOTA: u8 = 52;
+const BYTE_QUOTA: u8 = 53;
+const SEQUENCE_SETTLED: u8 = 60;
+const TOO_MANY_SESSIONS: u8 = 61;
+const TOO_MANY_UNSETTLED: u8 = 62;
 
 /// Appends the encoded `outcome` to `bytes`.
 pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
@@ -249,6 +256,19 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
             bytes.put_u8(DUPLICATE_NAME);
             bytes.put_varint(u64::from(*place));
         }
+        Rejection::QueueHasTasks => bytes.put_u8(QUEUE_HAS_TASKS),
+        Rejection::QueueHasSchedules => bytes.put_u8(QUEUE_HAS_SCHEDULES),
+        Rejection::TaskQuota { most } => {
+            bytes.put_u8(TASK_QUOTA);
+            bytes.put_varint(*most);
+        }
+        Rejection::ByteQuota { most } => {
+            bytes.put_u8(BYTE_QUOTA);
+            bytes.put_varint(*most);
+        }
+        Rejection::SequenceSettled => bytes.put_u8(SEQUENCE_SETTLED),
+        Rejection::TooManySessions => bytes.put_u8(TOO_MANY_SESSIONS),
+        Rejection::TooManyUnsettled => bytes.put_u8(TOO_MANY_UNSETTLED),
     }
 }
 
@@ -284,6 +304,13 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         BATCH_CONFLICT => Rejection::BatchConflict,
         UNKNOWN_DEPENDENCY => Rejection::UnknownDependency { place: r.narrow()? },
         DUPLICATE_NAME => Rejection::DuplicateName { place: r.narrow()? },
+        QUEUE_HAS_TASKS => Rejection::QueueHasTasks,
+        QUEUE_HAS_SCHEDULES => Rejection::QueueHasSchedules,
+        TASK_QUOTA => Rejection::TaskQuota { most: r.varint()? },
+        BYTE_QUOTA => Rejection::ByteQuota { most: r.varint()? },
+        SEQUENCE_SETTLED => Rejection::SequenceSettled,
+        TOO_MANY_SESSIONS => Rejection::TooManySessions,
+        TOO_MANY_UNSETTLED => Rejection::TooManyUnsettled,
         _ => return Err(Malformed),
     })
 }

@@ -89,4 +89,24 @@ pub enum Rejection {
         /// The place of the task in the request.
         place: u32,
     },
+    /// The queue has live tasks or dead letters.
+    QueueHasTasks,
+    /// The queue has schedules.
+    QueueHasSchedules,
+    /// The tenant has reached its quota of live tasks in the shard.
+    TaskQuota {
+        /// The shard's part of the quota.
+        most: u64,
+    },
+    /// The payloads of the tenant's live tasks have reached its quota in the shard.
+    ByteQuota {
+        /// The shard's part of the quota, in bytes.
+        most: u64,
+    },
+    /// The sequence of the session key is below the floor of its session.
+    SequenceSettled,
+    /// The tenant has reached its limit of producer sessions in the shard (`SESSIONS_MAX`).
+    TooManySessions,
+    /// The producer session has reached its limit of unsettled sequences (`UNSETTLED_MAX`).
+    TooManyUnsettled,
 }

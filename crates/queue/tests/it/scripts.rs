@@ -135,6 +135,13 @@ impl Script {
             Rejection::BatchConflict => "another request has this key".into(),
             Rejection::UnknownDependency { place } => format!("task {place} depends on a task that is not before it"),
             Rejection::DuplicateName { place } => format!("the name of task {place} is taken"),
+            Rejection::QueueHasTasks => "the queue has tasks".into(),
+            Rejection::QueueHasSchedules => "the queue has schedules".into(),
+            Rejection::TaskQuota { most } => format!("the tenant has its {most} tasks"),
+            Rejection::ByteQuota { most } => format!("the tenant has its {most} bytes"),
+            Rejection::SequenceSettled => "the sequence is settled".into(),
+            Rejection::TooManySessions => "too many sessions".into(),
+            Rejection::TooManyUnsettled => "too many unsettled sequences".into(),
         }
     }
 
