@@ -47,11 +47,14 @@ const TOKEN: &str = "a-token-of-producers";
 /// Time limit from the start of all pods until the cluster has formed.
 const FORMED_MAX: Duration = Duration::from_secs(30);
 
+/// The arguments of the command.
+pub(crate) type ChartArgs = Program;
+
 /// Renders the chart, runs it and checks the result.
 ///
 /// # Errors
 /// Fails if the chart does not render, a pod does not run, or a container differs from the rendered pod.
-pub(crate) fn run(program: &Program) -> Result<()> {
+pub(crate) fn run(program: &ChartArgs) -> Result<()> {
     let helm = helm()?;
     let chart = root().join("deploy/helm/codeq");
     printed(Command::new(&helm).arg("lint").arg(&chart))?;
