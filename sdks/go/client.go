@@ -39,6 +39,7 @@ type Client struct {
 	token     string
 	retryFor  time.Duration
 	http      *http.Client
+	producer  producer
 	// isCut says that the client has logged an outage that has not ended yet.
 	isCut atomic.Bool
 	// fault is an invalid option. Each call returns it.
@@ -139,6 +140,8 @@ type call struct {
 	timeout time.Duration
 	// retryFor limits the time for all attempts. 0 uses the client's limit, a negative value tries each server once.
 	retryFor time.Duration
+	// isQuiet says that the caller logs outages itself, as a worker does.
+	isQuiet bool
 	// keepAnswer reads an answer that has begun to arrive even if the context ends.
 	keepAnswer bool
 }
@@ -146,6 +149,7 @@ type call struct {
 // within limits the time for a call. A server that does not answer leaves time to ask another one.
 func (c call) within(longest time.Duration) call {
 	c.timeout, c.retryFor = min(max(longest, 100*time.Millisecond), answerTimeout), max(longest, time.Millisecond)
+	c.isQuiet = true
 	return c
 }
 
@@ -211,8 +215,7 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 		}
 		next := time.Now().Add(wait)
 		isOver = isOver || !failure.Definite && !call.repeatable || wait > 0 && (next.After(end) || isLimited && next.After(deadline))
-		// Calls with a limit of their own belong to a worker, which logs outages itself.
-		if !isOver && call.retryFor == 0 && time.Since(begun) > silentTime && c.isCut.CompareAndSwap(false, true) {
+		if !isOver && !call.isQuiet && time.Since(begun) > silentTime && c.isCut.CompareAndSwap(false, true) {
 			slog.Warn("a call failed and is repeated", "for", retryFor, "error", failure)
 		}
 		if !isOver {

@@ -2,8 +2,6 @@ package codeq
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -75,164 +73,15 @@ func (t *NewTask) wire() (*wireTask, *Error) {
 	} else {
 		wire.RunAt = &t.RunAt
 	}
-	if wire.Key == "" {
-		wire.Key = newKey()
-	}
 	return wire, nil
 }
 
-// Create creates a task in a queue. The payload is any value that can be written as JSON.
-func (c *Client) Create(ctx context.Context, queue string, payload any, options ...TaskOption) (*Task, error) {
+func newTask(queue string, payload any, options []TaskOption) NewTask {
 	task := NewTask{Queue: queue, Payload: payload}
 	for _, option := range options {
 		option(&task)
 	}
-	wire, fault := task.wire()
-	if fault != nil {
-		return nil, fault
-	}
-	created := new(Task)
-	answer, err := c.do(ctx, post(tasksPath, wire), created)
-	if err != nil {
-		return nil, err
-	}
-	// After a lost answer, the replayed task is that of an earlier attempt of this call.
-	created.Replayed = answer.replayed && !answer.maybeDone
-	return created, nil
-}
-
-// A BatchError contains the errors of the tasks that [Client.CreateMany] did not create, by index. [errors.As] and [errors.Is] examine each
-// of them.
-type BatchError map[int]error
-
-// Error returns the number of errors and the first one.
-func (e BatchError) Error() string {
-	first := -1
-	for place := range e {
-		if first < 0 || place < first {
-			first = place
-		}
-	}
-	return fmt.Sprintf("%d tasks were not created; task %d: %v", len(e), first, e[first])
-}
-
-// Unwrap returns all errors.
-func (e BatchError) Unwrap() []error {
-	all := make([]error, 0, len(e))
-	for _, err := range e {
-		all = append(all, err)
-	}
-	return all
-}
-
-// CreateMany creates tasks, up to 100 per request. It returns one task for each element of tasks, in the same order. If some tasks were not
-// created, their elements are nil and the error is a [BatchError].
-func (c *Client) CreateMany(ctx context.Context, tasks []NewTask) ([]*Task, error) {
-	created, failed := make([]*Task, len(tasks)), BatchError{}
-	batch, bytes := map[int]*wireTask{}, 0
-	for place := range tasks {
-		wire, fault := tasks[place].wire()
-		if fault != nil {
-			failed[place] = fault
-			continue
-		}
-		length := len(wire.Payload) + 300
-		if len(batch) == batchTasks || len(batch) > 0 && bytes+length > batchBytes {
-			c.createBatch(ctx, batch, created, failed)
-			batch, bytes = map[int]*wireTask{}, 0
-		}
-		batch[place] = wire
-		bytes += length
-	}
-	c.createBatch(ctx, batch, created, failed)
-	if len(failed) > 0 {
-		return created, failed
-	}
-	return created, nil
-}
-
-// createBatch creates the tasks of one batch, and repeats those that no server accepted yet.
-func (c *Client) createBatch(ctx context.Context, batch map[int]*wireTask, created []*Task, failed BatchError) {
-	end := time.Now().Add(c.retryFor)
-	for tries := 1; len(batch) > 0; tries++ {
-		wait := pause(tries)
-		for place, err := range c.createOnce(ctx, batch, created) {
-			if err.isSettled || err.isFinal() {
-				failed[place] = err
-				delete(batch, place)
-				continue
-			}
-			wait = max(wait, err.retryAfter)
-			failed[place] = err
-		}
-		for place := range batch {
-			if created[place] != nil {
-				delete(batch, place)
-				delete(failed, place)
-			}
-		}
-		if len(batch) > 0 && (time.Now().Add(wait).After(end) || !sleep(ctx, wait)) {
-			return
-		}
-	}
-}
-
-// createOnce sends a batch, sets the created tasks and returns the errors.
-func (c *Client) createOnce(ctx context.Context, batch map[int]*wireTask, created []*Task) map[int]*Error {
-	places, tasks := make([]int, 0, len(batch)), make([]*wireTask, 0, len(batch))
-	for place := range created {
-		if wire := batch[place]; wire != nil {
-			places, tasks = append(places, place), append(tasks, wire)
-		}
-	}
-	var answers struct {
-		Results []struct {
-			problem
-			Task     *Task `json:"task"`
-			Replayed bool  `json:"replayed"`
-		} `json:"results"`
-	}
-	errs := map[int]*Error{}
-	answer, err := c.do(ctx, post(tasksPath+"/batch", map[string]any{"tasks": tasks}), &answers)
-	var failure *Error
-	switch {
-	case errors.As(err, &failure) && len(batch) > 1 && (failure.Code == batchTooLarge || failure.Status == http.StatusRequestEntityTooLarge):
-		// The server accepts fewer or smaller tasks in a request than by default.
-		first, second := map[int]*wireTask{}, map[int]*wireTask{}
-		for number, place := range places {
-			if number < len(places)/2 {
-				first[place] = tasks[number]
-			} else {
-				second[place] = tasks[number]
-			}
-		}
-		for _, half := range []map[int]*wireTask{first, second} {
-			for place, err := range c.createOnce(ctx, half, created) {
-				errs[place] = err
-			}
-		}
-		return errs
-	case err == nil && len(answers.Results) != len(places):
-		text := fmt.Sprintf("the server returned %d results for %d tasks", len(answers.Results), len(places))
-		failure = &Error{Code: OutcomeUnknown, Message: text}
-	}
-	for number, place := range places {
-		if failure != nil {
-			// The call was repeated as long as that is useful.
-			whole := *failure
-			whole.isSettled = true
-			errs[place] = &whole
-			continue
-		}
-		item := &answers.Results[number]
-		if item.Task == nil {
-			errs[place] = item.err()
-			continue
-		}
-		item.Task.Replayed = item.Replayed && !answer.maybeDone
-		created[place] = item.Task
-	}
-	return errs
+	return task
 }
 
 // Task returns a task. The error is [TaskNotFound] if it does not exist.
@@ -340,12 +189,3 @@ func taskPath(id, action string) string { return tasksPath + "/" + url.PathEscap
 
 // seconds converts to the unit of the API, with a precision of 1 ms.
 func seconds(length time.Duration) float64 { return float64(length.Milliseconds()) / 1000 }
-
-// newKey generates an idempotency key of 128 random bits.
-func newKey() string {
-	var bits [16]byte
-	if _, err := rand.Read(bits[:]); err != nil {
-		panic("codeq: the operating system provides no random numbers: " + err.Error())
-	}
-	return hex.EncodeToString(bits[:])
-}

@@ -184,7 +184,7 @@ func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Dur
 		} `json:"results"`
 	}
 	call := post(tasksPath+"/batch/results", map[string]any{"results": outcomes})
-	call.retryFor = max(longest, time.Millisecond)
+	call.retryFor, call.isQuiet = max(longest, time.Millisecond), true
 	answer, err := w.client.do(ctx, call, &answers)
 	var failure *Error
 	isTooLarge := errors.As(err, &failure) && (failure.Status == http.StatusBadRequest || failure.Status == http.StatusRequestEntityTooLarge)

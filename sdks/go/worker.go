@@ -284,6 +284,7 @@ func (w *Worker) claim(ctx, base context.Context) error {
 		}
 		call := post(tasksPath+"/claim/batch", &question)
 		call.repeatable, call.keepAnswer, call.retryFor, call.wait = false, true, claimRetry, claimWait
+		call.isQuiet = true
 		if failures > 0 {
 			// Without a wait, the answer shows at once that the outage is over.
 			call.wait = 0
@@ -438,7 +439,7 @@ func (w *Worker) rest(base context.Context) {
 // release returns a task to its queue. Workers can claim it after delay.
 func (w *Worker) release(base context.Context, task *Task, delay, longest time.Duration) {
 	call := post(taskPath(task.ID, "/abandon"), map[string]any{"leaseToken": task.LeaseToken, "delaySeconds": seconds(delay)})
-	call.retryFor = longest
+	call.retryFor, call.isQuiet = longest, true
 	ctx, cancel := context.WithTimeout(base, longest)
 	defer cancel()
 	var answer struct {

@@ -45,6 +45,8 @@ type Server struct {
 	// ready contains the tasks that workers can claim, by priority and then in the order in which they became ready.
 	ready []*task
 	keys  map[string]*task
+	// sessions contains the producer sessions by their ids.
+	sessions map[string]*session
 	// worked contains the queues from which a worker has claimed tasks.
 	worked map[string]bool
 	// claims is the number of claims so far.
@@ -56,6 +58,7 @@ type Server struct {
 // NewServer returns a server without tasks.
 func NewServer() *Server {
 	server := &Server{tasks: map[string]*task{}, keys: map[string]*task{}, worked: map[string]bool{}, changed: make(chan struct{})}
+	server.sessions = map[string]*session{}
 	server.routes = server.mux()
 	server.client = codeq.New(codeq.Endpoints("http://memory"), codeq.Token(""), codeq.Transport(transport{server}))
 	return server
@@ -232,8 +235,11 @@ func (s *Server) add(new *task) (int, any, bool) {
 		status, body := refuse(413, "payload_too_large", fmt.Sprintf("the payload has more than %d bytes", payloadBytes))
 		return status, body, false
 	}
-	key := new.Queue + " " + new.Key
-	first := s.keys[key]
+	first, bind, isSettled := s.lookUpKey(new)
+	if isSettled {
+		status, body := refuse(409, "sequence_settled", "the producer has settled this sequence number")
+		return status, body, false
+	}
 	isBoundByEnd := new.KeyMode == codeq.UntilEnded || new.KeyMode == codeq.Replace
 	switch {
 	case first == nil || isBoundByEnd && first.State.HasEnded():
@@ -252,7 +258,8 @@ func (s *Server) add(new *task) (int, any, bool) {
 	if new.MaxAttempts == 0 {
 		new.MaxAttempts = maxAttempts
 	}
-	s.tasks[new.ID], s.keys[key] = new, new
+	s.tasks[new.ID] = new
+	bind()
 	s.makeReady(new)
 	s.change()
 	return http.StatusAccepted, *new, false

@@ -7,6 +7,10 @@ import java.time.Duration;
 /** One request with its retry policy. Times are in nanoseconds. */
 final class Call {
     static final String TASKS = "/v1/codeq/tasks";
+    /** The server's default limit of items in a request. */
+    static final int ITEMS = 100;
+    /** A quarter of the server's default limit for a request body. */
+    static final int BYTES = 4 << 20;
     /** Longer than a server takes to report an unknown outcome. */
     private static final long ANSWER = Duration.ofSeconds(15).toNanos();
 
@@ -15,6 +19,8 @@ final class Call {
     final Object body;
     /** Whether the call may be repeated after a lost answer. */
     boolean isRepeatable = true;
+    /** Whether the caller logs outages itself, as a worker does. */
+    boolean isQuiet;
     boolean keepAnswer;
     /** The time for which the server may hold the request, in addition to {@link #timeout}. */
     long wait;
@@ -45,7 +51,9 @@ final class Call {
         return TASKS + "/" + URLEncoder.encode(id, StandardCharsets.UTF_8).replace("+", "%20") + action;
     }
 
+    /** Sets the time for retries of a call of a worker. */
     Call retryFor(long longest) {
+        isQuiet = true;
         retryFor = Math.max(longest, 0);
         return this;
     }

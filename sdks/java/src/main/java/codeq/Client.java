@@ -21,7 +21,8 @@ final class Client {
     private final Transport transport;
     private final List<String> endpoints;
     private final String token;
-    private final long retryFor;
+    final long retryFor;
+    final Sessions sessions = new Sessions();
     /** The index of the server that answered last. */
     private final AtomicInteger preferred = new AtomicInteger();
     /** Whether the client has logged an outage that has not ended yet. */
@@ -90,8 +91,7 @@ final class Client {
             }
             long next = System.nanoTime() + pause;
             boolean isOver = !failure.isDefinite() && !call.isRepeatable || next - deadline >= 0 || pause > 0 && next - end > 0;
-            // Calls with a limit of their own belong to a worker, which logs outages itself.
-            boolean isSilent = isOver || call.retryFor >= 0 || System.nanoTime() - begun < SILENT_TIME;
+            boolean isSilent = isOver || call.isQuiet || System.nanoTime() - begun < SILENT_TIME;
             if (!isSilent && isCut.compareAndSet(false, true)) {
                 LOG.log(Level.WARNING, "a call failed and is repeated: " + failure.getMessage());
             }

@@ -30,15 +30,13 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     private final Client client;
     private final Json json;
-    private final Duration retryFor;
     /** The time limit for each call, or null. */
     private final Duration limit;
     private final Set<Worker> workers;
 
-    Codeq(Client client, Json json, Duration retryFor, Duration limit, Set<Worker> workers) {
+    Codeq(Client client, Json json, Duration limit, Set<Worker> workers) {
         this.client = client;
         this.json = json;
-        this.retryFor = retryFor;
         this.limit = limit;
         this.workers = workers;
     }
@@ -116,13 +114,13 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
                 throw CodeqException.invalid("the client has no endpoint; pass at least one server URL");
             }
             var client = http != null ? http : HttpClient.newBuilder().connectTimeout(Duration.ofSeconds(3)).build();
-            return new Codeq(client(new HttpTransport(client), urls), json, retryFor, null, ConcurrentHashMap.newKeySet());
+            return new Codeq(client(new HttpTransport(client), urls), json, null, ConcurrentHashMap.newKeySet());
         }
 
         /** Returns a client for tests, which needs no server; see {@link Codeq#inMemory()}. */
         public TestCodeq inMemory() {
             var server = new MemoryServer();
-            return new TestCodeq(server, client(server, List.of("memory")), json, retryFor);
+            return new TestCodeq(server, client(server, List.of("memory")), json);
         }
 
         private Client client(Transport transport, List<String> urls) {
@@ -159,7 +157,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         if (limit == null || limit.isNegative() || limit.isZero()) {
             throw CodeqException.invalid("invalid time limit " + limit + ": expected more than 0");
         }
-        return new Codeq(client, json, retryFor, limit, workers);
+        return new Codeq(client, json, limit, workers);
     }
 
     /** Creates a task in a queue. The payload is any value that the client's {@link Json} converter can write. */
@@ -169,18 +167,17 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     /** Creates a task with options. */
     public Task create(NewTask task) {
-        var answer = client.send(Call.post(Call.TASKS, task.wire(this)), Wire.TaskData.class, deadline());
-        return new Task(this, answer.value(), answer.isReplayed(), null);
+        return new Creations(this, client, deadline()).create(task);
     }
 
     /**
-     * Creates tasks, up to 100 per request, and returns them in the same order.
+     * Creates tasks, up to 100 per request, and returns them in the same order. {@link Builder#retryFor} applies to each
+     * request. If no server accepts one in that time, the remaining tasks are not sent.
      *
      * @throws BatchException if some tasks were not created. It contains the created tasks.
      */
     public List<Task> createMany(List<NewTask> tasks) {
-        long end = System.nanoTime() + Client.nanos(limit == null ? retryFor : limit);
-        return new Batch(this, client, tasks.size(), end).create(tasks);
+        return new Creations(this, client, deadline()).create(tasks);
     }
 
     /**

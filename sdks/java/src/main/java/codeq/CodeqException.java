@@ -58,6 +58,22 @@ public class CodeqException extends RuntimeException {
         return new CodeqException(INVALID_ARGUMENT, message, true, null);
     }
 
+    private CodeqException(CodeqException refusal) {
+        super("an earlier attempt may have taken effect; the last one failed: " + refusal.getMessage(), refusal);
+        code = refusal.code;
+        isDefinite = false;
+        field = refusal.field;
+        taskId = refusal.taskId;
+        requestId = refusal.requestId;
+        retryAfterMs = refusal.retryAfterMs;
+        status = refusal.status;
+    }
+
+    /** Returns this error for a call of which an earlier attempt may have had an effect. */
+    CodeqException indefinite() {
+        return isDefinite ? new CodeqException(this) : this;
+    }
+
     private static String describe(Wire.Item problem) {
         return problem.text() + " (" + problem.code() + (problem.field() == null ? "" : ", field " + problem.field()) + ")";
     }

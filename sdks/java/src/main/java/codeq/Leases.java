@@ -93,8 +93,8 @@ final class Leases {
     /** Starts the extension of the leases that need it. */
     private void check() {
         var due = due();
-        for (int from = 0; from < due.size(); from += Batch.TASKS) {
-            var batch = due.subList(from, Math.min(from + Batch.TASKS, due.size()));
+        for (int from = 0; from < due.size(); from += Call.ITEMS) {
+            var batch = due.subList(from, Math.min(from + Call.ITEMS, due.size()));
             calls.execute(() -> extend(batch));
         }
     }

@@ -26,7 +26,8 @@ final class MemoryServer implements Transport {
 
     /** In the order of their creation. */
     private final Map<String, StoredTask> tasks = new LinkedHashMap<>();
-    private final Map<String, StoredTask> keys = new HashMap<>();
+    private final Map<String, StoredTask> bound = new HashMap<>();
+    private final MemoryKeys keys = new MemoryKeys();
     /** The tasks that workers can claim, by priority and then in the order in which they became ready. */
     private final List<StoredTask> ready = new ArrayList<>();
     /** The queues from which a worker has claimed tasks. */
@@ -35,6 +36,7 @@ final class MemoryServer implements Transport {
     private static final class StoredTask {
         String id;
         NewTaskBody body;
+        String key;
         TaskState state = TaskState.READY;
         int attempts;
         String leaseToken;
@@ -51,7 +53,7 @@ final class MemoryServer implements Transport {
         Map<String, Object> answer() {
             return Wire.object(
                     "id", id, "command", body.command(), "payload", body.payload(), "priority", body.priority(), "state", state,
-                    "attempts", attempts, "maxAttempts", maxAttempts(), "idempotencyKey", body.idempotencyKey(), "leaseToken", leaseToken,
+                    "attempts", attempts, "maxAttempts", maxAttempts(), "idempotencyKey", key, "leaseToken", leaseToken,
                     "leaseMs", leaseMs, "cancelRequested", isCancelRequested, "error", error, "lastError", lastError,
                     "createdAt", createdAt, "finishedAt", finishedAt, "labels", body.labels(), "progress", progress,
                     "progressText", progressText);
@@ -178,7 +180,11 @@ final class MemoryServer implements Transport {
         } else if (body.payload().text().length() > PAYLOAD_BYTES) {
             return refuse(413, "payload_too_large", "the payload has more than " + PAYLOAD_BYTES + " bytes");
         }
-        var first = keys.get(body.command() + " " + body.idempotencyKey());
+        var key = keys.read(body.command(), body.idempotencyKey(), body.idempotencyMode());
+        if (key.isSettled()) {
+            return refuse(409, "sequence_settled", "the producer has settled this sequence number");
+        }
+        var first = key.name() == null ? null : bound.get(key.name());
         boolean isBoundByEnd = "untilEnded".equals(body.idempotencyMode()) || "replace".equals(body.idempotencyMode());
         if (first != null && first.state == TaskState.READY && "replace".equals(body.idempotencyMode())) {
             cancel(first, "REPLACED");
@@ -192,7 +198,8 @@ final class MemoryServer implements Transport {
         task.id = "task-" + (tasks.size() + 1);
         task.body = body;
         tasks.put(task.id, task);
-        keys.put(body.command() + " " + body.idempotencyKey(), task);
+        task.key = key.shown();
+        bound.put(key.name(), task);
         makeReady(task);
         return new Reply(202, task.answer());
     }

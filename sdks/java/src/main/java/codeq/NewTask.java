@@ -4,7 +4,6 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Map;
 import java.util.TreeMap;
-import java.util.UUID;
 
 /**
  * A task to create, with its options.
@@ -168,7 +167,7 @@ public final class NewTask {
                 "delaySeconds", runAt != null || delay.isZero() ? null : seconds(delay),
                 "runAt", runAt,
                 "maxAttempts", maxAttempts == 0 ? null : maxAttempts,
-                "idempotencyKey", key == null || key.isEmpty() ? UUID.randomUUID().toString() : key,
+                "idempotencyKey", key == null || key.isEmpty() ? null : key,
                 "idempotencyMode", keyMode == null ? null : keyMode.text,
                 "orderingKey", orderingKey,
                 "fairnessKey", fairnessKey,

@@ -106,13 +106,13 @@ final class Reports {
             }
             left = null;
             int bytes = batch.get(0).outcome.bytes();
-            while (batch.size() < Batch.TASKS && left == null) {
+            while (batch.size() < Call.ITEMS && left == null) {
                 var next = waiting.poll();
                 if (next == null) {
                     break;
                 }
                 bytes += next.outcome.bytes();
-                if (bytes > Batch.BYTES) {
+                if (bytes > Call.BYTES) {
                     left = next;
                 } else {
                     batch.add(next);

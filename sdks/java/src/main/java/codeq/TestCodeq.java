@@ -1,6 +1,5 @@
 package codeq;
 
-import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.ConcurrentHashMap;
 
@@ -19,8 +18,8 @@ import java.util.concurrent.ConcurrentHashMap;
 public final class TestCodeq extends Codeq {
     private final MemoryServer server;
 
-    TestCodeq(MemoryServer server, Client client, Json json, Duration retryFor) {
-        super(client, json, retryFor, null, ConcurrentHashMap.newKeySet());
+    TestCodeq(MemoryServer server, Client client, Json json) {
+        super(client, json, null, ConcurrentHashMap.newKeySet());
         this.server = server;
     }
 

@@ -1,0 +1,38 @@
+package codeqtest
+
+import (
+	"regexp"
+	"strconv"
+)
+
+var sessionKey = regexp.MustCompile(`^codeq-session:([0-9a-f]{32}):([0-9]{1,16}):([0-9]{1,16})$`)
+
+// A session contains the tasks of a producer session, from the lowest sequence number that is not settled.
+type session struct {
+	floor uint64
+	tasks map[uint64]*task
+}
+
+// lookUpKey returns the task to which the idempotency key of new is bound, and a function that binds the key to new.
+// isSettled says that new is a late duplicate in a producer session. The caller holds the mutex.
+func (s *Server) lookUpKey(new *task) (first *task, bind func(), isSettled bool) {
+	if new.Key == "" {
+		return nil, func() {}, false
+	}
+	parts := sessionKey.FindStringSubmatch(new.Key)
+	if parts == nil || new.KeyMode != "" {
+		key := new.Queue + " " + new.Key
+		return s.keys[key], func() { s.keys[key] = new }, false
+	}
+	// The pattern admits only numbers that fit.
+	sequence, _ := strconv.ParseUint(parts[2], 10, 64)
+	floor, _ := strconv.ParseUint(parts[3], 10, 64)
+	known := s.sessions[parts[1]]
+	if known == nil {
+		known = &session{tasks: map[uint64]*task{}}
+		s.sessions[parts[1]] = known
+	}
+	known.floor = max(known.floor, floor)
+	new.Key = ""
+	return known.tasks[sequence], func() { known.tasks[sequence] = new }, sequence < known.floor
+}

@@ -1,0 +1,220 @@
+package codeq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// A creation is a task on its way to the server.
+type creation struct {
+	wire *wireTask
+	// key is the zero value if the task has no key of a producer session.
+	key sessionKey
+	// maybeDone says that a request may have created the task.
+	maybeDone bool
+	task      *Task
+	err       *Error
+}
+
+// beginCreation gives a task without an idempotency key one, just before its first request.
+func (c *Client) beginCreation(item *creation) {
+	switch {
+	case item.wire.Key != "":
+	case item.wire.KeyMode != "":
+		item.wire.Key = randomHex(16)
+	default:
+		item.key = c.producer.begin()
+		item.wire.Key = item.key.text
+	}
+}
+
+// endCreation records that the client sends no further request for a task.
+func (c *Client) endCreation(item *creation) {
+	if item.err != nil && item.err.Definite && item.maybeDone {
+		// The refusal of a later request says nothing about an earlier one.
+		open := *item.err
+		open.Definite = false
+		item.err = &open
+	}
+	if item.key.session != nil {
+		c.producer.end(item.key, item.task != nil || item.err != nil && item.err.Definite)
+	}
+}
+
+// Create creates a task in a queue. The payload is any value that can be written as JSON.
+func (c *Client) Create(ctx context.Context, queue string, payload any, options ...TaskOption) (*Task, error) {
+	task := newTask(queue, payload, options)
+	wire, fault := task.wire()
+	if fault != nil {
+		return nil, fault
+	}
+	item := &creation{wire: wire}
+	c.createOne(ctx, item)
+	if item.err != nil {
+		return nil, item.err
+	}
+	return item.task, nil
+}
+
+func (c *Client) createOne(ctx context.Context, item *creation) {
+	c.beginCreation(item)
+	defer c.endCreation(item)
+	created := new(Task)
+	answer, err := c.do(ctx, post(tasksPath, item.wire), created)
+	item.maybeDone = answer.maybeDone
+	if !errors.As(err, &item.err) {
+		// After a lost answer, the replayed task is that of an earlier attempt of this call.
+		created.Replayed = answer.replayed && !answer.maybeDone
+		item.task = created
+	}
+}
+
+// A BatchError contains the errors of the tasks that [Client.CreateMany] did not create, by index. [errors.As] and [errors.Is] examine each
+// of them.
+type BatchError map[int]error
+
+// Error returns the number of errors and the first one.
+func (e BatchError) Error() string {
+	first := -1
+	for place := range e {
+		if first < 0 || place < first {
+			first = place
+		}
+	}
+	return fmt.Sprintf("%d tasks were not created; task %d: %v", len(e), first, e[first])
+}
+
+// Unwrap returns all errors.
+func (e BatchError) Unwrap() []error {
+	all := make([]error, 0, len(e))
+	for _, err := range e {
+		all = append(all, err)
+	}
+	return all
+}
+
+// CreateMany creates tasks, up to 100 per request. It returns one task for each element of tasks, in the same order. If
+// some tasks were not created, their elements are nil and the error is a [BatchError].
+//
+// [RetryFor] applies to each request. If no server accepts one in that time, the remaining tasks are not sent.
+func (c *Client) CreateMany(ctx context.Context, tasks []NewTask) ([]*Task, error) {
+	items := make([]creation, len(tasks))
+	var request []*creation
+	var outage *Error
+	bytes := 0
+	for place := range tasks {
+		item := &items[place]
+		if item.wire, item.err = tasks[place].wire(); item.err != nil {
+			continue
+		}
+		length := len(item.wire.Payload) + 300
+		if len(request) == batchTasks || len(request) > 0 && bytes+length > batchBytes {
+			outage = c.createAll(ctx, request, outage)
+			request, bytes = nil, 0
+		}
+		request, bytes = append(request, item), bytes+length
+	}
+	c.createAll(ctx, request, outage)
+
+	created, failed := make([]*Task, len(tasks)), BatchError{}
+	for place, item := range items {
+		if created[place] = item.task; item.task == nil {
+			failed[place] = item.err
+		}
+	}
+	if len(failed) > 0 {
+		return created, failed
+	}
+	return created, nil
+}
+
+// createAll creates the tasks of one request, and repeats those that no server accepted yet. It returns the error for
+// all later tasks if no server accepts requests. After such an outage, it sends nothing.
+func (c *Client) createAll(ctx context.Context, items []*creation, outage *Error) *Error {
+	if outage != nil {
+		for _, item := range items {
+			item.wire, item.err = nil, outage
+		}
+		return outage
+	}
+	for _, item := range items {
+		c.beginCreation(item)
+	}
+	defer func() {
+		for _, item := range items {
+			c.endCreation(item)
+			item.wire = nil
+		}
+	}()
+	end, left := time.Now().Add(c.retryFor), slices.Clone(items)
+	for tries := 1; len(left) > 0; tries++ {
+		if failure := c.createOnce(ctx, left, time.Until(end)); failure != nil {
+			text := "the task was not sent, because an earlier request failed: " + failure.Message
+			return &Error{Code: Unavailable, Message: text, Definite: true, cause: failure.cause}
+		}
+		left = slices.DeleteFunc(left, func(item *creation) bool { return item.task != nil || item.err.isFinal() })
+		wait := pause(tries)
+		for _, item := range left {
+			wait = max(wait, item.err.retryAfter)
+		}
+		if len(left) > 0 && (time.Now().Add(wait).After(end) || !sleep(ctx, wait)) {
+			break
+		}
+	}
+	return nil
+}
+
+// createOnce sends one request, and sets the task or the error of each item. It returns an error if no server accepted
+// or refused the request in time.
+func (c *Client) createOnce(ctx context.Context, items []*creation, longest time.Duration) *Error {
+	tasks := make([]*wireTask, len(items))
+	for place, item := range items {
+		tasks[place] = item.wire
+	}
+	var answers struct {
+		Results []struct {
+			problem
+			Task     *Task `json:"task"`
+			Replayed bool  `json:"replayed"`
+		} `json:"results"`
+	}
+	call := post(tasksPath+"/batch", map[string]any{"tasks": tasks})
+	call.retryFor = max(longest, time.Nanosecond)
+	answer, err := c.do(ctx, call, &answers)
+	var failure *Error
+	if !errors.As(err, &failure) && len(answers.Results) != len(items) {
+		text := fmt.Sprintf("the server returned %d results for %d tasks", len(answers.Results), len(items))
+		failure = &Error{Code: OutcomeUnknown, Message: text}
+	}
+	for place, item := range items {
+		item.maybeDone = item.maybeDone || answer.maybeDone
+		switch {
+		case failure != nil:
+			item.err = failure
+		case answers.Results[place].Task == nil:
+			item.err = answers.Results[place].err()
+		default:
+			item.task, item.err = answers.Results[place].Task, nil
+			item.task.Replayed = answers.Results[place].Replayed && !item.maybeDone
+		}
+		item.maybeDone = item.maybeDone || item.err != nil && !item.err.Definite
+	}
+	switch {
+	case failure == nil:
+		return nil
+	case len(items) > 1 && (failure.Code == batchTooLarge || failure.Status == http.StatusRequestEntityTooLarge):
+		// The server accepts fewer or smaller tasks in a request than by default.
+		half := len(items) / 2
+		if outage := c.createOnce(ctx, items[:half], longest); outage != nil {
+			return outage
+		}
+		return c.createOnce(ctx, items[half:], longest)
+	case failure.isFinal() && failure.Code != Unavailable:
+		return nil
+	}
+	return failure
+}

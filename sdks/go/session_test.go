@@ -1,0 +1,169 @@
+package codeq_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"codeq"
+	"codeq/codeqtest"
+)
+
+// An interceptor answers a request in place of the server, or calls pass.
+type interceptor func(writer http.ResponseWriter, request *http.Request, body string, pass func())
+
+// intercepted returns a server in memory, and a client whose requests reach it through intercept.
+func intercepted(t *testing.T, intercept interceptor, options ...codeq.ClientOption) (*codeqtest.Server, *codeq.Client) {
+	server := codeqtest.NewServer()
+	web := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, request *http.Request) {
+		body, _ := io.ReadAll(request.Body)
+		request.Body = io.NopCloser(bytes.NewReader(body))
+		intercept(writer, request, string(body), func() { server.ServeHTTP(writer, request) })
+	}))
+	t.Cleanup(web.Close)
+	return server, codeq.New(append(options, codeq.Endpoints(web.URL))...)
+}
+
+// sessionKeys records the session keys of requests.
+type sessionKeys struct {
+	mutex sync.Mutex
+	// sessions contains the session of each key, and numbers its "sequence:floor".
+	sessions, numbers []string
+}
+
+var sessionKey = regexp.MustCompile(`"codeq-session:([0-9a-f]{32}):(\d+:\d+)"`)
+
+func (k *sessionKeys) note(body string) {
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+	for _, parts := range sessionKey.FindAllStringSubmatch(body, -1) {
+		k.sessions, k.numbers = append(k.sessions, parts[1]), append(k.numbers, parts[2])
+	}
+}
+
+func mustCreate(t *testing.T, client *codeq.Client, queue string, payload any, options ...codeq.TaskOption) *codeq.Task {
+	t.Helper()
+	task, err := client.Create(context.Background(), queue, payload, options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return task
+}
+
+func TestFloorWaitsForTheOldestCreation(t *testing.T) {
+	var keys sessionKeys
+	arrived, proceed, done := make(chan struct{}), make(chan struct{}), make(chan error)
+	_, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
+		keys.note(body)
+		if strings.Contains(body, "slow") {
+			close(arrived)
+			<-proceed
+		}
+		pass()
+	})
+	if task := mustCreate(t, client, "a", 1); task.Key != "" {
+		t.Errorf("the task shows the key %s", task.Key)
+	}
+	go func() {
+		_, err := client.Create(context.Background(), "slow", 2)
+		done <- err
+	}()
+	<-arrived
+	mustCreate(t, client, "b", 3)
+	if _, err := client.Create(context.Background(), "no spaces", 4); !errors.Is(err, codeq.InvalidCommand) {
+		t.Errorf("expected a refusal, found %v", err)
+	}
+	close(proceed)
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	mustCreate(t, client, "a", 5, codeq.Key("own"))
+	mustCreate(t, client, "a", 6, codeq.KeyMode(codeq.UntilEnded))
+	mustCreate(t, client, "a", 7)
+	if expected := []string{"1:1", "2:2", "3:2", "4:2", "5:5"}; !slices.Equal(keys.numbers, expected) {
+		t.Errorf("expected %v, found %v", expected, keys.numbers)
+	}
+	if len(slices.Compact(keys.sessions)) != 1 {
+		t.Errorf("expected one session, found %v", keys.sessions)
+	}
+}
+
+func TestUnknownOutcomeStartsANewSession(t *testing.T) {
+	var keys sessionKeys
+	_, client := intercepted(t, func(writer http.ResponseWriter, _ *http.Request, body string, pass func()) {
+		switch keys.note(body); len(keys.numbers) {
+		case 1:
+			panic(http.ErrAbortHandler)
+		case 2:
+			http.Error(writer, `{"code":"missing_scope","definite":true}`, http.StatusForbidden)
+		default:
+			pass()
+		}
+	})
+	var failure *codeq.Error
+	if _, err := client.Create(context.Background(), "a", 1); !errors.As(err, &failure) || failure.Definite {
+		t.Errorf("expected an unknown outcome, found %v", err)
+	}
+	mustCreate(t, client, "a", 2)
+	if !slices.Equal(keys.numbers, []string{"1:1", "1:1", "1:1"}) || keys.sessions[0] != keys.sessions[1] || keys.sessions[1] == keys.sessions[2] {
+		t.Errorf("expected a repeat and then a new session, found %v, %v", keys.sessions, keys.numbers)
+	}
+}
+
+func manyTasks(count int) []codeq.NewTask {
+	tasks := make([]codeq.NewTask, count)
+	for place := range tasks {
+		tasks[place] = codeq.NewTask{Queue: "a", Payload: place}
+	}
+	return tasks
+}
+
+func TestCreateManyMakesKeysRequestByRequest(t *testing.T) {
+	var keys sessionKeys
+	server, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
+		keys.note(body)
+		pass()
+	})
+	if _, err := client.CreateMany(context.Background(), manyTasks(250)); err != nil {
+		t.Fatal(err)
+	}
+	if found := []string{keys.numbers[99], keys.numbers[100], keys.numbers[249]}; !slices.Equal(found, []string{"100:1", "101:101", "250:201"}) {
+		t.Errorf("unexpected keys %v", found)
+	}
+	repeat := func(numbers string) error {
+		_, err := client.Create(context.Background(), "a", 249, codeq.Key("codeq-session:"+keys.sessions[0]+":"+numbers))
+		return err
+	}
+	if err := repeat("250:201"); err != nil || len(server.Tasks("a")) != 250 {
+		t.Errorf("expected the first task, found %v", err)
+	}
+	if err := repeat("100:1"); !errors.Is(err, codeq.Code("sequence_settled")) {
+		t.Errorf("expected a late duplicate, found %v", err)
+	}
+}
+
+func TestCreateManyEndsAtAnOutage(t *testing.T) {
+	var keys sessionKeys
+	_, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
+		if keys.note(body); len(keys.numbers) > 100 {
+			panic(http.ErrAbortHandler)
+		}
+		pass()
+	}, codeq.RetryFor(0))
+	tasks, err := client.CreateMany(context.Background(), manyTasks(400))
+	var failed codeq.BatchError
+	if !errors.As(err, &failed) || len(failed) != 300 || tasks[99] == nil || len(keys.numbers) != 200 {
+		t.Fatalf("expected two requests and 300 errors, found %d keys and %v", len(keys.numbers), err)
+	}
+	if !errors.Is(failed[100], codeq.OutcomeUnknown) || !errors.Is(failed[200], codeq.Unavailable) {
+		t.Errorf("expected an unknown outcome and a task that was not sent, found %v and %v", failed[100], failed[200])
+	}
+}

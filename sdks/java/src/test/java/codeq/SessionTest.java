@@ -1,0 +1,116 @@
+package codeq;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.regex.Pattern;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(60)
+class SessionTest {
+    /** Records the session keys of requests. */
+    private static class Recorder extends MemoryHttp {
+        private static final Pattern KEY = Pattern.compile("\"codeq-session:([0-9a-f]{32}):(\\d+:\\d+)\"");
+
+        final List<String> sessions = new CopyOnWriteArrayList<>();
+        /** "sequence:floor" of each key. */
+        final List<String> numbers = new CopyOnWriteArrayList<>();
+
+        Recorder() throws IOException {}
+
+        @Override
+        Transport.Response treat(Transport.Request request, Transport.Response answer) {
+            KEY.matcher(request.body()).results().forEach(key -> {
+                sessions.add(key.group(1));
+                numbers.add(key.group(2));
+            });
+            return replace(answer);
+        }
+
+        Transport.Response replace(Transport.Response answer) {
+            return answer;
+        }
+    }
+
+    private static List<NewTask> tasks(int count) {
+        return IntStream.range(0, count).mapToObj(number -> NewTask.of("a", number)).toList();
+    }
+
+    @Test
+    void keepsTheFloorAtTheOldestCreation() {
+        var sessions = new Sessions();
+        var slow = sessions.begin();
+        sessions.end(sessions.begin(), true);
+        var third = sessions.begin();
+        sessions.end(slow, true);
+        assertTrue(third.text().endsWith(":3:1"), third.text());
+        assertTrue(sessions.begin().text().endsWith(":4:3"));
+    }
+
+    @Test
+    void numbersTheTasksWithoutKey() throws Exception {
+        try (var server = new Recorder(); var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            assertNull(codeq.create("a", 1).key());
+            assertThrows(CodeqException.class, () -> codeq.create("no spaces", 2));
+            codeq.create(NewTask.of("a", 3).key("own"));
+            codeq.create(NewTask.of("a", 4).keyMode(NewTask.KeyMode.UNTIL_ENDED));
+            codeq.within(Duration.ofMinutes(1)).create("b", 5);
+            assertEquals(List.of("1:1", "2:2", "3:3"), server.numbers);
+            assertEquals(1, server.sessions.stream().distinct().count());
+        }
+    }
+
+    @Test
+    void startsANewSessionAfterAnUnknownOutcome() throws Exception {
+        try (var server = new Recorder() {
+            @Override
+            Transport.Response replace(Transport.Response answer) {
+                var refusal = new Transport.Response(403, "{\"code\":\"missing_scope\",\"definite\":true}", false);
+                return numbers.size() == 1 ? null : numbers.size() == 2 ? refusal : answer;
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            assertFalse(assertThrows(CodeqException.class, () -> codeq.create("a", 1)).isDefinite());
+            codeq.create("a", 2);
+            assertEquals(List.of("1:1", "1:1", "1:1"), server.numbers);
+            assertEquals(server.sessions.get(0), server.sessions.get(1));
+            assertNotEquals(server.sessions.get(1), server.sessions.get(2));
+        }
+    }
+
+    @Test
+    void makesKeysRequestByRequestWithoutTimeForRetries() throws Exception {
+        try (var server = new Recorder(); var codeq = Codeq.builder().endpoints(server.url()).retryFor(Duration.ZERO).connect()) {
+            var last = codeq.createMany(tasks(250)).get(249);
+            assertEquals(List.of("100:1", "101:101", "250:201"), IntStream.of(99, 100, 249).mapToObj(server.numbers::get).toList());
+            var prefix = "codeq-session:" + server.sessions.get(0) + ":";
+            assertEquals(last.id(), codeq.create(NewTask.of("a", 249).key(prefix + "250:201")).id());
+            var late = NewTask.of("a", 99).key(prefix + "100:1");
+            assertEquals("sequence_settled", assertThrows(CodeqException.class, () -> codeq.create(late)).code());
+        }
+    }
+
+    @Test
+    void sendsNoFurtherTasksAfterAnOutage() throws Exception {
+        try (var server = new Recorder() {
+            @Override
+            Transport.Response replace(Transport.Response answer) {
+                return numbers.size() > 100 ? null : answer;
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).retryFor(Duration.ZERO).connect()) {
+            var errors = assertThrows(BatchException.class, () -> codeq.createMany(tasks(400))).errors();
+            assertEquals(List.of(300, 200), List.of(errors.size(), server.numbers.size()));
+            assertFalse(errors.get(100).isDefinite());
+            assertTrue(errors.get(200).isDefinite());
+        }
+    }
+}
