@@ -49,6 +49,15 @@ impl Disk {
         &self.mounted_at
     }
 
+    /// Returns the space that files take.
+    ///
+    /// # Errors
+    /// Fails if the file system does not report it.
+    pub(crate) fn used_bytes(&self) -> Result<u64> {
+        let space = statvfs(&self.mounted_at)?;
+        Ok((space.blocks() - space.blocks_free()) * space.fragment_size())
+    }
+
     fn ballast(&self) -> PathBuf {
         self.mounted_at.join("ballast")
     }

@@ -24,6 +24,7 @@ mod repository;
 mod rust;
 mod sdks;
 mod sim;
+mod soak;
 mod systemd;
 mod tidy;
 mod upgrade;
@@ -53,6 +54,8 @@ enum Command {
     Faults(faults::FaultsArgs),
     /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
     Upgrade(upgrade::UpgradeArgs),
+    /// Run three nodes with little memory and small disks for an hour, and check that they stay healthy.
+    Soak(soak::SoakArgs),
     /// Fuzz the parsers with coverage feedback. Requires a C++ compiler.
     Fuzz(fuzz::FuzzArgs),
     /// Build the container image without a registry or network, and test it.
@@ -95,6 +98,7 @@ fn main() -> ExitCode {
         Command::Tidy => tidy::run(),
         Command::Faults(args) => faults::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
+        Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),
         Command::Dist(args) => dist::run(&args),

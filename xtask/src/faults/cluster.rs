@@ -41,6 +41,8 @@ pub(crate) struct Cluster {
     nodes: Vec<Node>,
     /// Whether the nodes start with a list of all members. If not, `codeq join` connects them.
     is_listed: bool,
+    /// Whether the nodes watch their free disk space, as they do by default.
+    has_disk_thresholds: bool,
     options: Vec<String>,
     /// The proxies between the nodes, for scenarios that cut connections.
     pub(crate) links: Option<Links>,
@@ -105,7 +107,16 @@ impl Cluster {
             false => None,
         };
         let options = OPTIONS.iter().map(|option| (*option).to_owned()).collect();
-        Ok(Cluster { codeq: codeq.to_owned(), folder, logs, nodes, is_listed: true, options, links })
+        Ok(Cluster {
+            codeq: codeq.to_owned(),
+            folder,
+            logs,
+            nodes,
+            is_listed: true,
+            has_disk_thresholds: false,
+            options,
+            links,
+        })
     }
 
     /// The folder of the nodes' logs in a scenario.
@@ -116,6 +127,12 @@ impl Cluster {
     /// Keeps the default settings.
     pub(crate) fn with_defaults(mut self) -> Cluster {
         self.options.clear();
+        self
+    }
+
+    /// Keeps the default thresholds of free disk space, for nodes with disks of their own.
+    pub(crate) fn with_disk_thresholds(mut self) -> Cluster {
+        self.has_disk_thresholds = true;
         self
     }
 
@@ -207,8 +224,10 @@ impl Cluster {
         };
         command.args(["--http-addr", &node.http.to_string(), "--public-url", &format!("http://{}", node.http)]);
         command.args(["--raft-addr", &node.raft.to_string(), "--raft-advertise", &node.reach.to_string()]);
-        // The free space of this machine's disk must not affect the test.
-        command.args(["--disk-low", "0", "--disk-critical", "0"]);
+        if !self.has_disk_thresholds {
+            // The free space of this machine's disk must not affect the test.
+            command.args(["--disk-low", "0", "--disk-critical", "0"]);
+        }
         command.arg("--data-dir").arg(&node.data).args(&self.options);
     }
 
@@ -294,6 +313,14 @@ impl Cluster {
     /// Fails if the node is not running.
     pub(crate) fn process(&mut self, place: usize) -> Result<u32> {
         Ok(self.server(place)?.process.id())
+    }
+
+    /// Returns the resident memory of a node.
+    ///
+    /// # Errors
+    /// Fails if the node is not running.
+    pub(crate) fn resident_bytes(&mut self, place: usize) -> Result<u64> {
+        self.server(place)?.process.resident_bytes()
     }
 
     /// The HTTP addresses of the nodes.

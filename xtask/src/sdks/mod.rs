@@ -87,13 +87,7 @@ const TASKS_PER_SECOND: u32 = 20_000;
 /// # Errors
 /// Fails if a program cannot be installed or a step fails.
 pub(crate) fn run(args: &SdksArgs) -> Result<()> {
-    let names = || SDKS.iter().map(|sdk| sdk.name);
-    if let Some(unknown) = args.languages.iter().find(|name| !names().any(|known| known == *name)) {
-        bail!("unknown language {unknown}; expected one of {}", names().collect::<Vec<_>>().join(", "));
-    }
-    let is_chosen = |sdk: &&Sdk| args.languages.is_empty() || args.languages.iter().any(|name| name == sdk.name);
-    let chosen: Vec<&Sdk> = SDKS.iter().filter(is_chosen).collect();
-    install(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
+    let chosen = choose(&args.languages)?;
     let program = args.program.path()?;
     // Outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder.
     let outside = Folder::below(&std::env::temp_dir(), "sdks")?;
@@ -123,6 +117,43 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     Ok(())
 }
 
+/// Builds the conformance subjects of these languages in `folder`. Returns each language with the command of its
+/// subject.
+///
+/// # Errors
+/// Fails if a program cannot be installed or an SDK does not build.
+pub(crate) fn build_subjects(
+    languages: &[String],
+    folder: &Path,
+    program: &Path,
+) -> Result<Vec<(&'static str, Command)>> {
+    copy_sdks(folder)?;
+    let build = |sdk: &Sdk| {
+        run_steps(sdk, build_steps(sdk), 0, folder, program).context(sdk.name)?;
+        let mut command = Command::new("bash");
+        command.args(["-c", &format!("exec {}", sdk.subject)]).current_dir(folder.join(sdk.name));
+        Ok((sdk.name, command))
+    };
+    choose(languages)?.into_iter().map(build).collect()
+}
+
+/// The steps that are enough for the subject.
+fn build_steps(sdk: &Sdk) -> impl Iterator<Item = (&'static str, &'static str)> {
+    sdk.steps.iter().copied().filter(|(name, _)| ["build", "install"].contains(name))
+}
+
+/// Returns the SDKs of these languages, or all without a language, and installs the programs that they need.
+fn choose(languages: &[String]) -> Result<Vec<&'static Sdk>> {
+    let names = || SDKS.iter().map(|sdk| sdk.name);
+    if let Some(unknown) = languages.iter().find(|name| !names().any(|known| known == *name)) {
+        bail!("unknown language {unknown}; expected one of {}", names().collect::<Vec<_>>().join(", "));
+    }
+    let is_chosen = |sdk: &&Sdk| languages.is_empty() || languages.iter().any(|name| name == sdk.name);
+    let chosen: Vec<&Sdk> = SDKS.iter().filter(is_chosen).collect();
+    install(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
+    Ok(chosen)
+}
+
 /// Copies the files of the SDKs that git tracks or would add.
 fn copy_sdks(folder: &Path) -> Result<()> {
     let listed = output(Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard", "sdks"]))?;
@@ -147,8 +178,7 @@ fn measure(sdks: &[&Sdk], seconds: u32, folder: &Path, program: &Path) -> Result
     ensure!(seconds > 0, "a measurement needs at least one second");
     let mut rows = Vec::new();
     for sdk in sdks {
-        let steps = sdk.steps.iter().copied().filter(|(name, _)| ["build", "install"].contains(name));
-        let printed = run_steps(sdk, steps.chain([("measure", MEASURE)]), seconds, folder, program)?;
+        let printed = run_steps(sdk, build_steps(sdk).chain([("measure", MEASURE)]), seconds, folder, program)?;
         rows.push(format!("| {} | {} |", sdk.title, printed.trim()));
     }
     let server = programs::start(program, &folder.join("data"), &["--raft=false"])?;

@@ -9,7 +9,7 @@ use crate::upgrade::features::{Clients, expect};
 
 /// What happens to a batch after its first task has completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Plan {
+pub(crate) enum Plan {
     /// Its second task completes, and the third one receives both results.
     Finish,
     /// The same, but the batch is open and the third task is added only then.
@@ -20,7 +20,7 @@ pub(super) enum Plan {
 
 /// A batch of three tasks in different queues, of which the first has completed.
 #[derive(Debug)]
-pub(super) struct StartedBatch {
+pub(crate) struct StartedBatch {
     path: String,
     name: String,
     plan: Plan,
@@ -28,7 +28,7 @@ pub(super) struct StartedBatch {
 
 impl StartedBatch {
     /// Creates a batch and completes its first task. `purpose` keeps its queues apart from those of other batches.
-    pub(super) fn new(clients: &Clients, purpose: &str, plan: Plan) -> Result<StartedBatch> {
+    pub(crate) fn new(clients: &Clients, purpose: &str, plan: Plan) -> Result<StartedBatch> {
         let mut batch =
             StartedBatch { path: String::new(), name: format!("{purpose}-{plan:?}-{}", clients.name), plan };
         let mut tasks = vec![batch.task("first"), batch.task("second")];
@@ -46,7 +46,7 @@ impl StartedBatch {
     ///
     /// # Errors
     /// Fails if a task or the callback does not arrive, or a dependent task lacks a result.
-    pub(super) fn end(&self, clients: &Clients) -> Result<()> {
+    pub(crate) fn end(&self, clients: &Clients) -> Result<()> {
         let ended = if self.plan == Plan::Cancel { self.cancel(clients) } else { self.finish(clients) };
         ended.and_then(|()| self.work(clients, "callback")).map(drop).with_context(|| format!("{self:?} does not end"))
     }

@@ -18,14 +18,14 @@ const QUEUES: usize = 12;
 
 /// Sends requests to the first of its servers, and repeats them at the next ones.
 #[derive(Clone)]
-pub(super) struct Retrying(pub(super) Vec<SocketAddr>);
+pub(crate) struct Retrying(pub(crate) Vec<SocketAddr>);
 
 impl Retrying {
     /// Returns the body of the successful response; null if it has none.
     ///
     /// # Errors
     /// Fails at an error that a client does not retry, and after [`RETRIES_MAX`].
-    pub(super) fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+    pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut servers = self.0.iter().cycle();
         let answer = eventually(RETRIES_MAX, || {
@@ -40,27 +40,27 @@ impl Retrying {
         }
     }
 
-    pub(super) fn get(&self, path: &str) -> Result<Value> {
+    pub(crate) fn get(&self, path: &str) -> Result<Value> {
         self.send("GET", path, &Value::Null)
     }
 
-    pub(super) fn post(&self, path: &str, body: &Value) -> Result<Value> {
+    pub(crate) fn post(&self, path: &str, body: &Value) -> Result<Value> {
         self.send("POST", path, body)
     }
 
     /// Creates a task. A repeated request creates no second one.
-    pub(super) fn create(&self, key: &str, mut task: Value) -> Result<Value> {
+    pub(crate) fn create(&self, key: &str, mut task: Value) -> Result<Value> {
         task["idempotencyKey"] = json!(key);
         self.post("/v1/codeq/tasks", &task)
     }
 
     /// Claims a task; null if the queue has none.
-    pub(super) fn try_claim(&self, queue: &str) -> Result<Value> {
+    pub(crate) fn try_claim(&self, queue: &str) -> Result<Value> {
         self.post("/v1/codeq/tasks/claim", &json!({ "commands": [queue], "leaseSeconds": 30 }))
     }
 
     /// Waits for a task and claims it.
-    pub(super) fn claim(&self, queue: &str) -> Result<Value> {
+    pub(crate) fn claim(&self, queue: &str) -> Result<Value> {
         eventually(DEADLINE, || match self.try_claim(queue) {
             Ok(Value::Null) => bail!("queue {queue} has no task"),
             claimed => Ok(claimed),
@@ -68,12 +68,12 @@ impl Retrying {
     }
 
     /// Sends `body` with the lease token of a claimed task to the task's route `verb`.
-    pub(super) fn report(&self, task: &Value, verb: &str, mut body: Value) -> Result<Value> {
+    pub(crate) fn report(&self, task: &Value, verb: &str, mut body: Value) -> Result<Value> {
         body["leaseToken"] = task["leaseToken"].clone();
         self.post(&format!("{}/{verb}", path_of(task)?), &body)
     }
 
-    pub(super) fn complete(&self, task: &Value, result: &Value) -> Result<()> {
+    pub(crate) fn complete(&self, task: &Value, result: &Value) -> Result<()> {
         self.report(task, "result", json!({ "status": "COMPLETED", "result": result })).map(drop)
     }
 }

@@ -13,7 +13,7 @@ use crate::upgrade::client::{Retrying, path_of};
 use crate::upgrade::releases::Release;
 
 /// Clients at three different nodes, and a name that no other use of a feature has.
-pub(super) struct Clients {
+pub(crate) struct Clients {
     pub(super) producer: Retrying,
     pub(super) worker: Retrying,
     pub(super) reader: Retrying,
@@ -23,7 +23,7 @@ pub(super) struct Clients {
 impl Clients {
     /// Returns the clients whose producer uses the node `first`. Each stays with its node, so that a node which refuses
     /// a feature is noticed.
-    pub(super) fn new(servers: &[SocketAddr], first: usize, name: String) -> Clients {
+    pub(crate) fn new(servers: &[SocketAddr], first: usize, name: String) -> Clients {
         let at = |further: usize| Retrying(vec![servers[(first + further) % servers.len()]]);
         Clients { producer: at(0), worker: at(1), reader: at(2), name }
     }
@@ -47,8 +47,20 @@ const TASK_FEATURES: [(&str, Feature); 5] = [
 /// # Errors
 /// Fails if a feature is refused or has no effect.
 pub(super) fn check(release: Release, clients: &Clients) -> Result<()> {
-    let later = TASK_FEATURES.iter().filter(|_| release.has_task_features);
-    OF_EVERY_RELEASE.iter().chain(later).try_for_each(|(feature, check)| {
+    if release.has_task_features { check_all(clients) } else { check_each(&OF_EVERY_RELEASE, clients) }
+}
+
+/// Uses each feature of the latest release once.
+///
+/// # Errors
+/// Fails if a feature is refused or has no effect.
+pub(crate) fn check_all(clients: &Clients) -> Result<()> {
+    check_each(&OF_EVERY_RELEASE, clients)?;
+    check_each(&TASK_FEATURES, clients)
+}
+
+fn check_each(features: &[(&str, Feature)], clients: &Clients) -> Result<()> {
+    features.iter().try_for_each(|(feature, check)| {
         let queue = format!("{feature}-{}", clients.name);
         check(clients, &queue).with_context(|| format!("{feature} do not work (queue {queue})"))
     })

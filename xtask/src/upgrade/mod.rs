@@ -7,9 +7,9 @@
 //! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `client`, then `features` and
 //! `batches` (what must keep working).
 
-mod batches;
-mod client;
-mod features;
+pub(crate) mod batches;
+pub(crate) mod client;
+pub(crate) mod features;
 mod nodes;
 mod releases;
 

@@ -1,0 +1,106 @@
+//! `cargo xtask soak`: runs three nodes with capped memory and small disks in rounds, and checks that nothing is lost
+//! and that memory, disk, descriptors and latency level off.
+//!
+//! The SDKs produce and work all the time. Each round kills the leader, replaces a node, and floods the cluster until
+//! it refuses tasks. Between these events it uses every feature. One node is never restarted, so that its curves show
+//! any leak.
+//!
+//! Reading order: `nodes`, `traffic` (the SDKs), `flood`, `curves`.
+
+mod curves;
+mod flood;
+mod nodes;
+mod traffic;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use crate::faults::cluster::NODES;
+use crate::programs::{Folder, Program};
+use crate::sdks;
+use crate::soak::curves::Curves;
+use crate::soak::flood::Flood;
+use crate::soak::nodes::{CappedCluster, KILLED};
+use crate::soak::traffic::Traffic;
+use crate::upgrade::batches::{Plan, StartedBatch};
+use crate::upgrade::features::{self, Clients};
+
+#[derive(Args)]
+pub(crate) struct SoakArgs {
+    #[command(flatten)]
+    program: Program,
+    /// Length of the run. The last round ends after it, and there are at least two rounds.
+    #[arg(long, default_value_t = 60)]
+    minutes: u64,
+    /// Time for which the features are used after each event of a round.
+    #[arg(long, default_value_t = 20)]
+    calm_seconds: u64,
+    /// Memory of each node.
+    #[arg(long, default_value_t = 256)]
+    memory_mib: u64,
+    /// Disk of each node.
+    #[arg(long, default_value_t = 1024)]
+    disk_mib: u64,
+    /// SDKs that produce and work, separated by commas. Default: all.
+    #[arg(long, value_delimiter = ',')]
+    languages: Vec<String>,
+}
+
+/// The curves need a first and a last value.
+const ROUNDS_MIN: u32 = 2;
+
+/// Runs the soak test. Mounting the disks requires root.
+///
+/// # Errors
+/// Fails if a task is lost or repeated, a feature or a node fails, or a curve does not level off.
+pub(crate) fn run(args: &SoakArgs) -> Result<()> {
+    let program = args.program.path()?;
+    let outside = Folder::below(&std::env::temp_dir(), "soak")?;
+    let subjects = sdks::build_subjects(&args.languages, &outside.0, &program)?;
+    let mut nodes = CappedCluster::start(&program, args.memory_mib << 20, args.disk_mib << 20)?;
+    let traffic = Traffic::start(subjects, &nodes.cluster.addrs())?;
+    let calm = Duration::from_secs(args.calm_seconds);
+    let mut curves = Curves::begin();
+    let begun = Instant::now();
+    let mut round = 0;
+    while round < ROUNDS_MIN || begun.elapsed().as_secs() < args.minutes * 60 {
+        round += 1;
+        let flooded = play_round(&mut nodes, round, calm).with_context(|| format!("round {round} failed"))?;
+        traffic.check_progress()?;
+        curves.sample(&mut nodes, flooded)?;
+    }
+    println!("{}", traffic.finish()?);
+    curves.check()
+}
+
+/// Returns the number of tasks that the flood has created.
+fn play_round(nodes: &mut CappedCluster, round: u32, calm: Duration) -> Result<usize> {
+    nodes.lead(KILLED)?;
+    nodes.restart(KILLED).context("the killed leader does not return")?;
+    use_features(nodes, &format!("{round}a"), calm)?;
+    nodes.replace().context("the replaced node does not return")?;
+    use_features(nodes, &format!("{round}b"), calm)?;
+    let flood = Flood::until_refused(&nodes.cluster.addrs(), round)?;
+    nodes.restart(KILLED).context("a full node does not start again")?;
+    let flooded = flood.drain()?;
+    use_features(nodes, &format!("{round}c"), calm)?;
+    Ok(flooded)
+}
+
+/// Uses every feature, again and again for `length`, each time in new queues.
+fn use_features(nodes: &CappedCluster, name: &str, length: Duration) -> Result<()> {
+    let begun = Instant::now();
+    for turn in 0.. {
+        let clients = Clients::new(&nodes.cluster.addrs(), turn % NODES, format!("{name}-{turn}"));
+        features::check_all(&clients)?;
+        for plan in [Plan::Finish, Plan::Extend, Plan::Cancel] {
+            StartedBatch::new(&clients, "soak", plan)?.end(&clients)?;
+        }
+        if begun.elapsed() >= length {
+            break;
+        }
+    }
+    Ok(())
+}
