@@ -84,8 +84,8 @@ pub use base::{Incarnation, Index, LeaseTime, Millis, Position, ScheduleTime, Sh
 pub use builder::Builder;
 pub use clock::Clock;
 pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room};
-pub use disk_defaults::DiskDefaults;
 pub use counters::{Counters, DamageCounters};
+pub use disk_defaults::DiskDefaults;
 pub use errors::{NodeError, StartError};
 pub use events::counts::ElectionCounts;
 pub use guard::Numbers;

@@ -17,7 +17,7 @@ use base::rows::Changes;
 use base::rowstore::RowStore;
 use base::{Incarnation, Index, LeaseTime, ScheduleTime, ShardId, Stamps, Term};
 use queue::idempotency::{body_digest, scope_digest};
-use queue::op::{Create, IdempotencyKey, ReadyAt};
+use queue::op::{Create, CreationKey, IdempotencyKey, ReadyAt};
 use queue::{Op, QueueMachine, codec};
 
 /// Number of rows collected in a turn, as in the server's loop.
@@ -86,7 +86,7 @@ fn filled(tasks: u64, queues: u64) -> QueueMachine {
             schedule,
             webhook: "",
             max_attempts: None,
-            key: Some(IdempotencyKey { text: &key, scope, body }),
+            key: Some(CreationKey::Ordinary(IdempotencyKey { text: &key, scope, body })),
             options: None,
         });
         bytes.clear();

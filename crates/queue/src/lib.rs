@@ -94,9 +94,10 @@ pub mod outcome {
     pub use crate::types::task_state::State;
 }
 
-/// The digests by which a repeated creation is recognised.
+/// The digests and the session keys by which a repeated creation is recognised.
 pub mod idempotency {
     pub use crate::types::idempotency::*;
+    pub use crate::types::session::*;
 }
 
 /// The history of a task.

@@ -5,7 +5,7 @@ use api::time::Time;
 use api::v1::task::{self as api_task, Id, Labels, ResultRecord, ResultStatus, Task, TaskOptions};
 use base::{Millis, ScheduleTime};
 use queue::artifacts::Artifact;
-use queue::op::Create;
+use queue::op::{Create, CreationKey};
 use queue::options::{IdempotencyMode, PayloadEncoding, TaskMetadata};
 use queue::outcome::{Created, State};
 use queue::queue_policy::OwnBackoff;
@@ -76,7 +76,7 @@ pub fn created<'a>(create: &'a Create<'_>, created: &Created) -> Task<'a> {
         webhook: create.webhook,
         max_attempts: created.max_attempts,
         run_at: created.run_at.map(time),
-        idempotency_key: create.key.map(|key| key.text).unwrap_or_default(),
+        idempotency_key: create.key.map(CreationKey::stored_text).unwrap_or_default(),
         ..new.into_task()
     }
 }

@@ -3,9 +3,9 @@
 use base::codec::{Malformed, Reader, Write};
 use base::{Millis, ScheduleTime};
 
-use crate::format::fields::flag;
-use crate::types::create::{Create, IdempotencyKey, ReadyAt};
+use crate::types::create::{Create, CreationKey, IdempotencyKey, ReadyAt};
 use crate::types::options::TaskMetadata;
+use crate::types::session::SessionKey;
 
 pub(crate) const CREATE: u8 = 1;
 
@@ -63,15 +63,7 @@ fn put_create(create: &Create<'_>, bytes: &mut Vec<u8>) {
     put_ready_at(create.schedule, bytes);
     bytes.put_bytes(create.webhook.as_bytes());
     bytes.put_option(create.max_attempts.map(u64::from));
-    match &create.key {
-        None => bytes.put_u8(0),
-        Some(key) => {
-            bytes.put_u8(1);
-            bytes.put_bytes(key.text.as_bytes());
-            bytes.extend_from_slice(&key.scope);
-            bytes.extend_from_slice(&key.body);
-        }
-    }
+    put_key(create.key, bytes);
     bytes.put_bytes(create.payload);
 }
 
@@ -83,14 +75,42 @@ fn create<'a>(r: &mut Reader<'a>) -> Result<Create<'a>, Malformed> {
         schedule: ready_at(r)?,
         webhook: r.text()?,
         max_attempts: r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
-        key: if flag(r)? {
-            Some(IdempotencyKey { text: r.text()?, scope: r.array()?, body: r.array()? })
-        } else {
-            None
-        },
+        key: key(r)?,
         payload: r.bytes()?,
         options: None,
     })
+}
+
+fn put_key(key: Option<CreationKey<'_>>, bytes: &mut Vec<u8>) {
+    match key {
+        None => bytes.put_u8(0),
+        Some(CreationKey::Ordinary(key)) => {
+            bytes.put_u8(1);
+            bytes.put_bytes(key.text.as_bytes());
+            bytes.extend_from_slice(&key.scope);
+            bytes.extend_from_slice(&key.body);
+        }
+        Some(CreationKey::Session { key, checksum }) => {
+            bytes.put_u8(2);
+            bytes.extend_from_slice(&key.session);
+            bytes.put_varint(key.sequence);
+            bytes.put_varint(key.floor);
+            bytes.put_u32(checksum);
+        }
+    }
+}
+
+fn key<'a>(r: &mut Reader<'a>) -> Result<Option<CreationKey<'a>>, Malformed> {
+    match r.u8()? {
+        0 => Ok(None),
+        1 => Ok(Some(CreationKey::Ordinary(IdempotencyKey { text: r.text()?, scope: r.array()?, body: r.array()? }))),
+        2 => {
+            let key = SessionKey { session: r.array()?, sequence: r.varint()?, floor: r.varint()? };
+            let checksum = r.u32()?;
+            if key.is_valid() { Ok(Some(CreationKey::Session { key, checksum })) } else { Err(Malformed) }
+        }
+        _ => Err(Malformed),
+    }
 }
 
 pub(crate) fn put_ready_at(schedule: ReadyAt, bytes: &mut Vec<u8>) {

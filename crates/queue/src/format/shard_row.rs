@@ -23,6 +23,8 @@ pub(crate) struct ShardRow {
     pub(crate) next_callback: Option<u64>,
     /// The counters of batches. `None` under the rules of version 0.3.
     pub(crate) batches: Option<Vec<u8>>,
+    /// The key of the first task that a producer session has created.
+    pub(crate) first_session_task: Option<u64>,
 }
 
 impl ShardRow {
@@ -40,6 +42,7 @@ impl ShardRow {
             row.maybe_blob(&self.terms.encode());
             row.added_number(self.next_callback);
             row.added(self.batches.as_deref().map_or(Value::Null, Value::Blob));
+            row.added_number(self.first_session_task);
         });
     }
 
@@ -59,7 +62,8 @@ impl ShardRow {
                 policy: Policy::decode(&mut Reader::new(r.maybe_bytes()?.ok_or(Malformed)?))?,
                 terms: Terms::decode(r.maybe_bytes()?.unwrap_or_default())?,
                 next_callback: r.added_number()?,
-                batches: if r.is_empty() { None } else { Some(r.maybe_bytes()?.ok_or(Malformed)?.into()) },
+                batches: if r.is_empty() { None } else { r.maybe_bytes()?.map(Vec::from) },
+                first_session_task: r.added_number()?,
             })
         })
     }

@@ -36,6 +36,7 @@ pub(crate) const DORMANT_BATCHES: TableId = 20;
 pub(crate) const CLOSED_BATCHES: TableId = 21;
 pub(crate) const BATCH_RESULTS: TableId = 22;
 pub(crate) const BATCH_REPORTS: TableId = 23;
+pub(crate) const SESSIONS: TableId = 24;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -130,6 +131,7 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! {
             shard INTEGER, lease_clock INTEGER, schedule_clock INTEGER, next_place INTEGER, next_slice INTEGER,
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
+            first_session_task INTEGER NULL,
         },
         indexes: &[],
     },
@@ -201,6 +203,14 @@ pub(crate) const TABLES: &[Table] = &[
         indexes: &[],
     },
     Table { name: "batch_reports", sliced: false, columns: columns! { reports BLOB NULL }, indexes: &[] },
+    Table {
+        name: "sessions",
+        sliced: false,
+        columns: columns! {
+            tenant TEXT NULL, session BLOB NULL, floor INTEGER NULL, ends INTEGER NULL, unsettled BLOB NULL,
+        },
+        indexes: &[],
+    },
 ];
 
 /// SQL expression for the id of a row's task, as clients see it.

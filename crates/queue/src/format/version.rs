@@ -8,7 +8,7 @@ use base::Index;
 
 use crate::format::codec::decode;
 use crate::types::batches::BatchOp;
-use crate::types::create::Create;
+use crate::types::create::{Create, CreationKey};
 use crate::types::op::{Claim, Op};
 use crate::types::options::{BatchPart, Dependency, TaskMetadata};
 use crate::types::outbox::OutboxOp;
@@ -74,9 +74,16 @@ impl Op<'_> {
 }
 
 impl Create<'_> {
+    /// The version of [`CreationKey::Session`].
+    pub const SESSION_SINCE: Version = V0_4;
+
     /// Returns the first version that can apply the creation.
     pub fn since(&self) -> Version {
-        self.options.as_deref().map_or(ALWAYS, |options| options.since().max(V0_3))
+        let of_key = match self.key {
+            None | Some(CreationKey::Ordinary(_)) => ALWAYS,
+            Some(CreationKey::Session { .. }) => Create::SESSION_SINCE,
+        };
+        self.options.as_deref().map_or(ALWAYS, |options| options.since().max(V0_3)).max(of_key)
     }
 }
 

@@ -26,9 +26,8 @@ fn queue_refusal(store: &TaskStore, create: &Create<'_>) -> Option<Rejection> {
         return None;
     }
     let queue = store.queue_id(create.tenant, create.command)?;
-    let is_repeat = create.key.is_some_and(|key| store.binding(queue, &key.scope).is_some());
     let checked = check_payload(store, queue, create.payload).and_then(|()| check_room(store, queue));
-    checked.err().filter(|_| !is_repeat)
+    checked.err().filter(|_| !store.is_repeat(queue, create))
 }
 
 /// The room for new tasks, as the leader sees it before it proposes an operation.

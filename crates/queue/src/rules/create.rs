@@ -12,7 +12,7 @@ use crate::task::events::HistoryNote;
 use crate::task::idempotency::Duplicate;
 use crate::task::lifecycle::Ending;
 use crate::task::store::TaskStore;
-use crate::types::create::{Create, ReadyAt};
+use crate::types::create::{Create, CreationKey, ReadyAt};
 use crate::types::history::HistoryKind;
 use crate::types::idempotency::REPLACED;
 use crate::types::options::TaskMetadata;
@@ -30,7 +30,8 @@ pub(crate) fn create(
 ) -> Result<Outcome, Rejection> {
     let queue = store.open_queue(create.tenant, create.command).ok_or(Rejection::TooManyQueues)?;
     let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
-    match create.key.map_or(Duplicate::None, |key| store.find_duplicate(queue, &key, mode)) {
+    let creation_key = store.effective_key(create);
+    match creation_key.map_or(Duplicate::None, |key| store.find_duplicate(queue, create, &key, mode)) {
         Duplicate::Answer(answer) => return answer,
         Duplicate::None => {
             check_payload(store, queue, create.payload)?;
@@ -58,17 +59,18 @@ pub(crate) fn create(
         ReadyAt::At(time) => (time > store.clocks().schedule).then_some(Due::Schedule(time)),
     };
     let max_attempts = max_attempts.clamp(1, ATTEMPTS_MAX);
-    let has_extras = create.key.is_some() || !create.webhook.is_empty() || create.options.is_some();
+    let key_text = creation_key.map(CreationKey::stored_text).unwrap_or_default();
+    let has_extras = !key_text.is_empty() || !create.webhook.is_empty() || create.options.is_some();
     let extras = has_extras.then(|| {
         Box::new(Extras {
             webhook: create.webhook.into(),
-            idempotency_key: create.key.map(|key| key.text).unwrap_or_default().into(),
+            idempotency_key: key_text.into(),
             rare: RareFields { options: new_options(store, create), ..RareFields::default() }.stored(),
             ..Extras::default()
         })
     });
-    if let Some(bound) = &create.key {
-        store.bind(queue, bound, key.0, mode);
+    if let Some(creation_key) = &creation_key {
+        store.remember(queue, creation_key, key.0, mode);
     }
     let at = store.clocks().schedule;
     let task = Task {

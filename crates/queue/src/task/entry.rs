@@ -29,14 +29,14 @@ impl TaskStore {
     pub(crate) fn apply_due(&mut self, observer: &mut impl TaskObserver) {
         self.due_phase(observer);
         self.forget_paces();
-        let freed = self.bindings.tidy(self.clocks.lease, self.policy.idempotency_window);
-        self.saves.freed_keys.extend(freed);
+        self.tidy_keys();
         self.drop_slices(observer);
     }
 
     /// Returns when [`TaskStore::apply_due`] has work again.
     pub(crate) fn next_due(&self) -> NextDue {
-        NextDue { overdue: self.is_overdue(), ..earliest(self.tasks.next_due(), self.next_drop()) }
+        let tidying = earliest(self.next_drop(), NextDue { lease: self.next_key_tidying(), ..NextDue::default() });
+        NextDue { overdue: self.is_overdue(), ..earliest(self.tasks.next_due(), tidying) }
     }
 
     /// Attributes the following changes to the originator of `op`.

@@ -1,13 +1,19 @@
 //! Idempotency keys. A repeated creation returns the first task while its key is bound.
 
-use crate::state::bindings::{Binding, UNTIL_ENDED};
+use base::{LeaseTime, Millis};
+
+use crate::state::bindings::{Binding, UNTIL_ENDED, first_half};
+use crate::state::key_logs::BoundKey;
 use crate::state::task::{Slot, Task};
 use crate::task::store::TaskStore;
-use crate::types::create::IdempotencyKey;
+use crate::types::create::{Create, CreationKey, IdempotencyKey};
 use crate::types::idempotency::scope_digest;
 use crate::types::options::IdempotencyMode;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
+
+/// A shard without other entries frees expired keys and sessions at multiples of this time.
+const TIDY_INTERVAL: Millis = Millis(10_000);
 
 /// The effect of an earlier task with the same idempotency key on a creation.
 pub(crate) enum Duplicate {
@@ -20,14 +26,63 @@ pub(crate) enum Duplicate {
 }
 
 impl TaskStore {
+    /// Returns the idempotency window of a queue.
+    pub(super) fn key_window(&self, queue: u32) -> Millis {
+        self.own_window(queue).unwrap_or(self.policy.idempotency_window)
+    }
+
     /// Returns the binding of a queue's key, if it is valid now.
-    pub(crate) fn binding(&self, queue: u32, scope: &[u8; 16]) -> Option<&Binding> {
-        let window = self.own_window(queue).unwrap_or(self.policy.idempotency_window);
-        self.bindings.find(scope, self.clocks.lease, window)
+    pub(super) fn binding(&self, queue: u32, scope: &[u8; 16]) -> Option<BoundKey> {
+        self.bindings.find(scope, self.clocks.lease, self.key_window(queue))
+    }
+
+    /// Returns whether an earlier creation decides the outcome of this one.
+    pub(crate) fn is_repeat(&self, queue: u32, create: &Create<'_>) -> bool {
+        match self.effective_key(create) {
+            None => false,
+            Some(CreationKey::Ordinary(key)) => self.binding(queue, &key.scope).is_some(),
+            Some(key) => !matches!(self.find_duplicate(queue, create, &key, None), Duplicate::None),
+        }
+    }
+
+    /// Returns the effect of its [effective key](TaskStore::effective_key) on a creation.
+    pub(crate) fn find_duplicate(
+        &self,
+        queue: u32,
+        create: &Create<'_>,
+        key: &CreationKey<'_>,
+        mode: Option<IdempotencyMode>,
+    ) -> Duplicate {
+        match key {
+            CreationKey::Ordinary(key) => self.find_bound(queue, key, mode),
+            CreationKey::Session { key, checksum } => self.find_in_session(queue, create, key, *checksum),
+        }
+    }
+
+    /// Remembers the new task of a key.
+    pub(crate) fn remember(&mut self, queue: u32, key: &CreationKey<'_>, task: u64, mode: Option<IdempotencyMode>) {
+        match key {
+            CreationKey::Ordinary(key) => self.bind(queue, key, task, mode),
+            CreationKey::Session { key, checksum } => self.add_to_session(queue, key, *checksum, task),
+        }
+    }
+
+    /// Removes expired keys and sessions.
+    pub(super) fn tidy_keys(&mut self) {
+        let freed = self.bindings.tidy(self.clocks.lease, self.policy.idempotency_window);
+        self.saves.freed_keys.extend(freed);
+        self.sessions.tidy(self.clocks.lease);
+    }
+
+    /// Returns when expired keys or sessions need an entry. Without it, a node that refuses new tasks for lack of
+    /// memory would never free them.
+    pub(super) fn next_key_tidying(&self) -> Option<LeaseTime> {
+        let ends = [self.bindings.next_end(self.policy.idempotency_window), self.sessions.next_end()];
+        ends.into_iter().flatten().min()?.0.checked_next_multiple_of(TIDY_INTERVAL.0).map(LeaseTime)
     }
 
     /// Binds a key of a queue to a new task.
-    pub(crate) fn bind(&mut self, queue: u32, key: &IdempotencyKey<'_>, task: u64, mode: Option<IdempotencyMode>) {
+    fn bind(&mut self, queue: u32, key: &IdempotencyKey<'_>, task: u64, mode: Option<IdempotencyMode>) {
         let since = if mode.is_some() { UNTIL_ENDED } else { self.clocks.lease };
         let scope = key.scope;
         let binding = Binding { task, body: key.body, since };
@@ -36,17 +91,12 @@ impl TaskStore {
         self.saves.keys.push((scope, binding, window));
     }
 
-    /// Returns the effect of a key on a creation.
-    pub(crate) fn find_duplicate(
-        &self,
-        queue: u32,
-        key: &IdempotencyKey<'_>,
-        mode: Option<IdempotencyMode>,
-    ) -> Duplicate {
-        let Some(Binding { task, body, .. }) = self.binding(queue, &key.scope) else { return Duplicate::None };
-        let first = self.id(*task);
-        match (mode, self.tasks.find(*task)) {
-            (None, _) if *body != key.body => Duplicate::Answer(Err(Rejection::KeyConflict { first })),
+    /// Returns the effect of an ordinary key on a creation.
+    pub(super) fn find_bound(&self, queue: u32, key: &IdempotencyKey<'_>, mode: Option<IdempotencyMode>) -> Duplicate {
+        let Some(BoundKey { task, body, .. }) = self.binding(queue, &key.scope) else { return Duplicate::None };
+        let first = self.id(task);
+        match (mode, self.tasks.find(task)) {
+            (None, _) if body != first_half(&key.body) => Duplicate::Answer(Err(Rejection::KeyConflict { first })),
             (Some(_), None) => Duplicate::None,
             (Some(IdempotencyMode::Replace), Some(slot)) if self.tasks.get(slot).lease().is_none() => {
                 Duplicate::Replace(slot)

@@ -10,7 +10,7 @@
 //! | `lifecycle`, `due`, `events` | the transitions of a task, those at a due time, and their history |
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
-//! | `idempotency`, `retention` | what outlives a task |
+//! | `idempotency`, `sessions`, `retention` | what outlives a task |
 //! | `rows`, `save`, `restore` | the checkpoint |
 
 pub(crate) mod context;
@@ -29,5 +29,6 @@ pub(crate) mod retention;
 pub(crate) mod rows;
 pub(crate) mod save;
 pub(crate) mod selection;
+pub(crate) mod sessions;
 pub(crate) mod store;
 pub(crate) mod tenants;

@@ -10,7 +10,7 @@ use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime};
 use crate::format::history::History;
 use crate::format::record;
 use crate::format::shard_row::ShardRow;
-use crate::format::tables::{DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SHARD, SLICES, TABLES, TENANTS};
+use crate::format::tables::{DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, TABLES, TENANTS};
 use crate::state::bindings::Binding;
 use crate::state::dirty::{DirtyMark, SaveState};
 use crate::state::ended::{Redrivable, Slice};
@@ -39,6 +39,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         live_tasks = row.live_tasks;
         store.policy = row.policy;
         store.terms = row.terms;
+        store.first_session_task = row.first_session_task;
         store.ids.epochs.clear();
         Ok(())
     })?;
@@ -52,21 +53,17 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         Some((first, _)) => return Err(Unreadable(format!("table epochs begins with row {first}, not with row 0"))),
     }
     restore_live(&mut store, live_tasks, rows)?;
-    let mut bindings: Vec<([u8; 16], Binding, Option<Millis>)> = Vec::new();
+    // The rows come in the order of their tasks, which is the order in which the keys were bound.
     rows.for_each(KEYS, &mut |_, key, row| {
         let mut row = row.reader();
         let scope = row.maybe_array()?.ok_or(Malformed)?;
         let body = row.maybe_array()?.ok_or(Malformed)?;
-        let binding = Binding { task: key as u64, body, since: LeaseTime(row.number()?) };
-        bindings.push((scope, binding, row.added_number()?.map(Millis)));
+        let task = u64::try_from(key).map_err(|_| Malformed)?;
+        let binding = Binding { task, body, since: LeaseTime(row.number()?) };
+        store.bindings.bind(scope, binding, row.added_number()?.map(Millis));
         Ok(())
     })?;
-    // Keys expire in the order in which they were bound. An entry frees only some of them, and all replicas must free
-    // the same ones.
-    bindings.sort_unstable_by_key(|(_, binding, _)| (binding.since, binding.task));
-    for (scope, binding, window) in bindings {
-        store.bindings.bind(scope, binding, window);
-    }
+    rows.for_each(SESSIONS, &mut |_, key, row| store.sessions.restore(key as u64, &mut row.reader()))?;
     rows.for_each(SLICES, &mut |_, key, row| {
         let mut row = row.reader();
         store.ended.slices.push(Slice {

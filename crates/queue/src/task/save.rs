@@ -52,6 +52,7 @@ impl TaskStore {
         self.ended.saving = std::mem::take(&mut self.ended.recent);
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.put_slices(&mut frozen.ready);
+        self.sessions.save(&mut frozen.ready);
         let mut shard_row = self.shard_row();
         save_features(&mut frozen.ready, &mut shard_row);
         for (first, incarnation) in &self.ids.epochs {
@@ -180,6 +181,7 @@ impl TaskStore {
             terms: self.terms.clone(),
             next_callback: None,
             batches: None,
+            first_session_task: self.first_session_task,
         }
     }
 

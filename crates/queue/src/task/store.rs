@@ -14,6 +14,7 @@ use crate::state::ids::TaskIds;
 use crate::state::live::LiveTasks;
 use crate::state::payloads::PayloadCache;
 use crate::state::saves::PendingRows;
+use crate::state::sessions::Sessions;
 use crate::state::task::{Due, Extras, Slot, Stage, Task, estimate};
 use crate::task::context::EffectBuffer;
 use crate::types::history::Terms;
@@ -35,6 +36,9 @@ pub(crate) struct TaskStore {
     pub(super) tasks: LiveTasks,
     pub(super) ended: EndedTasks,
     pub(super) bindings: KeyBindings,
+    pub(super) sessions: Sessions,
+    /// The key of the first task that a producer session has created. No release before 0.4 has one.
+    pub(super) first_session_task: Option<u64>,
     /// Maximum number of delays and leases that end at the start of an entry.
     pub(super) due_per_entry: usize,
 
@@ -75,6 +79,8 @@ impl TaskStore {
             tasks: LiveTasks::new(1),
             ended: EndedTasks::default(),
             bindings: KeyBindings::default(),
+            sessions: Sessions::default(),
+            first_session_task: None,
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
             originator: Originator::SYSTEM,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::{Millis, ScheduleTime};
 
 use crate::types::options::TaskMetadata;
+use crate::types::session::SessionKey;
 
 /// A new task.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +25,7 @@ pub struct Create<'a> {
     /// Maximum number of attempts, 1 to `ATTEMPTS_MAX`. `None` uses the policy's.
     pub max_attempts: Option<u32>,
     /// Makes a repeated creation return the first task.
-    pub key: Option<IdempotencyKey<'a>>,
+    pub key: Option<CreationKey<'a>>,
     /// Rare properties, if the task has any. They do not count when requests with the same key are compared.
     pub options: Option<Arc<TaskMetadata>>,
 }
@@ -57,7 +58,31 @@ pub enum ReadyAt {
     At(ScheduleTime),
 }
 
-/// An idempotency key.
+/// The key by which a repeated creation is recognised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CreationKey<'a> {
+    /// Any text. The task stores it, and the shard remembers it for the idempotency window.
+    Ordinary(IdempotencyKey<'a>),
+    /// A sequence of a producer session. The shard remembers it until the floor of the session has passed it.
+    Session {
+        /// The key.
+        key: SessionKey,
+        /// The checksum of the queue's name and the request, which reveals a sequence that is used twice.
+        checksum: u32,
+    },
+}
+
+impl<'a> CreationKey<'a> {
+    /// Returns the text that the task stores, which is empty for a session key.
+    pub fn stored_text(self) -> &'a str {
+        match self {
+            CreationKey::Ordinary(key) => key.text,
+            CreationKey::Session { .. } => "",
+        }
+    }
+}
+
+/// An ordinary idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey<'a> {
     /// The key as sent, 1 to 256 bytes.

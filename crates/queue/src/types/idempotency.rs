@@ -1,20 +1,56 @@
 //! The digests by which a repeated creation is recognised.
 
 use std::borrow::Cow;
+use std::hash::Hasher;
 
 use base::{Millis, ScheduleTime};
 use sha2::{Digest, Sha256};
+use siphasher::sip::SipHasher13;
 
-use crate::types::create::{Create, IdempotencyKey, ReadyAt};
+use crate::types::create::{Create, CreationKey, IdempotencyKey, ReadyAt};
+use crate::types::session::SessionKey;
 
 impl<'a> Create<'a> {
-    /// Adds an idempotency key. The other properties must not change afterwards.
+    /// Adds an ordinary idempotency key. The other properties must not change afterwards.
     #[must_use]
     pub fn keyed(self, text: &'a str) -> Create<'a> {
+        Create { key: Some(CreationKey::Ordinary(self.ordinary_key(text))), ..self }
+    }
+
+    /// Adds the key of a producer session. The other properties must not change afterwards.
+    #[must_use]
+    pub fn in_session(self, key: SessionKey) -> Create<'a> {
+        Create { key: Some(self.session_key(key)), ..self }
+    }
+
+    /// Returns the session key that `text` is for this creation. With an idempotency mode, every key is ordinary.
+    pub fn parse_session_key(&self, text: &str) -> Option<SessionKey> {
+        let has_mode = self.options.as_ref().is_some_and(|options| options.idempotency_mode.is_some());
+        SessionKey::parse(text).filter(|_| !has_mode)
+    }
+
+    /// Returns the session key that this creation carries as an ordinary key.
+    pub fn session_in_text(&self) -> Option<SessionKey> {
+        self.parse_session_key(self.key?.stored_text())
+    }
+
+    pub(crate) fn ordinary_key<'t>(&self, text: &'t str) -> IdempotencyKey<'t> {
         let scope = scope_digest(self.tenant, self.command, text);
-        let Create { payload, priority, webhook, max_attempts, schedule, .. } = self;
-        let body = body_digest(payload, priority, webhook, max_attempts, &schedule);
-        Create { key: Some(IdempotencyKey { text, scope, body }), ..self }
+        let body = body_digest(self.payload, self.priority, self.webhook, self.max_attempts, &self.schedule);
+        IdempotencyKey { text, scope, body }
+    }
+
+    /// The checksum covers the queue's name and what [`body_digest`] covers. It needs no cryptographic strength: only
+    /// the producer itself could be misled by a collision.
+    pub(crate) fn session_key(&self, key: SessionKey) -> CreationKey<'a> {
+        let numbers = numbers(self.priority, self.max_attempts, &self.schedule);
+        let mut hasher = SipHasher13::new();
+        for part in [self.command.as_bytes(), &without_space(self.payload), self.webhook.as_bytes()] {
+            hasher.write(&(part.len() as u64).to_le_bytes());
+            hasher.write(part);
+        }
+        hasher.write(numbers.as_flattened());
+        CreationKey::Session { key, checksum: hasher.finish() as u32 }
     }
 }
 
@@ -35,13 +71,17 @@ pub fn body_digest(
     max_attempts: Option<u32>,
     schedule: &ReadyAt,
 ) -> [u8; 16] {
+    digest(&[&without_space(payload), webhook.as_bytes(), numbers(priority, max_attempts, schedule).as_flattened()])
+}
+
+/// Returns the bytes of the numbers in a request.
+fn numbers(priority: u8, max_attempts: Option<u32>, schedule: &ReadyAt) -> [[u8; 8]; 4] {
     let schedule = match schedule {
         ReadyAt::Now => [0, 0],
         ReadyAt::After(Millis(delay)) => [1, *delay],
         ReadyAt::At(ScheduleTime(time)) => [2, *time],
     };
-    let numbers = [u64::from(priority), max_attempts.map_or(0, u64::from), schedule[0], schedule[1]];
-    digest(&[&without_space(payload), webhook.as_bytes(), numbers.map(u64::to_le_bytes).as_flattened()])
+    [u64::from(priority), max_attempts.map_or(0, u64::from), schedule[0], schedule[1]].map(u64::to_le_bytes)
 }
 
 /// Returns the first 128 bits of the SHA-256 of the parts, each preceded by its length.

@@ -23,6 +23,7 @@ pub(crate) mod query;
 pub mod queue_policy;
 pub(crate) mod rejection;
 pub(crate) mod schedules;
+pub(crate) mod session;
 pub(crate) mod signal;
 pub(crate) mod stats;
 pub(crate) mod subscriptions;

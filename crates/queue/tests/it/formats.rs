@@ -12,9 +12,10 @@ use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::artifacts::{Artifact, ReportWithArtifacts};
 use queue::batches::{AddTasks, BatchLimit, BatchOp, NewPart, Report, When, new_id};
 use queue::bulk::{BulkKind, BulkState};
+use queue::idempotency::SessionKey;
 use queue::op::{
-    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, Credential, Delete, Discard, Edit, IdempotencyKey, LeaseRef,
-    ReadyAt, Redrive, SetPolicy,
+    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit,
+    IdempotencyKey, LeaseRef, ReadyAt, Redrive, SetPolicy,
 };
 use queue::options::{
     BatchPart, Dependency, IdempotencyMode, PayloadEncoding, Progress, Scheduled, StoredResult, TaskMetadata,
@@ -219,7 +220,7 @@ fn operations() {
             schedule: ReadyAt::After(Millis(1_500)),
             webhook: "https://example.org/done",
             max_attempts: Some(7),
-            key: Some(key),
+            key: Some(CreationKey::Ordinary(key)),
             ..mail()
         }),
         Op::Create(Create { schedule: ReadyAt::At(ScheduleTime(1_767_225_600_000)), ..mail() }),
@@ -378,6 +379,7 @@ fn operations() {
         Op::Batch(BatchOp::Wake { id: [7; 16], updated_at: ScheduleTime(300), record: b"record" }),
         Op::Batch(BatchOp::Expire { id: [7; 16], updated_at: ScheduleTime(300), record: b"" }),
         Op::Retry { lease: lease(Credential::Token(token)), delay: Millis(300), reason: "busy" },
+        Op::Create(mail().in_session(SessionKey { session: [7; 16], sequence: 300, floor: 299 })),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -561,7 +563,7 @@ fn checkpoint() {
         Create { priority: 8, ..mail() },
         Create { priority: 7, max_attempts: Some(1), ..mail() },
         Create { priority: 6, ..mail() },
-        Create { key: Some(key), webhook: "https://example.org/done", ..mail() },
+        Create { key: Some(CreationKey::Ordinary(key)), webhook: "https://example.org/done", ..mail() },
         Create { schedule: ReadyAt::After(Millis(60_000)), ..mail() },
         Create { schedule: ReadyAt::At(ScheduleTime(1_767_230_000_000)), ..mail() },
     ] {
@@ -592,7 +594,7 @@ fn checkpoint() {
     let rate = Some(Rate { per_minute: 600, burst: 20 });
     shard.apply(&Op::LimitTenant { tenant: "acme", limits: TenantLimits { in_flight: Some(300), rate } });
     let keyed = IdempotencyKey { scope: [3; 16], ..key };
-    shard.apply(&Op::Create(Create { command: "ruled", key: Some(keyed), ..mail() }));
+    shard.apply(&Op::Create(Create { command: "ruled", key: Some(CreationKey::Ordinary(keyed)), ..mail() }));
     shard.apply(&Op::Create(Create { command: "ruled", ..mail() }));
     let both = Claim { commands: vec!["ruled"], instance: "host-7", count: 2, ..claim };
     let Outcome::Claimed(grants) = shard.apply(&Op::Claim(both)) else { panic!("two tasks are ready") };
@@ -643,6 +645,17 @@ fn the_rows_of_stored_batches_are_those_on_record() {
     shard.apply(&report(None, None));
     shard.restart();
     compare("batches.txt", &printed(&shard, |table| table.contains("batch") || table == "shard"));
+}
+
+/// Goal: the row of a producer session keeps its bytes.
+#[test]
+fn the_row_of_a_session_is_that_on_record() {
+    let mut shard = Shard::new(1_767_225_600_000);
+    for (sequence, floor) in [(1, 1), (300, 2), (3, 2)] {
+        shard.apply(&Op::Create(mail().in_session(SessionKey { session: [7; 16], sequence, floor })));
+    }
+    shard.restart();
+    compare("sessions.txt", &printed(&shard, |table| table == "sessions" || table == "shard"));
 }
 
 /// Prints the selected tables of the checkpoint with their rows.

@@ -10,7 +10,7 @@ use base::rowstore::StoreLook;
 use base::{Millis, ShardId};
 use proptest::prelude::*;
 use queue::listing::{Listing, Order, Place, Reached, Search, Unlisted};
-use queue::op::{Claim, ClaimOrder, Create, Credential, IdempotencyKey, LeaseRef, ReadyAt};
+use queue::op::{Claim, ClaimOrder, Create, CreationKey, Credential, IdempotencyKey, LeaseRef, ReadyAt};
 use queue::options::TaskMetadata;
 use queue::outcome::{Outcome, State, TaskView};
 use queue::search::{Filter, fingerprint};
@@ -109,10 +109,12 @@ impl World {
             Step::Create { tenant, command, priority, delay, key } => {
                 let (tenant, command) = (if tenant == 0 { "other" } else { "acme" }, COMMANDS[usize::from(command)]);
                 let text = key.map(|key| format!("k{key}"));
-                let key = text.as_deref().map(|text| IdempotencyKey {
-                    text,
-                    scope: queue::idempotency::scope_digest(tenant, command, text),
-                    body: [0; 16],
+                let key = text.as_deref().map(|text| {
+                    CreationKey::Ordinary(IdempotencyKey {
+                        text,
+                        scope: queue::idempotency::scope_digest(tenant, command, text),
+                        body: [0; 16],
+                    })
                 });
                 let schedule = if delay == 0 { ReadyAt::Now } else { ReadyAt::After(Millis(u64::from(delay))) };
                 let payload = format!("{}", self.ids.len());

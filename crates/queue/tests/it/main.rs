@@ -6,5 +6,6 @@ mod formats;
 mod listing;
 mod saves;
 mod scripts;
+mod sessions;
 mod support;
 mod waiting;

@@ -6,7 +6,7 @@ use base::Millis;
 use base::machine::StateMachine;
 use base::rows::Changes;
 use queue::idempotency::scope_digest;
-use queue::op::{Create, IdempotencyKey, ReadyAt, Redrive, SetPolicy};
+use queue::op::{Create, CreationKey, IdempotencyKey, ReadyAt, Redrive, SetPolicy};
 use queue::outcome::{Outcome, State};
 use queue::policy::Retention;
 use queue::queue_policy::QueuePolicy;
@@ -102,7 +102,7 @@ fn many_keys_and_queues_are_saved_over_many_turns() {
         let (command, text) = (format!("q{}", number % QUEUES), format!("k{number}"));
         let key = IdempotencyKey { text: &text, scope: scope_digest("acme", &command, &text), body: [1; 16] };
         let Op::Create(create) = create(&command) else { panic!("it is a creation") };
-        shard.apply(&Op::Create(Create { key: Some(key), ..create }))
+        shard.apply(&Op::Create(Create { key: Some(CreationKey::Ordinary(key)), ..create }))
     };
     for number in 0..1_000 {
         assert!(matches!(keyed(&mut shard, number), Outcome::Created(_)));
@@ -186,7 +186,7 @@ fn keys_expire_in_the_same_order_after_a_restart() {
         let keyed = |text| {
             let key = IdempotencyKey { text, scope: scope_digest("acme", "mail", text), body: [1; 16] };
             let Op::Create(create) = create("mail") else { panic!("it is a creation") };
-            Op::Create(Create { key: Some(key), ..create })
+            Op::Create(Create { key: Some(CreationKey::Ordinary(key)), ..create })
         };
         let creations: Vec<Op<'_>> = texts.iter().map(|text| keyed(text)).collect();
         shard.apply_all(&creations);

@@ -13,8 +13,8 @@ use goldenscript::{ArgumentConsumer, Command, Context};
 use queue::batches::{AddTasks, BatchId, BatchOf, BatchOp, NewPart, When};
 use queue::history::{HistoryKind, entries, numbered};
 use queue::op::{
-    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, Credential, Delete, Discard, Edit, IdempotencyKey, LeaseRef,
-    ReadyAt, Redrive, SetPolicy,
+    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit,
+    IdempotencyKey, LeaseRef, ReadyAt, Redrive, SetPolicy,
 };
 use queue::options::TaskMetadata;
 use queue::outbox::OutboxOp;
@@ -223,10 +223,12 @@ impl Script {
             (None, Some(at)) => ReadyAt::At(ScheduleTime(START) + millis(at)?),
             _ => return Err("delay or at, not both".into()),
         };
-        let key = args.take_key("key").map(|text| IdempotencyKey {
-            text,
-            scope: queue::idempotency::scope_digest(tenant, command, text),
-            body: queue::idempotency::body_digest(payload.as_bytes(), priority, webhook, max_attempts, &schedule),
+        let key = args.take_key("key").map(|text| {
+            CreationKey::Ordinary(IdempotencyKey {
+                text,
+                scope: queue::idempotency::scope_digest(tenant, command, text),
+                body: queue::idempotency::body_digest(payload.as_bytes(), priority, webhook, max_attempts, &schedule),
+            })
         });
         let payload = payload.as_bytes();
         let options = TaskMetadata::from_json(args.take_key("options").unwrap_or_default());

@@ -7,10 +7,10 @@ use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ScheduleTime, ShardId};
 use cluster::Freshness;
 use config::settings::Limits;
-use queue::op::Create;
+use queue::op::{Create, CreationKey};
 use queue::options::TaskMetadata;
 use queue::outcome::Created;
-use queue::{Payload, Rejection, TaskId, TaskView};
+use queue::{Payload, Rejection, State, TaskId, TaskView};
 
 use crate::caller::Caller;
 use crate::create::new_task::NewTask;
@@ -31,6 +31,7 @@ const FIRST_TASK_WAIT: Millis = Millis(2_000);
 pub struct Creating {
     shards: Shards,
     limits: Limits,
+    default_max_attempts: u32,
     webhooks: WebhookGate,
 }
 
@@ -86,7 +87,12 @@ impl Creations {
 impl Creating {
     /// Returns the service for a thread that uses `shards`.
     pub fn new(parts: &Parts, shards: &Shards) -> Creating {
-        Creating { shards: shards.clone(), limits: parts.settings.limits, webhooks: WebhookGate::new(parts, shards) }
+        Creating {
+            shards: shards.clone(),
+            limits: parts.settings.limits,
+            default_max_attempts: parts.settings.policy.max_attempts,
+            webhooks: WebhookGate::new(parts, shards),
+        }
     }
 
     /// Returns the gate for the webhooks of tasks.
@@ -144,10 +150,22 @@ impl Creating {
         task: NewTask<'a>,
         trace: &TraceContext,
     ) -> ApiResult<Create<'a>> {
-        let mut create = task.check(caller, &self.limits, now)?;
+        let (mut create, key) = task.check(caller, &self.limits, now)?;
         self.webhooks.check(create.webhook, caller.warnings)?;
         create.options = create.options.and_then(|options| self.shards.versions().fit_options(caller, options));
+        if let Some(key) = key {
+            create = self.with_key(create, key);
+        }
         self.with_trace(create, trace)
+    }
+
+    /// Adds an idempotency key. A session key is an ordinary one while a member may be older. It protects as well, so
+    /// the producer gets no warning.
+    fn with_key<'a>(&self, create: Create<'a>, text: &'a str) -> Create<'a> {
+        match create.parse_session_key(text) {
+            Some(key) if self.shards.node().behind(Create::SESSION_SINCE).is_none() => create.in_session(key),
+            _ => create.keyed(text),
+        }
     }
 
     /// Adds a trace context to a checked task.
@@ -239,8 +257,11 @@ impl Creating {
         if **payload == *create.payload || !api::value::is_same(text(payload), text(create.payload)) {
             return Ok(None);
         }
-        let repeated = operations::create(Create { payload, ..create }.keyed(key.text));
-        self.shards.submit(position.shard, &repeated).await.map(Some)
+        let repeated = match key {
+            CreationKey::Ordinary(key) => Create { payload, ..create }.keyed(key.text),
+            CreationKey::Session { key, .. } => Create { payload, ..create }.in_session(key),
+        };
+        self.shards.submit(position.shard, &operations::create(repeated)).await.map(Some)
     }
 
     /// The same as [`Creating::settle`], with the first task of a repeated idempotency key in its current state.
@@ -259,11 +280,44 @@ impl Creating {
             Creation::Replayed(first) => first,
         };
         let (position, task) = Box::pin(self.find_after(position, caller.tenant(), first)).await?;
+        // A session remembers a task beyond its deletion, whereas an ordinary key is free again.
+        let is_in_session =
+            matches!(create.key, Some(CreationKey::Session { .. })) || create.session_in_text().is_some();
+        let task = task.or_else(|| is_in_session.then(|| Arc::new(self.deleted_task(first, create))));
         let task = task.ok_or_else(|| {
             let detail = "the first task of this idempotency key no longer exists; retry the request";
             Box::new(Problem::new(Code::Overloaded, detail).retry_after(1000))
         })?;
         Ok((position, CreateResult::Replayed(task)))
+    }
+
+    /// Describes a task that no longer exists, from the request that has created it.
+    fn deleted_task(&self, id: TaskId, create: &Create<'_>) -> TaskView {
+        let now = self.shards.now();
+        TaskView {
+            id,
+            tenant: create.tenant.into(),
+            command: create.command.into(),
+            payload: Payload::Resident(create.payload.into()),
+            priority: create.priority,
+            state: State::Ready,
+            worker: None,
+            lease_until: None,
+            attempts: 0,
+            max_attempts: create.max_attempts.unwrap_or(self.default_max_attempts),
+            error: Arc::default(),
+            run_at: None,
+            created_at: now,
+            updated_at: now,
+            finished_at: None,
+            ended_at: None,
+            result: None,
+            webhook: create.webhook.into(),
+            idempotency_key: Arc::default(),
+            cancel_requested: false,
+            options: create.options.clone(),
+            history: Vec::new(),
+        }
     }
 
     async fn find_after(&self, position: Position, tenant: &Arc<str>, id: TaskId) -> ApiResult<find::Found> {

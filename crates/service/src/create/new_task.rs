@@ -70,9 +70,14 @@ impl<'a> NewTask<'a> {
         })
     }
 
-    /// Converts the task to an operation. A task with several mistakes gets the error that codeQ would return, so the
-    /// order of the checks matters.
-    pub(super) fn check(self, caller: Caller<'a>, limits: &Limits, now: ScheduleTime) -> ApiResult<Create<'a>> {
+    /// Converts the task to an operation and its idempotency key. A task with several mistakes gets the error that
+    /// codeQ would return, so the order of the checks matters.
+    pub(super) fn check(
+        self,
+        caller: Caller<'a>,
+        limits: &Limits,
+        now: ScheduleTime,
+    ) -> ApiResult<(Create<'a>, Option<&'a str>)> {
         let warnings = caller.warnings;
         let command = check_command(self.command, caller, limits)?;
         let payload = self.payload.ok_or_else(|| {
@@ -95,10 +100,7 @@ impl<'a> NewTask<'a> {
             key: None,
             options: options.stored(),
         };
-        Ok(match key {
-            Some(key) => create.keyed(key),
-            None => create,
-        })
+        Ok((create, key))
     }
 }
 

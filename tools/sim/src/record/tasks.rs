@@ -97,7 +97,7 @@ impl Translate<judged::Create> for Create<'_> {
             schedule: self.schedule.translate(names),
             webhook: self.webhook.translate(names),
             max_attempts: self.max_attempts,
-            key: self.key.as_ref().map(|key| names.of_key(self.tenant, self.command, key.text)),
+            key: self.key.map(|key| names.of_key(self.tenant, self.command, key.stored_text())),
             options: self.options.translate(names).unwrap_or_default(),
         }
     }

@@ -1,0 +1,95 @@
+//! The keys of producer sessions: `codeq-session:SESSION:SEQUENCE:FLOOR`.
+//!
+//! A producer numbers its creations. Each key also says which of them the producer will never repeat, so a shard
+//! remembers only the others.
+
+use std::fmt;
+
+/// Maximum number of sessions of a tenant in a shard.
+pub const SESSIONS_MAX: usize = 1 << 20;
+
+/// Maximum number of tasks that a shard remembers for a session: those from its floor on.
+pub const UNSETTLED_MAX: usize = 1 << 20;
+
+/// Sequences are below this number, so that every language can count them.
+const SEQUENCE_END: u64 = 1 << 53;
+
+const PREFIX: &str = "codeq-session:";
+
+/// The name of a session, unique in its tenant.
+pub type SessionId = [u8; 16];
+
+/// The idempotency key of a creation in a producer session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionKey {
+    /// The session.
+    pub session: SessionId,
+    /// The number of the creation in the session, from 1.
+    pub sequence: u64,
+    /// The lowest sequence that the producer may still send, 1 to `sequence`.
+    pub floor: u64,
+}
+
+impl SessionKey {
+    /// Reads a key. Returns `None` for an ordinary key.
+    ///
+    /// Each session key has one spelling, because a member of an older version compares the text.
+    pub fn parse(text: &str) -> Option<SessionKey> {
+        let (session, numbers) = text.strip_prefix(PREFIX)?.split_at_checked(32)?;
+        let (sequence, floor) = numbers.strip_prefix(':')?.split_once(':')?;
+        let key = SessionKey { session: session_id(session)?, sequence: number(sequence)?, floor: number(floor)? };
+        key.is_valid().then_some(key)
+    }
+
+    /// Returns whether the sequence and the floor are in their ranges.
+    pub(crate) fn is_valid(&self) -> bool {
+        (1..=self.sequence).contains(&self.floor) && self.sequence < SEQUENCE_END
+    }
+}
+
+impl fmt::Display for SessionKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}{:032x}:{}:{}", u128::from_be_bytes(self.session), self.sequence, self.floor)
+    }
+}
+
+fn session_id(text: &str) -> Option<SessionId> {
+    let is_lower_hex = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    u128::from_str_radix(text, 16).ok().filter(|_| is_lower_hex).map(u128::to_be_bytes)
+}
+
+/// Reads a positive number without a sign or leading zeros.
+fn number(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|_| !text.starts_with(['0', '+']))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SESSION: &str = "019b5c3a7e10f3a94c0d22b17e65a8c1";
+
+    #[test]
+    fn a_key_reads_back_as_its_text() {
+        for numbers in ["1:1", "1042:1037", "9007199254740991:1"] {
+            let text = format!("codeq-session:{SESSION}:{numbers}");
+            assert_eq!(SessionKey::parse(&text).map(|key| key.to_string()), Some(text));
+        }
+    }
+
+    #[test]
+    fn every_other_spelling_is_an_ordinary_key() {
+        let numbers = ["", "1", "0:0", "1:0", "1:2", "01:1", "+1:1", "2:+1", "1:1:1", "1:1#0", "9007199254740992:1"];
+        let sessions = [
+            SESSION.to_uppercase(),
+            SESSION[1..].into(),
+            format!("+{}", &SESSION[1..]),
+            format!("0{}", "é".repeat(16)),
+        ];
+        let with_numbers = numbers.map(|numbers| format!("codeq-session:{SESSION}:{numbers}"));
+        let with_sessions = sessions.map(|session| format!("codeq-session:{session}:1:1"));
+        for text in with_numbers.iter().chain(&with_sessions) {
+            assert_eq!(SessionKey::parse(text), None, "{text}");
+        }
+    }
+}
