@@ -41,6 +41,7 @@ mod roles;
 mod routes;
 mod schedules;
 mod server;
+mod sessions;
 mod status;
 mod stopping;
 mod streams;
