@@ -20,6 +20,7 @@ use crate::key::jitter;
 use crate::repeat::{AttemptError, Repeat, RetryDecision, backoff};
 use crate::request::{AnyRequest, Call, CallResult, USER_AGENT_NAME};
 use crate::servers::Servers;
+use crate::session::ProducerSession;
 use crate::streams::{ProducerService, Stream};
 
 /// Default limit of concurrent calls. Further calls wait.
@@ -45,16 +46,17 @@ const CALLS_MAX: usize = 256;
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Session>,
+    shared: Arc<Shared>,
 }
 
-struct Session {
+struct Shared {
     servers: Arc<Servers>,
     timeout: Duration,
     patience: Duration,
     calls: Semaphore,
     /// Creates tasks in batches.
     stream: Stream<ProducerService>,
+    session: ProducerSession,
 }
 
 /// Configures a [`Client`].
@@ -152,11 +154,12 @@ impl Builder {
             authorization: authorization.transpose()?,
             connect_timeout: self.connect_timeout,
         });
-        let shared = Session {
+        let shared = Shared {
             timeout: self.timeout,
             patience: self.patience,
             calls: Semaphore::new(self.calls_max),
             stream: Stream::new(servers.clone(), ""),
+            session: ProducerSession::new(),
             servers,
         };
         Ok(Client { shared: Arc::new(shared) })
@@ -383,6 +386,10 @@ impl Client {
     /// The stream for creating tasks.
     pub(crate) fn producer_stream(&self) -> &Stream<ProducerService> {
         &self.shared.stream
+    }
+
+    pub(crate) fn session(&self) -> &ProducerSession {
+        &self.shared.session
     }
 
     /// Pauses before the next attempt of an operation that began at `begun`. Returns false if the time limit leaves no

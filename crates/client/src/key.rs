@@ -9,17 +9,14 @@ pub fn idempotency_key() -> String {
     HEXLOWER.encode(&bits)
 }
 
-/// Generates idempotency keys that begin with the time in milliseconds, followed by 80 random bits. The server appends
-/// such keys to its index, while each random key changes another page.
-pub(crate) fn ascending(count: usize) -> impl Iterator<Item = String> {
+/// Generates 32 hexadecimal digits: the time in milliseconds, followed by 80 random bits. The server appends such keys
+/// to its index, while each random key changes another page.
+pub(crate) fn ascending() -> String {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis().to_be_bytes();
-    // One system call serves all keys.
-    let mut keys = vec![[0; 16]; count];
-    getrandom::fill(keys.as_flattened_mut()).expect("the operating system provides random numbers");
-    keys.into_iter().map(move |mut key| {
-        key[..6].copy_from_slice(&now[10..]);
-        HEXLOWER.encode(&key)
-    })
+    let mut key = [0; 16];
+    key[..6].copy_from_slice(&now[10..]);
+    getrandom::fill(&mut key[6..]).expect("the operating system provides random numbers");
+    HEXLOWER.encode(&key)
 }
 
 /// Returns a random number from 0 to 1.
@@ -35,10 +32,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_one_call_differ_and_begin_with_the_time() {
+    fn keys_differ_and_begin_with_the_time() {
         let now = || std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis();
         let before = now();
-        let keys = ascending(100).collect::<BTreeSet<_>>();
+        let keys = std::iter::repeat_with(ascending).take(100).collect::<BTreeSet<_>>();
         let after = now();
         assert_eq!(keys.len(), 100);
         for key in keys {

@@ -47,6 +47,7 @@ mod request;
 mod routes;
 mod schedules;
 mod servers;
+mod session;
 mod streams;
 mod task;
 mod topics;

@@ -121,8 +121,7 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
         waiting.extend(rest.map(|(task, (ticket, permit))| QueuedTask { task, ticket, permit }));
         let (client, mut batch) = (client.clone(), std::mem::take(&mut tasks));
         tokio::spawn(async move {
-            NewTask::add_keys(&mut batch);
-            let results = client.create_some(&batch).await;
+            let results = client.create_some(&mut batch).await;
             for (result, (ticket, permit)) in results.into_iter().zip(tickets) {
                 // The send fails if the caller dropped the ticket.
                 let _ = ticket.send(result);

@@ -225,14 +225,6 @@ impl NewTask {
         let labels: usize = self.extra.labels.iter().map(|(name, value)| name.len() + value.len() + 6).sum();
         300 + self.payload.get().len() + labels
     }
-
-    /// Generates an idempotency key for each task that has none.
-    pub(crate) fn add_keys(tasks: &mut [NewTask]) {
-        let keys = crate::key::ascending(tasks.len());
-        for (task, key) in tasks.iter_mut().zip(keys) {
-            task.idempotency_key.get_or_insert(key);
-        }
-    }
 }
 
 /// Converts to seconds with up to three decimals, the unit of request bodies.

@@ -44,7 +44,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `idempotency_conflict` if another task was created with the same key.
     pub async fn create(&self, mut task: NewTask) -> Result<Created, Error> {
-        NewTask::add_keys(std::slice::from_mut(&mut task));
+        let _unsettled = self.session().add_keys(std::slice::from_mut(&mut task));
         let mut call = self.post("/v1/codeq/tasks", body(&task), Repeat::Always)?;
         add_trace(&mut call, &[&task]);
         let result = self.call(&call).await;
@@ -56,17 +56,18 @@ impl Client {
     /// server accepted or whose creation is uncertain.
     pub async fn create_all(&self, tasks: impl IntoIterator<Item = NewTask>) -> Vec<Result<Created, Error>> {
         let mut tasks: Vec<NewTask> = tasks.into_iter().collect();
-        NewTask::add_keys(&mut tasks);
         let mut results = Vec::with_capacity(tasks.len());
         while results.len() < tasks.len() {
-            let rest = &tasks[results.len()..];
-            results.extend(self.create_some(&rest[..batch_length(rest)]).await);
+            let rest = &mut tasks[results.len()..];
+            let length = batch_length(rest);
+            results.extend(self.create_some(&mut rest[..length]).await);
         }
         results
     }
 
-    /// Creates the tasks with one request. Each must have an idempotency key.
-    pub(crate) async fn create_some(&self, tasks: &[NewTask]) -> Vec<Result<Created, Error>> {
+    /// Creates the tasks with one request.
+    pub(crate) async fn create_some(&self, tasks: &mut [NewTask]) -> Vec<Result<Created, Error>> {
+        let _unsettled = self.session().add_keys(tasks);
         let begun = Instant::now();
         let mut maybe_done = false;
         let mut results: Vec<Option<Result<Created, Error>>> = Vec::new();

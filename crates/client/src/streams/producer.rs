@@ -7,6 +7,7 @@ use proto::producer::{self as wire, CreateTask, ProducerEvent, ServerEvent};
 use proto::{Timestamp, framed};
 
 use crate::request::USER_AGENT_NAME;
+use crate::session::KEY_PREFIX;
 use crate::streams::open::{Event, NoReply, OpenStream, Service};
 use crate::task::{Created, ExtraOptions, IdempotencyMode, NewTask, State, Task};
 
@@ -161,6 +162,7 @@ impl NewTask {
             Some(text) => api::time::parse(text),
             None => extra.expires_in_seconds.map(|seconds| created_at_ms + ms(seconds)),
         };
+        let own_key = self.idempotency_key.as_ref().filter(|key| !key.starts_with(KEY_PREFIX));
         Task {
             id,
             command: self.command.trim().into(),
@@ -173,7 +175,7 @@ impl NewTask {
             error: String::new(),
             last_error: String::new(),
             tenant_id: tenant.into(),
-            idempotency_key: self.idempotency_key.clone().unwrap_or_default(),
+            idempotency_key: own_key.cloned().unwrap_or_default(),
             trace_parent: self.trace_parent.clone().unwrap_or_default(),
             created_at: time(created_at_ms),
             run_at: (run_at_ms > 0).then(|| time(run_at_ms)),
