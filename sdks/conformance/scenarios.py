@@ -6,6 +6,7 @@ Each function is one scenario. The first line of its docstring says what the SDK
 from __future__ import annotations
 
 import itertools
+import re
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -24,6 +25,7 @@ from harness import (
     expect_equal,
     free_ports,
     problem,
+    request,
     until,
 )
 
@@ -72,6 +74,19 @@ def create(run: Run) -> None:
     expect_equal([found[name] for name in ("command", "priority", "maxAttempts", "state")], [run.queue, 7, 3, "DELAYED"], "task")
     other = subject.create(run.queue, payload)
     expect(other != subject.create(run.queue, payload), "two creates without a key returned the same task")
+
+
+@scenario
+def session(run: Run) -> None:
+    """Numbers tasks without a key in one session, and tells the server which ones it may forget."""
+    proxy = run.proxy(run.server, lambda _: PASS)
+    subject = run.subject(proxy.url)
+    subject.create(run.queue, {})
+    subject.ask("createMany", queue=run.queue, payloads=[{}, {}])
+    subject.create(run.queue, {})
+    keys = [key for call in proxy.calls for key in re.findall(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)", call.body)]
+    expect_equal(len({name for name, _, _ in keys}), 1, "number of sessions")
+    expect_equal([(int(sequence), int(floor)) for _, sequence, floor in keys], [(1, 1), (2, 2), (3, 2), (4, 4)], "sequences and floors")
 
 
 @scenario
@@ -280,6 +295,53 @@ def stop(run: Run) -> None:
     for task in tasks:
         expected = "COMPLETED" if task in started else "READY"
         expect_equal(run.server.task(task)["state"], expected, "state when the worker has stopped")
+
+
+@scenario
+def stop_busy(run: Run) -> None:
+    """Strands no task and costs no attempt in 200 stops of a busy worker."""
+    subject = run.subject()
+    for turn in range(200):
+        work(subject, run.queue, slots=8, lease_ms=600_000)
+        run.server.post("/v1/codeq/tasks/batch", {"tasks": [{"command": run.queue, "payload": {"act": "nothing"}, "maxAttempts": 1}] * 20})
+        time.sleep(turn % 10 / 2000)
+        subject.ask("stop", graceMs=30_000)
+    until(lambda: not any(task["state"] == "LEASED" for task in run.server.tasks(run.queue)), "no task is leased", longest=10)
+    found = {(task["state"], task.get("attempts", 0)) for task in run.server.tasks(run.queue)}
+    expect(found <= {("COMPLETED", 1), ("READY", 0)}, f"states and attempts: {found}")
+
+
+@scenario
+def many_queues(run: Run) -> None:
+    """Works on more queues than one claim may name."""
+    subject = run.subject()
+    queues = [f"{run.queue}.{number:03}" for number in range(250)]
+    subject.ask("work", queues=queues, slots=2, leaseMs=LEASE_MS)
+    for queue in (queues[249], queues[0], queues[150]):
+        expect_equal(subject.result(subject.create(queue, returns({}))).get("state"), "COMPLETED", f"state in {queue}")
+
+
+@scenario
+def short_lease(run: Run) -> None:
+    """Extends a lease in time if the server grants a shorter one than the worker has asked for."""
+    server = run.own_server("--queue-lease-max", "2s", "--queue-lease-default", "2s")
+    subject = run.subject(server.url)
+    work(subject, run.queue, lease_ms=60_000)
+    task = subject.create(run.queue, sleeps(5_000), maxAttempts=1)
+    expect_equal(subject.result(task).get("state"), "COMPLETED", "state")
+
+
+@scenario
+def identity(run: Run) -> None:
+    """Names its process, so that two processes with one token count as two consumers."""
+    status, answer = request(run.server.url, "PATCH", f"/v1/codeq/admin/topics/{run.queue}", {"maxConsumers": 1})
+    expect(status < 300, f"the policy is refused: {answer}")
+    first, second = run.subject(), run.subject()
+    work(first, run.queue, slots=1)
+    first.event("started", first.create(run.queue, sleeps(60_000)))
+    work(second, run.queue, slots=1)
+    task = second.create(run.queue, returns({}))
+    expect_equal(second.result(task, 1_000).get("state"), None, "state of a task for a second consumer")
 
 
 @scenario

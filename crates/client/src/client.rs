@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use api::Code;
 use bytes::Bytes;
-use data_encoding::BASE64;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{Method, Request};
@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::{Answer, Endpoint, Pieces, Upload};
+use crate::credentials::{Credentials, TokenSource};
 use crate::error::{Error, Problem};
 use crate::key::jitter;
 use crate::repeat::{AttemptError, Repeat, RetryDecision, backoff};
@@ -63,7 +64,7 @@ struct Shared {
 #[derive(Clone, Debug)]
 pub struct Builder {
     endpoints: Vec<String>,
-    token: Option<String>,
+    token: Option<TokenSource>,
     user: Option<String>,
     tls: Option<ClientTls>,
     connect_timeout: Duration,
@@ -76,7 +77,19 @@ impl Builder {
     /// Sets the token, sent as `Authorization: Bearer`.
     #[must_use]
     pub fn token(mut self, token: &str) -> Builder {
-        self.token = Some(token.trim().into());
+        self.token = Some(TokenSource::Fixed(token.into()));
+        self
+    }
+
+    /// Sets a function that returns the current token, for tokens that expire. The client calls it for each request, so
+    /// it must return quickly: read a file, or a value that another task renews. While it fails, the client uses the
+    /// previous token. A worker whose token has expired waits for the next one.
+    #[must_use]
+    pub fn token_with<E: std::fmt::Display>(
+        mut self,
+        token: impl Fn() -> Result<String, E> + Send + Sync + 'static,
+    ) -> Builder {
+        self.token = Some(TokenSource::Function(Arc::new(move || token().map_err(|why| format!("{why:#}")))));
         self
     }
 
@@ -135,23 +148,14 @@ impl Builder {
         if endpoints.is_empty() {
             return Err(Error::Unusable("the client has no endpoint; pass at least one server URL".into()));
         }
-        let authorization = match (&self.token, &self.user) {
-            (None, None) => None,
-            (None, Some(_)) => {
-                return Err(Error::Unusable("basic authentication needs a token; set it with `token`".into()));
-            }
-            (Some(token), None) => Some(format!("Bearer {token}")),
-            (Some(token), Some(user)) => Some(format!("Basic {}", BASE64.encode(format!("{user}:{token}").as_bytes()))),
-        };
-        let authorization = authorization.map(|text| {
-            let mut value = HeaderValue::try_from(text).map_err(|why| Error::unusable("invalid token", why))?;
-            value.set_sensitive(true);
-            Ok(value)
-        });
+        if self.token.is_none() && self.user.is_some() {
+            return Err(Error::Unusable("basic authentication needs a token; set it with `token`".into()));
+        }
+        let credentials = self.token.map(|token| Credentials::new(token, self.user)).transpose()?;
         let servers = Arc::new(Servers {
             endpoints,
             preferred: AtomicUsize::new(0),
-            authorization: authorization.transpose()?,
+            credentials,
             connect_timeout: self.connect_timeout,
         });
         let shared = Shared {
@@ -310,8 +314,8 @@ impl Client {
         request = request.header(USER_AGENT, USER_AGENT_NAME);
         // A server can have codeQ's conventions, in which a payload is a string.
         request = request.header("codeq-payload", "json");
-        if let Some(authorization) = &self.shared.servers.authorization {
-            request = request.header(AUTHORIZATION, authorization);
+        if let Some(credentials) = &self.shared.servers.credentials {
+            request = request.header(AUTHORIZATION, credentials.header());
         }
         let request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
         Ok(Call { request, repeat, wait: Duration::ZERO, patience: None })
@@ -405,8 +409,11 @@ impl Client {
 
     async fn attempt(&self, endpoint: &Endpoint, call: &Call) -> Result<Answer, AttemptError> {
         let shared = &*self.shared;
-        let answer =
-            endpoint.exchange(&call.request, shared.servers.connect_timeout, shared.timeout + call.wait).await?;
+        let longest = shared.timeout + call.wait;
+        let mut answer = endpoint.exchange(&call.request, shared.servers.connect_timeout, longest).await?;
+        if let Some(request) = (answer.status == 401).then(|| self.with_new_token(&call.request)).flatten() {
+            answer = Box::pin(endpoint.exchange(&request, shared.servers.connect_timeout, longest)).await?;
+        }
         if answer.status < 300 {
             return Ok(answer);
         }
@@ -417,6 +424,18 @@ impl Client {
                 endpoint.url, answer.status
             ))),
         }
+    }
+
+    /// Returns the request with the current token, unless it has that token.
+    fn with_new_token(&self, request: &Request<Bytes>) -> Option<Request<Bytes>> {
+        let header = self.shared.servers.credentials.as_ref().filter(|source| source.is_renewable())?.header();
+        let mut renewed = request.clone();
+        (renewed.headers_mut().insert(AUTHORIZATION, header.clone()) != Some(header)).then_some(renewed)
+    }
+
+    /// Whether `error` ends when the client's token has been renewed.
+    pub(crate) fn awaits_token(&self, error: &Error) -> bool {
+        error.is(Code::TokenExpired) && self.shared.servers.credentials.as_ref().is_some_and(Credentials::is_renewable)
     }
 
     /// Sends the request and parses the JSON answer.

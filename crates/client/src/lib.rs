@@ -37,6 +37,7 @@
 mod batches;
 mod client;
 mod connection;
+mod credentials;
 mod error;
 mod key;
 mod lock;
@@ -70,7 +71,7 @@ pub use schedules::{Missed, NewSchedule, Run, Schedule};
 pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRecord, State, Task};
 /// The certificate authorities that a client trusts and the client certificate, both in PEM.
 pub use tls::ClientTls;
-pub use worker::{AfterFailure, Failure, Job, Stop, Summary, WorkerBuilder, WorkerEvent};
+pub use worker::{AfterFailure, Failure, Handled, Job, Next, Stop, Summary, WorkerBuilder, WorkerEvent};
 
 /// Compiles and runs the programs of the guides.
 #[cfg(doctest)]

@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hyper::body::Incoming;
-use hyper::header::HeaderValue;
 use tokio::time::timeout;
 
 use crate::connection::{Endpoint, Upload};
+use crate::credentials::Credentials;
 
 /// The nodes of one cluster.
 pub(crate) struct Servers {
@@ -15,7 +15,7 @@ pub(crate) struct Servers {
     pub(crate) endpoints: Vec<Endpoint>,
     /// The index of the server that answered last.
     pub(crate) preferred: AtomicUsize,
-    pub(crate) authorization: Option<HeaderValue>,
+    pub(crate) credentials: Option<Credentials>,
     /// Time limit for opening a connection.
     pub(crate) connect_timeout: Duration,
 }
@@ -29,7 +29,8 @@ impl Servers {
     /// Calls a gRPC method of the server that answered last. Returns the body of the response, or `None` if the server
     /// does not offer the method.
     pub(crate) async fn open_grpc<B: Upload + Unpin>(&self, path: &str, body: B) -> Option<Incoming> {
-        let opened = self.current().open_grpc(path, self.authorization.as_ref(), body);
+        let authorization = self.credentials.as_ref().map(Credentials::header);
+        let opened = self.current().open_grpc(path, authorization.as_ref(), body);
         timeout(self.connect_timeout, opened).await.ok()?
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::error::Error;
 use crate::task::Task;
@@ -68,7 +68,7 @@ impl WorkerEvent {
         match self {
             WorkerEvent::AttemptFailed { task, error, next } => {
                 let Task { id, attempts, max_attempts, .. } = &**task;
-                info!(
+                error!(
                     name: "worker.attempt_failed",
                     task = %id,
                     attempt = attempts,
@@ -79,7 +79,7 @@ impl WorkerEvent {
                 );
             }
             WorkerEvent::OutcomeLost { task, why } => {
-                warn!(name: "worker.outcome_lost", task = %task.id, why, "the outcome of an attempt is lost");
+                error!(name: "worker.outcome_lost", task = %task.id, why, "the outcome of an attempt is lost");
             }
             WorkerEvent::CannotClaim { error } => {
                 warn!(name: "worker.cannot_claim", %error, "no server accepts claims");

@@ -23,8 +23,8 @@ const CHECKS: u32 = 4;
 
 /// Minimum time between two checks.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// Maximum time between two checks.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// Maximum time between two checks. It suits a lease of a second, which a queue may grant instead of a longer one.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// Extends leases while the worker runs.
 pub(super) async fn run(state: Arc<WorkerState>) {

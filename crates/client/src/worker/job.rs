@@ -16,9 +16,10 @@ use crate::worker::stop::{Signal, Stop};
 /// The future of a running handler.
 pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Verdict> + Send>>;
 
-pub(super) type Handler = Box<dyn Fn(Job) -> HandlerFuture + Send + Sync>;
+pub(super) type Handler = Arc<dyn Fn(Job) -> HandlerFuture + Send + Sync>;
 
 /// What the worker reports to the server after a handler has ended.
+#[derive(Debug)]
 pub(super) enum Verdict {
     Report(Outcome),
     /// Release the task.

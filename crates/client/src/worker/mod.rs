@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `claim` | claims as many tasks as there are free slots; waits at the server while no task is ready |
 //! | `job` | what a handler receives and returns |
+//! | `middleware` | code that runs around every handler |
 //! | `attempt` | runs one handler and reports its outcome |
 //! | `leases` | the leases in progress; notifies a handler that lost its lease |
 //! | `heartbeats` | extends the leases |
 //! | `stop` | asks a handler to stop |
 //! | `reports` | sends outcomes to the server in batches |
 //! | `event` | events for the log and the program |
+//! | `instance` | the default name of the process |
 //! | `state` | what these parts share |
 //!
 //! **Shutdown** has three phases. First, the worker stops claiming tasks, and running handlers have
@@ -23,8 +25,10 @@ mod attempt;
 mod claim;
 mod event;
 mod heartbeats;
+mod instance;
 mod job;
 mod leases;
+mod middleware;
 mod reports;
 mod state;
 mod stop;
@@ -46,11 +50,13 @@ use crate::outcome::Outcome;
 use crate::streams::Stream;
 use crate::worker::job::{Handler, HandlerFuture, Verdict, verdict};
 use crate::worker::leases::Leases;
+use crate::worker::middleware::Middleware;
 use crate::worker::reports::Reports;
 use crate::worker::state::{Counts, OnEvent, Phase, WorkerState};
 
 pub use event::{AfterFailure, WorkerEvent};
 pub use job::{Failure, Job};
+pub use middleware::{Handled, Next};
 pub use state::Summary;
 pub use stop::Stop;
 
@@ -100,6 +106,7 @@ pub use stop::Stop;
 pub struct WorkerBuilder {
     client: Client,
     handlers: BTreeMap<String, Handler>,
+    middleware: Vec<Middleware>,
     slots: usize,
     lease: Duration,
     instance: String,
@@ -114,9 +121,10 @@ impl Client {
         WorkerBuilder {
             client: self.clone(),
             handlers: BTreeMap::new(),
+            middleware: Vec::new(),
             slots: 8,
             lease: Duration::from_secs(30),
-            instance: String::new(),
+            instance: instance::of_this_process(),
             drain: Duration::from_secs(25),
             stop: Duration::from_secs(5),
             on_event: Box::new(|_| {}),
@@ -140,7 +148,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets the name of this process, see [`Claim::instance`](crate::Claim::instance).
+    /// Sets the name of this process, see [`Claim::instance`](crate::Claim::instance). Default: `HOST-PID`.
     #[must_use]
     pub fn instance(mut self, name: &str) -> WorkerBuilder {
         self.instance = name.into();
@@ -192,7 +200,19 @@ impl WorkerBuilder {
                 }
             }
         };
-        self.handlers.insert(command.into(), Box::new(handler));
+        self.handlers.insert(command.into(), Arc::new(handler));
+        self
+    }
+
+    /// Adds middleware, which runs around the handlers of all queues: for spans, metrics or error reports. It calls
+    /// [`Next::run`], or answers in the handler's place. The first middleware is the outermost.
+    #[must_use]
+    pub fn around<F, W>(mut self, middleware: F) -> WorkerBuilder
+    where
+        F: Fn(Job, Next) -> W + Send + Sync + 'static,
+        W: Future<Output = Handled> + Send + 'static,
+    {
+        self.middleware.push(Arc::new(move |job, next| Box::pin(middleware(job, next))));
         self
     }
 
@@ -212,7 +232,7 @@ impl WorkerBuilder {
         let state = Arc::new(WorkerState {
             client: self.client,
             stream: stream.clone(),
-            handlers: self.handlers,
+            handlers: middleware::wrap(self.handlers, &self.middleware),
             lease: self.lease,
             instance: self.instance,
             slots: slots.clone(),

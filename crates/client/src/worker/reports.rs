@@ -206,6 +206,9 @@ async fn send_once(client: &Client, reports: &[PendingReport], patience: Duratio
             answers.extend(Box::pin(send_once(client, second, patience)).await);
             return answers;
         }
+        Err(error) if client.awaits_token(&error) => {
+            return reports.iter().map(|_| ReportStatus::Retry { maybe_done, error: error.clone() }).collect();
+        }
         Err(error) => return all(&error, maybe_done),
     };
     let item = |item: BatchItem| match item.result {

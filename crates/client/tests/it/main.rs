@@ -4,4 +4,5 @@ mod between;
 mod calls;
 mod encrypted;
 mod streams;
+mod tokens;
 mod worker;

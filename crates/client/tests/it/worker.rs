@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use codeq_client::{AfterFailure, Client, Failure, Finished, Job, NewTask, State, Stop, Summary, WorkerEvent};
+use codeq_client::{AfterFailure, Client, Failure, Finished, Job, NewTask, Outcome, State, Stop, Summary, WorkerEvent};
 use codeq_testserver::TestServer;
 use tokio::sync::{Barrier, Notify, mpsc};
 
@@ -385,5 +385,55 @@ async fn a_worker_that_is_refused_ends() {
     assert!(error.is(codeq_client::Code::InvalidCommand), "{error}");
     let empty = server.client().worker().run(std::future::pending()).await;
     assert!(empty.is_err());
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_worker_can_have_more_queues_than_a_claim() {
+    let server = TestServer::start().await;
+    let client = server.client();
+    let mut worker = client.worker();
+    for number in 0..250 {
+        worker = worker.handle(&format!("queue-{number:03}"), |(): (), _: Job| async { Ok::<_, Failure>(()) });
+    }
+    let until = async {
+        for queue in ["queue-249", "queue-000", "queue-150"] {
+            finished(&client, &create(&client, queue, ()).await).await;
+        }
+    };
+    assert_eq!(worker.run(until).await.expect("it runs").completed, 3);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn middleware_runs_around_handlers_and_can_answer_for_them() {
+    let server = TestServer::start().await;
+    let client = server.client();
+    let (seen, mut outcomes) = mpsc::unbounded_channel();
+    let worker = client
+        .worker()
+        .around(move |job, next| {
+            let seen = seen.clone();
+            async move {
+                let handled = next.run(job).await;
+                seen.send(matches!(handled.outcome(), Some(Outcome::Completed(_)))).expect("the test listens");
+                handled
+            }
+        })
+        .around(|job, next| async move {
+            match job.task().payload::<bool>() {
+                Ok(true) => next.run(job).await,
+                _ => Failure::permanent("not allowed").into(),
+            }
+        })
+        .handle("mail", |_: bool, _: Job| async { Ok::<_, Failure>(()) });
+    let until = async {
+        for (is_allowed, state) in [(true, State::Completed), (false, State::Failed)] {
+            let id = create(&client, "mail", is_allowed).await;
+            assert_eq!(finished(&client, &id).await.task.state, state);
+            assert_eq!(outcomes.recv().await, Some(is_allowed));
+        }
+    };
+    worker.run(until).await.expect("it runs");
     server.stop().await;
 }

@@ -1,0 +1,27 @@
+//! Tests tokens that change, against a server that accepts one token at a time.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use codeq_client::{Client, Code, NewTask};
+use codeq_testserver::TestServer;
+
+#[tokio::test]
+async fn a_refused_request_is_repeated_with_a_renewed_token() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, r#"{"token": "new", "subject": "shop", "raw": {"tenantId": "shop"}}"#).unwrap();
+    let known = file.path().to_str().unwrap();
+    let server = TestServer::with(&[("auth.producer.provider", "static"), ("auth.producer.config", known)]).await;
+    let client = |stale_answers: usize| {
+        let asked = Arc::new(AtomicUsize::new(0));
+        let token = move || if asked.fetch_add(1, Ordering::SeqCst) < stale_answers { "old" } else { "new" };
+        Client::builder([server.url()]).token_with(move || Ok::<_, Infallible>(token().into())).build().unwrap()
+    };
+    let task = || NewTask::new("mail", &1).unwrap();
+    // The builder and the first request get the stale token.
+    client(2).create(task()).await.expect("the second try has the new token");
+    let refused = client(usize::MAX).create(task()).await.expect_err("the token stays wrong");
+    assert!(refused.is(Code::InvalidCredentials), "{refused}");
+    server.stop().await;
+}
