@@ -1,7 +1,7 @@
 //! The server options of a command: endpoints, authentication and time limits, and the client that they configure.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -109,6 +109,19 @@ impl TrustArgs {
     }
 }
 
+/// Where the access token is.
+enum Token {
+    Text(String),
+    /// Read for each request, so that a running command follows a renewed token.
+    File(PathBuf),
+}
+
+fn read_token(path: &Path) -> Result<String> {
+    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = base::text::decode(&bytes).with_context(|| format!("cannot use {}", path.display()))?;
+    Ok(text.trim().into())
+}
+
 impl EndpointArgs {
     /// The client for task requests. It does not use the socket in the data directory, which is reserved for operators.
     ///
@@ -141,7 +154,15 @@ impl EndpointArgs {
 
     fn builder(&self, endpoints: Vec<String>, tls: Option<ClientTls>, side: Side) -> Result<Builder> {
         let builder = Client::builder(endpoints).timeout(self.timeout).connect_timeout(self.timeout);
-        let builder = self.token(side)?.iter().fold(builder, |builder, token| builder.token(token));
+        let builder = match self.token_source(side)? {
+            None => builder,
+            Some(Token::Text(token)) => builder.token(&token),
+            Some(Token::File(path)) => {
+                let token = read_token(&path)?;
+                // A pipe, such as that of `<(command)`, has its token only once.
+                if path.is_file() { builder.token_with(move || read_token(&path)) } else { builder.token(&token) }
+            }
+        };
         Ok(tls.into_iter().fold(builder, Builder::tls))
     }
 
@@ -150,20 +171,22 @@ impl EndpointArgs {
     /// # Errors
     /// The token file or the profile cannot be read.
     pub(crate) fn token(&self, side: Side) -> Result<Option<String>> {
+        match self.token_source(side)? {
+            None => Ok(None),
+            Some(Token::Text(token)) => Ok(Some(token)),
+            Some(Token::File(path)) => read_token(&path).map(Some),
+        }
+    }
+
+    fn token_source(&self, side: Side) -> Result<Option<Token>> {
         let profile = profile::read(self.profile.as_deref())?;
         let variable = || std::env::var("CODEQ_TOKEN").ok().filter(|token| !token.is_empty());
         let variable = || variable().or_else(|| Tokens::of_environment().of(side).map(str::to_owned));
-        let path = match (&self.token_file, variable()) {
-            (Some(path), _) => path.clone(),
-            (None, Some(token)) => return Ok(Some(token)),
-            (None, None) => match profile.token_file {
-                Some(path) => path,
-                None => return Ok(profile.tokens.of(side).map(str::to_owned)),
-            },
+        let of_profile = || match profile.token_file {
+            Some(path) => Some(Token::File(path)),
+            None => profile.tokens.of(side).map(|token| Token::Text(token.into())),
         };
-        let bytes = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let text = base::text::decode(&bytes).with_context(|| format!("cannot use {}", path.display()))?;
-        Ok(Some(text.trim().into()))
+        Ok(self.token_file.clone().map(Token::File).or_else(|| variable().map(Token::Text)).or_else(of_profile))
     }
 
     /// The server URLs, in the order in which they are tried.

@@ -230,3 +230,21 @@ fn one_signal_stops_a_worker_and_a_second_one_ends_it() {
     }
     server.stop();
 }
+
+/// Goal: the program of a task in a batch learns the batch and the results on which it depends.
+#[test]
+fn a_program_gets_the_results_of_its_dependencies() {
+    let server = MemoryServer::start(&[]);
+    let tasks = serde_json::json!({"tasks": [
+        {"name": "first", "command": "first", "payload": 1},
+        {"name": "last", "command": "last", "payload": 2, "dependsOn": ["first"]},
+    ]});
+    let addr = server.url().trim_start_matches("http://").parse().unwrap();
+    let batch = harness::ask(addr, "POST", "/v1/codeq/batches", None, &tasks.to_string()).unwrap().json().unwrap();
+    assert_eq!(server.worker("first", &["--tasks", "1"], "echo done").end().status, Some(0));
+    let program = "echo \"$CODEQ_TASK_BATCH_ID\" >&2; cat \"$CODEQ_TASK_DEPENDS_ON_FILE\" >&2";
+    let printed = server.worker("last", &["--tasks", "1"], program).end().output;
+    assert!(printed.contains(batch["batchId"].as_str().unwrap()), "{printed}");
+    assert!(printed.contains(r#""result":{"output":"done"}"#), "{printed}");
+    server.stop();
+}

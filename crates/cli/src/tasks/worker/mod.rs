@@ -4,11 +4,13 @@
 //! | module | purpose |
 //! |---|---|
 //! | `program` | finds the program, runs it for a task and maps its exit status to an outcome |
+//! | `environment` | the variables that describe a task to its program |
 //! | `guard` | kills the programs of a killed worker |
 //! | `stderr` | passes on the standard error of programs |
 //! | `messages` | prints failed attempts, connection problems, new queues and the summary |
 //! | `shutdown` | handles signals |
 
+mod environment;
 mod guard;
 mod messages;
 mod program;
@@ -54,7 +56,8 @@ pub(crate) enum WorkerCommand {
     /// second SIGINT or SIGTERM kills them and returns their tasks to the queue.
     ///
     /// Environment of the program: CODEQ_TASK_ID, CODEQ_TASK_COMMAND (the queue), CODEQ_TASK_ATTEMPT,
-    /// CODEQ_LEASE_TOKEN.
+    /// CODEQ_LEASE_TOKEN. If the task has them: CODEQ_TASK_BATCH_ID, CODEQ_TASK_DEPENDS_ON_FILE (a JSON file with the
+    /// results of its dependencies), CODEQ_TASK_SCHEDULE_ID, CODEQ_TASK_SCHEDULED_FOR, CODEQ_TASK_TRACEPARENT.
     #[command(after_help = "Examples:\n  \
         codeq worker run --queue mail --slots 4 -- ./send-mail\n  \
         codeq worker run --queue sums -- sh -c 'jq -r .path | xargs sha256sum'\n\n\
@@ -79,9 +82,9 @@ pub(crate) struct RunArgs {
     #[arg(long, default_value = "30s", value_parser = crate::duration::duration)]
     lease: Duration,
     /// Name of this worker process. The limit `max-consumers` of a queue counts processes with the same token by this
-    /// name.
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
-    instance: String,
+    /// name. Default: HOST-PID.
+    #[arg(long, value_name = "NAME")]
+    instance: Option<String>,
     /// Time that running programs have to finish when the worker stops. Then they receive SIGTERM.
     #[arg(long, default_value = "25s", value_parser = crate::duration::duration)]
     drain: Duration,
@@ -143,7 +146,10 @@ async fn until_stopped(client: Client, args: &RunArgs) -> Result<(), CommandErro
     let messages = Arc::new(Messages::default());
     let events = messages.clone();
     let mut worker = client.worker().slots(args.slots.into()).lease(args.lease).drain(args.drain).stop(args.stop);
-    worker = worker.instance(&args.instance).on_event(move |event| events.print(event));
+    if let Some(name) = &args.instance {
+        worker = worker.instance(name);
+    }
+    worker = worker.on_event(move |event| events.print(event));
     for queue in &args.queue {
         let handler = handler.clone();
         worker = worker.handle(queue, move |payload, job| handler.clone().handle(payload, job));

@@ -16,7 +16,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use client::{Code, Failure, Job, RESULT_BYTES_MAX, Stop, Task};
+use client::{Code, Failure, Job, RESULT_BYTES_MAX, Stop};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::json;
@@ -26,6 +26,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::tasks::worker::environment::TaskEnvironment;
 use crate::tasks::worker::guard::Guard;
 use crate::tasks::worker::stderr::StderrTail;
 
@@ -71,7 +72,9 @@ impl Program {
 
     /// Runs the program for a task.
     pub(super) async fn run(&self, payload: &RawValue, job: &Job) -> Result<Box<RawValue>, Failure> {
-        let Some(mut child) = self.start(job.task()).await else { return Err(Failure::release()) };
+        let environment = TaskEnvironment::of(job.task())
+            .map_err(|why| Failure::retry(format!("cannot write the results of the task's dependencies: {why}")))?;
+        let Some(mut child) = self.start(&environment).await else { return Err(Failure::release()) };
         let mut group = Group::watch(&self.guard, child.id());
         let piped = "the command pipes all three";
         let mut stdin = child.stdin.take().expect(piped);
@@ -112,10 +115,10 @@ impl Program {
     }
 
     /// Starts the program. `None` if it can no longer be started.
-    async fn start(&self, task: &Task) -> Option<Child> {
+    async fn start(&self, environment: &TaskEnvironment) -> Option<Child> {
         let begun = Instant::now();
         while self.is_broken().is_none() {
-            let why = match self.command(task).spawn() {
+            let why = match self.command(environment).spawn() {
                 Ok(child) => return Some(child),
                 Err(why) => why,
             };
@@ -132,11 +135,15 @@ impl Program {
         None
     }
 
-    fn command(&self, task: &Task) -> Command {
+    fn command(&self, environment: &TaskEnvironment) -> Command {
         let mut command = Command::new(&self.words[0]);
         command.args(&self.words[1..]);
-        command.env("CODEQ_TASK_ID", &task.id).env("CODEQ_TASK_COMMAND", &task.command);
-        command.env("CODEQ_TASK_ATTEMPT", task.attempts.to_string()).env("CODEQ_LEASE_TOKEN", &task.lease_token);
+        for (name, value) in &environment.variables {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // A group of its own keeps Ctrl-C from the program. The worker lets its programs finish.
         command.process_group(0).kill_on_drop(true);

@@ -1,0 +1,65 @@
+//! What a program learns about its task besides the payload.
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use client::Task;
+use serde::Serialize;
+use serde_json::value::RawValue;
+use tempfile::NamedTempFile;
+
+/// The environment of one attempt. Dropping it deletes its file.
+pub(super) struct TaskEnvironment {
+    /// A variable without a value is removed, so that a program does not inherit it from the worker.
+    pub(super) variables: Vec<(&'static str, Option<OsString>)>,
+    _dependencies: Option<NamedTempFile>,
+}
+
+/// An element of `dependsOn`, as the API shows it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Dependency<'a> {
+    name: &'a str,
+    task_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<&'a RawValue>,
+}
+
+impl TaskEnvironment {
+    /// Fails if the file with the results of the task's dependencies cannot be written.
+    pub(super) fn of(task: &Task) -> io::Result<TaskEnvironment> {
+        // Results can be larger than a variable may be.
+        let dependencies = (!task.depends_on.is_empty()).then(|| write_dependencies(task)).transpose()?;
+        let text = |text: &str| (!text.is_empty()).then(|| OsString::from(text));
+        let scheduled_for = task.scheduled_for.map(rfc3339);
+        let variables = vec![
+            ("CODEQ_TASK_ID", text(&task.id)),
+            ("CODEQ_TASK_COMMAND", text(&task.command)),
+            ("CODEQ_TASK_ATTEMPT", text(&task.attempts.to_string())),
+            ("CODEQ_LEASE_TOKEN", text(&task.lease_token)),
+            ("CODEQ_TASK_BATCH_ID", text(&task.batch_id)),
+            ("CODEQ_TASK_DEPENDS_ON_FILE", dependencies.as_ref().map(|file| file.path().into())),
+            ("CODEQ_TASK_SCHEDULE_ID", text(&task.schedule_id)),
+            ("CODEQ_TASK_SCHEDULED_FOR", scheduled_for.map(OsString::from)),
+            ("CODEQ_TASK_TRACEPARENT", text(&task.trace_parent)),
+        ];
+        Ok(TaskEnvironment { variables, _dependencies: dependencies })
+    }
+}
+
+fn rfc3339(time: SystemTime) -> String {
+    let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    String::from_utf8_lossy(&api::time::format(u64::try_from(ms).unwrap_or(u64::MAX))).into_owned()
+}
+
+fn write_dependencies(task: &Task) -> io::Result<NamedTempFile> {
+    let dependencies = task.depends_on.iter().map(|dependency| Dependency {
+        name: &dependency.name,
+        task_id: &dependency.task_id,
+        result: dependency.result.as_deref(),
+    });
+    let mut file = NamedTempFile::with_prefix("codeq-depends-on-")?;
+    file.write_all(&serde_json::to_vec(&dependencies.collect::<Vec<_>>())?)?;
+    Ok(file)
+}
