@@ -34,7 +34,7 @@ pub(super) fn memory(bench: &Bench, earlier: Option<&Path>) -> Result<String> {
     }
     all.push(load(bench, &bench.codeq, "waiting", None)?);
     all.push(load(bench, &bench.codeq, "completed", Some("stream"))?);
-    all.push(load(bench, &bench.codeq, "completed, with idempotency keys", Some("sdk"))?);
+    all.push(load(bench, &bench.codeq, "completed, by the Rust SDK", Some("sdk"))?);
     std::thread::sleep(bench.duration(SETTLED));
     let mut rows = String::new();
     for Loaded { name, server, tasks, before, at_once } in all {
@@ -50,9 +50,7 @@ pub(super) fn memory(bench: &Bench, earlier: Option<&Path>) -> Result<String> {
     }
     Ok(format!(
         "### Memory\n\n\
-         Resident memory of one node, above that with a single task. The SDKs give each task an idempotency key, \
-         which\n\
-         stays in memory for `queue.idempotencyWindow`.\n\n\
+         Resident memory of one node, above that with a single task.\n\n\
          | tasks | number | after the load | at rest | bytes per task, at rest |\n|---|--:|--:|--:|--:|\n{rows}"
     ))
 }

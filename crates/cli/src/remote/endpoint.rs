@@ -166,18 +166,10 @@ impl EndpointArgs {
         Ok(tls.into_iter().fold(builder, Builder::tls))
     }
 
-    /// The access token, if one is configured. Only codeQ's names distinguish the sides.
+    /// Where the access token is, if one is configured. Only codeQ's names distinguish the sides.
     ///
     /// # Errors
-    /// The token file or the profile cannot be read.
-    pub(crate) fn token(&self, side: Side) -> Result<Option<String>> {
-        match self.token_source(side)? {
-            None => Ok(None),
-            Some(Token::Text(token)) => Ok(Some(token)),
-            Some(Token::File(path)) => read_token(&path).map(Some),
-        }
-    }
-
+    /// The profile cannot be read.
     fn token_source(&self, side: Side) -> Result<Option<Token>> {
         let profile = profile::read(self.profile.as_deref())?;
         let variable = || std::env::var("CODEQ_TOKEN").ok().filter(|token| !token.is_empty());
@@ -198,7 +190,7 @@ impl EndpointArgs {
         if let Some(url) = variable("CODEQ_BASE_URL") {
             return vec![url];
         }
-        // `token` reports an unreadable profile.
+        // `token_source` reports an unreadable profile.
         let of_profile = profile::read(self.profile.as_deref()).unwrap_or_default().endpoints;
         if of_profile.is_empty() { local_endpoints() } else { of_profile }
     }
