@@ -76,7 +76,8 @@ fn alarms_have_the_kinds_of_the_release() {
         AlarmKind::CertExpiry => "cert-expiry",
         AlarmKind::KeysAway => "keys-away",
     });
-    assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &["data-damaged"]].concat());
+    let later = ["data-damaged", "memory-low", "memory-critical"];
+    assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &later].concat());
 }
 
 #[test]

@@ -11,6 +11,7 @@
 //! | `batch_upkeep` | wakes dormant batches, and lets forgotten ones expire |
 //! | `webhooks` | sends results and notifications |
 //! | `backups` | writes backups at an interval, on the leader of the first shard |
+//! | `memory` | measures the memory of the process, for its budget |
 //! | `local` | reloads files, fetches the keys of issuers, updates the live figures, and sends traces |
 //!
 //! The first five work for the shards that this node leads. They keep their progress in the replicated state, so the
@@ -21,6 +22,7 @@ mod backups;
 mod batch_upkeep;
 mod bulk;
 mod local;
+mod memory;
 mod outbox;
 mod runner;
 mod schedules;

@@ -14,6 +14,7 @@ use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
 use crate::bulk::BulkSteps;
 use crate::local::{FileWatch, IssuerKeys};
+use crate::memory::MemoryWatch;
 use crate::outbox::Outbox;
 use crate::runner::{Runner, Running};
 use crate::schedules::ScheduleSteps;
@@ -80,7 +81,9 @@ impl Background {
         ];
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone()));
+        let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget));
         let of_node = [
+            memory.map(|duty| Runner::new("codeq-budget").with(duty)),
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),
             FileWatch::new(reload, node).map(|duty| Runner::new("codeq-reload").with(duty)),
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use base::{Millis, Mono};
 use parking_lot::Mutex;
+use replica::observations::Findings;
 
 use crate::events::{Draft, Events, Level};
 
@@ -77,6 +78,11 @@ pub(crate) enum Alarm {
     /// A checkpoint of the member is damaged. The member gives up leadership, and requests a snapshot from a member
     /// without damage.
     Damaged,
+    /// The member's memory is near its budget.
+    MemoryLow,
+    /// The member's memory does not suffice for more state. Every replica holds the whole state, so one such member
+    /// makes the cluster refuse new tasks.
+    MemoryCritical,
 }
 
 impl From<AlarmKind> for Alarm {
@@ -90,13 +96,42 @@ impl Alarm {
         match self {
             Alarm::Kind(kind) => kind.name(),
             Alarm::Damaged => "data-damaged",
+            Alarm::MemoryLow => "memory-low",
+            Alarm::MemoryCritical => "memory-critical",
         }
+    }
+
+    /// The number of the alarm in a health report.
+    pub(crate) const fn number(self) -> u8 {
+        match self {
+            Alarm::Kind(kind) => kind as u8,
+            Alarm::Damaged => 10,
+            Alarm::MemoryLow => 11,
+            Alarm::MemoryCritical => 12,
+        }
+    }
+
+    /// The active alarms of a member, with text and age: those with a kind, and those in its findings.
+    pub(crate) fn active<'a>(
+        of_kinds: &'a [(AlarmKind, String, Millis)],
+        findings: Option<&'a Findings>,
+    ) -> impl Iterator<Item = (Alarm, &'a String, Millis)> {
+        let found = findings.into_iter().flat_map(|findings| {
+            [
+                (Alarm::Damaged, &findings.damage),
+                (Alarm::MemoryLow, &findings.memory_low),
+                (Alarm::MemoryCritical, &findings.memory_critical),
+            ]
+        });
+        let found = found.filter_map(|(alarm, raised)| raised.as_ref().map(|(text, age)| (alarm, text, *age)));
+        of_kinds.iter().map(|(kind, text, age)| (Alarm::Kind(*kind), text, *age)).chain(found)
     }
 }
 
 /// Returns the names of all alarms that [`crate::view::Inspection::alarms`] can list.
 pub fn alarm_names() -> impl Iterator<Item = &'static str> {
-    AlarmKind::ALL.into_iter().map(Alarm::Kind).chain([Alarm::Damaged]).map(Alarm::name)
+    let later = [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical];
+    AlarmKind::ALL.into_iter().map(Alarm::Kind).chain(later).map(Alarm::name)
 }
 
 struct Raised {
@@ -134,7 +169,7 @@ impl Alarms {
         events.emit(draft.with("kind", kind.name()));
     }
 
-    pub(crate) fn is_raised(&self, kind: AlarmKind) -> bool {
+    pub(crate) fn is_raised(&self, kind: impl Into<Alarm>) -> bool {
         self.raised.lock().contains_key(&kind.into())
     }
 
@@ -146,9 +181,9 @@ impl Alarms {
         AlarmKind::ALL.into_iter().filter_map(of_kind).collect()
     }
 
-    /// The text and the age of [`Alarm::Damaged`], if it is active.
-    pub(crate) fn damage(&self, now: Mono) -> Option<(String, Millis)> {
-        self.raised.lock().get(&Alarm::Damaged).map(|raised| (raised.text.clone(), now - raised.since))
+    /// The text and the age of `alarm`, if it is active.
+    pub(crate) fn get(&self, alarm: Alarm, now: Mono) -> Option<(String, Millis)> {
+        self.raised.lock().get(&alarm).map(|raised| (raised.text.clone(), now - raised.since))
     }
 }
 

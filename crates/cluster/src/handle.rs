@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use crate::actions::{Actor, AdminAction};
 use crate::alarms::AlarmKind;
 use crate::conditions::disk::{steps_back, who_lacks_room};
+use crate::conditions::memory::{Memory, check_memory};
 use crate::config::NodeConfig;
 use crate::counters::{Counters, DamageCounters};
 use crate::events::cursor::Cursor;
@@ -116,8 +117,30 @@ impl<S: StateMachine> Handle<S> {
         if !self.state.lacks_room.load(Ordering::Relaxed) {
             return None;
         }
-        let who = who_lacks_room(&self.state)?;
-        Some(self.member(who).map_or_else(|| self.identity.node.clone(), |member| member.name))
+        who_lacks_room(&self.state).map(|id| self.name_or_own(id))
+    }
+
+    /// The free space and the size of the disk at the last check, in bytes. `None`: the node has no data directory.
+    pub fn disk_space(&self) -> Option<(u64, u64)> {
+        let space = *self.state.space.lock();
+        (space.total > 0).then_some((space.free, space.total))
+    }
+
+    /// Tells the node how many bytes of its memory budget are in use. It raises the alarm `memory-low` above 60 %, and
+    /// `memory-critical` above 70 %. Each clears 5 % of the budget below its limit.
+    pub fn set_memory(&self, used: u64, budget: u64) {
+        check_memory(&self.state, Memory { used, budget });
+    }
+
+    /// The name of a member with the alarm `memory-critical`, so that operations which add state must be refused;
+    /// `None`: no such member.
+    pub fn lacks_memory(&self) -> Option<String> {
+        self.state.who_lacks_memory().map(|id| self.name_or_own(id))
+    }
+
+    /// The name of the member `id`. A node that does not know the members yet can only mean itself.
+    fn name_or_own(&self, id: u64) -> String {
+        self.member(id).map_or_else(|| self.identity.node.clone(), |member| member.name)
     }
 
     /// A member that runs an older version than `version` (major and minor), or that has not reported its version yet,

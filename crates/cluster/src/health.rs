@@ -10,7 +10,7 @@ use base::{Incarnation, Index, Millis, ScheduleTime, ShardId, Term};
 use replica::observations::Findings;
 use replica::{Configuration, Member, Progress, ShardStatus};
 
-use crate::alarms::AlarmKind;
+use crate::alarms::{Alarm, AlarmKind};
 use crate::peer::since::REPORT_MEASUREMENTS;
 use crate::status::Stage;
 use crate::versions::Version;
@@ -22,9 +22,6 @@ const LIST_MAX: u64 = 1_024;
 /// Every release skips the items that it does not know, so a report has them before the receiver's version is known.
 const MISSING: u8 = 0;
 const BEHIND: u8 = u8::MAX;
-
-/// Kind number of the alarm for a damaged checkpoint.
-const DAMAGED: u8 = 10;
 
 /// Maximum number of entries that a healthy member may be behind.
 pub(crate) const LAG_MAX: u64 = 10_000;
@@ -129,11 +126,10 @@ impl Report {
         bytes.put_bytes(self.zone.as_bytes());
         bytes.put_varint(self.wall.0);
         bytes.put_varint(self.free_bytes);
-        let kinds = self.alarms.iter().map(|(kind, text, since)| (*kind as u8, text, since));
-        let alarms: Vec<_> = kinds.chain(findings.damage.iter().map(|(text, since)| (DAMAGED, text, since))).collect();
+        let alarms: Vec<_> = Alarm::active(&self.alarms, Some(findings)).collect();
         bytes.put_varint((alarms.len() + self.missing.len() + findings.behind.len()) as u64);
-        for (kind, text, since) in alarms {
-            bytes.put_u8(kind);
+        for (alarm, text, since) in alarms {
+            bytes.put_u8(alarm.number());
             bytes.put_bytes(text.as_bytes());
             bytes.put_varint(since.0);
         }
@@ -189,8 +185,14 @@ impl Report {
             if kind == BEHIND {
                 findings.behind.push((since, text.clone()));
             }
-            if kind == DAMAGED {
-                findings.damage = Some((text.clone(), Millis(since)));
+            for (alarm, found) in [
+                (Alarm::Damaged, &mut findings.damage),
+                (Alarm::MemoryLow, &mut findings.memory_low),
+                (Alarm::MemoryCritical, &mut findings.memory_critical),
+            ] {
+                if kind == alarm.number() {
+                    *found = Some((text.clone(), Millis(since)));
+                }
             }
             // Skips alarms of newer versions.
             alarms.extend(AlarmKind::of_number(kind).map(|kind| (kind, text, Millis(since))));
@@ -303,6 +305,8 @@ mod tests {
         let findings = Findings {
             behind: vec![(u64::MAX, "waiting for a snapshot of shard 0".into())],
             damage: Some(("a row is damaged".into(), Millis(4))),
+            memory_low: Some(("61 of 100 MiB".into(), Millis(5))),
+            memory_critical: Some(("71 of 100 MiB".into(), Millis(6))),
         };
         let bytes = report.encode(&findings, REPORT_MEASUREMENTS);
         let whole = Ok((report.clone(), findings.clone()));

@@ -18,14 +18,14 @@ use storage::space::Space;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::actions::{ACTIONS_MAX, Retired};
-use crate::alarms::{AlarmKind, Alarms};
+use crate::alarms::{Alarm, AlarmKind, Alarms};
 use crate::checkpoints::Copies;
 use crate::clock::Clock;
 use crate::config::{Compensate, Data, NodeConfig, PeerConfig};
 use crate::counters::{Counters, DamageCounters};
 use crate::damage::Damage;
 use crate::events::{Draft, Events, Level};
-use crate::health::{Measured, Report, behind};
+use crate::health::{Measured, Report, behind, is_late};
 use crate::inbox::Inbox;
 use crate::peer::handshake::Refusal;
 use crate::peer::hearing::Hearing;
@@ -86,6 +86,8 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) alarms: Alarms,
     /// A member may be short of disk space: new tasks must be checked.
     pub(crate) lacks_room: AtomicBool,
+    /// A member may be short of memory. Changes only while `reports` is locked.
+    may_lack_memory: AtomicBool,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
     /// Other measurements of the disk at the last check.
@@ -160,6 +162,7 @@ impl<S: StateMachine> State<S> {
             actions: Semaphore::new(ACTIONS_MAX),
             alarms: Alarms::default(),
             lacks_room: AtomicBool::new(false),
+            may_lack_memory: AtomicBool::new(false),
             space: Mutex::default(),
             measured: Mutex::default(),
             staging: Staging::new(directory),
@@ -323,10 +326,38 @@ impl<S: StateMachine> State<S> {
 
     /// This node's findings.
     pub(crate) fn findings(&self) -> Findings {
-        let damage = self.alarms.damage(self.clock.now().mono);
+        let now = self.clock.now().mono;
+        let [damage, memory_low, memory_critical] =
+            [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical].map(|alarm| self.alarms.get(alarm, now));
         let status = self.status.borrow();
         let shards_behind = self.shards_behind.lock();
-        Findings { behind: behind(self.me, &status.stage, &status.shards, &shards_behind, &status.progress), damage }
+        let behind = behind(self.me, &status.stage, &status.shards, &shards_behind, &status.progress);
+        Findings { behind, damage, memory_low, memory_critical }
+    }
+
+    /// A member with the alarm `memory-critical`. An outdated report does not count, so a member that has stopped does
+    /// not block the others.
+    pub(crate) fn who_lacks_memory(&self) -> Option<u64> {
+        // Called for every new task.
+        if !self.may_lack_memory.load(Ordering::Relaxed) {
+            return None;
+        }
+        let now = self.clock.now().mono;
+        let is_me = |_: &u64| self.alarms.is_raised(Alarm::MemoryCritical);
+        let reports = self.reports.lock();
+        let lacks = |(at, _, findings): &(Mono, Report, Findings)| {
+            findings.memory_critical.is_some() && !is_late(now.max(*at) - *at, self.peers.health_interval)
+        };
+        let other = || reports.iter().find(|(_, reported)| lacks(reported)).map(|(id, _)| *id);
+        let who = Some(self.me).filter(is_me).or_else(other);
+        self.may_lack_memory.store(who.is_some(), Ordering::Relaxed);
+        who
+    }
+
+    /// Makes the next call of [`State::who_lacks_memory`] examine the alarms. Call it after this node's have changed.
+    pub(crate) fn suspect_lack_of_memory(&self) {
+        let _reports = self.reports.lock();
+        self.may_lack_memory.store(true, Ordering::Relaxed);
     }
 
     /// Stores a member's health report. Reports of other nodes are dropped once the members are known.
@@ -345,6 +376,7 @@ impl<S: StateMachine> State<S> {
             }
         }
         let mut reports = self.reports.lock();
+        self.may_lack_memory.fetch_or(findings.memory_critical.is_some(), Ordering::Relaxed);
         if members.iter().next().is_none() {
             // This node has not loaded its members yet. The next report can take long.
             reports.insert(from, (self.clock.now().mono, report, findings));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base::Millis;
-use cluster::{Clock, Data, Durability, Identity, NodeConfig, Room};
+use cluster::{Clock, Durability, Identity, NodeConfig, Room};
 use queue::policy::{LeaseBounds, Retention};
 use queue::{Backoff, BackoffPolicy, Policy};
 
@@ -19,7 +19,7 @@ use crate::settings::{
 use crate::sources::Reading;
 use crate::table::{ratio, room};
 use crate::values::{Origin, Values};
-use crate::{cluster as cluster_settings, dialect, ineffective, show};
+use crate::{cluster as cluster_settings, dialect, disk, ineffective, machine, memory, show};
 use auth::rate_limits::{Rate, Rates};
 
 /// Default leader lease, unless the election timeout requires a shorter one.
@@ -74,6 +74,7 @@ impl Reading {
         let recorded = cluster::recorded_identity(values.text("dataDir").as_ref()).ok().flatten();
         let meeting = cluster_settings::decide(values, &access, recorded.as_ref(), &mut notices, &mut problems);
         check_combinations(values, &mut problems);
+        memory::check(values, machine::memory_limit(), &mut notices, &mut problems);
         if let Some(recorded) = &recorded {
             check_directory(values, recorded, &mut problems);
         }
@@ -180,6 +181,8 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting) -> Setting
             events_max: values.count("events.maxEntries"),
             events_kept_for: values.duration("events.retention"),
             payload_cache_bytes: values.count("storage.payloadCacheBytes"),
+            pending_body_bytes_max: values.count("limits.pendingBodyBytes"),
+            memory_budget: Some(values.number("memory.budget")).filter(|budget| *budget > 0),
         },
         rates: Rates {
             producer: rate(values, "producer"),
@@ -277,8 +280,8 @@ fn rate(values: &Values, bucket: &str) -> Option<Rate> {
 /// Default of `cluster.raftStatusLog` if `BIND` is set. Matches the program that `BIND` comes from.
 const STATUS_LOG: Millis = Millis(5_000);
 
-fn room_of(values: &Values, name: &str) -> Room {
-    room(values.text(name)).expect("the table bounds it")
+fn room_of(values: &Values, name: &str) -> Option<Room> {
+    values.maybe_text(name).map(|text| room(text).expect("the table bounds it"))
 }
 
 fn node_of(values: &Values, meeting: Meeting) -> NodeConfig {
@@ -287,17 +290,15 @@ fn node_of(values: &Values, meeting: Meeting) -> NodeConfig {
         Origin::Environment(name) => name == "BIND",
         _ => false,
     };
+    let disk = disk::defaults(values);
     NodeConfig {
         name: meeting.name,
         name_is_given: values.is_given("cluster.nodeId"),
-        data: match values.text("storage.provider") {
-            "memory" => Data::Memory,
-            _ => Data::Directory(values.text("dataDir").into()),
-        },
+        data: disk::data(values),
         is_single: !values.flag("cluster.raft"),
         peers: meeting.peers,
         url: meeting.url,
-        shards: u16::try_from(values.number("shards")).expect("the table bounds it"),
+        shards: disk::shards(values),
         durability: match values.text("storage.durability") {
             "buffered" => Durability::Buffered(values.duration("storage.bufferedSyncInterval")),
             _ => Durability::Fsync,
@@ -311,8 +312,8 @@ fn node_of(values: &Values, meeting: Meeting) -> NodeConfig {
         propose_timeout: values.duration("cluster.proposeTimeout"),
         election_timeout: values.duration("cluster.electionTimeout"),
         heartbeat: values.duration("cluster.heartbeat"),
-        disk_low: room_of(values, "storage.diskLow"),
-        disk_critical: room_of(values, "storage.diskCritical"),
+        disk_low: room_of(values, "storage.diskLow").unwrap_or(disk.disk_low),
+        disk_critical: room_of(values, "storage.diskCritical").unwrap_or(disk.disk_critical),
         status_log: values.maybe_duration("cluster.raftStatusLog").unwrap_or(if is_beside_bind {
             STATUS_LOG
         } else {

@@ -11,6 +11,7 @@ use crate::file::{self, Data, Node};
 use crate::notice::{Notice, Refused};
 use crate::table::{Setting, by_flag, setting, settings};
 use crate::values::{Given, Origin, Values};
+use crate::{disk, machine, memory};
 
 /// Variables that start with `CODEQ_` but belong to other subcommands or to codeQ's tools.
 const OTHERS: [&str; 15] = [
@@ -72,7 +73,9 @@ impl Inputs {
         let inferred_dialect = gathered.infer_dialect();
         gathered.assume_audience();
         let Gathered { given, broken, notices, mut problems, .. } = gathered;
-        let values = Values::choose(given, &broken, &mut problems);
+        let mut values = Values::choose(given, &broken, &mut problems);
+        memory::fit_defaults(&mut values, machine::memory_limit());
+        disk::fit_defaults(&mut values);
         Reading { values, inferred_dialect, notices, problems }
     }
 

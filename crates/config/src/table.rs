@@ -322,7 +322,8 @@ pub static SECTIONS: &[Section] = sections! {
         Node "http.idleTimeout": Duration(SECOND, HOUR), Is("2m"), "Time after which an idle connection is closed";
         Node "http.maxHeaderBytes": Size(4 * KIB, MIB), Is("32KiB"), "Maximum total size of the headers of a request";
         Node "http.maxConnections": Int(10, 1_000_000), Is("20000"),
-            "Maximum number of open HTTP connections. At the limit, new connections wait";
+            "Maximum number of open HTTP connections, reduced to what the limit of open files allows. At the limit, \
+             new connections wait";
         Node "http.cert": Path, Absent,
             "Certificate file (PEM) for HTTPS. Without it, the server uses plain HTTP. Reloaded when it changes";
         Node "http.key": Path, Absent, "Private key file (PEM) of http.cert";
@@ -369,7 +370,8 @@ pub static SECTIONS: &[Section] = sections! {
             "Maximum number of worker and producer streams on this node";
         Node "grpc.streamWindow": Size(64 * KIB, 16 * MIB), Is("1MiB"),
             "HTTP/2: bytes that a client may send on a stream before the server has read them";
-        Node "grpc.connectionWindow": Size(64 * KIB, 256 * MIB), Is("8MiB"), "The same for all streams of a connection";
+        Node "grpc.connectionWindow": Size(64 * KIB, 256 * MIB), Is("8MiB"),
+            "The same for all streams of a connection. The default is at most 1/128 of memory.budget";
         Node "grpc.pingInterval": Duration(5 * SECOND, HOUR), Is("30s"),
             "HTTP/2: interval at which the server checks whether a client answers. It closes the connection after 10 s \
              without an answer";
@@ -424,19 +426,25 @@ pub static SECTIONS: &[Section] = sections! {
         Fixed "shards": Int(1, SHARDS_MAX as u64), Is("1"),
             "Number of shards. Each shard is a Raft group, and each queue belongs to one shard";
         Node "storage.segmentBytes": Size(MIB, GIB), Is("64MiB"),
-            "Maximum size of a log segment. A new log starts with 1 MiB";
+            "Maximum size of a log segment. A new log starts with 1 MiB. The default is at most 1/32 of \
+             memory.budget and 1/64 of the disk";
         Node "storage.checkpointInterval": Duration(500, 10 * MINUTE), Is("5s"), "Maximum time between checkpoints";
         Node "storage.checkpointLogBytes": Size(MIB, 8 * GIB), Is("64MiB"),
-            "Log size since the last checkpoint that triggers the next one";
+            "Log size since the last checkpoint that triggers the next one. The default is at most 1/32 of \
+             memory.budget and 1/64 of the disk";
         Node "storage.scrubInterval": Duration(0, 365 * DAY), Is("6h"),
             "Time between two background checks of all stored rows. The first one begins at the start. 0 disables them";
-        Node "storage.payloadCacheBytes": Size(8 * MIB, TIB), Is("256MiB"), "Memory for the payloads of waiting tasks";
+        Node "storage.payloadCacheBytes": Size(8 * MIB, TIB), Is("256MiB"),
+            "Memory for the payloads of waiting tasks. The default is at most 1/8 of memory.budget";
         Node "storage.trailingLogBytes": Size(0, 64 * GIB), Is("256MiB"),
-            "Log per shard that is kept after a checkpoint, for members that lag behind";
-        Node "storage.diskLow" as "disk-low": Text(&ROOM), Is("10%"),
+            "Log per shard that is kept after a checkpoint, for members that lag behind. By default, all shards \
+             together keep at most 1/8 of memory.budget and 1/16 of the disk";
+        Node "storage.diskLow" as "disk-low": Text(&ROOM), Computed("10%, at most 10GiB; on a small disk 128MiB, at \
+            most 15%"),
             "Free space below which this node raises an alarm. The cluster refuses new tasks unless a majority of the \
              voters has more than this. 0 disables the check";
-        Node "storage.diskCritical" as "disk-critical": Text(&ROOM), Is("3%"),
+        Node "storage.diskCritical" as "disk-critical": Text(&ROOM), Computed("3%, at most 3GiB; on a small disk \
+            32MiB, at most 5%"),
             "Free space below which this node leads no shard, and stores no new entries while the other voters form a \
              majority. 0 disables the check";
         Node "backup.dir": Path, Absent, "Existing directory to which the leader writes automatic backups";
@@ -537,7 +545,14 @@ pub static SECTIONS: &[Section] = sections! {
             "Time for which dead letters are kept";
     }
     "Limits" {
+        Node "memory.budget": Size(0, 64 * TIB), Computed("smallest of the limits of the control group and the \
+            process, and the machine's memory"),
+            "Memory that this node may use. Above 60% it raises an alarm, and above 70% the cluster refuses new tasks. \
+             A small budget reduces the defaults of caches and buffers. 0 disables the budget";
         Node "limits.maxBodyBytes": Size(64 * KIB, 256 * MIB), Is("16MiB"), "Maximum size of a request body";
+        Node "limits.pendingBodyBytes": Size(MIB, TIB), Is("1GiB"),
+            "Maximum total size of the request bodies above 16KiB that this node receives or serves at one time. \
+             Further ones fail with 503. The default is at most 1/16 of memory.budget";
         Node "limits.maxPayloadBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the payload of a task";
         Node "limits.maxResultBytes": Size(KIB, 3 * MIB), Is("1MiB"), "Maximum size of the result of a task";
         Cluster "limits.maxErrorBytes": Size(256, 64 * KIB), Is("16KiB"),
@@ -565,7 +580,8 @@ pub static SECTIONS: &[Section] = sections! {
             "Time for which this node keeps task events in memory";
         Node "limits.maxLiveTasks": Int(0, 2_000_000_000), Is("0"),
             "Maximum number of live tasks per shard. Further tasks are refused with 507. 0 means no limit";
-        Node "operations.maxRate": Int(1, 100_000), Is("500"), "Maximum rate of a bulk operation, in tasks per second";
+        Node "operations.maxRate": Int(1, 100_000), Is("50000"),
+            "Maximum rate of a bulk operation, in tasks per second. Purges run at this rate by default";
     }
     "Rate limits" {
         Node "rateLimit.producer.requestsPerMinute": Int(0, RATE_MAX), Is("0"),

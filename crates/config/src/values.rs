@@ -108,6 +108,18 @@ impl Values {
         self.0.get(name).unwrap_or_else(|| panic!("{name} is not in the table of settings"))
     }
 
+    /// Replaces the default of a size. A value that has been set stays.
+    pub(crate) fn set_default_size(&mut self, name: &str, bytes: u64) {
+        if let Some(held) = self.0.get_mut(name).filter(|held| held.origin == Origin::Default) {
+            held.value = Some(Value::Size(bytes));
+        }
+    }
+
+    /// Reduces the default of a size to at most `bytes`.
+    pub(crate) fn limit_default_size(&mut self, name: &str, bytes: u64) {
+        self.set_default_size(name, bytes.min(self.number(name)));
+    }
+
     /// Whether a setting has been set, rather than left at its default.
     pub fn is_given(&self, name: &str) -> bool {
         self.get(name).origin != Origin::Default

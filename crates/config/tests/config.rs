@@ -289,6 +289,7 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
                 ("peer-key", pem()),
             ],
         ),
+        "memory.budget" => ("65MiB".into(), Vec::new()),
         "storage.diskLow" => ("12%".into(), Vec::new()),
         "grpc.maxReceiveBytes" | "grpc.maxReplyBytes" => ("8MiB".into(), Vec::new()),
         "storage.diskCritical" => ("2%".into(), Vec::new()),

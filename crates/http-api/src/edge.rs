@@ -138,7 +138,7 @@ impl Edge {
         let body = if is_too_large {
             Err(body_too_large(settings))
         } else {
-            read_body(settings, &call.head.headers, body).await
+            read_body(settings, &state.bodies, &call.head.headers, body).await
         };
         call.body = match body {
             Err(problem) if problem.code == Code::BodyTooLarge && matched.is_result() => {

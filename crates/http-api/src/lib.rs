@@ -20,6 +20,7 @@ mod http_api;
 mod open_dashboards;
 mod openapi;
 mod path;
+mod pending_bodies;
 mod queues;
 mod read_request;
 mod reads;

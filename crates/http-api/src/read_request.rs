@@ -11,8 +11,7 @@ use hyper::http::uri::Authority;
 use hyper::{HeaderMap, Version};
 use service::error::invalid_body;
 
-/// Bodies up to this size are copied out of the connection's buffer.
-const COPIED_MAX: usize = 4 << 10;
+use crate::pending_bodies::{PendingBodies, PendingBody};
 
 /// Checks what the parser does not: the size of the head, and `Host`.
 pub(super) fn check_head(head: &Parts, header_bytes_max: usize) -> ApiResult<()> {
@@ -68,7 +67,12 @@ pub(super) fn announces_too_much(settings: &Settings, headers: &HeaderMap) -> bo
 }
 
 /// Reads a whole body.
-pub(super) async fn read_body(settings: &Settings, headers: &HeaderMap, body: Incoming) -> ApiResult<Bytes> {
+pub(super) async fn read_body(
+    settings: &Settings,
+    bodies: &PendingBodies,
+    headers: &HeaderMap,
+    body: Incoming,
+) -> ApiResult<Bytes> {
     if let Some(encoding) = headers.get(CONTENT_ENCODING)
         && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")
     {
@@ -77,26 +81,37 @@ pub(super) async fn read_body(settings: &Settings, headers: &HeaderMap, body: In
             "compressed bodies are not supported; send the body without Content-Encoding",
         )));
     }
-    let mut read = std::pin::pin!(Limited::new(body, settings.limits.body_bytes_max).collect());
+    let mut read = std::pin::pin!(receive(settings, bodies, body));
     // Most bodies arrive together with the head and need no timer.
     let at_once = std::future::poll_fn(|context| std::task::Poll::Ready(read.as_mut().poll(context))).await;
-    let read = match at_once {
+    match at_once {
         std::task::Poll::Ready(read) => read,
         std::task::Poll::Pending => {
             let timeout = settings.http.body_timeout.to_std();
             let late = |_| Box::new(Problem::new(Code::RequestTimeout, "the body did not arrive in time"));
             Box::pin(tokio::time::timeout(timeout, read)).await.map_err(late)?
         }
-    };
-    match read {
-        Ok(collected) => {
-            let body = collected.to_bytes();
-            // Copying a small body frees the connection's read buffer.
-            Ok(if body.len() <= COPIED_MAX { Bytes::copy_from_slice(&body) } else { body })
-        }
-        Err(error) if error.is::<LengthLimitError>() => Err(body_too_large(settings)),
-        Err(_) => Err(invalid_body("the body ended early")),
     }
+}
+
+/// Copies a body out of the connection's buffer. A body for which there is no room is still read to its end, so that
+/// the client receives the response.
+async fn receive(settings: &Settings, bodies: &PendingBodies, body: Incoming) -> ApiResult<Bytes> {
+    let mut body = Limited::new(body, settings.limits.body_bytes_max);
+    let mut pending = Some(bodies.begin());
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| match error.is::<LengthLimitError>() {
+            true => body_too_large(settings),
+            false => invalid_body("the body ended early"),
+        })?;
+        if let Some(piece) = frame.data_ref() {
+            pending = pending.and_then(|pending| pending.with(piece));
+        }
+    }
+    pending.map(PendingBody::finish).ok_or_else(|| {
+        let detail = "the server is receiving too many large requests (limits.pendingBodyBytes); retry the request";
+        Box::new(Problem::new(Code::Overloaded, detail).retry_after(1000))
+    })
 }
 
 pub(super) fn body_too_large(settings: &Settings) -> Box<Problem> {

@@ -12,8 +12,10 @@ use observe::traces::Traces;
 use service::parts::Parts;
 use service::shards::Node;
 use tokio::sync::Semaphore;
+use transport::OpenConnections;
 
 use crate::open_dashboards::OpenDashboards;
+use crate::pending_bodies::PendingBodies;
 use crate::site::Site;
 use crate::streams::Streams;
 use crate::traffic::Traffic;
@@ -34,6 +36,8 @@ pub struct Dependencies {
     pub reload: Arc<Reload>,
     /// The permits of gRPC streams, for the metric of their number.
     pub grpc_streams: Arc<Semaphore>,
+    /// The connections of clients, for the metric of their number.
+    pub connections: Arc<OpenConnections>,
 }
 
 /// The state that all threads share.
@@ -46,6 +50,8 @@ pub(crate) struct HttpState {
     pub(crate) traces: Arc<Traces>,
     pub(crate) reload: Arc<Reload>,
     pub(crate) grpc_streams: Arc<Semaphore>,
+    pub(crate) connections: Arc<OpenConnections>,
+    pub(crate) bodies: PendingBodies,
     /// The address of this server as browsers see it.
     pub(crate) site: Site,
     /// The node's name as a header value.
@@ -57,7 +63,8 @@ pub(crate) struct HttpState {
 
 impl HttpState {
     pub(crate) fn new(dependencies: Dependencies, traffic: Traffic) -> HttpState {
-        let Dependencies { parts, auth, rate_limits, metrics, traces, reload, grpc_streams } = dependencies;
+        let Dependencies { parts, auth, rate_limits, metrics, traces, reload, grpc_streams, connections } =
+            dependencies;
         let settings = parts.settings.clone();
         let is_encrypted = settings.files.http.is_some();
         let name = HeaderValue::from_str(&parts.shards.node().identity().node);
@@ -67,6 +74,7 @@ impl HttpState {
             traffic,
             streams: Streams::new(&settings, parts.lifecycle.clone()),
             open_dashboards: OpenDashboards::new(!auth.is_open()),
+            bodies: PendingBodies::new(settings.limits.pending_body_bytes_max),
             settings,
             parts,
             auth,
@@ -75,6 +83,7 @@ impl HttpState {
             traces,
             reload,
             grpc_streams,
+            connections,
         }
     }
 

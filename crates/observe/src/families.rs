@@ -1,5 +1,5 @@
-//! The metrics of `/metrics`: each family with its type, labels and description. The module `metrics` supplies the
-//! values.
+//! The metrics of `/metrics`: each family with its type, labels and description. The modules `metrics` and
+//! `resources` supply the values.
 
 /// A metric family.
 #[derive(Debug)]
@@ -85,7 +85,17 @@ families! {
         "Spans sent to the trace collector, or dropped because it did not accept them in time. Absent without tracing.";
     EVENT_STREAMS Gauge "codeq_event_streams" [] "Open task event streams.";
     GRPC_STREAMS Gauge "codeq_grpc_streams" [] "Open gRPC streams of producers and workers.";
-    STORAGE Gauge "codeq_storage_bytes" ["kind"] "Bytes on disk.";
+    STORAGE Gauge "codeq_storage_bytes" ["kind"]
+        "Bytes on disk: the log, and the checkpoints with the other files beside it.";
+    DISK_FREE Gauge "codeq_disk_free_bytes" [] "Free space on the disk of the data directory. Absent without one.";
+    DISK_SIZE Gauge "codeq_disk_size_bytes" [] "Size of the disk of the data directory. Absent without one.";
+    MEMORY_USED Gauge "codeq_memory_used_bytes" []
+        "Memory that counts against the budget: the anonymous memory of the process, resident or swapped.";
+    MEMORY_BUDGET Gauge "codeq_memory_budget_bytes" []
+        "The memory budget. New tasks are refused above 70 % of it. Absent if it is disabled.";
+    CONNECTIONS Gauge "codeq_connections" [] "Open connections of clients, for HTTP and gRPC.";
+    CONNECTIONS_MAX Gauge "codeq_connections_max" []
+        "Number of connections at which further ones wait: http.maxConnections, or what the open files allow.";
     CHECKPOINT Histogram "codeq_checkpoint_seconds" [] "Duration of writing a checkpoint.";
     SCRUBBED Counter "codeq_scrub_bytes_total" [] "Bytes of stored rows that the background check has verified.";
     SCRUB_PASSES Counter "codeq_scrub_passes_total" [] "Finished background checks of all stored rows.";
@@ -131,6 +141,11 @@ families! {
         "Time since the last automatic backup in the backup directory. Absent without such a directory.";
     CERTIFICATE_LEFT Gauge "codeq_certificate_left_seconds" ["port"]
         "Time until this node's certificate for the port expires. Negative after that. Absent without a certificate.";
+    RESIDENT_MEMORY Gauge "process_resident_memory_bytes" [] "Resident memory of the process, with its code.";
+    VIRTUAL_MEMORY Gauge "process_virtual_memory_bytes" [] "Size of the address space of the process.";
+    OPEN_FDS Gauge "process_open_fds" [] "Open file descriptors.";
+    MAX_FDS Gauge "process_max_fds" [] "Maximum number of open file descriptors.";
+    CPU Counter "process_cpu_seconds_total" [] "CPU time of the process, in user and system mode.";
 }
 
 #[cfg(test)]
@@ -139,13 +154,14 @@ mod tests {
 
     use super::*;
 
-    /// Goal: names are unique, start with `codeq_`, and end with `_total` if and only if the metric is a counter.
+    /// Goal: names are unique, start with `codeq_` or with the standard `process_`, and end with `_total` if and only
+    /// if the metric is a counter.
     #[test]
     fn names_keep_the_rules_of_the_format() {
         let names: BTreeSet<&str> = FAMILIES.iter().map(|family| family.name).collect();
         assert_eq!(names.len(), FAMILIES.len());
         for Family { name, kind, labels, help } in FAMILIES {
-            assert!(name.starts_with("codeq_") && help.ends_with('.'), "{name}");
+            assert!((name.starts_with("codeq_") || name.starts_with("process_")) && help.ends_with('.'), "{name}");
             assert_eq!(*kind == Kind::Counter, name.ends_with("_total"), "{name}");
             assert!(!labels.contains(&"le"), "{name}: `le` is added to buckets automatically");
         }

@@ -6,6 +6,7 @@
 //! | module | keeps | for |
 //! |---|---|---|
 //! | [`metrics`], [`families`], [`duties`] | counters and histograms since the start | `/metrics` |
+//! | [`process`], [`resources`] | nothing: they ask the operating system | `/metrics` and the memory budget |
 //! | [`traces`] | spans until they are sent | an OpenTelemetry collector |
 //! | [`live`] | rates, series and alarms of the last day | dashboards |
 //! | [`feed`] | the latest task events | event streams |
@@ -22,6 +23,8 @@ pub mod live;
 pub mod log_lines;
 pub mod metrics;
 mod observer;
+pub mod process;
+pub mod resources;
 pub mod traces;
 pub mod workers;
 

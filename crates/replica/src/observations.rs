@@ -24,4 +24,8 @@ pub struct Findings {
     pub behind: Vec<(u64, String)>,
     /// The text and the age of the alarm for a damaged checkpoint.
     pub damage: Option<(String, Millis)>,
+    /// The same for the alarm that memory is near its budget.
+    pub memory_low: Option<(String, Millis)>,
+    /// The same for the alarm that memory does not suffice for more state.
+    pub memory_critical: Option<(String, Millis)>,
 }

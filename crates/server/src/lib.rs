@@ -6,6 +6,7 @@
 
 mod serve;
 
+mod descriptors;
 mod exit;
 mod handlers;
 mod unjoined;

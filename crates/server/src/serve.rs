@@ -27,6 +27,7 @@ use service::webhooks::Webhooks;
 use tokio::sync::Semaphore;
 use transport::{Listener, Threads};
 
+use crate::descriptors::fit_connections;
 use crate::exit::Exit;
 use crate::handlers::{Handlers, Protocols, transport_options};
 use crate::unjoined;
@@ -63,6 +64,7 @@ impl Server {
         if let Some(host) = settings.node.url.strip_suffix(":0") {
             settings.node.url = format!("{host}:{}", addresses.http.port());
         }
+        fit_connections(&mut settings, config::machine::descriptor_limit());
         let settings = Arc::new(settings);
 
         // The node, and what follows its state machine.
@@ -128,6 +130,7 @@ impl Server {
             traces: traces.clone(),
             reload: reload.clone(),
             grpc_streams,
+            connections: listener.connections(),
         });
         let socket = bind_socket(&mut listener, &settings.node.data);
         let handlers = move || Handlers::new(&handle, &http, &grpc);

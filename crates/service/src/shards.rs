@@ -125,11 +125,31 @@ impl Shards {
         }
     }
 
-    /// Checks that all members have room for new tasks.
+    /// Checks that the cluster has room for new tasks.
+    ///
+    /// # Errors
+    /// The disk or the memory of a member is almost full.
+    pub fn check_room(&self) -> ApiResult<()> {
+        self.check_disk()?;
+        self.check_memory()
+    }
+
+    /// Checks that all members have memory for more live tasks.
+    ///
+    /// # Errors
+    /// A member is near its memory budget.
+    pub fn check_memory(&self) -> ApiResult<()> {
+        let Some(member) = self.node.lacks_memory() else { return Ok(()) };
+        let detail =
+            format!("the memory of member {member} is almost full (memory.budget); retry after tasks have ended");
+        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(1_000)))
+    }
+
+    /// Checks that enough members have disk space for new tasks.
     ///
     /// # Errors
     /// The disk of a member is almost full.
-    pub fn check_room(&self) -> ApiResult<()> {
+    pub fn check_disk(&self) -> ApiResult<()> {
         let Some(member) = self.node.lacks_room() else { return Ok(()) };
         let detail = format!(
             "the disk of member {member} is almost full (storage.diskLow); free disk space there to create tasks"

@@ -53,7 +53,13 @@ impl TestServer {
     /// # Panics
     /// A setting is unknown or invalid, or no port or thread is available.
     pub async fn with(settings: &[(&str, &str)]) -> TestServer {
-        let own = [("storage.provider", "memory"), ("http.addr", "127.0.0.1:0"), ("http.threads", "1")];
+        // A memory budget would count the memory of the test too.
+        let own = [
+            ("storage.provider", "memory"),
+            ("http.addr", "127.0.0.1:0"),
+            ("http.threads", "1"),
+            ("memory.budget", "0"),
+        ];
         let is_given = |name: &str| settings.iter().any(|(given, _)| *given == name);
         let own = own.into_iter().filter(|(name, _)| !is_given(name));
         let flags = own.chain(settings.iter().copied()).map(|(name, value)| {

@@ -19,6 +19,6 @@ pub mod source;
 
 pub use body::{Body, Frames, Piece, Pieces};
 pub use handler::{Handler, Response};
-pub use listener::{Listener, Threads};
+pub use listener::{Listener, OpenConnections, Threads};
 pub use options::Options;
 pub use source::Source;

@@ -25,11 +25,23 @@ use crate::options::Options;
 pub struct Listener<P> {
     ports: Vec<(std::net::TcpListener, P)>,
     sockets: Vec<(unix::UnixListener, P)>,
+    open: Arc<OpenConnections>,
+}
+
+/// The connections of all threads.
+#[derive(Debug, Default)]
+pub struct OpenConnections(AtomicUsize);
+
+impl OpenConnections {
+    /// Returns their number.
+    pub fn count(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl<P> Default for Listener<P> {
     fn default() -> Listener<P> {
-        Listener { ports: Vec::new(), sockets: Vec::new() }
+        Listener { ports: Vec::new(), sockets: Vec::new(), open: Arc::default() }
     }
 }
 
@@ -51,6 +63,11 @@ impl<P: Copy + Send + Sync + 'static> Listener<P> {
         self.sockets.push((socket, port));
     }
 
+    /// Returns the connections that the listener will accept.
+    pub fn connections(&self) -> Arc<OpenConnections> {
+        self.open.clone()
+    }
+
     /// Starts the threads. Each calls `handler` once, within its runtime.
     ///
     /// # Errors
@@ -61,7 +78,7 @@ impl<P: Copy + Send + Sync + 'static> Listener<P> {
         handler: impl Fn() -> H + Clone + Send + 'static,
     ) -> io::Result<Threads> {
         let options = Arc::new(options);
-        let open = Arc::new(AtomicUsize::new(0));
+        let open = self.connections();
         let (stop, stopped) = watch::channel(false);
         // Each thread holds a sender and never sends.
         let (running, ended) = channel(1);
@@ -76,7 +93,7 @@ impl<P: Copy + Send + Sync + 'static> Listener<P> {
                 drop(running);
             })?;
         }
-        let acceptor = Acceptor { threads, open, connections_max: options.connections_max, stopped };
+        let acceptor = Acceptor { threads, open, connections_max: options.connections_max, times_full: 0, stopped };
         spawn("codeq-accept".into(), async move {
             acceptor.accept(self).await;
             drop(running);
@@ -139,9 +156,10 @@ impl Detached {
 /// The thread that accepts connections.
 struct Acceptor<P> {
     threads: Vec<UnboundedSender<(Detached, P)>>,
-    /// The number of connections of all threads.
-    open: Arc<AtomicUsize>,
+    open: Arc<OpenConnections>,
     connections_max: usize,
+    /// How often the maximum was reached.
+    times_full: u64,
     stopped: watch::Receiver<bool>,
 }
 
@@ -165,13 +183,11 @@ impl<P: Copy> Acceptor<P> {
                 Ok((accepted, port)) => {
                     failures = 0;
                     let Ok(detached) = Detached::of(accepted) else { continue };
-                    self.open.fetch_add(1, Ordering::Relaxed);
+                    self.open.0.fetch_add(1, Ordering::Relaxed);
                     // An error means that the thread has stopped.
                     let _ = self.threads[next].send((detached, port));
                     next = (next + 1) % self.threads.len();
-                    while self.open.load(Ordering::Relaxed) >= self.connections_max && !*self.stopped.borrow() {
-                        tokio::time::sleep(Duration::from_millis(10)).await;
-                    }
+                    self.wait_for_room().await;
                 }
                 Err(error) => {
                     // The process has most likely run out of file descriptors. Closed connections free some.
@@ -182,6 +198,22 @@ impl<P: Copy> Acceptor<P> {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
+        }
+    }
+
+    /// Waits while the maximum number of connections is open. The operating system queues further ones meanwhile.
+    async fn wait_for_room(&mut self) {
+        let max = self.connections_max;
+        if self.open.count() < max {
+            return;
+        }
+        self.times_full += 1;
+        let times = self.times_full;
+        if times.is_power_of_two() {
+            tracing::warn!(event = "http.connections_full", times, "{max} connections are open; further ones wait");
+        }
+        while self.open.count() >= max && !*self.stopped.borrow() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 }
@@ -204,8 +236,7 @@ fn poll_sockets<P: Copy>(sockets: &[(UnixListener, P)], context: &mut Context<'_
 struct Thread<P> {
     options: Arc<Options>,
     dealt: UnboundedReceiver<(Detached, P)>,
-    /// The number of connections of all threads.
-    open: Arc<AtomicUsize>,
+    open: Arc<OpenConnections>,
     stopped: watch::Receiver<bool>,
 }
 
@@ -224,7 +255,7 @@ impl<P: Copy + Send + Sync + 'static> Thread<P> {
                 if let Ok(accepted) = detached.attach() {
                     connection::serve(shared, accepted, port).await;
                 }
-                open.fetch_sub(1, Ordering::Relaxed);
+                open.0.fetch_sub(1, Ordering::Relaxed);
             });
         }
         shared.connections.close_all().await;

@@ -22,6 +22,7 @@ mod other_names;
 mod output;
 mod process;
 mod released;
+mod resources;
 mod roles;
 mod serve;
 mod streams;

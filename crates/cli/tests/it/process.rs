@@ -22,7 +22,10 @@ pub(crate) struct Codeq {
 
 /// A command with only this environment.
 pub(crate) fn codeq(args: &[&str], environment: &[(&str, &str)]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_codeq"));
+    prepared(Command::new(env!("CARGO_BIN_EXE_codeq")), args, environment)
+}
+
+fn prepared(mut command: Command, args: &[&str], environment: &[(&str, &str)]) -> Command {
     command.args(args).env_clear();
     if args.first() == Some(&"serve") {
         // Tests do not depend on free disk space, unless they set these limits.
@@ -40,15 +43,30 @@ pub(crate) fn run(args: &[&str], environment: &[(&str, &str)]) -> End {
 
 impl Codeq {
     pub(crate) fn start(args: &[&str], environment: &[(&str, &str)]) -> Codeq {
-        let process = Process::start(codeq(args, environment), None).expect("the program can be run");
+        Codeq::spawn(codeq(args, environment))
+    }
+
+    fn spawn(command: Command) -> Codeq {
+        let process = Process::start(command, None).expect("the program can be run");
         Codeq { process, read: 0, output: String::new() }
     }
 
     /// Starts a server on a free port of this machine with this data directory, and waits until it is ready.
     pub(crate) fn serve(directory: &str, more: &[&str]) -> (Codeq, String) {
+        Codeq::serve_with(Command::new(env!("CARGO_BIN_EXE_codeq")), directory, more)
+    }
+
+    /// Like [`Codeq::serve`], after a command of the shell such as `ulimit`.
+    pub(crate) fn serve_after(setup: &str, directory: &str, more: &[&str]) -> (Codeq, String) {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &format!(r#"{setup} && exec "$0" "$@""#), env!("CARGO_BIN_EXE_codeq")]);
+        Codeq::serve_with(shell, directory, more)
+    }
+
+    fn serve_with(program: Command, directory: &str, more: &[&str]) -> (Codeq, String) {
         let mut args = vec!["serve", "--http-addr", "127.0.0.1:0", "--data-dir", directory];
         args.extend(more);
-        let mut server = Codeq::start(&args, &[]);
+        let mut server = Codeq::spawn(prepared(program, &args, &[]));
         let line = server.wait_for("server.started");
         let addr = line.split("http://").nth(1).expect("the line names the address");
         let addr = addr.split(',').next().expect("a split has a first part").to_owned();

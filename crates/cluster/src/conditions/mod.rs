@@ -4,6 +4,7 @@
 mod contacts;
 pub(crate) mod disk;
 mod members;
+pub(crate) mod memory;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -205,6 +205,10 @@ pub struct Limits {
     pub events_kept_for: Millis,
     /// Memory for the payloads of waiting tasks, in bytes. Divided evenly among the shards.
     pub payload_cache_bytes: usize,
+    /// Total size of the large request bodies in progress, in bytes.
+    pub pending_body_bytes_max: usize,
+    /// Memory that the process may use, in bytes. `None`: the node does not measure it.
+    pub memory_budget: Option<u64>,
 }
 
 /// Settings of artifacts.

@@ -7,6 +7,7 @@ use cluster::http::{NoSuchCheck, Readiness, ReadyView, checks};
 use cluster::{Freshness, Stage};
 use hyper::Method;
 use observe::metrics::{render_certificates, render_rate_limits, render_traces, render_webhooks};
+use observe::resources::render_resources;
 use service::queries;
 use service::shards::{Node, Shards};
 
@@ -93,6 +94,7 @@ pub(super) async fn render_metrics(state: &HttpState, shards: &Shards) -> Option
     let backup = state.metrics.last_backup.age();
     let mut text = state.metrics.render(&queues, shards.node(), state.parts.waiting.count(), streams, backup);
     state.traffic.render(&mut text);
+    render_resources(&mut text, shards.node(), &state.settings, state.connections.count());
     render_certificates(&mut text, &state.reload.certificates());
     render_rate_limits(&mut text, &state.rate_limits);
     render_traces(&mut text, &state.traces);

@@ -60,6 +60,7 @@ async fn everything_is_counted_once() {
     let mut settings = settings();
     settings.node.data = cluster::Data::Directory(directory.path().join("data"));
     settings.node.shards = 2;
+    settings.limits.memory_budget = Some(1 << 40);
     let server = Running::start(settings).await;
     let client = server.client();
     let claim = async || client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
@@ -146,6 +147,13 @@ async fn everything_is_counted_once() {
     let (syncs, entries) = (samples["codeq_log_syncs_total"], samples["codeq_log_entries_total"]);
     assert!(syncs >= 10.0 && entries >= 10.0, "each acknowledged change was synced: {syncs}, {entries}");
     assert!(samples[r#"codeq_storage_bytes{kind="log"}"#] > 0.0);
+    for (part, whole) in [
+        ("codeq_memory_used_bytes", "codeq_memory_budget_bytes"),
+        ("codeq_disk_free_bytes", "codeq_disk_size_bytes"),
+        ("codeq_connections", "process_open_fds"),
+    ] {
+        assert!(sample(part) > 0.0 && sample(part) <= sample(whole), "{part} of {whole}");
+    }
     assert!(samples.keys().any(|series| series.starts_with("codeq_build_info{version=")));
 
     // Reads do not change the counters, and claims that find no task write no entries.
@@ -191,8 +199,8 @@ async fn alerts_and_the_board_ask_for_what_there_is() {
     client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
     let page = client.get("/metrics").await.text();
     let samples = parse(&page);
-    // A single node has no samples for peers.
-    let declared = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    // A single node in memory has no samples for peers, disks, backups or certificates.
+    let declared = FAMILIES.iter().map(|family| family.name);
     let names = samples.keys().map(|series| series.split('{').next().unwrap_or(series));
     let names: BTreeSet<&str> = names.chain(declared).collect();
     let deploy = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/monitoring");

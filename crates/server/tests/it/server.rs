@@ -132,6 +132,9 @@ pub(crate) fn settings() -> Settings {
             waiters_max: 10_000,
             waiters_per_tenant_max: 2_000,
             live_tasks_max: 0,
+            pending_body_bytes_max: 1 << 30,
+            // All tests share this process.
+            memory_budget: None,
             bulk_rate_max: 500,
             payload_cache_bytes: 64 << 20,
             event_streams_max: 1_000,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use base::Millis;
 use config::kinds::show_duration;
+use config::machine::raise_descriptor_limit;
 use config::reload::Reload;
 use config::settings::Settings;
 use config::{Configuration, Inputs, Notice};
@@ -54,6 +55,7 @@ pub(crate) fn run(
     // too.
     let _ = nix::sys::prctl::set_thp_disable(true);
     release_memory_regularly();
+    raise_descriptor_limit();
     for Notice { is_warning, text, .. } in configuration.notices.iter().chain([&configuration.dialect]) {
         if *is_warning {
             tracing::warn!(target: LOG_TARGET, event = "config.notice", "{text}");

@@ -110,10 +110,8 @@ impl Inspection {
         let reported = recent.map(|(id, (age, report))| (*id, self.name_of(*id), &report.alarms, *age));
         let mut alarms = Vec::new();
         for (id, member, of_kinds, age) in reported.chain([(self.id, self.name.clone(), &self.alarms, Millis(0))]) {
-            let of_kinds = of_kinds.iter().map(|(kind, text, since)| (Alarm::Kind(*kind), text, *since));
-            let damage = self.members.observed.findings.get(&id).and_then(|findings| findings.damage.as_ref());
-            let damage = damage.map(|(text, since)| (Alarm::Damaged, text, *since));
-            alarms.extend(of_kinds.chain(damage).map(|(alarm, text, since)| AlarmView {
+            let active = Alarm::active(of_kinds, self.members.observed.findings.get(&id));
+            alarms.extend(active.map(|(alarm, text, since)| AlarmView {
                 kind: alarm.name(),
                 member: member.clone(),
                 text: text.clone(),

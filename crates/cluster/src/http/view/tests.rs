@@ -141,7 +141,7 @@ fn the_leader_names_the_members_that_need_a_snapshot() {
     assert_eq!(leader.health().reasons, [format!("c: reachable, but {why}")]);
     let mut follower = cluster_of_three(2, [Some(10), Some(10)]);
     follower.members.observed.shards_behind.insert(ShardId(0));
-    report(&mut follower, 2, Findings { behind: vec![(1, why.into()), (3, why.into())], damage: None });
+    report(&mut follower, 2, Findings { behind: vec![(1, why.into()), (3, why.into())], ..Findings::default() });
     assert_eq!((failed_checks(&follower), follower.is_fit(3)), (vec![format!("lag: {why}")], false));
     follower.contacts.insert(2, Contact::default());
     assert!(follower.is_fit(3), "a former leader cannot take its report back");
@@ -151,14 +151,14 @@ fn the_leader_names_the_members_that_need_a_snapshot() {
 #[test]
 fn a_damaged_member_is_ready_only_without_a_substitute() {
     let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
-    let damaged = Findings { behind: Vec::new(), damage: Some(("a row is damaged".to_owned(), Millis(0))) };
+    let damaged = Findings { damage: Some(("a row is damaged".to_owned(), Millis(0))), ..Findings::default() };
     inspection.members.observed.findings.insert(1, damaged.clone());
     report(&mut inspection, 2, damaged);
     let alarms: Vec<_> = inspection.alarms().into_iter().map(|alarm| (alarm.kind, alarm.member)).collect();
     assert_eq!(alarms, [("data-damaged", "a".into()), ("data-damaged", "b".into())]);
     assert!(failed_checks(&inspection).is_empty());
     let behind = vec![(3, "waiting for a snapshot of shard 0".into())];
-    report(&mut inspection, 3, Findings { behind, damage: None });
+    report(&mut inspection, 3, Findings { behind, ..Findings::default() });
     assert!(failed_checks(&inspection).is_empty(), "a member that is behind is no substitute");
     report(&mut inspection, 3, Findings::default());
     assert_eq!(failed_checks(&inspection), ["storage: a row is damaged"]);

@@ -1,0 +1,64 @@
+//! Compares the memory of this node with its budget, and finds the member that has too little for more state.
+
+use base::machine::StateMachine;
+
+use crate::alarms::Alarm;
+use crate::peer::reporting::report_to_all;
+use crate::state::State;
+
+/// Share of the budget above which the node raises `memory-low`, in percent.
+const LOW_PERCENT: u64 = 60;
+
+/// Share of the budget above which the node raises `memory-critical`, in percent. The rest is for requests in
+/// progress, for the work that ends tasks, for tables that double their size, and for the replay of the log at a start.
+const CRITICAL_PERCENT: u64 = 70;
+
+/// An alarm clears this far below its limit, in percent of the budget, so that it does not come and go.
+const MARGIN_PERCENT: u64 = 5;
+
+/// The memory of a node, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Memory {
+    pub(crate) used: u64,
+    pub(crate) budget: u64,
+}
+
+impl Memory {
+    /// Whether the use exceeds `percent` of the budget. `exceeded`: the result of the previous check.
+    fn exceeds(self, percent: u64, exceeded: bool) -> bool {
+        let percent = if exceeded { percent - MARGIN_PERCENT } else { percent };
+        self.used > self.budget / 100 * percent
+    }
+}
+
+/// Raises or clears the alarms for memory, and reports a change to the other members at once.
+pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
+    let now = state.clock.now().mono;
+    let mut has_changed = false;
+    for (alarm, percent, effect) in [
+        (Alarm::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),
+        (Alarm::MemoryCritical, CRITICAL_PERCENT, "new tasks are refused".into()),
+    ] {
+        let exceeded = state.alarms.is_raised(alarm);
+        let exceeds = memory.exceeds(percent, exceeded);
+        let text = || format!("{} of {} MiB of memory are in use; {effect}", memory.used >> 20, memory.budget >> 20);
+        state.alarms.set(alarm, exceeds.then(text), now, &state.events);
+        has_changed |= exceeds != exceeded;
+    }
+    if has_changed {
+        state.suspect_lack_of_memory();
+        report_to_all(state);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alarm_clears_below_its_limit() {
+        let exceeds = |used, exceeded| Memory { used, budget: 1_000 }.exceeds(CRITICAL_PERCENT, exceeded);
+        assert_eq!([700, 701].map(|used| exceeds(used, false)), [false, true]);
+        assert_eq!([651, 650].map(|used| exceeds(used, true)), [true, false]);
+    }
+}

@@ -1,0 +1,34 @@
+//! The metrics of what a server can run out of: memory, file descriptors, connections and disk space.
+
+use cluster::Handle;
+use config::machine::descriptor_limit;
+use config::settings::Settings;
+use queue::QueueMachine;
+
+use crate::metrics::{head, line};
+use crate::{families, process};
+
+/// Writes each resource with its limit. `connections`: the number of open connections of clients.
+pub fn render_resources(out: &mut String, node: &Handle<QueueMachine>, settings: &Settings, connections: usize) {
+    let memory = process::memory();
+    let disk = node.disk_space();
+    let amounts = [
+        (&families::MEMORY_USED, memory.map(|memory| memory.used)),
+        (&families::MEMORY_BUDGET, settings.limits.memory_budget),
+        (&families::DISK_FREE, disk.map(|(free, _)| free)),
+        (&families::DISK_SIZE, disk.map(|(_, size)| size)),
+        (&families::CONNECTIONS, Some(connections as u64)),
+        (&families::CONNECTIONS_MAX, Some(settings.http.connections_max as u64)),
+        (&families::RESIDENT_MEMORY, memory.map(|memory| memory.resident)),
+        (&families::VIRTUAL_MEMORY, memory.map(|memory| memory.mapped)),
+        (&families::OPEN_FDS, process::open_descriptors()),
+        (&families::MAX_FDS, descriptor_limit()),
+    ];
+    let values = amounts.into_iter().map(|(family, amount)| (family, amount.map(|amount| amount as f64)));
+    for (family, value) in values.chain([(&families::CPU, process::cpu_seconds())]) {
+        if let Some(value) = value {
+            head(out, family);
+            line(out, family, &[], value);
+        }
+    }
+}
