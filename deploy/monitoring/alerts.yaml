@@ -83,3 +83,57 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a schedule cannot create its tasks: read the reason in the leader's log"
+      - alert: CodeqMemoryLow
+        expr: max by (job) (codeq_alarms{kind="memory-low"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a member uses more than 60 % of its memory budget: add workers, purge queues or add memory, before the cluster refuses new tasks"
+      - alert: CodeqMemoryFull
+        expr: max by (job) (codeq_alarms{kind="memory-critical"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "the cluster refuses new tasks because a member is near its memory budget: add workers, purge queues or add memory"
+      - alert: CodeqDiskFilling
+        expr: predict_linear(codeq_disk_free_bytes[1h], 6 * 3600) < 0 and codeq_disk_free_bytes / codeq_disk_size_bytes < 0.4
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the disk of {{ $labels.instance }} will be full within 6 hours: enlarge it, or shorten the retention"
+      - alert: CodeqConnectionsHigh
+        expr: codeq_connections / codeq_connections_max > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has more than 80 % of its connections open, and further ones will wait: raise http.maxConnections and the limit of open files"
+      - alert: CodeqDescriptorsHigh
+        # Other programs export the same metrics.
+        expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) codeq_build_info
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 90 % of its file descriptors: raise the limit of open files"
+      - alert: CodeqBacklogOld
+        # Adjust the age to what your queues promise.
+        expr: max by (job, command, tenant) (codeq_oldest_ready_seconds) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a task of the queue {{ $labels.command }} has been ready for more than 15 minutes: check that its workers run, or add workers"
+      - alert: CodeqDeadLetters
+        # A queue that had no series 15 minutes ago had no dead letters.
+        expr: max by (job, command, tenant) (codeq_dlq_depth) > (max by (job, command, tenant) (codeq_dlq_depth offset 15m) or 0 * max by (job, command, tenant) (codeq_dlq_depth))
+        labels: { severity: warning }
+        annotations:
+          summary: "the queue {{ $labels.command }} has new dead letters: read their errors with `codeq dlq list`"
+      - alert: CodeqCertificateExpiring
+        expr: codeq_certificate_left_seconds < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "the {{ $labels.port }} certificate of {{ $labels.instance }} expires within two weeks: replace it"
+      - alert: CodeqCertificateExpiresToday
+        expr: codeq_certificate_left_seconds < 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "the {{ $labels.port }} certificate of {{ $labels.instance }} expires within a day, or has expired: replace it"

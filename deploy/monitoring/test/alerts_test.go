@@ -4,6 +4,7 @@
 package monitoring
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -61,6 +62,7 @@ type stage struct {
 
 func TestAlerts(t *testing.T) {
 	cluster := start(t)
+	cluster.create(t, "mail")
 	all := cluster.scrape(t, "a", "b", "c")
 	cluster.kill(t, "c")
 	two := cluster.scrape(t, "a", "b")
@@ -113,6 +115,27 @@ func TestAlerts(t *testing.T) {
 			return value
 		}
 	}
+	// Gives metrics of the node b these values.
+	set := func(values map[string]float64) change {
+		return func(node string, labels labels.Labels, value float64, _ int) float64 {
+			if changed, isChanged := values[labels.Get(model.MetricNameLabel)]; isChanged && node == "b" {
+				return changed
+			}
+			return value
+		}
+	}
+	// The disk of the node b has 100 GB, of which 30 GB are free at first.
+	filling := func(bytesPerMinute float64) change {
+		return func(node string, labels labels.Labels, value float64, scrape int) float64 {
+			free := 30e9 - bytesPerMinute*float64(scrape)
+			return set(map[string]float64{"codeq_disk_size_bytes": 100e9, "codeq_disk_free_bytes": free})(node, labels, value, scrape)
+		}
+	}
+	// These nodes have no certificates, and so no such series.
+	withCertificate := func(days float64) pages {
+		left := sample{labels.FromStrings(model.MetricNameLabel, "codeq_certificate_left_seconds", "port", "http"), days * 86_400}
+		return pages{"a": all["a"], "b": append(slices.Clone(all["b"]), left), "c": all["c"]}
+	}
 	behind := func(node string, labels labels.Labels, value float64, _ int) float64 {
 		if labels.Get(model.MetricNameLabel) == "codeq_raft_applied_index" && node != "b" {
 			return value + 20_000
@@ -161,6 +184,26 @@ func TestAlerts(t *testing.T) {
 		{"a schedule is blocked", stage{10, all, raise("codeq_schedules_blocked")}, []string{
 			`CodeqScheduleBlocked{job="queues"}`,
 		}},
+		{"memory is low", stage{10, all, alarm("memory-low")}, []string{`CodeqMemoryLow{job="queues"}`}},
+		{"memory is full", stage{2, all, alarm("memory-critical")}, []string{`CodeqMemoryFull{job="queues"}`}},
+		{"a disk fills in weeks", stage{65, all, filling(1e6)}, nil},
+		{"a disk fills in hours", stage{80, all, filling(200e6)}, []string{`CodeqDiskFilling{instance="b", job="queues"}`}},
+		{"connections run out", stage{10, all, set(map[string]float64{"codeq_connections": 90, "codeq_connections_max": 100})}, []string{
+			`CodeqConnectionsHigh{instance="b", job="queues"}`,
+		}},
+		{"descriptors run out", stage{10, all, set(map[string]float64{"process_open_fds": 95, "process_max_fds": 100})}, []string{
+			`CodeqDescriptorsHigh{instance="b", job="queues"}`,
+		}},
+		{"a backlog is old", stage{10, all, set(map[string]float64{"codeq_oldest_ready_seconds": 1_000})}, []string{
+			`CodeqBacklogOld{command="mail", job="queues"}`,
+		}},
+		{"a task has died", stage{5, all, raise("codeq_dlq_depth")}, []string{`CodeqDeadLetters{command="mail", job="queues"}`}},
+		{"a dead letter is old", stage{20, all, raise("codeq_dlq_depth")}, nil},
+		{"a certificate has a month left", stage{1, withCertificate(30), nil}, nil},
+		{"a certificate has hours left", stage{1, withCertificate(0.5), nil}, []string{
+			`CodeqCertificateExpiresToday{instance="b", job="queues", port="http"}`,
+			`CodeqCertificateExpiring{instance="b", job="queues", port="http"}`,
+		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			firing := evaluate(t, stage{20, all, nil}, test.then)
@@ -168,6 +211,31 @@ func TestAlerts(t *testing.T) {
 				t.Errorf("firing: %s\nexpected: %s", strings.Join(firing, ", "), strings.Join(test.expected, ", "))
 			}
 		})
+	}
+}
+
+// Every query of the board is valid, and shows only the selected cluster.
+func TestBoard(t *testing.T) {
+	text, err := os.ReadFile("../grafana-board.json")
+	check(t, err)
+	var board struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	check(t, json.Unmarshal(text, &board))
+	if len(board.Panels) == 0 {
+		t.Fatal("the board has no panels")
+	}
+	isCluster := func(m *labels.Matcher) bool { return m.Name == "job" && m.Value == "$cluster" }
+	for _, panel := range board.Panels {
+		for _, target := range panel.Targets {
+			query, err := parser.NewParser(parser.Options{}).ParseExpr(target.Expr)
+			check(t, err)
+			for _, matchers := range parser.ExtractSelectors(query) {
+				if !slices.ContainsFunc(matchers, isCluster) {
+					t.Errorf("%s mixes clusters", target.Expr)
+				}
+			}
+		}
 	}
 }
 
@@ -345,6 +413,21 @@ func free(t *testing.T, count int) []string {
 		addresses[place] = listener.Addr().String()
 	}
 	return addresses
+}
+
+// Creates a task, and waits until all nodes show it.
+func (c cluster) create(t *testing.T, queue string) {
+	isWaiting := func(s sample) bool { return s.labels.Get(model.MetricNameLabel) == "codeq_oldest_ready_seconds" }
+	lacksIt := func(name string) bool { return !slices.ContainsFunc(c.page(t, name), isWaiting) }
+	task := fmt.Sprintf(`{"command": %q, "payload": 1, "idempotencyKey": "once"}`, queue)
+	for begun := time.Now(); slices.ContainsFunc(names, lacksIt); time.Sleep(100 * time.Millisecond) {
+		if time.Since(begun) > patience {
+			t.Fatal("the nodes do not show the task")
+		}
+		if answer, err := http.Post(c.urls["a"]+"/v1/codeq/tasks", "application/json", strings.NewReader(task)); err == nil {
+			answer.Body.Close()
+		}
+	}
 }
 
 func (c cluster) kill(t *testing.T, name string) {
