@@ -143,6 +143,11 @@ impl QueueMachine {
             Op::Resume { tenant, command } => Ok(store.resume(tenant, command)),
             Op::SetPolicy(op) => policy::set_policy(store, op),
             Op::LimitTenant { tenant, limits } => store.limit_tenant(tenant, *limits),
+            Op::SetQuota { tenant, quota } => store.set_quota(tenant, *quota),
+            Op::DeleteQueue { tenant, command, .. } if schedules.has_any(tenant, command) => {
+                Err(Rejection::QueueHasSchedules)
+            }
+            Op::DeleteQueue { tenant, command, by } => store.delete_queue(tenant, command, by),
             Op::Configure(policy) => {
                 store.configure(*policy);
                 Ok(Outcome::Configured)
@@ -305,7 +310,7 @@ impl StateMachine for QueueMachine {
         earliest(self.store.next_due(), self.features.next_due(self.store.clocks()))
     }
 
-    /// Storing a task or a setting creates a queue or a tenant, and these are never removed.
+    /// Storing a task or a setting creates a tenant, and tenants are never removed.
     fn is_untouched(&self) -> bool {
         self.store.tasks().is_untouched() && self.features.is_untouched()
     }

@@ -33,7 +33,7 @@ use queue::options::{BatchPart, IdempotencyMode, TaskMetadata};
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
 use queue::policy::{LeaseBounds, Retention};
-use queue::queue_policy::{OwnBackoff, OwnLease, QueueLimits, QueuePolicy, Rate, TenantLimits};
+use queue::queue_policy::{OwnBackoff, OwnLease, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits};
 use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule};
 use queue::search::Filter;
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
@@ -50,7 +50,7 @@ const TENANTS: [&str; 2] = ["acme", "other"];
 const COMMANDS: [&str; 3] = ["a", "b", "c"];
 const WORKERS: [&str; 2] = ["w1", "w2"];
 const KEYS: [&str; 2] = ["k1", "k2"];
-const PAYLOADS: [&str; 2] = ["0", "1"];
+const PAYLOADS: [&str; 2] = ["000", "1"];
 /// Limits that the steps reach. A waiting task has about 20 bytes.
 const BATCH_LIMITS: BatchLimits = BatchLimits {
     tasks: 4,
@@ -165,6 +165,17 @@ enum Step {
     Limit {
         tenant: u8,
         limits: TenantLimits,
+    },
+    /// Sets the quota of a tenant or the default, or removes it.
+    Quota {
+        tenant: Option<u8>,
+        quota: Quota,
+    },
+    /// Deletes a queue. `is_drained`: its live tasks are cancelled first.
+    DeleteQueue {
+        tenant: u8,
+        command: u8,
+        is_drained: bool,
     },
     /// Begins a bulk operation.
     Begin {
@@ -288,6 +299,10 @@ fn step() -> impl Strategy<Value = Step> {
             let QueueLimits { in_flight, rate, .. } = policy.limits;
             Step::Limit { tenant, limits: TenantLimits { in_flight, rate } }
         }),
+        1 => (option::weighted(0.8, 0..2u8), option::weighted(0.3, 1..30u64), option::weighted(0.3, 1..60u64))
+            .prop_map(|(tenant, tasks, bytes)| Step::Quota { tenant, quota: Quota { tasks, bytes } }),
+        2 => (0..2u8, 0..3u8, bool::weighted(0.3))
+            .prop_map(|(tenant, command, is_drained)| Step::DeleteQueue { tenant, command, is_drained }),
         1 => (0..2u8, option::of(0..3u8), 0..4u8, any::<bool>(), option::weighted(0.2, 0..2u8), 0..16u8)
             .prop_map(|(tenant, command, kind, one_state, attempts, flags)| Step::Begin {
                 tenant, command, kind, one_state, attempts, flags
@@ -444,7 +459,8 @@ impl World {
             operations_min: 0,
             healed: None,
         };
-        let model = Model::new(0, &run);
+        let mut model = Model::new(0, &run);
+        PAYLOADS.iter().for_each(|payload| model.learn_payload(payload.as_bytes()));
         let mut world = World {
             shard,
             model,
@@ -700,6 +716,19 @@ impl World {
             }
             Step::Limit { tenant, limits } => {
                 self.apply(&Op::LimitTenant { tenant: TENANTS[usize::from(*tenant)], limits: *limits }, joined)
+            }
+            Step::Quota { tenant, quota } => {
+                let tenant = tenant.map_or(Quota::DEFAULT_TENANT, |tenant| TENANTS[usize::from(tenant)]);
+                self.apply(&Op::SetQuota { tenant, quota: *quota }, joined)
+            }
+            Step::DeleteQueue { tenant, command, is_drained } => {
+                let (tenant, command) = (TENANTS[usize::from(*tenant)], COMMANDS[usize::from(*command)]);
+                let tasks = self.created.iter().filter(|_| *is_drained).filter_map(|id| self.shard.task(*id));
+                let live = tasks.filter(|task| (&*task.tenant, &*task.command) == (tenant, command));
+                for task in live.filter(|task| task.ended_at.is_none()).collect::<Vec<_>>() {
+                    self.apply(&Op::Cancel { tenant, task: task.id.key, reason: "", force: true }, false)?;
+                }
+                self.apply(&Op::DeleteQueue { tenant, command, by: "w1" }, joined)
             }
             Step::Begin { tenant, command, kind, one_state, attempts, flags } => {
                 let (kind, _) = BulkKind::NAMES[usize::from(*kind)];

@@ -14,6 +14,8 @@ mod callbacks;
 mod keys;
 mod operations;
 mod options;
+mod queues;
+mod quotas;
 mod rules;
 mod schedules;
 mod state;
@@ -120,6 +122,8 @@ impl Model {
                 self.rule((*tenant, *command), rules.as_deref(), *version)
             }
             Call::LimitTenant { tenant, rules } => Ok(self.limit(*tenant, rules)),
+            Call::SetQuota { tenant, tasks, bytes } => Ok(self.set_quota(*tenant, [*tasks, *bytes])),
+            Call::DeleteQueue { tenant, command } => self.delete_queue((*tenant, *command)),
             Call::Configure(policy) => {
                 self.policy = **policy;
                 Ok(Answer::Configured)
@@ -279,13 +283,6 @@ impl Model {
         (item.tenant == tenant && !matches!(item.stage, Stage::Ended { .. })).then_some(task.key)
     }
 
-    /// Returns a queue. A queue exists from its first task or pause.
-    fn open(&mut self, queue: Queue) -> &mut QueueState {
-        self.open_tenant(queue.0);
-        let rank = self.queues.len();
-        self.queues.entry(queue).or_insert_with(|| QueueState { rank, ..QueueState::default() })
-    }
-
     // Pauses.
 
     fn pause(&mut self, queue: Queue, length: Option<u64>, reason: Digest) -> Answer {
@@ -361,7 +358,8 @@ impl Model {
             }
             Stage::Held => self.count_held(key, false),
             Stage::Away => {}
-            Stage::Ended { state, .. } => return self.numbers(key).dead -= u64::from(state == State::Dead),
+            Stage::Ended { state: State::Dead, .. } => return self.numbers(key).dead -= 1,
+            Stage::Ended { .. } => return,
         }
         self.item(key).stage = Stage::Away;
     }
@@ -525,6 +523,7 @@ impl Model {
 
     fn create(&mut self, create: &Create) -> Result<Answer, Rejection> {
         let queue = (create.tenant, create.command);
+        self.open(queue);
         match create.key.and_then(|key| self.bound.get(&(queue, key))) {
             // The limit does not apply to the tasks of batches.
             None if create.options.values().part.is_some() => {}
@@ -535,7 +534,10 @@ impl Model {
                     KeyMatch::Same => return Ok(Answer::Replayed(first)),
                     KeyMatch::Other => return Err(Rejection::KeyConflict { first }),
                     KeyMatch::Over => self.check_room(queue)?,
-                    KeyMatch::Replaced => self.end_cancelled(first.key, Digest::of(b"REPLACED")),
+                    KeyMatch::Replaced => {
+                        self.check_growth(first.key, create.payload)?;
+                        self.end_cancelled(first.key, Digest::of(b"REPLACED"));
+                    }
                 }
             }
         }
@@ -800,7 +802,9 @@ impl Model {
             Stage::Ended { at, .. } if at != redrive.ended_at => return Err(Rejection::RecordChanged),
             _ => {}
         }
-        self.check_room((item.tenant, item.command))?;
+        let queue = (item.tenant, item.command);
+        self.open(queue);
+        self.check_room(queue)?;
         self.leave(key);
         self.count_ending(key);
         let item = self.item(key);
@@ -826,10 +830,11 @@ impl Model {
         let key = self.live(edit.tenant, edit.task).ok_or(Rejection::NotLive)?;
         let lease = self.lease;
         let schedule = self.schedule;
-        let item = self.item(key);
-        if let Stage::Leased { .. } = item.stage {
+        if let Stage::Leased { .. } = self.tasks[&key].stage {
             return Err(Rejection::IsLeased);
         }
+        edit.payload.map_or(Ok(()), |payload| self.check_growth(key, payload))?;
+        let item = self.item(key);
         if let Some(most) = edit.max_attempts {
             item.max_attempts = most.clamp(1, 1_000_000).max(item.attempts.saturating_add(1));
         }

@@ -271,6 +271,24 @@ pub enum Call {
         /// The new limits: `in_flight` and `rate`.
         rules: Box<QueuePolicy>,
     },
+    /// Replace the quota of a tenant.
+    #[serde(rename = "quota")]
+    SetQuota {
+        /// The tenant. `None`: the default for all tenants.
+        tenant: Option<Name>,
+        /// Maximum number of live tasks.
+        tasks: Option<u64>,
+        /// Maximum size of their payloads together.
+        bytes: Option<u64>,
+    },
+    /// Delete an empty queue.
+    #[serde(rename = "drop")]
+    DeleteQueue {
+        /// The tenant.
+        tenant: Name,
+        /// The queue.
+        command: Name,
+    },
     /// Start a bulk operation.
     #[serde(rename = "begin")]
     BulkStart(Box<BulkStart>),
@@ -1094,6 +1112,14 @@ pub enum Rejection {
     OperationState,
     /// The queue has reached its limit of waiting tasks.
     QueueFull,
+    /// The queue has live tasks or dead letters.
+    QueueHasTasks,
+    /// The queue has schedules.
+    QueueHasSchedules,
+    /// The tenant has reached its quota of tasks.
+    TaskQuota,
+    /// The tenant has reached its quota of bytes.
+    ByteQuota,
     /// The policy of the queue has another version.
     VersionMismatch {
         /// The version. 0: there is no policy.

@@ -129,6 +129,8 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::Resume { .. }
         | Call::SetPolicy { .. }
         | Call::LimitTenant { .. }
+        | Call::SetQuota { .. }
+        | Call::DeleteQueue { .. }
         | Call::BulkStart(_)
         | Call::BulkSetState { .. }
         | Call::BulkStep(_)

@@ -96,7 +96,7 @@ impl<'a> TaskRecords<'a> {
     pub(super) fn slice_of(&self, tenant: &str, command: &str, task: TaskKey, ended: ScheduleTime) -> Option<u32> {
         let store = &*self.store;
         match store.ended().redrivable.get(&task.0) {
-            Some(place) => Some(place.slice).filter(|_| *store.tasks().queue(place.queue).tenant == *tenant),
+            Some(place) => Some(place.slice).filter(|_| *place.queue.tenant == *tenant),
             None => store.queue_id(tenant, command).and_then(|queue| store.slice_of_completed(queue, ended)),
         }
     }

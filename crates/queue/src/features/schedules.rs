@@ -60,6 +60,12 @@ impl Schedules {
         self.rows.get(&key).copied().ok_or(Rejection::NoSchedule)
     }
 
+    /// Returns whether a queue has a schedule.
+    pub(crate) fn has_any(&self, tenant: &str, command: &str) -> bool {
+        let first: ScheduleKey = (tenant.into(), command.into(), Arc::default());
+        self.rows.range(first..).next().is_some_and(|(key, _)| *key.0 == *tenant && *key.1 == *command)
+    }
+
     fn take(&mut self, row: u64) -> TaskSchedule {
         let schedule = self.all.remove(&row).expect("it was found");
         self.rows.remove(&schedule.key());

@@ -17,7 +17,7 @@ use crate::types::id::TaskKey;
 use crate::types::op::{Amend, Claim, ClaimOrder, Credential, Delete, Discard, Edit, LeaseRef, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
 use crate::types::policy::Policy;
-use crate::types::queue_policy::{QueuePolicy, Rate, TenantLimits};
+use crate::types::queue_policy::{QueuePolicy, Quota, Rate, TenantLimits};
 use crate::types::schedules::ScheduleOp;
 use crate::types::subscriptions::SubscriptionOp;
 
@@ -44,6 +44,8 @@ const CLAIM_WITH_OPTIONS: u8 = 20;
 const DISCARD: u8 = 21;
 const SET_POLICY: u8 = 22;
 const LIMIT_TENANT: u8 = 23;
+const SET_QUOTA: u8 = 24;
+const DELETE_QUEUE: u8 = 25;
 const CALLBACK: u8 = 30;
 const SUBSCRIPTION: u8 = 31;
 const REPORT_WITH_ARTIFACTS: u8 = 32;
@@ -202,6 +204,18 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_option(limits.rate.map(|rate| rate.per_minute.into()));
             bytes.put_option(limits.rate.map(|rate| rate.burst.into()));
         }
+        Op::SetQuota { tenant, quota } => {
+            bytes.put_u8(SET_QUOTA);
+            bytes.put_bytes(tenant.as_bytes());
+            bytes.put_option(quota.tasks);
+            bytes.put_option(quota.bytes);
+        }
+        Op::DeleteQueue { tenant, command, by } => {
+            bytes.put_u8(DELETE_QUEUE);
+            bytes.put_bytes(tenant.as_bytes());
+            bytes.put_bytes(command.as_bytes());
+            bytes.put_bytes(by.as_bytes());
+        }
         Op::ReportWithArtifacts(report) => {
             bytes.put_u8(REPORT_WITH_ARTIFACTS);
             report.encode(bytes);
@@ -324,6 +338,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
             };
             Op::LimitTenant { tenant, limits: TenantLimits { in_flight, rate } }
         }
+        SET_QUOTA => Op::SetQuota { tenant: r.text()?, quota: Quota { tasks: r.option()?, bytes: r.option()? } },
+        DELETE_QUEUE => Op::DeleteQueue { tenant: r.text()?, command: r.text()?, by: r.text()? },
         REPORT_WITH_ARTIFACTS => Op::ReportWithArtifacts(ReportWithArtifacts::decode(r)?),
         CALLBACK => Op::Callback(CallbackOp::decode(r)?),
         SUBSCRIPTION => Op::Subscription(SubscriptionOp::decode(r)?),

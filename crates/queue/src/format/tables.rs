@@ -108,7 +108,8 @@ pub(crate) const TABLES: &[Table] = &[
         sliced: false,
         columns: columns! {
             tenant TEXT, rounds BLOB, in_flight_max INTEGER NULL, rate_per_minute INTEGER NULL, rate_burst INTEGER NULL,
-            rate_credit INTEGER NULL, rate_at INTEGER NULL, rate_opens INTEGER NULL,
+            rate_credit INTEGER NULL, rate_at INTEGER NULL, rate_opens INTEGER NULL, quota_tasks INTEGER NULL,
+            quota_bytes INTEGER NULL,
         },
         indexes: &[],
     },

@@ -61,7 +61,7 @@ impl Op<'_> {
             | Op::ReportWithArtifacts(_)
             | Op::Callback(_)
             | Op::Subscription(_) => V0_3,
-            Op::Retry { .. } => V0_4,
+            Op::Retry { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
             Op::Create(create) => create.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),

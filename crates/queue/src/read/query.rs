@@ -63,6 +63,7 @@ pub(crate) fn answer(
             (Answer::Lease(leased_slot(store, &lease).map(|_| ())), None)
         }
         Query::Limits(tenant) => (Answer::Limits(store.tenant_limits(tenant)), None),
+        Query::Quota(tenant) => (Answer::Quota(store.quota(tenant)), None),
         Query::Queue { tenant, command } => {
             let known = store.queue_id(tenant, command).map(|queue| stats(store, store.tasks().queue(queue)));
             let unknown = || QueueStats {

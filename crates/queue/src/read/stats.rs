@@ -14,9 +14,6 @@ use crate::types::stats::{Holding, QueueStats};
 /// Maximum number of queues that a query examines.
 const QUEUES_SCANNED_MAX: usize = 2_000;
 
-/// Maximum number of queues in which a query looks for workers.
-const QUEUES_WITH_WORKERS_MAX: usize = 100_000;
-
 /// Maximum number of workers in an answer.
 const HOLDINGS_MAX: usize = 10_000;
 
@@ -81,19 +78,17 @@ pub(super) fn changed_queues(store: &TaskStore, since: Since, limit: usize) -> A
             }
         },
     };
-    let rest = &store.tasks().queues()[(first as usize).min(store.tasks().queues().len())..];
-    let page = &rest[..limit.min(rest.len())];
-    let has_more = page.len() < rest.len();
-    let next = match has_more {
-        true => Since::Queue { first: first + page.len() as u32, entry },
-        false => Since::Entry(entry),
-    };
-    Answer::Changes { queues: page.iter().map(|queue| stats(store, queue)).collect(), next, has_more }
+    let mut rest = store.tasks().queues().numbered_from(first);
+    queues.extend(rest.by_ref().take(limit).map(|(_, queue)| stats(store, queue)));
+    match rest.next() {
+        Some((first, _)) => Answer::Changes { queues, next: Since::Queue { first, entry }, has_more: true },
+        None => Answer::Changes { queues, next: Since::Entry(entry), has_more: false },
+    }
 }
 
 pub(super) fn holdings(store: &TaskStore, tenant: &str) -> Vec<Holding> {
     let queues = store.tasks().tenant(tenant).into_iter().flat_map(|owner| owner.queues.values());
-    let queues = queues.take(QUEUES_WITH_WORKERS_MAX).map(|queue| store.tasks().queue(*queue));
+    let queues = queues.map(|queue| store.tasks().queue(*queue));
     let of_queue = |queue: &Queue| {
         let command = queue.command.clone();
         let holding = move |holder: &Holder| Holding {

@@ -5,13 +5,13 @@ use crate::task::store::TaskStore;
 use crate::types::create::Create;
 use crate::types::rejection::Rejection;
 
-/// Refuses a task that would exceed the limits of its queue. A task that returns to its queue after an attempt is never
-/// refused.
+/// Refuses a task that would exceed the limits of its queue or the quota of its tenant. A task that returns to its
+/// queue after an attempt is never refused.
 pub(crate) fn check_room(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending);
     let entry = store.tasks().queue(queue);
     let is_full = most.is_some_and(|most| entry.ready() as u64 + entry.delayed.len() >= most);
-    if is_full { Err(Rejection::QueueFull) } else { Ok(()) }
+    if is_full { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
 }
 
 /// Refuses a payload that is too large for its queue.
@@ -20,7 +20,7 @@ pub(crate) fn check_payload(store: &TaskStore, queue: u32, payload: &[u8]) -> Re
     most.filter(|most| payload.len() as u64 > *most).map_or(Ok(()), |most| Err(Rejection::PayloadTooLarge { most }))
 }
 
-/// Returns why the policy of its queue would refuse a creation now.
+/// Returns why the policy of its queue or the quota of its tenant would refuse a creation now.
 fn queue_refusal(store: &TaskStore, create: &Create<'_>) -> Option<Rejection> {
     if !store.tasks().has_policies() {
         return None;

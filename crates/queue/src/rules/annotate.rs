@@ -38,7 +38,7 @@ pub(crate) fn annotate(store: &mut TaskStore, annotation: &Annotation<'_>) -> Re
         );
         return Ok(());
     }
-    let place = store.ended().redrivable.get(&task.key.0).copied();
+    let place = store.ended().redrivable.get(&task.key.0);
     if place.is_some_and(|place| place.ended_at != ended_at) {
         return Err(Rejection::RecordChanged);
     }
@@ -48,8 +48,7 @@ pub(crate) fn annotate(store: &mut TaskStore, annotation: &Annotation<'_>) -> Re
     let mut view = record::decode(record, task).map_err(|_| Rejection::RecordChanged)?;
     let completed = slice.map(|slice| (slice, COMPLETED));
     let (slice, table) = place.map(|place| (place.slice, place.table)).or(completed).ok_or(Rejection::RecordChanged)?;
-    let queue = store.queue_id(&view.tenant, &view.command).ok_or(Rejection::RecordChanged)?;
     let state = view.state;
-    let noted = store.note_ended(&mut view, RecordPlace { queue, table, slice }, what, state, reason);
+    let noted = store.note_ended(&mut view, RecordPlace { table, slice }, what, state, reason);
     noted.map_err(|_| Rejection::RecordChanged)
 }

@@ -42,6 +42,7 @@ pub(crate) fn create(
         }
         Duplicate::Replace(slot) => {
             check_payload(store, queue, create.payload)?;
+            store.check_growth(slot, create.payload)?;
             store.finish(slot, &Ending::Cancelled { reason: REPLACED }, observer);
         }
     }

@@ -21,16 +21,16 @@ pub(crate) fn delete(
         (Some(_), Some(_)) => return Err(Rejection::NotEnded),
         (None, None) => return Err(Rejection::NotLive),
         (None, Some(ended_at)) => {
-            let place = store.ended().redrivable.get(&task.0).copied().ok_or(Rejection::NotLive)?;
-            if *store.tasks().queue(place.queue).tenant != *tenant {
+            let place = store.ended().redrivable.get(&task.0).cloned().ok_or(Rejection::NotLive)?;
+            if *place.queue.tenant != *tenant {
                 return Err(Rejection::NotLive);
             }
             if place.ended_at != ended_at {
                 return Err(Rejection::RecordChanged);
             }
-            store.forget_ended(task.0, place);
+            store.forget_ended(task.0, &place);
             let from = Some(State::Dead).filter(|_| place.table == DEAD);
-            store.emit_deleted(place.queue, task.0, from);
+            store.emit_deleted(&place.queue, task.0, from);
             store.note_change(task.0);
         }
     }
@@ -47,7 +47,8 @@ fn remove_waiting(store: &mut TaskStore, slot: Slot, observer: &mut impl TaskObs
     let from = Some(store.tasks().get(slot).state());
     observer.before_delete(&store.view(store.tasks().get(slot)), &mut store.context());
     let task = store.remove(slot);
-    store.emit_deleted(task.queue, task.key, from);
+    let queue = store.tasks().queue(task.queue).name.clone();
+    store.emit_deleted(&queue, task.key, from);
     Ok(())
 }
 

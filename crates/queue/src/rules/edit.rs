@@ -25,7 +25,10 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>) -> Result<Outcome, Re
         return Err(Rejection::IsLeased);
     }
     let task = store.tasks().get(slot);
-    edit.payload.map_or(Ok(()), |payload| check_payload(store, task.queue, payload))?;
+    if let Some(payload) = edit.payload {
+        check_payload(store, task.queue, payload)?;
+        store.check_growth(slot, payload)?;
+    }
     let from = task.state();
     let attempts = task.attempts;
     let details = store.change_details(slot);
@@ -75,9 +78,9 @@ pub(crate) fn amend(store: &mut TaskStore, amend: &Amend<'_>) -> Result<Outcome,
     if store.live(amend.tenant, amend.task).is_some() {
         return Err(Rejection::NotEnded);
     }
-    let place = store.ended().redrivable.get(&key).copied().filter(|place| place.table == DEAD);
+    let place = store.ended().redrivable.get(&key).cloned().filter(|place| place.table == DEAD);
     let place = place.ok_or(Rejection::NotLive)?;
-    if *store.tasks().queue(place.queue).tenant != *amend.tenant {
+    if *place.queue.tenant != *amend.tenant {
         return Err(Rejection::NotLive);
     }
     if place.ended_at != amend.ended_at {
@@ -86,8 +89,9 @@ pub(crate) fn amend(store: &mut TaskStore, amend: &Amend<'_>) -> Result<Outcome,
     let mut view = record.map_err(|_| Rejection::RecordChanged)?;
     view.ended_at = Some(store.entry().index);
     view.max_attempts = view.max_attempts.clamp(1, ATTEMPTS_MAX);
-    let Redrivable { queue, table, slice, .. } = place;
-    let noted = store.note_ended(&mut view, RecordPlace { queue, table, slice }, HistoryKind::Edited, State::Dead, "");
+    let queue = store.queue_id(&place.queue.tenant, &place.queue.command).expect("a queue with dead letters exists");
+    let Redrivable { table, slice, .. } = place;
+    let noted = store.note_ended(&mut view, RecordPlace { table, slice }, HistoryKind::Edited, State::Dead, "");
     noted.map_err(|_| Rejection::RecordChanged)?;
     store.outdate_copies(key);
     store.note_change(key);

@@ -30,7 +30,7 @@ pub(crate) fn redrive(
     if store.live(redrive.tenant, redrive.task).is_some() {
         return Err(Rejection::NotEnded);
     }
-    let Some(place) = store.ended().redrivable.get(&key).copied() else {
+    let Some(place) = store.ended().redrivable.get(&key).cloned() else {
         return Err(Rejection::NotLive);
     };
     let record = record::decode(redrive.record, store.id(key)).map_err(|_| Rejection::RecordChanged)?;
@@ -44,7 +44,7 @@ pub(crate) fn redrive(
     }
     let queue = store.open_queue(&record.tenant, &record.command).ok_or(Rejection::TooManyQueues)?;
     check_room(store, queue)?;
-    store.forget_ended(key, place);
+    store.forget_ended(key, &place);
     // The next result has its own artifacts.
     let mut options = TaskMetadata { artifacts: Vec::new(), ..record.options.as_deref().cloned().unwrap_or_default() };
     observer.before_redrive(&record, &mut options);

@@ -37,6 +37,13 @@ impl RecentChanges {
         self.unreported = (self.unreported + 1).min(CHANGES_MAX);
     }
 
+    /// Forgets all changes up to the entry `entry`, so that readers begin anew.
+    pub(crate) fn forget(&mut self, entry: Index) {
+        self.changes.clear();
+        self.unreported = 0;
+        self.complete_after = Some(entry);
+    }
+
     /// Returns the tasks changed since the previous call.
     pub(crate) fn take_unreported(&mut self) -> impl Iterator<Item = u64> {
         let unreported = std::mem::take(&mut self.unreported);

@@ -8,6 +8,7 @@ use base::{Index, LeaseTime, Millis, ScheduleTime};
 
 use crate::format::record::Record;
 use crate::format::tables::{COMPLETED, DEAD};
+use crate::state::queue::QueueName;
 use crate::types::policy::Retention;
 
 /// Ended tasks of one table and one period.
@@ -29,13 +30,14 @@ pub(crate) struct Slice {
 }
 
 /// The location of an ended task that can be redriven.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Redrivable {
     pub(crate) slice: u32,
     pub(crate) table: TableId,
     /// The entry that ended the task or last changed its record.
     pub(crate) ended_at: Index,
-    pub(crate) queue: u32,
+    /// The queue of a failed or cancelled task may have been deleted.
+    pub(crate) queue: Arc<QueueName>,
 }
 
 /// An ended task whose current record is not in the checkpoint yet.
@@ -82,7 +84,6 @@ impl Slice {
 /// The location of an ended task's record.
 #[derive(Clone, Copy)]
 pub(crate) struct RecordPlace {
-    pub(crate) queue: u32,
     pub(crate) table: TableId,
     pub(crate) slice: u32,
 }

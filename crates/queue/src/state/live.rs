@@ -12,6 +12,7 @@ use crate::state::lanes::FullCredits;
 use crate::state::limiter::Openings;
 use crate::state::pause::Pauses;
 use crate::state::queue::{Queue, Supplier, Tenant};
+use crate::state::queue_table::QueueTable;
 use crate::state::slab::Slab;
 use crate::state::task::{Slot, Task};
 use crate::types::task::Payload;
@@ -21,7 +22,7 @@ pub(crate) struct LiveTasks {
     pub(crate) slab: Slab,
     /// Position of the next task that becomes ready.
     pub(crate) next_place: u64,
-    pub(crate) queues: Vec<Queue>,
+    pub(crate) queues: QueueTable,
     pub(crate) tenants: Vec<Tenant>,
     pub(crate) tenant_ids: BTreeMap<Arc<str>, u32>,
     /// The queues and tenants that can serve waiting claims, by wait key.
@@ -34,6 +35,8 @@ pub(crate) struct LiveTasks {
     pub(crate) policies: usize,
     /// The number of tenants with limits.
     pub(crate) limited_tenants: usize,
+    /// The number of quotas: those of tenants, and the default.
+    pub(crate) quotas: usize,
     /// Queues whose tasks more workers find than before. Claims that wait for them are not woken yet.
     pub(crate) opened: Vec<u32>,
     /// The same for tenants that have room again.
@@ -49,7 +52,7 @@ impl LiveTasks {
         LiveTasks {
             slab: Slab::default(),
             next_place,
-            queues: Vec::new(),
+            queues: QueueTable::default(),
             tenants: Vec::new(),
             tenant_ids: BTreeMap::new(),
             suppliers: IdMap::default(),
@@ -59,6 +62,7 @@ impl LiveTasks {
             full_credits: FullCredits::default(),
             policies: 0,
             limited_tenants: 0,
+            quotas: 0,
             opened: Vec::new(),
             opened_tenants: Vec::new(),
             moved: Vec::new(),
@@ -84,8 +88,8 @@ impl LiveTasks {
         self.next_place
     }
 
-    /// Returns all queues, in the order in which they were created. The number of a queue is its index.
-    pub(crate) fn queues(&self) -> &[Queue] {
+    /// Returns all queues.
+    pub(crate) fn queues(&self) -> &QueueTable {
         &self.queues
     }
 
@@ -93,7 +97,7 @@ impl LiveTasks {
         &self.queues[queue as usize]
     }
 
-    /// Returns whether the shard has neither queues nor limits of tenants.
+    /// Returns whether the shard has never had a queue, a limit or a quota.
     pub(crate) fn is_untouched(&self) -> bool {
         self.tenants.is_empty()
     }
@@ -109,9 +113,9 @@ impl LiveTasks {
         due
     }
 
-    /// Returns whether a queue of the shard has a policy of its own.
+    /// Returns whether a queue of the shard has a policy of its own, or a tenant has a quota.
     pub(crate) fn has_policies(&self) -> bool {
-        self.policies > 0
+        self.policies + self.quotas > 0
     }
 
     /// Returns the changes since the last save began.

@@ -18,6 +18,7 @@ pub(crate) mod live;
 pub(crate) mod pause;
 pub(crate) mod payloads;
 pub(crate) mod queue;
+pub(crate) mod queue_table;
 pub(crate) mod saves;
 pub(crate) mod sessions;
 pub(crate) mod slab;

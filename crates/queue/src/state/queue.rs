@@ -14,17 +14,31 @@ use crate::state::limiter::{Access, QueueLimiter, TenantLimiter};
 use crate::state::pause::Pause;
 use crate::state::task::Slot;
 use crate::state::wait_keys::{work_in, work_of};
+use crate::types::queue_policy::{Quota, Usage};
 use crate::types::stats::{Depth, Totals};
 use crate::types::task::PRIORITIES;
 
-/// Maximum number of queues in a shard. A queue exists from its first task on and is never removed. Further queues are
+/// Maximum number of queues in a shard. A queue exists from its first task until it is deleted. Further queues are
 /// refused.
 pub const QUEUES_MAX: usize = 1_000_000;
+
+/// Maximum number of tenants in a shard, which outlive their queues. A limit or a quota adds a tenant only below
+/// [`QUEUES_MAX`] tenants.
+pub(crate) const TENANTS_MAX: usize = 2 * QUEUES_MAX;
+
+/// The tenant and the name of a queue, for records that can outlive it.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct QueueName {
+    pub(crate) tenant: Arc<str>,
+    pub(crate) command: Arc<str>,
+}
 
 /// A queue, identified by tenant and name.
 pub(crate) struct Queue {
     pub(crate) tenant: Arc<str>,
     pub(crate) command: Arc<str>,
+    /// The same names, shared with its ended tasks.
+    pub(crate) name: Arc<QueueName>,
     /// The index in `LiveTasks::tenants`.
     pub(crate) owner: u32,
     pub(crate) lists: [List; PRIORITIES],
@@ -95,6 +109,9 @@ pub(crate) struct Tenant {
     pub(crate) held: BTreeSet<(u64, u32)>,
     /// Its limits, if it has some.
     pub(crate) limiter: Option<Box<TenantLimiter>>,
+    pub(crate) quota: Quota,
+    /// Not saved: it follows from the live tasks.
+    pub(crate) usage: Usage,
 }
 
 /// The source of tasks for claims that wait for a key.
@@ -121,6 +138,7 @@ impl Queue {
     pub(crate) fn new(tenant: Arc<str>, command: Arc<str>, owner: u32) -> Queue {
         let wait_keys = [work_in(&tenant, &command), work_of(&tenant)];
         Queue {
+            name: Arc::new(QueueName { tenant: tenant.clone(), command: command.clone() }),
             tenant,
             command,
             owner,

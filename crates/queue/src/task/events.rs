@@ -5,16 +5,17 @@ use std::ops::Range;
 use base::codec::{Malformed, Write};
 use base::{Incarnation, Millis, ScheduleTime};
 
-use crate::format::events::{PAUSED, POLICY, RESUMED, TASK};
+use crate::format::events::{EventBuffer, PAUSED, POLICY, RESUMED, TASK};
 use crate::format::fields::put_id;
 use crate::format::history::History;
 use crate::state::ended::RecordPlace;
+use crate::state::queue::QueueName;
 use crate::state::task::Slot;
 use crate::task::store::TaskStore;
 use crate::types::bulk::operation_text;
 use crate::types::events::{EntryEvents, Queue};
 use crate::types::history::{Actor, Entry, HistoryKind, REASON_BYTES_MAX};
-use crate::types::id::TaskKey;
+use crate::types::id::{TaskId, TaskKey};
 use crate::types::signal::Signal;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
@@ -57,7 +58,8 @@ impl TaskStore {
         let queue = task.queue;
         let key = task.key;
         let created_at = task.created_at;
-        let encoded = self.emit_task_event(queue, key, created_at, &entry);
+        let (id, queue) = (self.id(key), self.tasks.queue(queue));
+        let encoded = put_task_event(&mut self.events, (&queue.tenant, &queue.command), id, created_at, &entry);
         let entries_max = self.policy.history_entries_max;
         let task = self.tasks.slab.get_mut(slot);
         // The task itself contains the data of its creation.
@@ -82,7 +84,8 @@ impl TaskStore {
         let mut history = History::read(&task.history, since)?;
         let entry = Entry::new(what, self.entry.index, self.clocks.schedule, self.originator.actor);
         let entry = Entry { from: Some(state), to: Some(state), attempt: task.attempts, reason, ..entry };
-        let encoded = self.emit_task_event(place.queue, task.id.key.0, task.created_at, &entry);
+        let id = self.id(task.id.key.0);
+        let encoded = put_task_event(&mut self.events, (&task.tenant, &task.command), id, task.created_at, &entry);
         history.push(entry, &self.events.bytes[encoded], since, self.policy.history_entries_max);
         task.history = history.into_bytes();
         self.replace_record(task, place.slice, place.table);
@@ -115,34 +118,15 @@ impl TaskStore {
         }
     }
 
-    /// Adds an event for a task of this queue. Returns the position of the encoded history entry.
-    pub(crate) fn emit_task_event(
-        &mut self,
-        queue: u32,
-        key: u64,
-        created_at: ScheduleTime,
-        entry: &Entry<'_>,
-    ) -> Range<usize> {
-        let id = self.id(key);
-        let queue = self.tasks.queue(queue);
-        let mut begin = 0;
-        self.events.put(TASK, &queue.tenant, &queue.command, |bytes| {
-            put_id(&id, bytes);
-            bytes.put_varint(created_at.0);
-            begin = bytes.len();
-            entry.put((id.key.index(), created_at), bytes);
-        });
-        begin..self.events.bytes.len()
-    }
-
     /// Adds an event for a deleted task.
-    pub(crate) fn emit_deleted(&mut self, queue: u32, key: u64, from: Option<State>) {
+    pub(crate) fn emit_deleted(&mut self, queue: &QueueName, key: u64, from: Option<State>) {
         let reason = self.originator.operation.map(|id| operation_text(&id)).unwrap_or_default();
         let index = self.entry.index;
         let at = self.clocks.schedule;
         let entry =
             Entry { from, reason: &reason, ..Entry::new(HistoryKind::Deleted, index, at, self.originator.actor) };
-        self.emit_task_event(queue, key, ScheduleTime(0), &entry);
+        let id = self.id(key);
+        put_task_event(&mut self.events, (&queue.tenant, &queue.command), id, ScheduleTime(0), &entry);
     }
 
     pub(crate) fn emit_paused(&mut self, queue: u32, by: &str, reason: &str, until: Option<ScheduleTime>) {
@@ -166,4 +150,22 @@ impl TaskStore {
         let queue = self.tasks.queue(queue);
         self.events.put(RESUMED, &queue.tenant, &queue.command, |bytes| event.put(bytes));
     }
+}
+
+/// Adds an event for a task of this queue. Returns the position of the encoded history entry.
+fn put_task_event(
+    events: &mut EventBuffer,
+    (tenant, command): (&str, &str),
+    id: TaskId,
+    created_at: ScheduleTime,
+    entry: &Entry<'_>,
+) -> Range<usize> {
+    let mut begin = 0;
+    events.put(TASK, tenant, command, |bytes| {
+        put_id(&id, bytes);
+        bytes.put_varint(created_at.0);
+        begin = bytes.len();
+        entry.put((id.key.index(), created_at), bytes);
+    });
+    begin..events.bytes.len()
 }

@@ -56,6 +56,7 @@ impl TaskStore {
     pub(crate) fn enter(&mut self, task: Task, due: Option<Due>) -> Slot {
         self.cache.enter(&task.payload);
         let slot = self.tasks.slab.insert(task);
+        self.add_usage(slot);
         self.wait(slot, due);
         slot
     }
@@ -320,6 +321,7 @@ impl TaskStore {
 
     /// Removes a task that is in no index from memory, and its rows from the next checkpoint.
     fn leave_memory(&mut self, slot: Slot) -> Task {
+        self.remove_usage(slot);
         let task = self.tasks.slab.remove(slot);
         self.release_key(&task);
         if let Some(name) = task.ordering_key() {

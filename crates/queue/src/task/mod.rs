@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `store`, `entry`, `context` | the state, the course of an entry, and what the layers above receive |
 //! | `lifecycle`, `due`, `events` | the transitions of a task, those at a due time, and their history |
+//! | `queues`, `quotas` | the creation and deletion of queues, and the room of each tenant |
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
 //! | `idempotency`, `sessions`, `retention` | what outlives a task |
@@ -23,6 +24,8 @@ pub(crate) mod lifecycle;
 pub(crate) mod limits;
 pub(crate) mod paces;
 pub(crate) mod pause;
+pub(crate) mod queues;
+pub(crate) mod quotas;
 pub(crate) mod ready;
 pub(crate) mod restore;
 pub(crate) mod retention;

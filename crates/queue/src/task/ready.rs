@@ -2,10 +2,7 @@
 //! links, so adding and removing a task takes the same time for any backlog. The queues of a tenant that have ready
 //! tasks take turns.
 
-use std::sync::Arc;
-
 use crate::state::limiter::Access;
-use crate::state::queue::{QUEUES_MAX, Queue, Supplier, Tenant};
 use crate::state::task::{Slot, Stage};
 use crate::task::store::TaskStore;
 
@@ -112,45 +109,5 @@ impl TaskStore {
             Stage::Ready { place, .. } => place,
             _ => panic!("the head of a ready list is ready"),
         }
-    }
-
-    /// Returns the queue, if it exists.
-    pub(crate) fn queue_id(&self, tenant: &str, command: &str) -> Option<u32> {
-        let owner = self.tasks.tenant_ids.get(tenant)?;
-        self.tasks.tenants[*owner as usize].queues.get(command).copied()
-    }
-
-    /// Returns the queue and creates it if necessary. Returns `None` if the limit of queues is reached.
-    pub(crate) fn open_queue(&mut self, tenant: &str, command: &str) -> Option<u32> {
-        if let Some(queue) = self.queue_id(tenant, command) {
-            return Some(queue);
-        }
-        if self.tasks.queues.len() >= QUEUES_MAX {
-            return None;
-        }
-        let owner = self.open_tenant(tenant);
-        let tenant = self.tasks.tenants[owner as usize].name.clone();
-        let queue = self.tasks.queues.len() as u32;
-        let command: Arc<str> = command.into();
-        self.tasks.tenants[owner as usize].queues.insert(command.clone(), queue);
-        let entry = Queue::new(tenant, command, owner);
-        self.tasks.suppliers.insert(entry.wait_keys[0].0, Supplier::Queue(queue));
-        self.tasks.suppliers.insert(entry.wait_keys[1].0, Supplier::Tenant(owner));
-        self.tasks.queues.push(entry);
-        self.change_queue(queue);
-        self.change_tenant(owner);
-        Some(queue)
-    }
-
-    /// Returns the tenant and creates it if necessary.
-    pub(super) fn open_tenant(&mut self, tenant: &str) -> u32 {
-        if let Some(owner) = self.tasks.tenant_ids.get(tenant) {
-            return *owner;
-        }
-        let name: Arc<str> = tenant.into();
-        let owner = self.tasks.tenants.len() as u32;
-        self.tasks.tenant_ids.insert(name.clone(), owner);
-        self.tasks.tenants.push(Tenant { name, ..Tenant::default() });
-        owner
     }
 }

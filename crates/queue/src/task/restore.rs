@@ -1,10 +1,11 @@
 //! Restores the tasks of a shard from a checkpoint, and prepares a checkpoint for a new incarnation.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::codec::{Malformed, Reader};
 use base::machine::ShardInfo;
-use base::rows::{Changes, RowReader, RowSource, TableId, Unreadable, Value};
+use base::rows::{Changes, RowReader, RowSource, Unreadable, Value};
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime};
 
 use crate::format::history::History;
@@ -17,10 +18,12 @@ use crate::state::ended::{Redrivable, Slice};
 use crate::state::limiter::{QueueLimiter, TenantLimiter};
 use crate::state::live::LiveTasks;
 use crate::state::pause::Pause;
+use crate::state::queue::{QUEUES_MAX, QueueName};
 use crate::state::task::{Due, Extras, Lease, LeaseDetails, RareFields, Slot, Stage, Task};
 use crate::task::rows::HELD;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskKey;
+use crate::types::queue_policy::Quota;
 use crate::types::stats::Totals;
 use crate::types::task::{PRIORITIES, Payload};
 use crate::types::task_state::State;
@@ -76,9 +79,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         });
         Ok(())
     })?;
-    for table in [FAILED, DEAD] {
-        rows.for_each(table, &mut |slice, key, row| restore_redrivable(&mut store, table, slice, key as u64, row.0))?;
-    }
+    restore_redrivable(&mut store, rows)?;
     Ok(store)
 }
 
@@ -120,21 +121,29 @@ pub(crate) fn renew(
     })
 }
 
-fn restore_redrivable(
-    store: &mut TaskStore,
-    table: TableId,
-    slice: u32,
-    key: u64,
-    row: &[u8],
-) -> Result<(), Malformed> {
-    let view = record::decode(row, store.id(key))?;
-    let queue = store.queue_id(&view.tenant, &view.command).ok_or(Malformed)?;
-    let home = store.ended.slices.iter_mut().find(|known| known.number == slice && known.table == table);
-    home.ok_or(Malformed)?.redrivable.push(key);
-    let ended_at = view.ended_at.ok_or(Malformed)?;
-    store.ended.redrivable.insert(key, Redrivable { slice, table, ended_at, queue });
-    if table == DEAD {
-        store.tasks.restore_dead(queue);
+/// Restores the locations of the ended tasks that can be redriven.
+fn restore_redrivable(store: &mut TaskStore, rows: &mut dyn RowSource) -> Result<(), Unreadable> {
+    // The tasks of a deleted queue share its name too.
+    let mut deleted: BTreeSet<Arc<QueueName>> = BTreeSet::new();
+    for table in [FAILED, DEAD] {
+        rows.for_each(table, &mut |slice, key, row| {
+            let key = key as u64;
+            let view = record::decode(row.0, store.id(key))?;
+            let number = store.queue_id(&view.tenant, &view.command);
+            let queue = number.map(|number| store.tasks.queue(number).name.clone()).unwrap_or_else(|| {
+                let name = Arc::new(QueueName { tenant: view.tenant, command: view.command });
+                deleted.insert(name.clone());
+                deleted.get(&name).cloned().unwrap_or(name)
+            });
+            let home = store.ended.slices.iter_mut().find(|known| known.number == slice && known.table == table);
+            home.ok_or(Malformed)?.redrivable.push(key);
+            let ended_at = view.ended_at.ok_or(Malformed)?;
+            store.ended.redrivable.insert(key, Redrivable { slice, table, ended_at, queue });
+            if table == DEAD {
+                store.tasks.restore_dead(number.ok_or(Malformed)?);
+            }
+            Ok(())
+        })?;
     }
     Ok(())
 }
@@ -160,9 +169,10 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
             turns.round = round;
         }
         tenant.limiter = TenantLimiter::read(&mut row)?;
+        store.keep_quota(owner, Quota { tasks: row.added_number()?, bytes: row.added_number()? });
         Ok(())
     })?;
-    rows.for_each(QUEUES, &mut |_, _, row| restore_queue(store, &mut row.reader()))?;
+    rows.for_each(QUEUES, &mut |_, key, row| restore_queue(store, key, &mut row.reader()))?;
     let mut ready: Vec<(u64, Slot)> = Vec::new();
     rows.for_each(LIVE, &mut |slice, key, row| {
         // Without slices, the row keys of tasks are unique.
@@ -190,6 +200,7 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
                 store.tasks.slab.insert(task)
             }
         };
+        store.add_usage(slot);
         if store.tasks.get(slot).lease().is_none() {
             store.watch_expiry(slot);
         }
@@ -202,8 +213,9 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
         let found = store.tasks.len();
         return Err(Unreadable(format!("table live holds {found} tasks and should hold {live_tasks}")));
     }
+    let queues: Vec<u32> = store.tasks.queues.numbered_from(0).map(|(number, _)| number).collect();
     // Who finds the tasks of a queue depends on its leases.
-    for queue in 0..store.tasks.queues.len() as u32 {
+    for &queue in &queues {
         if store.tasks.queue(queue).limiter.is_some() {
             store.enter_gate(queue);
         }
@@ -215,7 +227,7 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
         store.push_ready(slot, place);
     }
     // The lists have the right tasks already. This counts what claims can take after them.
-    for queue in 0..store.tasks.queues.len() as u32 {
+    for &queue in &queues {
         store.restore_lanes(queue);
     }
     store.tasks.opened.clear();
@@ -223,9 +235,13 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
     Ok(())
 }
 
-fn restore_queue(store: &mut TaskStore, row: &mut RowReader<'_>) -> Result<(), Malformed> {
+fn restore_queue(store: &mut TaskStore, key: i64, row: &mut RowReader<'_>) -> Result<(), Malformed> {
     let (tenant, command) = (row.text()?, row.text()?);
-    let queue = store.open_queue(tenant, command).ok_or(Malformed)?;
+    let queue = u32::try_from(key).ok().filter(|queue| (*queue as usize) < QUEUES_MAX).ok_or(Malformed)?;
+    if store.tasks.queues.get(queue).is_some() || store.queue_id(tenant, command).is_some() {
+        return Err(Malformed);
+    }
+    store.add_queue(queue, tenant, command);
     let entry = &mut store.tasks.queues[queue as usize];
     entry.counters.totals = Totals {
         created: row.number()?,

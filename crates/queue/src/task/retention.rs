@@ -60,7 +60,8 @@ impl TaskStore {
         }
         if table != COMPLETED {
             slice.redrivable.push(task.key);
-            let place = Redrivable { slice: slice.number, table, ended_at: self.entry.index, queue: task.queue };
+            let queue = self.tasks.queue(task.queue).name.clone();
+            let place = Redrivable { slice: slice.number, table, ended_at: self.entry.index, queue };
             self.ended.redrivable.insert(task.key, place);
         }
         self.saves.ended.push(task.key);
@@ -132,12 +133,17 @@ impl TaskStore {
     }
 
     /// Removes an ended task that was redriven.
-    pub(crate) fn forget_ended(&mut self, key: u64, place: Redrivable) {
-        self.ended.redrivable.remove(&key);
-        if place.table == DEAD {
-            self.change_queue(place.queue).dead -= 1;
-        }
+    pub(crate) fn forget_ended(&mut self, key: u64, place: &Redrivable) {
+        self.forget_place(key);
         self.remove_record(key, place.table, &[place.slice]);
+    }
+
+    /// Removes an ended task from those that can be redriven, and from the count of dead letters.
+    fn forget_place(&mut self, key: u64) {
+        if let Some(place) = self.ended.redrivable.remove(&key).filter(|place| place.table == DEAD) {
+            let queue = self.queue_id(&place.queue.tenant, &place.queue.command);
+            self.change_queue(queue.expect("a queue with dead letters exists")).dead -= 1;
+        }
     }
 
     /// Removes the record of an ended task from memory and from the checkpoint, where it is in one of these slices.
@@ -183,15 +189,9 @@ impl TaskStore {
         for slice in dropped {
             for key in slice.redrivable {
                 // A task that was redriven and ended again is in another slice.
-                let Some(place) = self.ended.redrivable.get(&key).filter(|place| place.slice == slice.number) else {
-                    continue;
-                };
-                let table = place.table;
-                let queue = place.queue;
-                if table == DEAD {
-                    self.change_queue(queue).dead -= 1;
+                if self.ended.redrivable.get(&key).is_some_and(|place| place.slice == slice.number) {
+                    self.forget_place(key);
                 }
-                self.ended.redrivable.remove(&key);
             }
             observer.on_slice_dropped(slice.number);
             self.ended.recent.retain(|_, recent| recent.slice != slice.number);

@@ -91,11 +91,13 @@ impl TaskStore {
         self.save(slot);
         let payload = Payload::Resident(payload.into());
         self.cache.enter(&payload);
+        self.remove_usage(slot);
         let task = self.tasks.slab.get_mut(slot);
         let old = std::mem::replace(&mut task.payload, payload);
         let key = task.key;
         let had_row = std::mem::take(&mut task.saving.payload);
         self.cache.leave(&old);
+        self.add_usage(slot);
         if had_row {
             self.tasks.changed.removed.push((key, SaveState { payload: true, ..SaveState::default() }));
         }
@@ -110,9 +112,17 @@ impl TaskStore {
         }
     }
 
+    /// Deletes the rows of those of the changed queues that no longer exist. Called at the freeze, because a new queue
+    /// can take one of the numbers during the save.
+    pub(super) fn delete_queue_rows(&self, changed: &[u32], changes: &mut Changes) {
+        for queue in changed.iter().filter(|queue| self.tasks.queues.get(**queue).is_none()) {
+            changes.delete(QUEUES, 0, i64::from(*queue));
+        }
+    }
+
     /// Like [`Self::collect_task`], for a queue.
     pub(crate) fn collect_queue(&mut self, queue: u32, changes: &mut Changes) {
-        if self.tasks.is_frozen(self.tasks.queues[queue as usize].mark) {
+        if self.tasks.queues.get(queue).is_some_and(|entry| self.tasks.is_frozen(entry.mark)) {
             self.put_queue(queue, changes);
             self.tasks.queues[queue as usize].mark = DirtyMark::Clean;
         }
@@ -222,6 +232,8 @@ impl TaskStore {
             row.text(&tenant.name);
             put_rounds(row, tenant.turns.iter().map(|turns| turns.round));
             TenantLimiter::put(tenant.limiter.as_deref(), row);
+            row.added_number(tenant.quota.tasks);
+            row.added_number(tenant.quota.bytes);
         });
     }
 }

@@ -7,7 +7,7 @@ use base::LeaseTime;
 use base::machine::WaitKey;
 
 use crate::state::limiter::{Gate, Opening, TenantLimiter, of_gate};
-use crate::state::queue::{QUEUES_MAX, Supplier};
+use crate::state::queue::Supplier;
 use crate::state::wait_keys::room_of;
 use crate::task::store::TaskStore;
 use crate::types::outcome::Outcome;
@@ -26,12 +26,8 @@ impl TaskStore {
         if self.tenant_limits(tenant) == limits {
             return Ok(Outcome::Done);
         }
-        if self.tasks.tenant(tenant).is_none() && self.tasks.tenants.len() >= QUEUES_MAX {
-            return Err(Rejection::TooManyQueues);
-        }
-        let owner = self.open_tenant(tenant);
+        let owner = self.open_limited_tenant(tenant)?;
         let now = self.clocks.lease;
-        self.change_tenant(owner);
         let before = self.tasks.tenants[owner as usize].limiter.take();
         self.tasks.limited_tenants -= usize::from(before.is_some());
         let opening = before.as_ref().and_then(|limiter| limiter.gate.opens);

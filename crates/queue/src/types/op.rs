@@ -13,7 +13,7 @@ use crate::types::history::Actor;
 use crate::types::id::{LeaseToken, TaskKey};
 use crate::types::outbox::OutboxOp;
 use crate::types::policy::Policy;
-use crate::types::queue_policy::{QueuePolicy, TenantLimits};
+use crate::types::queue_policy::{QueuePolicy, Quota, TenantLimits};
 use crate::types::schedules::ScheduleOp;
 use crate::types::subscriptions::SubscriptionOp;
 
@@ -154,6 +154,22 @@ pub enum Op<'a> {
         tenant: &'a str,
         /// The new limits.
         limits: TenantLimits,
+    },
+    /// Replaces the quota of a tenant.
+    SetQuota {
+        /// The tenant, or [`Quota::DEFAULT_TENANT`].
+        tenant: &'a str,
+        /// The new quota.
+        quota: Quota,
+    },
+    /// Deletes a queue that has no live tasks, dead letters or schedules, with its policy, pause and counters.
+    DeleteQueue {
+        /// The tenant of the queue.
+        tenant: &'a str,
+        /// The name of the queue.
+        command: &'a str,
+        /// The name of the client that requested it, for people.
+        by: &'a str,
     },
     /// Completes or fails a task with artifacts.
     ReportWithArtifacts(ReportWithArtifacts<'a>),
@@ -358,6 +374,8 @@ impl Originator {
             | Op::Pause { .. }
             | Op::Resume { .. }
             | Op::SetPolicy(_)
+            | Op::SetQuota { .. }
+            | Op::DeleteQueue { .. }
             | Op::LimitTenant { .. } => Actor::Admin,
             Op::Schedule(op) => op.actor(),
             Op::Batch(op) => op.actor(),

@@ -12,7 +12,7 @@ use crate::types::history::Terms;
 use crate::types::id::{LeaseToken, TaskId};
 use crate::types::outbox::{Dispatch, Mark};
 use crate::types::policy::Policy;
-use crate::types::queue_policy::TenantLimits;
+use crate::types::queue_policy::{QuotaView, TenantLimits};
 use crate::types::rejection::Rejection;
 use crate::types::schedules::{DuePlace, SchedulePage, SchedulesOf};
 use crate::types::stats::{Holding, QueueStats};
@@ -110,6 +110,8 @@ pub enum Query {
     },
     /// Returns the limits of all queues of a tenant together.
     Limits(Arc<str>),
+    /// Returns the quota of a tenant with its usage.
+    Quota(Arc<str>),
     /// Returns the statistics of all queues.
     Queues,
     /// Returns the statistics of selected queues.
@@ -214,6 +216,8 @@ pub enum Answer {
     Queue(Box<QueueStats>),
     /// The limits of a tenant.
     Limits(TenantLimits),
+    /// The quota of a tenant with its usage.
+    Quota(QuotaView),
     /// The statistics of all queues.
     Queues(Vec<QueueStats>),
     /// The statistics of selected queues, ordered by name.
@@ -227,7 +231,8 @@ pub enum Answer {
     Changes {
         /// The queues, each at most once.
         queues: Vec<QueueStats>,
-        /// The place for the next query. [`Since::BEGINNING`]: the changes after the given place are no longer known.
+        /// The place for the next query. [`Since::BEGINNING`]: the changes after the given place are no longer known,
+        /// or a queue was deleted since.
         next: Since,
         /// Whether more queues have changed already.
         has_more: bool,

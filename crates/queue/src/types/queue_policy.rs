@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::backoff::{Backoff, BackoffPolicy};
 use crate::types::policy::{ATTEMPTS_MAX, LeaseBounds, Policy};
+use crate::types::rejection::Rejection;
 use crate::types::task_state::State;
 
 /// The policy of a queue. The API has checked its values.
@@ -132,6 +133,62 @@ pub struct TenantLimits {
     pub in_flight: Option<u64>,
     /// How fast tasks may start.
     pub rate: Option<Rate>,
+}
+
+/// How much the live tasks of a tenant may occupy in a shard. `None` means the default for all tenants, or no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Quota {
+    /// Delayed, ready and leased tasks.
+    pub tasks: Option<u64>,
+    /// The payloads of these tasks together, in bytes.
+    pub bytes: Option<u64>,
+}
+
+/// How much the live tasks of a tenant occupy in a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Delayed, ready and leased tasks.
+    pub tasks: u64,
+    /// The payloads of these tasks together, in bytes, whether they are in memory or only in the checkpoint.
+    pub bytes: u64,
+}
+
+/// The quota of a tenant in a shard, with its usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QuotaView {
+    /// The quota that was set for the tenant.
+    pub own: Quota,
+    /// The quota in force: `own`, completed with the default for all tenants.
+    pub effective: Quota,
+    /// The usage.
+    pub usage: Usage,
+}
+
+impl Quota {
+    /// The name of the tenant whose quota is the default for all tenants. No client can have it.
+    pub const DEFAULT_TENANT: &'static str = "*";
+}
+
+impl QuotaView {
+    /// Checks whether the tenant may have a further task.
+    ///
+    /// # Errors
+    /// The tenant has reached its quota of tasks or of bytes.
+    pub fn check_task(&self) -> Result<(), Rejection> {
+        match self.effective.tasks {
+            Some(most) if self.usage.tasks >= most => Err(Rejection::TaskQuota { most }),
+            _ => self.check_bytes(),
+        }
+    }
+
+    /// Checks whether the payloads of the tenant may grow. The size of the growth does not matter, so that a large
+    /// payload is not refused forever while small ones pass.
+    pub(crate) fn check_bytes(&self) -> Result<(), Rejection> {
+        match self.effective.bytes {
+            Some(most) if self.usage.bytes >= most => Err(Rejection::ByteQuota { most }),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// How fast tasks may start: in any period, at most `burst`, plus `per_minute` for each minute.

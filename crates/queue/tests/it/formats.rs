@@ -23,7 +23,7 @@ use queue::options::{
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Created, Grant};
 use queue::queue_policy::{
-    OwnBackoff, OwnLease, OwnRetention, PolicyView, QueueLimits, QueuePolicy, Rate, TenantLimits,
+    OwnBackoff, OwnLease, OwnRetention, PolicyView, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits,
 };
 use queue::schedules::{Missed, ScheduleName, ScheduleOp, ScheduleStep, SetSchedule};
 use queue::subscriptions::{Mode, Subscribe, SubscriptionOp};
@@ -305,6 +305,8 @@ fn operations() {
             limits: TenantLimits { in_flight: Some(300), rate: Some(Rate { per_minute: 600, burst: 20 }) },
         },
         Op::LimitTenant { tenant: "acme", limits: TenantLimits::default() },
+        Op::SetQuota { tenant: "acme", quota: Quota { tasks: Some(300), bytes: Some(1 << 30) } },
+        Op::DeleteQueue { tenant: "acme", command: "mail", by: "ada" },
         Op::ReportWithArtifacts(ReportWithArtifacts {
             artifacts: vec![(artifact(), Some(b"abc")), (artifact(), None)],
             result: b"result",
@@ -474,6 +476,10 @@ fn outcomes() -> Vec<Outcome> {
         Rejection::BatchConflict,
         Rejection::UnknownDependency { place: 300 },
         Rejection::DuplicateName { place: 3 },
+        Rejection::QueueHasTasks,
+        Rejection::QueueHasSchedules,
+        Rejection::TaskQuota { most: 300 },
+        Rejection::ByteQuota { most: 1 << 30 },
     ];
     let policy = PolicyView { policy: Arc::new(queue_policy()), version: 300, created_at: at(0), updated_at: at(1) };
     let later = [

@@ -1,9 +1,11 @@
 //! The tests of the state machine. They are one program, which is built and run faster than several.
 
 mod batches;
+mod deletion;
 mod figures;
 mod formats;
 mod listing;
+mod quotas;
 mod saves;
 mod scripts;
 mod sessions;

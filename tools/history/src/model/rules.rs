@@ -98,19 +98,19 @@ impl Model {
         limiter.is_closed(leased.count() as u64)
     }
 
-    /// Refuses a new task in a full queue.
+    /// Refuses a new task in a full queue, or of a tenant that has reached its quota.
     pub(super) fn check_room(&self, queue: Queue) -> Result<(), Rejection> {
         let waiting = self.stats(queue.0, queue.1);
         let waiting = waiting.delayed + waiting.ready.iter().sum::<u64>();
         let most = self.rules(queue).and_then(|rules| rules.pending);
-        if most.is_some_and(|most| waiting >= most) { Err(Rejection::QueueFull) } else { Ok(()) }
+        if most.is_some_and(|most| waiting >= most) { Err(Rejection::QueueFull) } else { self.check_quota(queue.0) }
     }
 
     /// Whether a creation would be refused because its queue is full.
     pub fn is_full(&self, create: &Create) -> bool {
         let queue = (create.tenant, create.command);
         let is_repeat = create.key.is_some_and(|key| self.bound.contains_key(&(queue, key)));
-        !is_repeat && self.check_room(queue).is_err()
+        !is_repeat && self.check_room(queue) == Err(Rejection::QueueFull)
     }
 
     /// Returns the number of leases of a queue, and their holders: workers with their instances.

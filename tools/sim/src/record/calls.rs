@@ -3,6 +3,7 @@
 use base::ShardId;
 use history::record::{self as judged, Call, Digest};
 use queue::outbox::OutboxOp;
+use queue::queue_policy::Quota;
 use queue::{Op, TaskId, TaskKey, TaskView, codec};
 use replica::Freshness;
 
@@ -105,6 +106,14 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
                 ..judged::QueuePolicy::default()
             };
             Call::LimitTenant { tenant: tenant.translate(names), rules: rules.into() }
+        }
+        Op::SetQuota { tenant, quota } => Call::SetQuota {
+            tenant: (*tenant != Quota::DEFAULT_TENANT).then(|| tenant.translate(names)),
+            tasks: quota.tasks,
+            bytes: quota.bytes,
+        },
+        Op::DeleteQueue { tenant, command, .. } => {
+            Call::DeleteQueue { tenant: tenant.translate(names), command: command.translate(names) }
         }
         Op::Amend(amend) => {
             let view = recorded(amend.task, amend.record);

@@ -47,6 +47,10 @@ pub struct Model {
     pub(crate) bindings: VecDeque<(u64, Queue, Name)>,
     pub(crate) queues: BTreeMap<Queue, QueueState>,
     pub(crate) tenants: BTreeMap<Name, Tenant>,
+    /// The quotas in tasks and in bytes, by tenant. `None` has the default.
+    pub(crate) quotas: BTreeMap<Option<Name>, [Option<u64>; 2]>,
+    /// The lengths of payloads, for quotas in bytes.
+    pub(crate) payload_bytes: BTreeMap<Digest, u64>,
     /// Pauses with an end time: the time, and the rank of the queue.
     pub(crate) pauses: BTreeSet<(u64, usize, Queue)>,
     pub(crate) ended_pauses: u32,
@@ -136,7 +140,7 @@ pub(crate) struct Binding {
 
 #[derive(Clone, Default)]
 pub(crate) struct QueueState {
-    /// The number of queues that were known before this one.
+    /// The lowest number that no other queue had when this one was created.
     pub(crate) rank: usize,
     /// The end time of the pause, if it has one, and its reason.
     pub(crate) pause: Option<(Option<u64>, Digest)>,
@@ -199,6 +203,8 @@ impl Model {
             bindings: VecDeque::new(),
             queues: BTreeMap::new(),
             tenants: BTreeMap::new(),
+            quotas: BTreeMap::new(),
+            payload_bytes: BTreeMap::new(),
             pauses: BTreeSet::new(),
             ended_pauses: 0,
             rounds: BTreeMap::new(),
