@@ -19,8 +19,8 @@ use crate::docker::{Engine, docker, ended, logs, printed};
 use crate::programs::Program;
 use crate::repository::root;
 
-/// Tags of the image.
-pub(crate) const TAGS: [&str; 2] = ["codeq:latest", "codeq:dev"];
+/// Tags of the image. The compose files use the first, and the Helm chart the second.
+pub(crate) const TAGS: [&str; 3] = ["codeq:latest", concat!("codeq:", env!("CARGO_PKG_VERSION")), "codeq:dev"];
 
 /// Maximum size of the image, in bytes.
 pub(crate) const IMAGE_BYTES_MAX: u64 = 60 << 20;
@@ -65,12 +65,21 @@ pub(crate) fn run(program: &Program) -> Result<()> {
 /// # Errors
 /// Fails if a required file is missing or the build fails.
 pub(crate) fn build(program: &Path) -> Result<()> {
+    build_with(program, |_| Ok(()))
+}
+
+/// Builds the image with the further files that `add` writes below its root folder.
+///
+/// # Errors
+/// Fails if a required file is missing or the build fails.
+pub(crate) fn build_with(program: &Path, add: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let dist = root().join("dist");
     if dist.exists() {
         fs::remove_dir_all(&dist).with_context(|| format!("cannot remove {}", dist.display()))?;
     }
     let rootfs = Rootfs(dist.join("rootfs"));
     rootfs.fill(program)?;
+    add(&rootfs.0)?;
     for folder in ["pebble", "artifacts"] {
         fs::create_dir_all(dist.join("home").join(folder))?;
     }
@@ -84,7 +93,7 @@ pub(crate) fn build(program: &Path) -> Result<()> {
 /// # Errors
 /// Fails if the image was not built.
 pub(crate) fn save(to: &Path) -> Result<()> {
-    docker(&["save", "--output", &to.display().to_string(), TAGS[0]]).map(|_| ())
+    docker(&["save", "--output", &to.display().to_string(), TAGS[0], TAGS[1]]).map(|_| ())
 }
 
 /// The root folder of the image.

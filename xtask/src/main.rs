@@ -65,7 +65,7 @@ enum Command {
     /// Test a running server against its OpenAPI description.
     Openapi(openapi::OpenApiArgs),
     /// Render the Helm chart and run its pods as containers.
-    Chart(programs::Program),
+    Chart(chart::ChartArgs),
     /// Install and test the systemd unit on three containers that run Debian's systemd.
     Systemd(programs::Program),
     /// Run the commands in the documentation, in an isolated network.

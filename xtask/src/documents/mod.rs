@@ -92,6 +92,8 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/use/recipes.md",
     "docs/use/command-line.md",
     "docs/operate/install.md",
+    "docs/operate/kubernetes.md",
+    "docs/operate/autoscaling.md",
     "docs/operate/cluster.md",
     "docs/operate/security.md",
     "docs/operate/backups.md",

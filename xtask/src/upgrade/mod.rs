@@ -27,7 +27,8 @@ use crate::programs::Program;
 use crate::upgrade::batches::{Plan, StartedBatch};
 use crate::upgrade::features::Clients;
 use crate::upgrade::nodes::{Nodes, Programs, Version};
-use crate::upgrade::releases::{RELEASES, Release};
+pub(crate) use crate::upgrade::releases::RELEASES;
+use crate::upgrade::releases::Release;
 
 #[derive(Args)]
 pub(crate) struct UpgradeArgs {

@@ -10,15 +10,15 @@ use crate::repository::{cargo, output};
 
 /// A released version.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Release {
-    pub(super) version: &'static str,
-    pub(super) commit: &'static str,
+pub(crate) struct Release {
+    pub(crate) version: &'static str,
+    pub(crate) commit: &'static str,
     /// Whether it has task options, policies, schedules, webhooks, artifacts and batches.
     pub(super) has_task_features: bool,
 }
 
 /// All releases, oldest first.
-pub(super) const RELEASES: [Release; 2] = [
+pub(crate) const RELEASES: [Release; 2] = [
     Release { version: "0.1.0", commit: "23faf58", has_task_features: false },
     Release { version: "0.3.0", commit: "9a88e11", has_task_features: true },
 ];

@@ -1,14 +1,22 @@
+{{- $scheme := include "codeq.scheme" . -}}
 # For clients. Every ready node accepts every request.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-codeq
+  name: {{ include "codeq.name" . }}
   labels: {{- include "codeq.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   type: {{ .Values.service.type }}
   selector: {{- include "codeq.labels" . | nindent 4 }}
   ports:
-    - { name: http, port: {{ .Values.service.port }}, targetPort: http }
+    - { name: http, port: {{ .Values.service.port }}, targetPort: http, appProtocol: {{ $scheme }} }
+    {{- $grpcPort := int .Values.service.grpcPort }}
+    {{- if and $grpcPort (ne $grpcPort (int .Values.service.port)) }}
+    - { name: grpc, port: {{ $grpcPort }}, targetPort: http, appProtocol: {{ eq $scheme "https" | ternary "https" "kubernetes.io/h2c" }} }
+    {{- end }}
 ---
 # For connections between nodes, which must find each other before they are ready.
 apiVersion: v1
@@ -22,5 +30,5 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "codeq.labels" . | nindent 4 }}
   ports:
-    - { name: peers, port: 7000, targetPort: peers }
-    - { name: http, port: 8080, targetPort: http }
+    - { name: peers, port: 7000, targetPort: peers, appProtocol: tcp }
+    - { name: http, port: 8080, targetPort: http, appProtocol: {{ $scheme }} }

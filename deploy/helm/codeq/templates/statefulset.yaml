@@ -1,7 +1,8 @@
+{{- $secrets := include "codeq.mountedSecrets" . | fromYaml -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}-codeq
+  name: {{ include "codeq.name" . }}
   labels: {{- include "codeq.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "codeq.peers" . }}
@@ -12,89 +13,118 @@ spec:
     matchLabels: {{- include "codeq.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "codeq.labels" . | nindent 8 }}
+      labels: {{- merge (include "codeq.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 30 }}
       automountServiceAccountToken: false
+      # The variables of a service whose name begins with codeq would look like settings.
+      enableServiceLinks: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets: {{- toYaml . | nindent 8 }}
+      {{- end }}
       securityContext:
+        {{- with .Values.podSecurityContext }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+        {{- end }}
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
       affinity:
+        {{- with .Values.nodeAffinity }}
+        nodeAffinity: {{- toYaml . | nindent 10 }}
+        {{- end }}
         podAntiAffinity:
+          {{- if (.Values.spread).nodes | default "" | eq "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "codeq.labels" . | nindent 18 }}
+          {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: {{- include "codeq.labels" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ (.Values.spread).zones | default "" | eq "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels: {{- include "codeq.labels" . | nindent 14 }}
       containers:
         - name: codeq
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+          image: {{ include "codeq.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve]
           ports:
             - { name: http, containerPort: 8080 }
             - { name: peers, containerPort: 7000 }
-          env:
-            - name: POD
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: CODEQ_NODE_ID
-              value: $(POD)
-            - name: CODEQ_RAFT_ADDR
-              value: ":7000"
-            - name: CODEQ_RAFT_ADVERTISE
-              value: $(POD).{{ include "codeq.peers" . }}.{{ .Release.Namespace }}.svc:7000
-            - name: CODEQ_HTTP_ADDR
-              value: 0.0.0.0:8080
-            - name: CODEQ_HTTP_ADVERTISE
-              value: $(POD).{{ include "codeq.peers" . }}.{{ .Release.Namespace }}.svc:8080
-            - name: CODEQ_BOOTSTRAP_EXPECT
-              value: {{ .Values.founders | quote }}
-            - name: CODEQ_JOIN
-              value: {{ include "codeq.peers" . }}.{{ .Release.Namespace }}.svc:7000
-            - name: CODEQ_SHARDS
-              value: {{ .Values.shards | quote }}
-            # Wait until every kube-proxy and ingress has removed the stopping pod from its endpoints.
-            - name: CODEQ_DRAIN_DELAY
-              value: 5s
-            - name: CODEQ_AUTH_MODE
-              value: configured
-            - name: CODEQ_INSECURE
-              value: "false"
-            {{- range $name, $value := .Values.env }}
-            - name: {{ $name }}
-              value: {{ $value | quote }}
-            {{- end }}
+          env: {{- include "codeq.env" . | nindent 12 }}
           envFrom:
-            - secretRef: { name: {{ .Values.secretName }} }
-          startupProbe:
-            httpGet: { path: /livez, port: http }
+            - secretRef: { name: {{ quote .Values.secretName }} }
+          startupProbe: {{- include "codeq.probe" (dict "root" . "state" "live") | nindent 12 }}
             periodSeconds: 2
             failureThreshold: 150
-          livenessProbe:
-            httpGet: { path: /livez, port: http }
+          livenessProbe: {{- include "codeq.probe" (dict "root" . "state" "live") | nindent 12 }}
             periodSeconds: 5
             failureThreshold: 3
-          readinessProbe:
-            httpGet: { path: /readyz, port: http }
+          readinessProbe: {{- include "codeq.probe" (dict "root" . "state" "ready") | nindent 12 }}
             periodSeconds: 2
             failureThreshold: 2
           securityContext:
+            {{- with .Values.securityContext }}
+            {{- toYaml . | nindent 12 }}
+            {{- else }}
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
+            {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/codeq }
             - { name: tmp, mountPath: /tmp }
+            {{- /* Whole Secrets, because Kubernetes does not update a file that is mounted with subPath. */}}
+            {{- range $volume, $_ := $secrets }}
+            - { name: {{ $volume }}, mountPath: /etc/codeq/{{ $volume }}, readOnly: true }
+            {{- end }}
+            {{- if (.Values.backup).volume }}
+            - { name: backup, mountPath: /var/backups/codeq }
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}
+        {{- range $volume, $secret := $secrets }}
+        - name: {{ $volume }}
+          # Mode 0440: auth.strict refuses keys that all users can read.
+          secret: { secretName: {{ quote $secret }}, defaultMode: 288 }
+        {{- end }}
+        {{- with (.Values.backup).volume }}
+        - name: backup
+          {{- toYaml . | nindent 10 }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -105,14 +135,3 @@ spec:
         {{- end }}
         resources:
           requests: { storage: {{ .Values.storage.size }} }
----
-# Voluntary disruptions stop at most one node at a time, so that a majority remains.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ .Release.Name }}-codeq
-  labels: {{- include "codeq.labels" . | nindent 4 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {{- include "codeq.labels" . | nindent 6 }}

@@ -1,0 +1,69 @@
+//! Runs Helm.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::chart::objects::parse;
+use crate::docker::printed;
+use crate::programs::{Folder, target};
+use crate::repository::root;
+
+/// The chart, relative to the root.
+pub(super) const CHART: &str = "deploy/helm/codeq";
+
+pub(super) const RELEASE: &str = "queue";
+pub(super) const NAMESPACE: &str = "demo";
+
+/// Built with Go if `helm` is not installed.
+const HELM: &str = "helm.sh/helm/v3/cmd/helm@v3.16.4";
+
+/// Kubernetes version passed to `helm template`.
+const KUBERNETES: &str = "1.29.0";
+
+/// The program `helm`.
+pub(super) struct Helm {
+    program: PathBuf,
+    folder: Folder,
+}
+
+impl Helm {
+    pub(super) fn new() -> Result<Helm> {
+        Ok(Helm { program: find_or_build()?, folder: Folder::new("helm")? })
+    }
+
+    pub(super) fn lint(&self) -> Result<()> {
+        printed(Command::new(&self.program).args(["lint", "--strict"]).arg(root().join(CHART))).map(drop)
+    }
+
+    /// Renders the chart with a values file that has this text.
+    pub(super) fn render(&self, values: &str) -> Result<Vec<Value>> {
+        self.render_chart(&root().join(CHART), values)
+    }
+
+    pub(super) fn render_chart(&self, chart: &Path, values: &str) -> Result<Vec<Value>> {
+        // A file, because `--set` reads numbers differently.
+        let file = self.folder.within("values.yaml");
+        std::fs::write(&file, values)?;
+        let mut command = Command::new(&self.program);
+        command.args(["template", RELEASE]).arg(chart).args(["--namespace", NAMESPACE, "--kube-version", KUBERNETES]);
+        parse(&printed(command.arg("--values").arg(file))?)
+    }
+}
+
+fn find_or_build() -> Result<PathBuf> {
+    let tools = target().join("tools");
+    let own = tools.join("helm");
+    let works =
+        |path: &PathBuf| Command::new(path).args(["version", "--short"]).output().is_ok_and(|it| it.status.success());
+    if let Some(helm) = [PathBuf::from("helm"), own.clone()].into_iter().find(works) {
+        return Ok(helm);
+    }
+    println!("building helm");
+    std::fs::create_dir_all(&tools)?;
+    let go = printed(Command::new("go").args(["install", HELM]).env("GOBIN", &tools).current_dir(&tools));
+    go.context("helm is not installed and cannot be built; install helm or Go")?;
+    Ok(own)
+}

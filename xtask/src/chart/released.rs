@@ -1,0 +1,98 @@
+//! Checks that installations of the released charts can be upgraded with their values.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::chart::helm::{CHART, Helm};
+use crate::chart::objects::{container, only};
+use crate::chart::pod::variables;
+use crate::chart::values::check_references;
+use crate::docker::printed;
+use crate::programs::Folder;
+use crate::repository::{output, root};
+use crate::upgrade::RELEASES;
+
+/// A user's values file that changes every value of the released charts, and has a key that they ignore.
+const CHANGED: &str = "
+image: {repository: registry.example/codeq, tag: own, pullPolicy: Always}
+replicas: 5
+founders: 3
+shards: 4
+storage: {size: 50Gi, className: fast}
+secretName: codeq
+env: {CODEQ_LOG_LEVEL: debug, CODEQ_BACKUP_KEEP: 7}
+resources: {limits: {memory: 1Gi}}
+service: {type: NodePort, port: 80}
+serviceMonitor: {enabled: true}
+nodeSelector: {disk: ssd}
+tolerations: [{key: queue, operator: Exists}]
+enabled: true
+";
+
+/// The fields of a StatefulSet's specification that Kubernetes allows to change.
+const MUTABLE: [&str; 7] = [
+    "replicas",
+    "ordinals",
+    "template",
+    "updateStrategy",
+    "revisionHistoryLimit",
+    "persistentVolumeClaimRetentionPolicy",
+    "minReadySeconds",
+];
+
+/// Compares each released chart with the current one.
+pub(super) fn check(helm: &Helm) -> Result<()> {
+    for release in RELEASES {
+        let folder = Folder::new("chart-released")?;
+        let archive = folder.within("chart.tar");
+        output(Command::new("git").args(["archive", release.commit, CHART, "--output"]).arg(&archive))?;
+        printed(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&folder.0))?;
+        let old = folder.within(CHART);
+        // With `--reuse-values`, Helm replaces the defaults of the new chart with those of the old one.
+        let reused = folder.within("reused");
+        printed(Command::new("cp").arg("-R").arg(root().join(CHART)).arg(&reused))?;
+        std::fs::copy(old.join("values.yaml"), reused.join("values.yaml"))?;
+        let copied = std::fs::read_to_string(old.join("values.yaml"))?;
+        for new in [root().join(CHART), reused] {
+            for values in [&copied, CHANGED] {
+                compare(helm, &old, &new, values).with_context(|| format!("upgrade from {}", release.version))?;
+            }
+        }
+        println!("an upgrade from {} keeps the values and all immutable fields", release.version);
+    }
+    Ok(())
+}
+
+fn compare(helm: &Helm, old: &Path, new: &Path, values: &str) -> Result<()> {
+    let (old, new) = (helm.render_chart(old, values)?, helm.render_chart(new, values)?);
+    check_references(&new)?;
+    for object in &old {
+        let is_same = |other: &&Value| other["kind"] == object["kind"] && other["metadata"] == object["metadata"];
+        let now = new.iter().find(is_same).with_context(|| format!("the upgrade deletes {object}"))?;
+        for field in ["/spec/clusterIP", "/spec/type", "/spec/ports/0/port", "/spec/selector", "/spec/maxUnavailable"] {
+            ensure!(now.pointer(field) == object.pointer(field), "{field} has changed in {now}");
+        }
+    }
+    let (old, new) = (only(&old, "StatefulSet")?, only(&new, "StatefulSet")?);
+    let immutable = |set: &Value| {
+        let mut spec = set["spec"].as_object().cloned().unwrap_or_default();
+        spec.retain(|field, _| !MUTABLE.contains(&field.as_str()));
+        Value::Object(spec)
+    };
+    ensure!(immutable(old) == immutable(new), "{} has become {}", immutable(old), immutable(new));
+    for field in ["image", "imagePullPolicy", "resources", "securityContext", "volumeMounts"] {
+        ensure!(container(old)[field] == container(new)[field], "{field} has become {}", container(new)[field]);
+    }
+    for field in ["nodeSelector", "tolerations", "affinity", "securityContext/runAsUser", "securityContext/fsGroup"] {
+        let field = format!("/spec/template/spec/{field}");
+        ensure!(old.pointer(&field) == new.pointer(&field), "{field} has changed");
+    }
+    let now = variables(new, "pod")?;
+    for (name, value) in variables(old, "pod")? {
+        ensure!(now.get(&name) == Some(&value), "{name} was {value}, and is {:?}", now.get(&name));
+    }
+    Ok(())
+}
