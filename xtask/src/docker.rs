@@ -25,12 +25,11 @@ impl Engine {
     /// Fails if no daemon is running and none can be installed or started.
     pub(crate) fn running() -> Result<Engine> {
         install(&NEEDS)?;
-        let asked = || docker(&["version", "--format", "{{.Server.Version}}"]);
-        if asked().is_ok() {
+        if has_daemon() {
             return Ok(Engine { daemon: None });
         }
         let mut daemon = Process::start(Command::new("dockerd"), None)?;
-        let answers = eventually(DAEMON_MAX, || Ok(!daemon.has_ended()? && asked().map(|_| true)?));
+        let answers = eventually(DAEMON_MAX, || Ok(!daemon.has_ended()? && daemon_version().map(|_| true)?));
         if !answers.with_context(|| daemon.printed())? {
             bail!("dockerd has exited:\n{}", daemon.end(DAEMON_MAX)?.output);
         }
@@ -46,6 +45,15 @@ impl Drop for Engine {
         let _ = daemon.signal(Signal::SIGTERM);
         let _ = daemon.end(DAEMON_MAX);
     }
+}
+
+/// Whether a daemon answers. Installs and starts nothing.
+pub(crate) fn has_daemon() -> bool {
+    daemon_version().is_ok()
+}
+
+fn daemon_version() -> Result<String> {
+    docker(&["version", "--format", "{{.Server.Version}}"])
 }
 
 /// The programs that this module needs, each with the Debian package that contains it.

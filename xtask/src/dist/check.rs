@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use harness::{Client, Process, Server, Signal};
+use pulldown_cmark::{Event, Options, Parser, Tag};
 use serde_json::Value;
 
-use crate::dist::packages;
+use crate::dist::content::DOCUMENTS;
 use crate::dist::release::Release;
+use crate::dist::{licences, packages};
 use crate::docker::printed;
 use crate::image::libraries;
 use crate::programs::Folder;
@@ -69,6 +71,8 @@ fn unpacked(archive: &Path, name: &str) -> Result<()> {
     let root = Root::new("tar", &[])?;
     printed(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(&root.path))?;
     root.copy_libraries(&root.path.join(name).join("codeq"))?;
+    check_links(&root.path.join(name))?;
+    ensure!(root.path.join(name).join(licences::FILE).exists(), "the licences of the dependencies are missing");
     root.serves(&format!("/{name}/codeq"), ROOT, &format!("{name}/systemd/codeq.env"))?;
     println!("tar: unpacked, ran");
     Ok(())
@@ -87,7 +91,13 @@ fn debian(package: &Path) -> Result<()> {
         printed(command.args(arguments))
     };
     let package = package.display().to_string();
+    let kibibytes: u64 = dpkg(&["--field", &package, "Installed-Size"])?.trim().parse().context("no Installed-Size")?;
     dpkg(&["--install", &package])?;
+    let binary = fs::metadata(root.path.join("usr/bin/codeq"))?.len() / 1024;
+    ensure!(
+        (binary..2 * binary).contains(&kibibytes),
+        "Installed-Size is {kibibytes}, and the binary has {binary} KiB"
+    );
     root.is_installed()?;
     root.changed(|| dpkg(&["--install", &package]))?;
     dpkg(&["--remove", "codeq"])?;
@@ -115,6 +125,23 @@ fn red_hat(package: &Path) -> Result<()> {
     rpm(&["--erase", "codeq"])?;
     root.is_removed()?;
     println!("rpm: installed, ran, upgraded, removed");
+    Ok(())
+}
+
+/// Checks that the links and images of the pages below `folder` lead to installed files.
+fn check_links(folder: &Path) -> Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            check_links(&path)?;
+        } else if path.extension().is_some_and(|ending| ending == "md") {
+            for event in Parser::new_ext(&fs::read_to_string(&path)?, Options::ENABLE_TABLES) {
+                let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = event else { continue };
+                let file = dest_url.split('#').next().unwrap_or_default();
+                ensure!(file.contains(':') || folder.join(file).exists(), "{} links to {file}", path.display());
+            }
+        }
+    }
     Ok(())
 }
 
@@ -220,6 +247,9 @@ impl Root {
         {
             ensure!(self.path.join(path).exists(), "/{path} is not installed");
         }
+        check_links(&self.path.join(DOCUMENTS))?;
+        let has_licences = |folder: &&str| self.path.join(folder).join(licences::FILE).exists();
+        ensure!([DOCUMENTS, "usr/share/licenses/codeq"].iter().any(has_licences), "the licences are not installed");
         // The machine that runs the check has the libraries of the binary.
         self.copy_libraries(&self.path.join("usr/bin/codeq"))?;
         self.serves("/usr/bin/codeq", "codeq:codeq", SETTINGS)
@@ -238,6 +268,7 @@ impl Root {
 
     fn is_removed(&self) -> Result<()> {
         ensure!(!self.path.join("usr/bin/codeq").exists(), "removal left the binary");
+        ensure!(!self.path.join(DOCUMENTS).exists(), "removal left the manual");
         ensure!(self.path.join(KEPT).exists(), "removal deleted the data");
         Ok(())
     }

@@ -8,6 +8,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::binary::Binary;
+use crate::dist::dependencies::Dependencies;
+use crate::dist::{licences, manual};
 use crate::docker::printed;
 use crate::programs::Folder;
 use crate::repository::root;
@@ -23,6 +25,9 @@ const SHELLS: [(&str, &str, &str); 3] = [
 const UNIT_PATHS: [(&str, &str); 2] =
     [("/etc/systemd/system/", "/usr/lib/systemd/system/"), ("/usr/local/bin/", "/usr/bin/")];
 
+/// The folder in which packages install the manual and the licences.
+pub(super) const DOCUMENTS: &str = "usr/share/doc/codeq";
+
 /// A file of a release.
 pub(super) struct File {
     /// Path in the tar archive.
@@ -30,14 +35,21 @@ pub(super) struct File {
     /// Path after the installation of a package.
     pub(super) installed: String,
     mode: u32,
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl File {
+    /// Whether every copy of the binary must have this file.
+    pub(super) fn is_licence(&self) -> bool {
+        ["LICENSE", licences::FILE].contains(&self.portable.as_str())
+    }
 }
 
 /// Runs `program` to generate the manual pages and the completion scripts, and reads all other files.
 ///
 /// # Errors
 /// Fails if the program fails or a file is missing.
-pub(super) fn files(program: &Path, binary: &Binary) -> Result<Vec<File>> {
+pub(super) fn files(program: &Path, binary: &Binary, dependencies: &Dependencies) -> Result<Vec<File>> {
     let read = |path: &str| fs::read(root().join(path)).with_context(|| format!("cannot read {path}"));
     let file = |portable: &str, installed: &str, mode, bytes| File {
         portable: portable.into(),
@@ -48,9 +60,13 @@ pub(super) fn files(program: &Path, binary: &Binary) -> Result<Vec<File>> {
     let mut files = vec![
         file("codeq", "usr/bin/codeq", 0o755, binary.bytes.clone()),
         file("systemd/codeq.env", "etc/codeq/codeq.env", 0o600, read("deploy/systemd/codeq.env")?),
-        file("LICENSE", "usr/share/doc/codeq/copyright", 0o644, read("LICENSE")?),
-        file("README.md", "usr/share/doc/codeq/README.md", 0o644, read("README.md")?),
+        file("LICENSE", &format!("{DOCUMENTS}/copyright"), 0o644, read("LICENSE")?),
     ];
+    let mut documents = manual::files()?;
+    documents.push((licences::FILE.into(), licences::collect(dependencies)?.into()));
+    for (path, bytes) in documents {
+        files.push(file(&path, &format!("{DOCUMENTS}/{path}"), 0o644, bytes));
+    }
     let unit = read("deploy/systemd/codeq.service")?;
     let packaged = UNIT_PATHS.iter().try_fold(String::from_utf8(unit.clone())?, |unit, (own, packaged)| {
         ensure!(unit.contains(own), "codeq.service does not contain {own}");

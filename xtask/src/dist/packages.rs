@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::binary::Binary;
-use crate::dist::content::{File, write};
+use crate::dist::content::{DOCUMENTS, File, write};
 use crate::dist::release::Release;
 use crate::docker::printed;
 use crate::programs::Folder;
@@ -26,8 +26,14 @@ const RELOAD: &str = "if [ -d /run/systemd/system ]; then systemctl daemon-reloa
 const STOP: &str = "if [ -d /run/systemd/system ]; then systemctl disable --now codeq.service; fi\n";
 
 /// Places that differ between Debian and Red Hat.
-const RED_HAT: [(&str, &str); 2] =
-    [("zsh/vendor-completions", "zsh/site-functions"), ("doc/codeq/copyright", "licenses/codeq/LICENSE")];
+const RED_HAT: [(&str, &str); 3] = [
+    ("zsh/vendor-completions", "zsh/site-functions"),
+    ("doc/codeq/copyright", "licenses/codeq/LICENSE"),
+    ("doc/codeq/THIRD-PARTY", "licenses/codeq/THIRD-PARTY"),
+];
+
+/// Folders that belong to the RPM package with all their content.
+const OWN_FOLDERS: [&str; 3] = ["etc/codeq", DOCUMENTS, "usr/share/licenses/codeq"];
 
 pub(super) fn deb_name(release: &Release) -> String {
     let arch = release.arch.replace("x86_64", "amd64").replace("aarch64", "arm64");
@@ -65,9 +71,10 @@ pub(super) fn deb(release: &Release, files: &[File], binary: &Binary, dist: &Pat
     let version = release.sortable();
     let libc = libc(&binary.needs)?;
     let arch = to.file_stem().and_then(|name| name.to_str()?.rsplit('_').next()).unwrap_or_default();
+    let kibibytes = installed_kibibytes(files);
     let control = format!(
         "Package: codeq\nVersion: {version}\nArchitecture: {arch}\nMaintainer: codeq\n\
-         Depends: libc6 (>= {libc}), libgcc-s1, passwd\n\
+         Installed-Size: {kibibytes}\nDepends: libc6 (>= {libc}), libgcc-s1, passwd\n\
          Section: net\nPriority: optional\nDescription: {SUMMARY}\n"
     );
     // The package does not contain the data folder, because dpkg would try to delete it on removal.
@@ -99,7 +106,8 @@ pub(super) fn rpm(release: &Release, files: &[File], dist: &Path) -> Result<Path
     let folder = Folder::new("dist-rpm")?;
     let place = |file: &File| RED_HAT.iter().fold(file.installed.clone(), |path, (from, to)| path.replace(from, to));
     write(files, &folder.within("files"), place)?;
-    let plain = files.iter().map(place).filter(|path| !path.is_empty() && !path.starts_with("etc/"));
+    let plain =
+        files.iter().map(place).filter(|path| !path.is_empty() && !OWN_FOLDERS.iter().any(|own| path.starts_with(own)));
     let plain: String = plain.map(|path| format!("/{path}\n")).collect();
     let version = release.sortable();
     let from = folder.within("files").display().to_string();
@@ -110,7 +118,8 @@ pub(super) fn rpm(release: &Release, files: &[File], dist: &Path) -> Result<Path
          %description\n{SUMMARY}\n%install\nmkdir -p %{{buildroot}}/var/lib/codeq\ncp -a {from}/. %{{buildroot}}\n\
          %pre\n{CREATE_USER}%post\n{RELOAD}%preun\nif [ \"$1\" = 0 ]; then\n{STOP}fi\n%postun\n{RELOAD}%files\n\
          %defattr(-, root, root)\n%dir /etc/codeq\n%config(noreplace) /etc/codeq/codeq.env\n\
-         %dir %attr(700, codeq, codeq) /var/lib/codeq\n{plain}"
+         %dir %attr(700, codeq, codeq) /var/lib/codeq\n%doc /{DOCUMENTS}\n%license /usr/share/licenses/codeq\n\
+         {plain}"
     );
     fs::write(folder.within("codeq.spec"), spec)?;
     let mut command = Command::new("rpmbuild");
@@ -131,6 +140,14 @@ pub(super) fn rpm(release: &Release, files: &[File], dist: &Path) -> Result<Path
     }
     printed(command.arg(folder.within("codeq.spec")))?;
     Ok(dist.join(rpm_name(release)))
+}
+
+/// The disk space of the installed files as Debian estimates it: each is rounded up to 1 KiB, and a folder takes 1 KiB.
+fn installed_kibibytes(files: &[File]) -> usize {
+    let installed = || files.iter().filter(|file| !file.installed.is_empty());
+    let folders: BTreeSet<&Path> =
+        installed().flat_map(|file| Path::new(&file.installed).ancestors().skip(1)).collect();
+    folders.len() + installed().map(|file| file.bytes.len().div_ceil(1024)).sum::<usize>()
 }
 
 /// Returns the oldest version of the C library with which the binary runs.

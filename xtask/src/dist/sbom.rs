@@ -1,96 +1,81 @@
-//! Lists the packages that are compiled into the binary, in the JSON format of CycloneDX.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! The bill of materials, in the JSON format of CycloneDX.
 
 use anyhow::Result;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::dist::dependencies::{Dependencies, Dependency};
 use crate::dist::release::Release;
-use crate::repository::{Packages, cargo, output, root};
-
-#[derive(Deserialize)]
-struct Lock {
-    package: Vec<Locked>,
-}
-
-#[derive(Deserialize)]
-struct Locked {
-    name: String,
-    version: String,
-    /// `None` for a package of this workspace.
-    checksum: Option<String>,
-}
 
 /// Returns the bill of materials.
 ///
 /// # Errors
-/// Fails if the lock file is outdated.
-pub(super) fn write(release: &Release) -> Result<String> {
-    // `cargo metadata` resolves the features of the whole workspace, `cargo tree` those of the binary on this platform.
-    let listed = output(cargo().args([
-        "tree",
-        "--locked",
-        "--package",
-        "cli",
-        "--edges",
-        "normal,no-proc-macro",
-        "--prefix",
-        "none",
-    ]))?;
-    let linked: BTreeSet<(&str, &str)> = listed.lines().filter_map(name_and_version).collect();
-    let lock: Lock = toml::from_str(&std::fs::read_to_string(root().join("Cargo.lock"))?)?;
-    let checksums: BTreeMap<(&str, &str), &str> = lock
-        .package
-        .iter()
-        .filter_map(|package| Some(((&package.name[..], &package.version[..]), package.checksum.as_deref()?)))
-        .collect();
-
-    let packages = Packages::read()?;
-    let mut components = Vec::new();
-    let mut dependencies = Vec::new();
-    for package in packages.all.values().filter(|package| linked.contains(&(&package.name, &package.version))) {
-        let id = url(&package.name, &package.version);
-        let mut component = json!({
-            "type": "library", "bom-ref": id, "name": package.name, "version": package.version, "purl": id,
-        });
-        if let Some(license) = &package.license {
-            // Older packages separate alternatives by a slash.
-            let words: Vec<&str> = license.split('/').map(str::trim).collect();
-            component["licenses"] = json!([{ "expression": words.join(" OR ") }]);
-        }
-        if let Some(checksum) = checksums.get(&(&package.name, &package.version)) {
-            component["hashes"] = json!([{ "alg": "SHA-256", "content": checksum }]);
-        }
-        components.push(component);
-        let needs = package.needs.iter().filter_map(|id| packages.all.get(id));
-        let needs = needs.filter(|need| linked.contains(&(&need.name, &need.version)));
-        let needs: BTreeSet<String> = needs.map(|need| url(&need.name, &need.version)).collect();
-        dependencies.push(json!({ "ref": id, "dependsOn": needs }));
-    }
-    let binary = json!({ "type": "application", "bom-ref": "codeq", "name": "codeq", "version": release.version });
-    let cli = url("cli", &release.version);
-    dependencies.push(json!({ "ref": "codeq", "dependsOn": [cli] }));
+/// Fails if the time of the release is invalid.
+pub(super) fn write(release: &Release, dependencies: &Dependencies) -> Result<String> {
+    let id = format!("pkg:generic/codeq@{}", release.version);
+    let program = json!({
+        "type": "application",
+        "bom-ref": id,
+        "purl": id,
+        "name": "codeq",
+        "version": release.version,
+        "licenses": [{ "expression": env!("CARGO_PKG_LICENSE") }],
+    });
+    let mut graph = vec![json!({ "ref": id, "dependsOn": dependencies.direct })];
+    graph.extend(dependencies.all.iter().map(|(url, found)| json!({ "ref": url, "dependsOn": found.needs })));
+    let components: Vec<Value> = dependencies.all.iter().map(|(url, found)| component(url, found)).collect();
     let time = OffsetDateTime::from_unix_timestamp(release.seconds.try_into()?)?;
-    let bom: Value = json!({
+    let bom = json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
-        "metadata": { "timestamp": time.format(&Rfc3339)?, "component": binary },
+        "metadata": { "timestamp": time.format(&Rfc3339)?, "component": program },
         "components": components,
-        "dependencies": dependencies,
+        "dependencies": graph,
     });
     Ok(format!("{bom:#}\n"))
 }
 
-/// Parses a line such as `serde v1.0.0 (*)`.
-fn name_and_version(line: &str) -> Option<(&str, &str)> {
-    let mut words = line.split_whitespace();
-    Some((words.next()?, words.next()?.strip_prefix('v')?))
+fn component(url: &str, dependency: &Dependency) -> Value {
+    let (algorithm, checksum) = &dependency.checksum;
+    json!({
+        "type": "library",
+        "bom-ref": url,
+        "purl": url,
+        "name": dependency.name,
+        "version": dependency.version,
+        "licenses": [{ "expression": dependency.licence }],
+        "hashes": [{ "alg": algorithm, "content": checksum }],
+    })
 }
 
-fn url(name: &str, version: &str) -> String {
-    format!("pkg:cargo/{name}@{version}")
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Goal: the graph leads from the program to every component and to nothing else. The components are the crates
+    /// and the dashboard's packages in the binary, without the crates of this workspace.
+    #[test]
+    fn every_component_is_reached_from_the_program() {
+        let release = Release { version: "1.0.0".into(), arch: "x86_64", seconds: 0 };
+        let dependencies = Dependencies::read().expect("the lock files are current");
+        let bom: Value = serde_json::from_str(&write(&release, &dependencies).expect("it is written")).expect("JSON");
+        let list = |value: &Value| value.as_array().expect("it is a list").clone();
+        let graph = list(&bom["dependencies"]);
+
+        let program = &bom["metadata"]["component"]["bom-ref"];
+        let (mut waiting, mut reached) = (vec![program.clone()], BTreeSet::new());
+        while let Some(id) = waiting.pop() {
+            let node = graph.iter().find(|node| node["ref"] == id).unwrap_or_else(|| panic!("{id} is not listed"));
+            waiting.extend(list(&node["dependsOn"]).into_iter().filter(|need| reached.insert(need.to_string())));
+        }
+        let components = list(&bom["components"]);
+        assert_eq!(reached, components.iter().map(|component| component["bom-ref"].to_string()).collect());
+        let has = |start: &str| reached.iter().any(|url| url.contains(start));
+        assert!(has("pkg:cargo/raft@") && has("pkg:npm/preact@") && has("pkg:npm/%40preact/signals-core@"));
+        assert!(!has("pkg:cargo/config@") && !has("pkg:npm/vite@"));
+    }
 }
