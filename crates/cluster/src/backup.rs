@@ -16,7 +16,7 @@ use replica::{CheckpointHold, NodeControl};
 use storage::StorageError;
 use storage::backup::{Backup, BackupFile, Content};
 pub use storage::backup::{NewFile, WholeFile};
-use storage::checkpoint::{CheckpointFile, Outgoing, Pinned};
+use storage::checkpoint::{Outgoing, Pinned};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::actions::Right;
@@ -203,7 +203,7 @@ impl<S: StateMachine> Handle<S> {
             local,
             made_at: self.state.clock.now().wall,
         };
-        let taken = tokio::task::spawn_blocking(move || take::<S>(cut, &state.damage, &origin));
+        let taken = tokio::task::spawn_blocking(move || take(cut, &state.damage, &origin));
         let (manifest, backup) = taken.await.map_err(|_| NoBackup::NotRunning)?.map_err(NoBackup::Failed)?;
         Ok(Taken { manifest, backup, _permit: permit })
     }
@@ -254,14 +254,14 @@ struct Origin {
     made_at: ScheduleTime,
 }
 
-fn take<S: StateMachine>(cut: SavedCut, damage: &Damage, origin: &Origin) -> Result<(Manifest, Backup), StorageError> {
+fn take(cut: SavedCut, damage: &Damage, origin: &Origin) -> Result<(Manifest, Backup), StorageError> {
     let SavedCut { checkpoints, alignment } = cut;
     let mut copies = BTreeMap::new();
     for (shard, pinned) in checkpoints {
         copies.insert(shard, damage.unless_damaged(shard, || pinned.copy(&alignment.changes[&shard]))?);
     }
     let groups: Vec<SavedGroup> =
-        copies.iter().map(|(shard, copy)| describe::<S>(*shard, copy)).collect::<Result<_, StorageError>>()?;
+        copies.iter().map(|(shard, copy)| describe(*shard, copy)).collect::<Result<_, StorageError>>()?;
     let manifest = Manifest {
         format: FORMAT,
         build: env!("CARGO_PKG_VERSION").into(),
@@ -286,9 +286,9 @@ fn part_name(shard: ShardId) -> String {
     format!("shard-{shard}.sqlite")
 }
 
-fn describe<S: StateMachine>(shard: ShardId, copy: &Outgoing) -> Result<SavedGroup, StorageError> {
+fn describe(shard: ShardId, copy: &Outgoing) -> Result<SavedGroup, StorageError> {
     let snapshot = copy.snapshot();
-    let counts = CheckpointFile::open(copy.path(), S::schema())?.counts()?;
+    let counts = copy.counts()?;
     let counts = counts.into_iter().map(|counted| {
         let of = counted.of.into_iter().map(|(name, value)| (name, value.into()));
         of.chain([("tasks".to_owned(), counted.number.into())]).collect()

@@ -1,8 +1,11 @@
-//! The thread that writes checkpoints, creates log files and drops old data: slow work that no request waits for.
+//! The thread that writes checkpoints, creates log files, drops old data and returns disk space: slow work that no
+//! request waits for.
+
+mod reclaiming;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
 use base::ShardId;
@@ -20,6 +23,8 @@ use crate::inbox::{Control, Inbox, Saved};
 use crate::readers::{patiently, readers};
 use crate::staging;
 
+pub(crate) use reclaiming::Reclaimer;
+
 /// The queue of jobs from the loop.
 pub(crate) struct Background<D: Disk> {
     sender: SyncSender<Job<D>>,
@@ -31,10 +36,11 @@ impl<D: Disk> Background<D> {
         checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
         inbox: Arc<Inbox<S>>,
         damage: Arc<Damage>,
+        reclaimer: Reclaimer,
     ) -> std::io::Result<(Background<D>, std::thread::JoinHandle<()>)> {
         let (sender, receiver) = sync_channel(JOBS_MAX);
         let thread = std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
-            if let Err(failure) = run(checkpoints, &receiver, &inbox, &damage) {
+            if let Err(failure) = run(checkpoints, &receiver, &inbox, &damage, reclaimer) {
                 inbox.control(Control::Failed(failure));
             }
         })?;
@@ -60,9 +66,18 @@ fn run<S: StateMachine, D: Disk>(
     jobs: &Receiver<Job<D>>,
     inbox: &Inbox<S>,
     damage: &Damage,
+    mut reclaimer: Reclaimer,
 ) -> Result<(), StorageError> {
     let mut spent = Duration::ZERO;
-    while let Ok(job) = jobs.recv() {
+    loop {
+        let job = match jobs.recv_timeout(reclaimer.pause()) {
+            Ok(job) => job,
+            Err(RecvTimeoutError::Timeout) => {
+                reclaimer.on_idle(&mut checkpoints, damage)?;
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        };
         let start = Instant::now();
         match job {
             Job::Write(shard, changes) => {
@@ -80,6 +95,8 @@ fn run<S: StateMachine, D: Disk>(
                 patiently(|| checkpoint.commit(&meta))?;
                 let took = std::mem::take(&mut spent) + start.elapsed();
                 inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
+                // Under load the thread may never be idle between two transactions.
+                reclaimer.step(shard, &mut **checkpoint, damage)?;
             }
             Job::Show(shard, meta) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
@@ -103,10 +120,9 @@ fn run<S: StateMachine, D: Disk>(
             Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job.run()?)),
         }
     }
-    Ok(())
 }
 
-/// Backups that a node makes at the same time. Each one temporarily needs as much disk space as the checkpoints.
+/// Backups that a node makes at the same time. Each one reads all checkpoints several times.
 const BACKUPS_MAX: usize = 1;
 
 /// The source of copies of the checkpoints, for backups and for other members.

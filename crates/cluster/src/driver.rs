@@ -31,7 +31,7 @@ use storage::identity::Identity;
 
 use crate::actions::HOLD;
 use crate::alarms::AlarmKind;
-use crate::checkpoints::Background;
+use crate::checkpoints::{Background, Reclaimer};
 use crate::conditions::disk::{Slowness, full_disks, steps_back};
 use crate::config::{Durability, LoopHooks, NodeConfig, Observe};
 use crate::driver::rebuilds::Rebuilds;
@@ -158,8 +158,11 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         let scans = Scans::start(quick, slow, &fail, &state.damage).map_err(failed)?;
         let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
         *state.rows.lock() = Some(rows);
+        let watched = state.clone();
+        let is_low = Box::new(move || watched.alarms.is_raised(AlarmKind::SpaceLow));
+        let reclaimer = Reclaimer::new(&config, is_low);
         let (background, thread) =
-            Background::start(checkpoints, state.inbox.clone(), state.damage.clone()).map_err(failed)?;
+            Background::start(checkpoints, state.inbox.clone(), state.damage.clone(), reclaimer).map_err(failed)?;
         let scrub = Scrub::start(state.clone(), state.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
             folder: folder.map(Path::to_owned),

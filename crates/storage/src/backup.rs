@@ -41,7 +41,7 @@ impl Content {
     }
 }
 
-/// A backup to write. Reading it returns the bytes of the file. Each copy of a checkpoint is removed once it has been
+/// A backup to write. Reading it returns the bytes of the file. Each copy of a checkpoint is released once it has been
 /// read, or when the value is dropped.
 pub struct Backup {
     pieces: VecDeque<Content>,

@@ -2,7 +2,7 @@
 
 use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
@@ -36,8 +36,9 @@ pub fn space(directory: &Path) -> Result<Space, StorageError> {
 
 const RESERVE: &str = "reserve";
 
-/// Returns the size of the log, the checkpoints and the other files of a data directory, in bytes. The reserve and
-/// copies of old data do not count. A node that joins a cluster creates its folders later; a missing folder has size 0.
+/// Returns the size of the log, the checkpoints and the other files of a data directory, in bytes. Holes, the reserve
+/// and copies of old data do not count. A node that joins a cluster creates its folders later; a missing folder has
+/// size 0.
 ///
 /// # Errors
 /// The directory cannot be read.
@@ -52,7 +53,7 @@ pub fn used(directory: &Path) -> Result<u64, StorageError> {
             let entry = entry?;
             // The node may have removed the file meanwhile.
             let found = entry.metadata().ok().filter(|found| found.is_file() && entry.file_name() != RESERVE);
-            size += found.map_or(0, |found| found.len());
+            size += found.map_or(0, |found| found.len().min(found.blocks() * 512));
         }
         Ok(size)
     };

@@ -30,7 +30,7 @@ fn with_each(test: &str, check: impl Fn(&mut dyn Checkpoint, &mut dyn Checkpoint
     let (from, to) = (Folder::new(&format!("{test}-from")), Folder::new(&format!("{test}-to")));
     fill(&mut open(&from.file()), &mut open(&to.file()));
     fill(&mut MemoryCheckpoint::new(SCHEMA), &mut MemoryCheckpoint::new(SCHEMA));
-    // Copies and received files are removed.
+    // Received files are removed.
     for folder in [from, to] {
         assert!(folder.names().iter().all(|name| name.starts_with("shard-0.sqlite")), "{:?}", folder.names());
     }
@@ -373,7 +373,7 @@ fn what_a_crash_leaves_of_snapshots_is_gone_after_a_start() {
     let other = folder.0.join("shard-01.snapshot-in-1");
     std::fs::write(&other, "of another shard").expect("it can be written");
     folder.copy_to(&after);
-    assert_eq!(after.names().iter().filter(|name| name.starts_with("shard-0.snapshot-")).count(), 2);
+    assert_eq!(after.names().iter().filter(|name| name.starts_with("shard-0.snapshot-")).count(), 1);
     let mut opened = open(&after.file());
     assert_eq!(dump(&mut *opened.rows()).len(), 499);
     opened.close().expect("it can be closed");

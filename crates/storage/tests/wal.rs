@@ -575,3 +575,17 @@ fn copy_files(from: &SimDisk, to: &SimDisk) {
     }
     to.sync_names().expect("the disk does not fail");
 }
+
+/// Goal: a log whose segments must become smaller, such as on a small disk, removes its large spare file.
+#[test]
+fn a_spare_file_above_the_segment_size_is_removed() {
+    use storage::disk::Disk;
+    let disk = SimDisk::default();
+    let (mut wal, _) = open(&disk, LARGE);
+    wal.append(ShardId(0), entry(2, &vec![7; 200 << 10]));
+    wal.flush(true).expect("it is written");
+    wal.spare_job().expect("the segment is half full").run().expect("the disk has room");
+    let (wal, _) = open(&disk, SMALL);
+    assert_eq!(wal.stats().size, LARGE.segment_bytes + SMALL.segment_bytes);
+    assert_eq!(disk.list().expect("it is listed").len(), 2);
+}

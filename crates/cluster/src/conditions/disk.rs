@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
 use base::{Millis, Mono};
@@ -20,6 +22,15 @@ use crate::state::State;
 /// Free space above the limit that is required to clear an alarm. The margin prevents an alarm from being raised and
 /// cleared repeatedly.
 const CLEARED_ABOVE: Room = Room::Percent(2);
+
+/// Maximum of that margin, in bytes.
+const CLEARED_ABOVE_BYTES_MAX: u64 = 2 << 30;
+
+/// Distance from a limit of free space that a node can use up between two regular checks, in bytes.
+const NEAR_BYTES: u64 = 1 << 30;
+
+/// Interval at which a node reads its free space near a limit.
+const NEAR_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Minimum size of the reserved disk space, in bytes: enough for a few small log segments.
 const RESERVE_BYTES_MIN: u64 = 4 << 20;
@@ -48,9 +59,36 @@ pub(crate) struct SpaceLimits {
 
 /// Whether the free space is below the limit `room`. `lacked`: the result of the previous check.
 fn lacks(space: Space, room: Room, lacked: bool) -> bool {
-    let more = if lacked { CLEARED_ABOVE.of(space.total) } else { 0 };
+    let more = if lacked { CLEARED_ABOVE.of(space.total).min(CLEARED_ABOVE_BYTES_MAX) } else { 0 };
     let wanted = room.of(space.total);
     wanted > 0 && space.free < wanted.saturating_add(more)
+}
+
+/// Returns the highest limit that the free space has not passed yet, if it is near, in bytes.
+fn near_limit(space: Space, limits: SpaceLimits) -> Option<u64> {
+    let limits = [limits.low, limits.critical].map(|room| room.of(space.total));
+    limits.into_iter().filter(|limit| (1..=space.free).contains(limit) && space.free - limit < NEAR_BYTES).max()
+}
+
+/// Like `stopped.recv_timeout(interval)`, but times out as soon as the free space passes a limit. A small disk can fill
+/// up within one interval.
+pub(super) fn wait_for_check<S: StateMachine>(
+    state: &State<S>,
+    directory: Option<&Path>,
+    limits: SpaceLimits,
+    stopped: &Receiver<()>,
+    interval: Duration,
+) -> Result<(), RecvTimeoutError> {
+    let near = near_limit(*state.space.lock(), limits);
+    let Some((directory, limit)) = directory.zip(near) else { return stopped.recv_timeout(interval) };
+    let start = Instant::now();
+    loop {
+        let outcome = stopped.recv_timeout(NEAR_POLL_INTERVAL);
+        let is_due = start.elapsed() >= interval || space(directory).is_ok_and(|found| found.free < limit);
+        if is_due || outcome != Err(RecvTimeoutError::Timeout) {
+            return outcome;
+        }
+    }
 }
 
 /// Number of checks from which the duration of syncs is derived.
@@ -88,6 +126,7 @@ impl Syncs {
 
 pub(super) fn check_disk<S: StateMachine>(state: &State<S>, directory: &Path, limits: SpaceLimits, syncs: &mut Syncs) {
     let now = state.clock.now().mono;
+    state.sending.release_abandoned(Instant::now());
     let size = used(directory).ok();
     let mut measured = state.measured.lock();
     let log_size = state.counters.log_size.load(Ordering::Relaxed);
@@ -206,6 +245,16 @@ mod tests {
         assert_eq!([119, 120].map(|free| lacks(space(free), floor, true)), [true, false]);
         assert_eq!([50, 49].map(|free| lacks(space(free), Room::Bytes(50), false)), [false, true]);
         assert!(!lacks(space(0), Room::Percent(0), true));
+        let large = |gib: u64| Space { free: gib << 30, total: 4 << 40 };
+        assert_eq!([11, 12].map(|gib| lacks(large(gib), Room::Bytes(10 << 30), true)), [true, false]);
+    }
+
+    /// Goal: the free space is read often only near a limit that it has not passed.
+    #[test]
+    fn the_next_limit_is_watched() {
+        let limits = SpaceLimits { low: Room::Bytes(100), critical: Room::Bytes(30) };
+        let near = |free: u64| near_limit(Space { free, total: 1 << 40 }, limits);
+        assert_eq!([2 << 30, 500, 99, 29].map(near), [None, Some(100), Some(30), None]);
     }
 
     /// Goal: the duration of syncs describes the latest ones, and stays when there are none.

@@ -19,7 +19,7 @@ use tokio::time::interval;
 
 use crate::alarms::AlarmKind;
 use crate::conditions::contacts::{OneWay, log_silent};
-use crate::conditions::disk::{SpaceLimits, Syncs, check_disk, who_lacks_room};
+use crate::conditions::disk::{SpaceLimits, Syncs, check_disk, wait_for_check, who_lacks_room};
 use crate::conditions::members::{ClusterSample, judge_as_leader};
 use crate::peer::reporting::{report_changes, report_to_all};
 use crate::state::State;
@@ -99,7 +99,8 @@ impl Watch {
                     report_to_all(&state);
                     reported = raised;
                 }
-                if stopped.recv_timeout(ALARM_POLL_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                let waited = wait_for_check(&state, directory.as_deref(), limits, &stopped, ALARM_POLL_INTERVAL);
+                if waited != Err(RecvTimeoutError::Timeout) {
                     return;
                 }
             }

@@ -38,6 +38,12 @@ const INSTALL_BYTES_PER_SECOND_MIN: u64 = 2 << 20;
 /// Pause after a failed transfer before the next one to the same member.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Time after which failed attempts without any progress release their copy.
+const STALLED_AFTER: Duration = Duration::from_secs(15);
+
+/// Pause after such attempts. Without a copy, the next checkpoint frees the old versions of rows.
+const STALLED_RETRY_DELAY: Duration = Duration::from_secs(10);
+
 // Sending.
 
 /// Starts to send a shard's checkpoint to a member that needs entries from before the start of this node's log.
@@ -58,9 +64,11 @@ async fn send<S: StateMachine>(
     first: Index,
     message: Message,
 ) {
+    let to = (shard, link.id);
     let arrived = match try_send(&state, &link, shard, first, message).await {
         Ok(arrived) => arrived,
         Err(error) => {
+            state.sending.release(to);
             let text = match error {
                 // The alarm has the advice.
                 StorageError::Damaged { file, .. } => format!("cannot create a snapshot: {file} is damaged"),
@@ -77,9 +85,13 @@ async fn send<S: StateMachine>(
         }
     };
     link.end_transfer(shard);
-    match arrived {
-        true => state.sending.release(shard),
-        false => tokio::time::sleep(RETRY_DELAY).await,
+    if arrived {
+        state.sending.release(to);
+    } else if state.sending.stalled_for(to) >= STALLED_AFTER {
+        state.sending.release(to);
+        tokio::time::sleep(STALLED_RETRY_DELAY).await;
+    } else {
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     state.inbox.control(Event::SnapshotSent { shard, to: link.id, arrived });
 }
@@ -95,11 +107,11 @@ async fn try_send<S: StateMachine>(
         return Ok(false);
     }
     let Some(mut receipts) = link.begin_transfer(shard) else { return Ok(false) };
+    let to = (shard, link.id);
     let context = state.clone();
     let taken = tokio::task::spawn_blocking(move || {
         let snapshots = context.copies.snapshots_of(shard);
-        snapshots
-            .map(|snapshots| context.damage.unless_damaged(shard, || context.sending.get(shard, first, &*snapshots)))
+        snapshots.map(|snapshots| context.damage.unless_damaged(shard, || context.sending.get(to, first, &*snapshots)))
     });
     // A panic has been logged already. Without snapshots, the node has not opened its checkpoints yet.
     let Ok(Some(copy)) = taken.await else { return Ok(false) };
@@ -125,12 +137,20 @@ async fn try_send<S: StateMachine>(
             Receipt::Arrived(count) => {
                 if snapshot.on_arrived(count) {
                     begun = (tokio::time::Instant::now(), count);
+                } else {
+                    state.sending.on_progress(to);
                 }
             }
             Receipt::Installed => return Ok(true),
             Receipt::Refused => return Ok(false),
         }
-        while let Some(piece) = snapshot.next(CHUNK_BYTES, WINDOW_BYTES)? {
+        loop {
+            // After a broken connection, the next piece takes as long as all pieces before it.
+            let read = tokio::task::spawn_blocking(move || (snapshot.next(CHUNK_BYTES, WINDOW_BYTES), snapshot));
+            // A panic has been logged already.
+            let Ok((piece, sender)) = read.await else { return Ok(false) };
+            snapshot = sender;
+            let Some(piece) = piece? else { break };
             link.put_chunk(piece);
             let due = Duration::from_secs_f64((snapshot.sent() - begun.1) as f64 / BYTES_PER_SECOND_MAX);
             tokio::time::sleep_until(begun.0 + due).await;

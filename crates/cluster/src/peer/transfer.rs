@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use base::{Index, ShardId};
 use bytes::Bytes;
@@ -11,32 +12,59 @@ use storage::StorageError;
 use storage::checkpoint::{Outgoing, Snapshots};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
-/// Copies of checkpoints. A copy made for one member is reused for another one, or after a broken connection.
+/// Time without progress after which a copy is released, if no attempt to send it has done so.
+const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+
+/// A shard, and the member that receives its snapshot.
+pub(crate) type Destination = (ShardId, u64);
+
+/// Copies of checkpoints, kept so that a transfer can resume after a broken connection. Each member has its own,
+/// because a copy is fast only for one reader. A copy keeps old versions of rows on the disk.
 #[derive(Default)]
-pub(crate) struct SnapshotCopies(Mutex<BTreeMap<ShardId, Arc<Outgoing>>>);
+pub(crate) struct SnapshotCopies {
+    /// Each copy with the time of its last progress.
+    copies: Mutex<BTreeMap<Destination, (Arc<Outgoing>, Instant)>>,
+    /// Locked while a copy is taken, to limit the load.
+    taking: Mutex<()>,
+}
 
 impl SnapshotCopies {
     /// A copy of the shard's checkpoint that the log, which starts at `first`, continues.
     pub(crate) fn get(
         &self,
-        shard: ShardId,
+        to: Destination,
         first: Index,
         snapshots: &dyn Snapshots,
     ) -> Result<Arc<Outgoing>, StorageError> {
-        let mut copies = self.0.lock();
+        let known = self.copies.lock().get(&to).map(|(copy, _)| copy.clone());
         // The log must still contain the entry after the copy.
-        if let Some(copy) = copies.get(&shard).filter(|copy| copy.snapshot().meta.index.next() >= first) {
-            return Ok(copy.clone());
+        if let Some(copy) = known.filter(|copy| copy.snapshot().meta.index.next() >= first) {
+            return Ok(copy);
         }
-        copies.remove(&shard);
+        self.release(to);
+        let _taking = self.taking.lock();
         let copy = Arc::new(snapshots.take()?);
-        copies.insert(shard, copy.clone());
+        self.copies.lock().insert(to, (copy.clone(), Instant::now()));
         Ok(copy)
     }
 
-    /// Deletes the copy.
-    pub(crate) fn release(&self, shard: ShardId) {
-        self.0.lock().remove(&shard);
+    /// Notes that the member has received further bytes.
+    pub(crate) fn on_progress(&self, to: Destination) {
+        self.copies.lock().entry(to).and_modify(|(_, progress)| *progress = Instant::now());
+    }
+
+    /// Returns the time since the last progress of a copy.
+    pub(crate) fn stalled_for(&self, to: Destination) -> Duration {
+        self.copies.lock().get(&to).map_or(Duration::ZERO, |(_, progress)| progress.elapsed())
+    }
+
+    pub(crate) fn release(&self, to: Destination) {
+        self.copies.lock().remove(&to);
+    }
+
+    /// Releases the copies whose members have not returned.
+    pub(crate) fn release_abandoned(&self, now: Instant) {
+        self.copies.lock().retain(|_, (_, progress)| now.saturating_duration_since(*progress) < ABANDONED_AFTER);
     }
 }
 
@@ -48,3 +76,25 @@ pub(crate) struct Piece {
 
 /// The receipts of one transfer.
 pub(crate) type Receipts = UnboundedReceiver<Receipt>;
+
+#[cfg(test)]
+mod tests {
+    use base::rows::Schema;
+    use storage::checkpoint::{Checkpoint, MemoryCheckpoint, Meta};
+
+    use super::*;
+
+    /// Goal: a copy serves the next attempt for the same member, and does not outlast a member that stays away.
+    #[test]
+    fn a_copy_is_kept_for_a_while() {
+        let mut checkpoint = MemoryCheckpoint::new(Schema { tables: &[], views: &[] });
+        checkpoint.commit(&Meta::default()).expect("it is in memory");
+        let copies = SnapshotCopies::default();
+        let get = |member| copies.get((ShardId(0), member), Index(1), &checkpoint).expect("it is in memory");
+        let first = get(2);
+        copies.release_abandoned(Instant::now());
+        assert!(Arc::ptr_eq(&first, &get(2)) && !Arc::ptr_eq(&first, &get(3)));
+        copies.release_abandoned(Instant::now() + ABANDONED_AFTER);
+        assert_eq!(Arc::strong_count(&first), 1);
+    }
+}

@@ -10,12 +10,11 @@ use base::rowstore::{RowStore, StoreLook};
 use base::{Index, Term};
 
 use crate::StorageError;
-use crate::checkpoint::snapshot::{Content, Target};
+use crate::checkpoint::snapshot::{Content, Source, Target};
 use crate::checkpoint::{
-    Checkpoint, Incoming, Meta, Outgoing, Pinned, RowReader, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged,
-    StoredRow,
+    Checkpoint, Counted, Incoming, Meta, Outgoing, Pinned, RowReader, ScrubCursor, Scrubbed, Snapshot, Snapshots,
+    Staged, StoredRow,
 };
-use crate::disk::{DiskFile, MemoryFile};
 
 /// The rows of a shard, in memory. Clones share the same checkpoint.
 #[derive(Clone)]
@@ -200,17 +199,30 @@ impl Pinned for PinnedRows {
         &self.meta
     }
 
-    fn copy(self: Box<Self>, changes: &Changes) -> Result<Outgoing, StorageError> {
+    fn copy(self: Box<Self>, deletions: &Changes) -> Result<Outgoing, StorageError> {
         let PinnedRows { meta, mut rows } = *self;
-        rows.apply(changes).map_err(|Unreadable(what)| StorageError::damaged(NAME, None, what))?;
+        rows.apply(deletions).map_err(|Unreadable(what)| StorageError::damaged(NAME, None, what))?;
         let mut bytes = MAGIC.to_vec();
         bytes.put_varint(meta.index.0);
         bytes.put_varint(meta.term.0);
         bytes.put_bytes(&meta.configuration);
         rows.encode(&mut bytes);
-        let file = MemoryFile::default();
-        file.write_at(&bytes, 0).map_err(|cause| StorageError::failed("copy", NAME, cause))?;
-        Outgoing::new(meta, NAME.into(), Box::new(file), Box::new(()))
+        Outgoing::new(meta, Box::new(bytes))
+    }
+}
+
+impl Source for Vec<u8> {
+    fn length(&self) -> u64 {
+        self.len() as u64
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<(), StorageError> {
+        buffer.copy_from_slice(&self[offset as usize..][..buffer.len()]);
+        Ok(())
+    }
+
+    fn counts(&self) -> Result<Vec<Counted>, StorageError> {
+        Ok(Vec::new())
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::rows::{Changes, RowSource, RowView, TableId};
-use base::{Index, Term};
+use base::{Index, Millis, Mono, Term};
 
 use crate::StorageError;
 
@@ -73,6 +73,15 @@ pub trait Checkpoint: Send {
     /// The disk failed. [`StorageError::Busy`] is possible only if nothing was written since the last commit.
     fn show(&mut self, meta: &Meta) -> Result<(), StorageError>;
 
+    /// Returns disk space that was unused for a whole `period` to the file system, in a step of some milliseconds. Does
+    /// nothing between a write and its commit, or while a reader uses an older version. Call it regularly.
+    ///
+    /// # Errors
+    /// The disk failed, or the checkpoint is damaged; or [`StorageError::Busy`].
+    fn reclaim(&mut self, _now: Mono, _period: Millis) -> Result<Reclaimed, StorageError> {
+        Ok(Reclaimed::All)
+    }
+
     /// Returns a reader of committed and shown rows, which another thread can use.
     ///
     /// # Errors
@@ -90,6 +99,17 @@ pub trait Checkpoint: Send {
     /// # Errors
     /// The disk failed. The next start determines which checkpoint is valid.
     fn install(&mut self, staged: Staged) -> Result<(), StorageError>;
+}
+
+/// How much unused space a call of [`Checkpoint::reclaim`] has returned.
+#[derive(Debug)]
+pub enum Reclaimed {
+    /// All that can be returned now.
+    All,
+    /// A part. The next call continues.
+    Part,
+    /// The file system takes no pages back. The checkpoint is intact and reuses them.
+    Refused(StorageError),
 }
 
 /// Reads rows of the last checkpoint that was committed or shown. The methods of [`RowView`] work between

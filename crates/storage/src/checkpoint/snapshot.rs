@@ -13,9 +13,8 @@ use base::rows::{Changes, Row, RowSource, TableId, Unreadable};
 use base::rowstore::RowStore;
 
 use crate::StorageError;
-use crate::checkpoint::Meta;
 use crate::checkpoint::sqlite::StagedFile;
-use crate::disk::DiskFile;
+use crate::checkpoint::{Counted, Meta};
 
 /// Identifies a snapshot. Equal values mean equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +76,7 @@ pub trait Snapshots: Send + Sync {
 }
 
 /// One version of a checkpoint. Later checkpoints and installations do not change it. The old versions of changed rows
-/// use disk space until it is dropped.
+/// use disk space until it and its copy are dropped. If they nearly fill the disk, reads of the copy fail.
 pub trait Pinned: RowSource + Send {
     /// Returns the path of the checkpoint, for messages.
     fn path(&self) -> &Path;
@@ -85,12 +84,12 @@ pub trait Pinned: RowSource + Send {
     /// Returns the position and the members of this version.
     fn meta(&self) -> &Meta;
 
-    /// Copies this version, verifies every row of the copy, and applies `changes` to the copy. The time depends on the
-    /// checkpoint's size.
+    /// Verifies this version, and returns a copy without the rows that `deletions` deletes. The copy is computed as it
+    /// is read: it takes no disk space, and contains no deleted data. The time depends on the checkpoint's size.
     ///
     /// # Errors
-    /// The disk failed or is full, or the checkpoint is damaged.
-    fn copy(self: Box<Self>, changes: &Changes) -> Result<Outgoing, StorageError>;
+    /// The disk failed or is full, the checkpoint is damaged, or `deletions` has other changes.
+    fn copy(self: Box<Self>, deletions: &Changes) -> Result<Outgoing, StorageError>;
 }
 
 /// The next row that [`Snapshots::scrub`] verifies. The default is the first row.
@@ -119,25 +118,26 @@ pub struct Scrubbed {
 /// Size of the buffer for computing a SHA-256, in bytes.
 const CHUNK: usize = 1 << 20;
 
-/// A copy of a checkpoint, to be sent. Dropping it removes the copy.
+/// Provides the bytes of a snapshot.
+pub(super) trait Source: Send + Sync {
+    /// Returns the number of bytes.
+    fn length(&self) -> u64;
+    /// Fills `buffer` with the bytes at `offset`.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<(), StorageError>;
+    /// See [`Outgoing::counts`].
+    fn counts(&self) -> Result<Vec<Counted>, StorageError>;
+}
+
+/// A copy of a checkpoint, to be sent. It keeps its version pinned until it is dropped.
 pub struct Outgoing {
     snapshot: Snapshot,
-    name: String,
-    bytes: Box<dyn DiskFile + Sync>,
-    _removal: Box<dyn Send + Sync>,
+    source: Box<dyn Source>,
 }
 
 impl Outgoing {
-    /// Returns a copy that messages call `name`. Dropping `removal` removes the copy.
-    pub(super) fn new(
-        meta: Meta,
-        name: String,
-        bytes: Box<dyn DiskFile + Sync>,
-        removal: Box<dyn Send + Sync>,
-    ) -> Result<Outgoing, StorageError> {
-        let length = bytes.length().map_err(|cause| StorageError::failed("read", &name, cause))?;
-        let snapshot = Snapshot { meta, length, sha256: [0; 32] };
-        let mut outgoing = Outgoing { snapshot, name, bytes, _removal: removal };
+    pub(super) fn new(meta: Meta, source: Box<dyn Source>) -> Result<Outgoing, StorageError> {
+        let length = source.length();
+        let mut outgoing = Outgoing { snapshot: Snapshot { meta, length, sha256: [0; 32] }, source };
         let mut hash = Sha256::new();
         let mut buffer = vec![0; CHUNK];
         let mut offset = 0;
@@ -155,20 +155,25 @@ impl Outgoing {
         &self.snapshot
     }
 
-    /// Returns the path of the copy. A checkpoint in memory has none.
-    pub fn path(&self) -> &Path {
-        Path::new(&self.name)
-    }
-
-    /// Reads bytes from `offset` into the buffer. Returns their number, which is 0 at the end.
+    /// Returns the counts of the schema's view `counts` in the pinned version. A checkpoint in memory has none.
     ///
     /// # Errors
-    /// The disk failed.
+    /// The disk failed or is full.
+    pub fn counts(&self) -> Result<Vec<Counted>, StorageError> {
+        self.source.counts()
+    }
+
+    /// Reads bytes from `offset` into the buffer. Returns their number, which is 0 at the end. A read that does not
+    /// continue the previous one takes as long as reading all bytes before `offset`.
+    ///
+    /// # Errors
+    /// The disk failed or is full, or the checkpoint is damaged.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, StorageError> {
         let left = usize::try_from(self.snapshot.length.saturating_sub(offset)).unwrap_or(usize::MAX);
         let length = left.min(buffer.len());
-        let read = self.bytes.read_at(&mut buffer[..length], offset);
-        read.map_err(|cause| StorageError::failed("read", &self.name, cause))?;
+        if length > 0 {
+            self.source.read_at(offset, &mut buffer[..length])?;
+        }
         Ok(length)
     }
 }

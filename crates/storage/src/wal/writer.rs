@@ -128,8 +128,8 @@ impl<D: Disk> Wal<D> {
             let file_length = disk.open(&name).and_then(|file| file.length());
             let file_length =
                 file_length.map_err(|cause| StorageError::failed("open", &disk.describe(&name), cause))?;
-            if file_length < length {
-                // An interrupted job left this file, or the log has grown. It holds no records.
+            if !(length..=options.segment_bytes.max(length)).contains(&file_length) {
+                // An interrupted job left this file, or the size of segments has changed. It holds no records.
                 disk.remove(&name).map_err(|cause| StorageError::failed("remove", &disk.describe(&name), cause))?;
             } else {
                 spares.push(Spare { name, length: file_length });

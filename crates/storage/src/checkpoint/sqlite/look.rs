@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 use base::codec::Malformed;
 use base::rows::{Row, RowSource, Schema, TableId, Unreadable};
 use rusqlite::Connection;
+use rusqlite::backup::{Backup, StepResult};
+use rusqlite::ffi::{Error as Failure, SQLITE_BUSY};
 use rusqlite::types::ValueRef;
 
 use crate::StorageError;
 use crate::checkpoint::Meta;
-use crate::checkpoint::sqlite::snapshot::copy;
 use crate::checkpoint::sqlite::verify::verify;
 use crate::checkpoint::sqlite::{Rows, check_tables, error, name, open_read_only, read_meta};
 
@@ -77,24 +78,7 @@ impl CheckpointFile {
     /// # Errors
     /// The file cannot be read.
     pub fn counts(&self) -> Result<Vec<Counted>, StorageError> {
-        if !self.schema.views.iter().any(|view| view.name == "counts") {
-            return Ok(Vec::new());
-        }
-        let read = || -> rusqlite::Result<Vec<Counted>> {
-            let columns = self.connection.prepare("SELECT * FROM counts")?;
-            let mut names: Vec<String> = columns.column_names().map(str::to_owned).collect();
-            let number = names.pop().unwrap_or_default();
-            let of = names.join(", ");
-            let sql = format!("SELECT {of}, sum({number}) FROM counts GROUP BY {of} ORDER BY {of} LIMIT {COUNTED_MAX}");
-            let mut statement = self.connection.prepare(&sql)?;
-            let counted = statement.query_map([], |row| {
-                let value = |(place, name): (usize, &String)| Ok((name.clone(), row.get::<_, String>(place)?));
-                let of = names.iter().enumerate().map(value).collect::<rusqlite::Result<_>>()?;
-                Ok(Counted { of, number: row.get::<_, i64>(names.len())? as u64 })
-            })?;
-            counted.collect()
-        };
-        read().map_err(error(&self.path, "read"))
+        counts(&self.connection, &self.schema).map_err(error(&self.path, "read"))
     }
 
     /// Runs SQLite's integrity check, and verifies the checksum of every row.
@@ -161,6 +145,40 @@ impl RowSource for CheckpointFile {
         let CheckpointFile { path, connection, schema, tables, .. } = self;
         Rows { path, connection, schema, tables }.for_each(table, visit)
     }
+}
+
+/// See [`CheckpointFile::counts`].
+pub(super) fn counts(connection: &Connection, schema: &Schema) -> rusqlite::Result<Vec<Counted>> {
+    if !schema.views.iter().any(|view| view.name == "counts") {
+        return Ok(Vec::new());
+    }
+    let columns = connection.prepare("SELECT * FROM counts")?;
+    let mut names: Vec<String> = columns.column_names().map(str::to_owned).collect();
+    let number = names.pop().unwrap_or_default();
+    let of = names.join(", ");
+    let sql = format!("SELECT {of}, sum({number}) FROM counts GROUP BY {of} ORDER BY {of} LIMIT {COUNTED_MAX}");
+    let mut statement = connection.prepare(&sql)?;
+    let counted = statement.query_map([], |row| {
+        let value = |(place, name): (usize, &String)| Ok((name.clone(), row.get::<_, String>(place)?));
+        let of = names.iter().enumerate().map(value).collect::<rusqlite::Result<_>>()?;
+        Ok(Counted { of, number: row.get::<_, i64>(names.len())? as u64 })
+    })?;
+    counted.collect()
+}
+
+/// Copies the view of the transaction of `source` to an empty file. The copy is not synced.
+fn copy(source: &Connection, to: &Path) -> rusqlite::Result<()> {
+    let mut copy = Connection::open(to)?;
+    copy.pragma_update(None, "locking_mode", "exclusive")?;
+    copy.pragma_update(None, "journal_mode", "off")?;
+    copy.pragma_update(None, "synchronous", "off")?;
+    // One step copies all pages. Concurrent writes do not affect it, because `source` has an open read transaction.
+    if Backup::new(source, &mut copy)?.step(-1)? != StepResult::Done {
+        return Err(rusqlite::Error::SqliteFailure(Failure::new(SQLITE_BUSY), None));
+    }
+    // Without a log of its own, the copy is one file that any reader can open.
+    copy.pragma_update(None, "journal_mode", "delete")?;
+    copy.close().map_err(|(_, cause)| cause)
 }
 
 /// Appends a value as an SQL literal.

@@ -20,8 +20,12 @@
 //! writes the same pages. So the first transaction of a process rewrites the log. Until then, SQLite does not copy the
 //! log into the main file: a power failure could tear the copy, and the log would not be there to repair it.
 
+mod image;
 mod install;
 mod look;
+mod pages;
+mod pin;
+mod reclaim;
 mod salvage;
 mod scan;
 mod scrub;
@@ -31,7 +35,7 @@ mod write;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -39,16 +43,19 @@ use std::sync::{Arc, Mutex};
 use base::checksum::crc32c;
 use base::codec::Malformed;
 use base::rows::{Change, Changes, Index as RowIndex, Row, RowSource, RowWriter, Schema, TableId, Unreadable, Value};
-use base::{Index, Term};
+use base::{Index, Millis, Mono, Term};
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags, Statement, TransactionBehavior, params};
 
 use crate::StorageError;
 use crate::checkpoint::snapshot::Content;
-use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, RowReader, Snapshots, Staged, StoredRow};
+use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, Reclaimed, RowReader, Snapshots, Staged, StoredRow};
+use crate::space::space;
 
 pub use look::{CheckpointFile, Counted};
+use pin::Pins;
+use reclaim::Usage;
 pub use salvage::{DroppedRow, drop_damaged_rows};
 pub(super) use snapshot::StagedFile;
 use snapshot::{SqliteSnapshots, Temporary};
@@ -74,6 +81,9 @@ const CREATE_CHECKPOINT: &str = "CREATE TABLE checkpoint (
 pub struct SqliteCheckpoint {
     path: PathBuf,
     connection: Connection,
+    /// The main file. Closing it releases all locks that SQLite holds on it in this process, so it outlives
+    /// `connection`.
+    file: File,
     schema: Schema,
     /// The existing tables with their slices. The slice is 0 for a table that is not sliced.
     tables: BTreeSet<(TableId, u32)>,
@@ -84,6 +94,15 @@ pub struct SqliteCheckpoint {
     replacing: Arc<Mutex<()>>,
     /// See [`Checkpoint::take_damage`].
     damage: Cell<Option<StorageError>>,
+    pins: Arc<Pins>,
+    usage: Usage,
+}
+
+/// The state of SQLite's log.
+struct LogState {
+    pages: u64,
+    /// Whether the main file has all its pages, durably. No reader then uses an older version.
+    is_copied: bool,
 }
 
 /// Converts errors of SQLite. Damage and a failing disk call for different actions of the operator.
@@ -104,11 +123,10 @@ fn error(path: &Path, doing: &'static str) -> impl Fn(rusqlite::Error) -> Storag
     }
 }
 
-/// Creates the file, if it does not exist, so that only its owner can read it. SQLite gives its other files the same
-/// mode.
-fn make_private(path: &Path) -> Result<(), StorageError> {
-    let made = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path);
-    made.map(drop).map_err(|cause| StorageError::failed("open", &path.display().to_string(), cause))
+/// Opens the file, or creates it so that only its owner can read it. SQLite gives its other files the same mode.
+fn open_private(path: &Path) -> Result<File, StorageError> {
+    let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
+    opened.map_err(|cause| StorageError::failed("open", &path.display().to_string(), cause))
 }
 
 impl SqliteCheckpoint {
@@ -119,7 +137,7 @@ impl SqliteCheckpoint {
     pub fn open(path: &Path, schema: Schema) -> Result<SqliteCheckpoint, StorageError> {
         snapshot::remove_leftovers(path)?;
         install::complete(path)?;
-        SqliteCheckpoint::connect(path, schema, Arc::default())
+        SqliteCheckpoint::connect(path, schema, Arc::default(), Arc::default())
     }
 
     /// Closes the file and copies SQLite's log into it, so that the checkpoint is one file.
@@ -127,10 +145,7 @@ impl SqliteCheckpoint {
     /// # Errors
     /// The disk failed, or another connection is open.
     pub fn close(mut self) -> Result<(), StorageError> {
-        if self.log_is_found {
-            self.begin()?;
-            self.connection.execute_batch("COMMIT").map_err(error(&self.path, "close"))?;
-        }
+        self.adopt_log()?;
         let failed = error(&self.path, "close");
         self.connection.flush_prepared_statement_cache();
         self.connection.pragma_update(None, "journal_mode", "delete").map_err(&failed)?;
@@ -146,9 +161,14 @@ impl SqliteCheckpoint {
         snapshot::read_staged(Temporary::kept(path), schema)
     }
 
-    fn connect(path: &Path, schema: Schema, replacing: Arc<Mutex<()>>) -> Result<SqliteCheckpoint, StorageError> {
+    fn connect(
+        path: &Path,
+        schema: Schema,
+        replacing: Arc<Mutex<()>>,
+        pins: Arc<Pins>,
+    ) -> Result<SqliteCheckpoint, StorageError> {
         let failed = error(path, "open");
-        make_private(path)?;
+        let file = open_private(path)?;
         let log = install::log_of(path);
         let log_is_found =
             log.try_exists().map_err(|cause| StorageError::failed("check for", &log.display().to_string(), cause))?;
@@ -165,12 +185,15 @@ impl SqliteCheckpoint {
         let mut checkpoint = SqliteCheckpoint {
             path: path.into(),
             connection,
+            file,
             schema,
             tables: BTreeSet::new(),
             in_transaction: false,
             log_is_found,
             replacing,
             damage: Cell::default(),
+            pins,
+            usage: Usage::default(),
         };
         checkpoint.make_tables().map_err(&failed)?;
         let found = check_tables(&checkpoint.connection, path, &schema)?;
@@ -234,12 +257,34 @@ impl SqliteCheckpoint {
         Ok(())
     }
 
+    /// Rewrites the log of an earlier process, if that is still due.
+    fn adopt_log(&mut self) -> Result<(), StorageError> {
+        if self.log_is_found {
+            self.begin()?;
+            self.connection.execute_batch("COMMIT").map_err(error(&self.path, "write"))?;
+            self.in_transaction = false;
+        }
+        Ok(())
+    }
+
+    /// Syncs SQLite's log and copies it into the main file.
+    fn keep_log(&self) -> Result<LogState, StorageError> {
+        let kept = install::sync_log(&self.path).and_then(|()| self.copy_log());
+        if kept.is_err() {
+            // The next process finds the log and rewrites it.
+            self.copy_log_on_close(false)?;
+        }
+        kept
+    }
+
     /// Copies the durable part of SQLite's log into the main file, up to the oldest version that a reader uses. A later
     /// call copies the rest.
-    fn copy_log(&self) -> Result<(), StorageError> {
-        let copied: rusqlite::Result<i64> =
-            self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| row.get(0));
-        copied.map(drop).map_err(error(&self.path, "write"))
+    fn copy_log(&self) -> Result<LogState, StorageError> {
+        let state = self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
+            let (is_busy, pages, copied): (bool, i64, i64) = row.try_into()?;
+            Ok(LogState { pages: pages.try_into().unwrap_or(0), is_copied: !is_busy && copied == pages })
+        });
+        state.map_err(error(&self.path, "write"))
     }
 
     /// Sets whether SQLite copies its log into the main file when the connection closes.
@@ -312,6 +357,8 @@ impl Checkpoint for SqliteCheckpoint {
                 }
             }
         }
+        let free_pages = reclaim::number(&self.connection, "freelist_count").map_err(error(&self.path, "write"))?;
+        self.usage.on_free_pages(free_pages);
         Ok(())
     }
 
@@ -321,12 +368,18 @@ impl Checkpoint for SqliteCheckpoint {
 
     fn commit(&mut self, meta: &Meta) -> Result<(), StorageError> {
         self.show(meta)?;
-        let kept = install::sync_log(&self.path).and_then(|()| self.copy_log());
-        if kept.is_err() {
-            // The next process finds the log and rewrites it.
-            self.copy_log_on_close(false)?;
+        let log = self.keep_log()?;
+        self.usage.on_commit(log.pages);
+        if !log.is_copied
+            && let Ok(space) = space(&self.path)
+        {
+            self.pins.revoke_below(space.free);
         }
-        kept
+        Ok(())
+    }
+
+    fn reclaim(&mut self, now: Mono, period: Millis) -> Result<Reclaimed, StorageError> {
+        self.reclaim_step(now, period)
     }
 
     fn show(&mut self, meta: &Meta) -> Result<(), StorageError> {
@@ -359,7 +412,12 @@ impl Checkpoint for SqliteCheckpoint {
     }
 
     fn snapshots(&self) -> Arc<dyn Snapshots> {
-        Arc::new(SqliteSnapshots { path: self.path.clone(), schema: self.schema, replacing: self.replacing.clone() })
+        Arc::new(SqliteSnapshots {
+            path: self.path.clone(),
+            schema: self.schema,
+            replacing: self.replacing.clone(),
+            pins: self.pins.clone(),
+        })
     }
 
     fn install(&mut self, staged: Staged) -> Result<(), StorageError> {
@@ -372,7 +430,7 @@ impl Checkpoint for SqliteCheckpoint {
         // Closes the old file. SQLite may copy its log into it, which is harmless, because both are removed.
         self.connection = Connection::open_in_memory().map_err(error(&self.path, "close"))?;
         install::complete(&self.path)?;
-        *self = SqliteCheckpoint::connect(&self.path, self.schema, replacing.clone())?;
+        *self = SqliteCheckpoint::connect(&self.path, self.schema, replacing.clone(), self.pins.clone())?;
         Ok(())
     }
 }

@@ -1,9 +1,8 @@
-//! Snapshots of SQLite checkpoints: the copy that a node sends, and the file that receives another node's copy.
+//! Snapshots of SQLite checkpoints: the version that a node sends, and the file that receives another node's.
 //!
-//! The files lie beside `shard-0.sqlite` and have unique names, such as `shard-0.snapshot-out-1` and
-//! `shard-0.snapshot-in-2`. Each file is removed with the value that owns it, or at the next start.
+//! Received files lie beside `shard-0.sqlite` and have unique names, such as `shard-0.snapshot-in-2`. Each file is
+//! removed with the value that owns it, or at the next start.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -14,25 +13,24 @@ use std::sync::{Arc, Mutex};
 use base::codec::Malformed;
 use base::rows::{Changes, Row, RowSource, Schema, TableId, Unreadable};
 use rusqlite::Connection;
-use rusqlite::backup::{Backup, StepResult};
-use rusqlite::ffi::{Error as Failure, SQLITE_BUSY};
 
 use crate::StorageError;
 use crate::checkpoint::snapshot::{Content, Target};
+use crate::checkpoint::sqlite::image::Image;
 use crate::checkpoint::sqlite::install::{self, Step};
-use crate::checkpoint::sqlite::verify::{verify, verify_file};
+use crate::checkpoint::sqlite::pin::{Pin, Pins};
+use crate::checkpoint::sqlite::verify::verify_file;
 use crate::checkpoint::sqlite::{
-    NEVER_POISONED, Rows, SqliteCheckpoint, check_tables, error, existing, open_read_only, read_meta, scrub,
+    NEVER_POISONED, Rows, check_tables, error, existing, open_read_only, read_meta, scrub,
 };
-use crate::checkpoint::{
-    Checkpoint, Incoming, Meta, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged,
-};
+use crate::checkpoint::{Incoming, Meta, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
 
 /// Snapshots of one checkpoint file.
 pub(super) struct SqliteSnapshots {
     pub(super) path: PathBuf,
     pub(super) schema: Schema,
     pub(super) replacing: Arc<Mutex<()>>,
+    pub(super) pins: Arc<Pins>,
 }
 
 impl Snapshots for SqliteSnapshots {
@@ -46,11 +44,12 @@ impl Snapshots for SqliteSnapshots {
             || StorageError::damaged(&self.path.display().to_string(), None, "the file holds no checkpoint yet");
         let meta = read_meta(&connection, &self.path)?.ok_or_else(nothing)?;
         let tables = existing(&connection, &self.schema).map_err(&failed)?;
-        Ok(Box::new(PinnedFile { connection, path: self.path.clone(), schema: self.schema, tables, meta }))
+        let pin = Arc::new(Pin::new(connection, &self.path, self.schema, tables));
+        Ok(Box::new(PinnedFile { pin, meta, pins: self.pins.clone() }))
     }
 
     fn begin(&self, snapshot: &Snapshot) -> Result<Incoming, StorageError> {
-        let path = Temporary::new(&self.path, "in");
+        let path = Temporary::new(&self.path);
         let file = path.make()?;
         Ok(Incoming::new(snapshot, Box::new(Arriving { file, path, schema: self.schema })))
     }
@@ -63,11 +62,9 @@ impl Snapshots for SqliteSnapshots {
 
 /// A read transaction on a checkpoint file.
 struct PinnedFile {
-    connection: Connection,
-    path: PathBuf,
-    schema: Schema,
-    tables: BTreeSet<(TableId, u32)>,
+    pin: Arc<Pin>,
     meta: Meta,
+    pins: Arc<Pins>,
 }
 
 impl RowSource for PinnedFile {
@@ -76,76 +73,26 @@ impl RowSource for PinnedFile {
         table: TableId,
         visit: &mut dyn FnMut(u32, i64, Row<'_>) -> Result<(), Malformed>,
     ) -> Result<(), Unreadable> {
-        let PinnedFile { connection, path, schema, tables, .. } = self;
-        Rows { path, connection, schema, tables }.for_each(table, visit)
+        let Pin { path, schema, tables, .. } = &*self.pin;
+        let read = self.pin.read(|connection| Ok(Rows { path, connection, schema, tables }.for_each(table, visit)));
+        read.map_err(|revoked| Unreadable(revoked.to_string()))?
     }
 }
 
 impl Pinned for PinnedFile {
     fn path(&self) -> &Path {
-        &self.path
+        &self.pin.path
     }
 
     fn meta(&self) -> &Meta {
         &self.meta
     }
 
-    fn copy(self: Box<Self>, changes: &Changes) -> Result<Outgoing, StorageError> {
-        let PinnedFile { connection, path, schema, tables, meta } = *self;
-        let file = Temporary::new(&path, "out");
-        file.make()?;
-        copy(&connection, &file.0).map_err(error(&path, "copy"))?;
-        drop(connection);
-        // Verifying the copy covers the very bytes that are sent, and does not prolong the transaction.
-        verify(&open_read_only(&file.0)?, &path)?;
-        if !changes.is_empty() {
-            change_copy(&file.0, schema, tables, changes)?;
-        }
-        let name = file.0.display().to_string();
-        let bytes = File::open(&file.0).map_err(|cause| StorageError::failed("open", &name, cause))?;
-        Outgoing::new(meta, name, Box::new(bytes), Box::new(file))
+    fn copy(self: Box<Self>, deletions: &Changes) -> Result<Outgoing, StorageError> {
+        // Not earlier: a reader of rows would take a revocation for damage.
+        self.pins.add(&self.pin);
+        Outgoing::new(self.meta, Box::new(Image::new(self.pin, deletions)?))
     }
-}
-
-/// Applies changes to a copy. A sync would write the whole copy to the disk, and delay the syncs of the log.
-fn change_copy(
-    path: &Path,
-    schema: Schema,
-    tables: BTreeSet<(TableId, u32)>,
-    changes: &Changes,
-) -> Result<(), StorageError> {
-    let failed = error(path, "write");
-    let connection = Connection::open(path).map_err(&failed)?;
-    connection.pragma_update(None, "journal_mode", "memory").map_err(&failed)?;
-    connection.pragma_update(None, "synchronous", "off").map_err(&failed)?;
-    let mut copy = SqliteCheckpoint {
-        path: path.into(),
-        connection,
-        schema,
-        tables,
-        in_transaction: false,
-        log_is_found: false,
-        replacing: Arc::default(),
-        damage: Cell::default(),
-    };
-    copy.write(changes)?;
-    copy.connection.execute_batch("COMMIT").map_err(&failed)
-}
-
-/// Copies the view of the transaction of `source` to an empty file. The copy is not durable, because it is useless
-/// after a crash.
-pub(super) fn copy(source: &Connection, to: &Path) -> rusqlite::Result<()> {
-    let mut copy = Connection::open(to)?;
-    copy.pragma_update(None, "locking_mode", "exclusive")?;
-    copy.pragma_update(None, "journal_mode", "off")?;
-    copy.pragma_update(None, "synchronous", "off")?;
-    // One step copies all pages. Concurrent writes do not affect it, because `source` has an open read transaction.
-    if Backup::new(source, &mut copy)?.step(-1)? != StepResult::Done {
-        return Err(rusqlite::Error::SqliteFailure(Failure::new(SQLITE_BUSY), None));
-    }
-    // Without a log of its own, the copy is one file that any reader can open.
-    copy.pragma_update(None, "journal_mode", "delete")?;
-    copy.close().map_err(|(_, cause)| cause)
 }
 
 /// A file that is removed when this value is dropped, unless it is marked as kept.
@@ -161,9 +108,9 @@ enum Removal {
 static NUMBER: AtomicU64 = AtomicU64::new(1);
 
 impl Temporary {
-    fn new(path: &Path, kind: &str) -> Temporary {
+    fn new(path: &Path) -> Temporary {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        Temporary(path.with_extension(format!("{TEMPORARY}{kind}-{number}")), Removal::WithValue)
+        Temporary(path.with_extension(format!("{TEMPORARY}in-{number}")), Removal::WithValue)
     }
 
     /// Returns an existing file that is not removed.

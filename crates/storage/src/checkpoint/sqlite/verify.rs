@@ -22,12 +22,22 @@ pub fn verify_file(path: &Path) -> Result<(), StorageError> {
 
 /// Verifies the version of a file that the transaction of `connection` sees. Errors name `path`.
 pub(super) fn verify(connection: &Connection, path: &Path) -> Result<(), StorageError> {
-    verify_all(connection, path).map_err(|error| match error {
+    verify_structure(connection, path)?;
+    verify_rows(connection, path).map_err(as_damage)
+}
+
+/// Like [`verify`], without the checksums of the rows.
+pub(super) fn verify_structure(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    verify_pages_and_catalog(connection, path).map_err(as_damage)
+}
+
+fn as_damage(error: StorageError) -> StorageError {
+    match error {
         StorageError::Failed { file, cause, .. } if is_rejected_statement(&cause) => {
             StorageError::damaged(&file, None, cause.to_string())
         }
         other => other,
-    })
+    }
 }
 
 /// Whether SQLite has rejected a statement. The statements here are valid for every checkpoint, so the file's header or
@@ -39,7 +49,7 @@ fn is_rejected_statement(cause: &std::io::Error) -> bool {
     }
 }
 
-fn verify_all(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+fn verify_pages_and_catalog(connection: &Connection, path: &Path) -> Result<(), StorageError> {
     let failed = error(path, "read");
     let damaged = |what: &str| StorageError::damaged(&path.display().to_string(), None, what);
     let verdict: String = connection.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0)).map_err(&failed)?;
@@ -50,6 +60,11 @@ fn verify_all(connection: &Connection, path: &Path) -> Result<(), StorageError> 
     if !connection.table_exists(None, "checkpoint").map_err(&failed)? || read_meta(connection, path)?.is_none() {
         return Err(damaged("the file holds no checkpoint"));
     }
+    Ok(())
+}
+
+fn verify_rows(connection: &Connection, path: &Path) -> Result<(), StorageError> {
+    let failed = error(path, "read");
     for table in tables_of_rows(connection).map_err(&failed)? {
         if let Some(key) = damaged_keys(connection, &table, 1).map_err(&failed)?.first() {
             return Err(wrong_checksum(path, &table, *key));
