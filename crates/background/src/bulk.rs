@@ -10,7 +10,7 @@ use cluster::view::{BUILD, NodeView};
 use cluster::{Freshness, Readers, Time};
 use queue::TaskView;
 use queue::bulk::steps::Ahead;
-use queue::bulk::{BulkId, BulkState, Operation};
+use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
 use queue::listing::{Listing, Place, Reached};
 use service::bulk::request::plan_of;
 use service::operations::{self, Proposal};
@@ -41,6 +41,8 @@ pub(super) struct BulkSteps {
     shards: Shards,
     /// Signals an operation that was started through this node.
     wakeup: Wakeup,
+    /// Maximum rate of an operation whose request names none, in tasks per second.
+    rate_max: u64,
     runs: HashMap<(ShardId, BulkId), BulkRun>,
 }
 
@@ -54,8 +56,8 @@ impl Duty for BulkSteps {
 }
 
 impl BulkSteps {
-    pub(super) fn new(shards: Shards, wakeup: Wakeup) -> BulkSteps {
-        BulkSteps { shards, wakeup, runs: HashMap::new() }
+    pub(super) fn new(shards: Shards, wakeup: Wakeup, rate_max: u64) -> BulkSteps {
+        BulkSteps { shards, wakeup, rate_max, runs: HashMap::new() }
     }
 
     /// Deletes outdated operations of a shard. Members with an older version would keep them, and then disagree with
@@ -110,8 +112,12 @@ impl BulkSteps {
 
     /// Runs the next step of an operation. Returns `false` if it failed and must be retried.
     async fn advance(&mut self, shard: ShardId, operation: &Operation) -> bool {
+        // A redrive brings tasks back into memory. It continues when there is room.
+        if operation.kind == BulkKind::DeadRedrive && self.shards.check_memory().is_err() {
+            return false;
+        }
         let key = (shard, operation.id);
-        let plan = match plan_of(operation) {
+        let plan = match plan_of(operation, self.rate_max) {
             Ok(plan) => plan,
             Err(problem) => {
                 // A node with another version accepted the request.

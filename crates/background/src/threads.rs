@@ -61,7 +61,7 @@ impl Background {
         let node = shards.node();
 
         let steps = Runner::new("codeq-bulk")
-            .with(BulkSteps::new(shards.clone(), parts.wake_bulk.clone().into()))
+            .with(BulkSteps::new(shards.clone(), parts.wake_bulk.clone().into(), settings.limits.bulk_rate_max))
             .with(ScheduleSteps::new(shards.clone(), signals.schedules.clone(), metrics.clone()))
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone()))

@@ -20,7 +20,8 @@ use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
 use crate::tasks::keeps_attempts;
 
-/// Default rate, in tasks per second.
+/// Default rate of redrives and cancellations, in tasks per second. They cause work for workers and webhooks. A purge
+/// causes none, so it runs at the maximum rate.
 const RATE_DEFAULT: u64 = 100;
 
 /// Maximum size of a request in bytes. Limited because the request is stored with the operation.
@@ -41,21 +42,23 @@ pub(super) struct Bounds {
     pub(super) names: Names,
     /// Maximum rate, in tasks per second.
     pub(super) rate_max: u64,
+    /// Maximum rate of a request that names none.
+    pub(super) default_rate_max: u64,
     /// Maximum delay of a task.
     pub(super) delay_max: Millis,
 }
 
-/// No limits. An accepted operation runs even if this node has lower limits than the node that accepted it.
-const ACCEPTED: Bounds = Bounds { names: Names::Any, rate_max: u64::MAX, delay_max: Millis(u64::MAX) };
-
-/// Returns the plan of a stored operation.
+/// Returns the plan of a stored operation. It runs as it was accepted, even if this node has lower limits. This node's
+/// `rate_max` only limits the rate of a request that names none.
 ///
 /// # Errors
 /// A member with another version has accepted a request that this version cannot read.
-pub fn plan_of(operation: &Operation) -> ApiResult<Plan> {
+pub fn plan_of(operation: &Operation, rate_max: u64) -> ApiResult<Plan> {
     let Operation { kind, tenant, commands, request, .. } = operation;
     let command = commands.first().filter(|_| *kind == BulkKind::QueuePurge).map(|command| &**command);
-    Ok(Request::read(*kind, tenant, command, request, &ACCEPTED)?.plan)
+    let bounds =
+        Bounds { names: Names::Any, rate_max: u64::MAX, default_rate_max: rate_max, delay_max: Millis(u64::MAX) };
+    Ok(Request::read(*kind, tenant, command, request, &bounds)?.plan)
 }
 
 impl Request {
@@ -152,10 +155,17 @@ impl Scope<'_> {
             delay: Millis(0),
             reason: String::new(),
             force: false,
-            rate: rate.unwrap_or(RATE_DEFAULT.min(self.bounds.rate_max)),
+            rate: rate.unwrap_or(self.default_rate()),
             dry_run,
         };
         Ok(Request { plan, takes_all: conditions.iter().all(|(name, _)| name == "command") })
+    }
+
+    fn default_rate(&self) -> u64 {
+        match self.kind {
+            BulkKind::DeadPurge | BulkKind::QueuePurge => self.bounds.default_rate_max,
+            BulkKind::DeadRedrive | BulkKind::Cancel => RATE_DEFAULT.min(self.bounds.default_rate_max),
+        }
     }
 
     fn check_conditions(&self, conditions: &[(String, String)]) -> ApiResult<()> {
@@ -263,7 +273,7 @@ mod tests {
     use super::*;
 
     fn read(kind: BulkKind, command: Option<&str>, request: &str) -> Result<Request, (Code, String)> {
-        let bounds = Bounds { names: Names::Plain, rate_max: 500, delay_max: Millis(1_000_000) };
+        let bounds = Bounds { names: Names::Plain, rate_max: 500, default_rate_max: 500, delay_max: Millis(1_000_000) };
         Request::read(kind, &"acme".into(), command, request.as_bytes(), &bounds)
             .map_err(|problem| (problem.code, problem.field.unwrap_or_default()))
     }
@@ -284,10 +294,20 @@ mod tests {
         let request = r#"{"confirm": "a", "states": ["READY"]}"#;
         let Request { plan, takes_all } = read(BulkKind::QueuePurge, Some("a"), request).expect("it is one");
         assert_eq!((plan.commands(), plan.filter.states.clone()), (vec!["a"], [State::Ready].into()));
+        assert_eq!(plan.rate, 500, "a purge runs at the maximum rate");
         assert!(!takes_all);
         let request = r#"{"filter": {"command": "a", "state": "LEASED"}}"#;
         let Request { plan, .. } = read(BulkKind::Cancel, None, request).expect("it is one");
         assert_eq!(plan.filter.states, [State::Leased].into());
+    }
+
+    #[test]
+    fn a_low_maximum_also_limits_the_default_rate() {
+        let bounds = Bounds { names: Names::Any, rate_max: u64::MAX, default_rate_max: 10, delay_max: Millis(0) };
+        for (request, rate) in [("{}", 10), (r#"{"ratePerSecond": 70}"#, 70)] {
+            let read = Request::read(BulkKind::DeadRedrive, &"acme".into(), None, request.as_bytes(), &bounds);
+            assert_eq!(read.expect("it is one").plan.rate, rate);
+        }
     }
 
     #[test]

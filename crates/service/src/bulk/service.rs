@@ -62,7 +62,8 @@ pub struct OperationFilter {
 impl Bulk {
     pub(crate) fn new(parts: &Parts, shards: &Shards) -> Bulk {
         let limits = &parts.settings.limits;
-        let bounds = Bounds { names: limits.names, rate_max: limits.bulk_rate_max, delay_max: limits.delay_max };
+        let rate_max = limits.bulk_rate_max;
+        let bounds = Bounds { names: limits.names, rate_max, default_rate_max: rate_max, delay_max: limits.delay_max };
         Bulk { shards: shards.clone(), bounds, wake: parts.wake_bulk.clone() }
     }
 

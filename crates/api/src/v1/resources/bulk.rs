@@ -124,7 +124,7 @@ json_object! {
     pub struct PurgeDead<'a> {
         /// Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter.
         filter: Lenient<Map<String, Value>> = "filter",
-        /// The maximum number of tasks per second. The default is 100.
+        /// The maximum number of tasks per second. The default is the server's `operations.maxRate`.
         #[schemars(range(min = 1))]
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
@@ -141,7 +141,7 @@ json_object! {
     pub struct PurgeQueue<'a> {
         /// Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter.
         filter: Lenient<Map<String, Value>> = "filter",
-        /// The maximum number of tasks per second. The default is 100.
+        /// The maximum number of tasks per second. The default is the server's `operations.maxRate`.
         #[schemars(range(min = 1))]
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
