@@ -9,7 +9,7 @@ import asyncio
 import json
 import sys
 import threading
-from typing import Any
+from typing import Any, cast
 
 from codeq import Codeq, Error, Fail, Interruption, Release, Retry, Task, TaskOptions, current_job
 from codeq.worker import Worker
@@ -27,7 +27,7 @@ def write(**members: object) -> None:
         print(json.dumps(members), flush=True)
 
 
-def outcome(payload: dict[str, Any]) -> object:
+def outcome(payload: dict[str, Any]) -> dict[str, Any]:
     """Ends the handler as the payload says."""
     error = payload.get("error", "")
     match payload["act"]:
@@ -40,7 +40,7 @@ def outcome(payload: dict[str, Any]) -> object:
         case "release":
             raise Release
         case _:
-            return payload.get("value")
+            return cast("dict[str, Any]", payload.get("value"))
 
 
 def interrupted(reason: Interruption) -> None:
@@ -49,10 +49,10 @@ def interrupted(reason: Interruption) -> None:
     raise Release if reason is Interruption.STOPPING else Retry("interrupted")
 
 
-def act(payload: dict[str, Any]) -> object:
+def act(payload: dict[str, Any]) -> dict[str, Any]:
     """Processes a task in a thread."""
     if payload["act"] == "nothing":
-        return None
+        return {}
     job = current_job()
     write(event="started", task=job.id, attempt=job.attempt)
     try:
@@ -63,10 +63,10 @@ def act(payload: dict[str, Any]) -> object:
         write(event="finished", task=job.id)
 
 
-async def aact(payload: dict[str, Any]) -> object:
+async def aact(payload: dict[str, Any]) -> dict[str, Any]:
     """Processes a task in the event loop."""
     if payload["act"] == "nothing":
-        return None
+        return {}
     job = current_job()
     write(event="started", task=job.id, attempt=job.attempt)
     try:

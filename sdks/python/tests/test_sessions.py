@@ -61,8 +61,7 @@ def test_definite_answers_raise_the_floor() -> None:
     found = re.fullmatch("codeq-session:([0-9a-f]{12})[0-9a-f]{20}:1:1", recorder.keys[0])
     assert found
     assert abs(int(found[1], 16) / 1000 - time.time()) < 60
-    shown = recorder.server.drive(recorder.app._calls.post(f"/v1/codeq/tasks/{task.id}/cancel", b"{}")).json()
-    assert "idempotencyKey" not in shown
+    assert task.task.key is None
 
 
 def test_a_repeat_sends_the_same_key() -> None:

@@ -11,32 +11,75 @@
     send.create(to="you@example.org")
     app.work()
 
-Reading order: `app` (what applications use), `job` (what handlers use), `calls` (one call with its retries), `transport`, `worker`,
-`convert` (type hints and JSON), `testing`.
+Reading order: `app` and `function` (what applications use), `job` (what handlers use), `calls` (one call with its retries),
+`creation`, `routes`, `http`, `worker`, `execution`, `convert` (type hints and JSON), `testing`.
 """
 
-from .app import Codeq, TaskFunction, TaskHandle
-from .errors import Error, OutcomeUnknown, Problem, Refused, TaskFailed, Unavailable
+from .app import Codeq, WorkerOptions
+from .convert import Mismatch
+from .errors import Error, OutcomeUnknown, Problem, Refused, TaskFailed, Unavailable, WorkerFailed
+from .function import TaskFunction, TaskHandle
+from .hooks import Creation, Event, Middleware
 from .job import Fail, Interruption, Job, Release, Retry, current_job
-from .task import Backoff, Task, TaskOptions
+from .options import Backoff, NewTask, TaskOptions
+from .routes.base import Listing
+from .routes.batches import Batch, BatchMember
+from .routes.dead_letters import DeadGroup, DeadGroups
+from .routes.events import Change
+from .routes.filter import Filter
+from .routes.operations import Operation
+from .routes.queues import LeaseLengths, Limits, Policy, Queue, QueueBackoff, Retention, StoredPolicy
+from .routes.schedules import Schedule
+from .routes.tasks import HistoryEntry, WorkerInfo
+from .routes.webhooks import Delivery
+from .task import Artifact, Dependency, ServerWarning, Task
 
 __all__ = [
+    "Artifact",
     "Backoff",
+    "Batch",
+    "BatchMember",
+    "Change",
     "Codeq",
+    "Creation",
+    "DeadGroup",
+    "DeadGroups",
+    "Delivery",
+    "Dependency",
     "Error",
+    "Event",
     "Fail",
+    "Filter",
+    "HistoryEntry",
     "Interruption",
     "Job",
+    "LeaseLengths",
+    "Limits",
+    "Listing",
+    "Middleware",
+    "Mismatch",
+    "NewTask",
+    "Operation",
     "OutcomeUnknown",
+    "Policy",
     "Problem",
+    "Queue",
+    "QueueBackoff",
     "Refused",
     "Release",
+    "Retention",
     "Retry",
+    "Schedule",
+    "ServerWarning",
+    "StoredPolicy",
     "Task",
     "TaskFailed",
     "TaskFunction",
     "TaskHandle",
     "TaskOptions",
     "Unavailable",
+    "WorkerFailed",
+    "WorkerInfo",
+    "WorkerOptions",
     "current_job",
 ]

@@ -1,26 +1,40 @@
-"""The command `python -m codeq`: starts a worker process."""
+"""The command `python -m codeq`: starts a worker."""
 
 from __future__ import annotations
 
 import argparse
-import functools
-import importlib.util
-import inspect
+import importlib
 import logging
-import os
 import sys
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from .app import Codeq
-from .errors import Error
+from .errors import Error, WorkerFailed
+from .worker import Settings, django
+from .worker.child import LOG_FORMAT
+
+OPTIONS: list[tuple[str, type, str, str]] = [
+    ("slots", int, "N", "number of functions that run at once, in threads or in the event loop"),
+    ("processes", int, "N", "run functions in this number of processes instead, one function in each"),
+    ("lease", float, "SECONDS", "time until another worker gets the tasks of a dead one"),
+    ("drain", float, "SECONDS", "time that running tasks have after a signal"),
+    ("stop", float, "SECONDS", "time that tasks have after they were asked to stop"),
+    ("time_limit", float, "SECONDS", "time after which an attempt fails; with --processes, its process is killed"),
+    ("max_memory_mib", int, "MIB", "replace a process after its task if its resident memory has exceeded this"),
+    ("max_tasks", int, "N", "replace a process after this number of tasks"),
+    ("instance", str, "NAME", "name of the worker at the server (default: HOST-PID)"),
+]
+"""The fields of `WorkerOptions`, each with its type, the name of its value and its help."""
+
+
+class NotFound(ValueError):
+    """The argument does not name an application."""
 
 
 def main() -> int:
     """Starts a worker and returns the exit status.
 
-    0: stopped by a signal. 1: the server refused the worker. 2: invalid arguments.
+    0: stopped by a signal. 1: the worker cannot run, or the server refused it. 2: invalid arguments.
     """
     parser = argparse.ArgumentParser(prog="python -m codeq", description="Process tasks of codeq.")
     worker = parser.add_subparsers(dest="command", required=True).add_parser(
@@ -31,25 +45,26 @@ def main() -> int:
     )
     worker.add_argument("app", metavar="MODULE:APP", help="the application, for example shop.tasks:app")
     worker.add_argument("--queues", help="queues to process, separated by commas (default: all of the application)")
-    worker.add_argument("--slots", type=int, default=8, help="number of tasks in progress at once (default: 8)")
-    for name, default, text in [
-        ("--lease", 30, "time until another worker gets the tasks of a dead one"),
-        ("--drain", 25, "time that running tasks have after a signal"),
-        ("--stop", 5, "time that tasks have after they were asked to stop"),
-    ]:
-        worker.add_argument(name, type=float, default=default, metavar="SECONDS", help=f"{text} (default: {default})")
+    for name, kind, value, text in OPTIONS:
+        default = getattr(Settings, name)
+        worker.add_argument(
+            f"--{name.replace('_', '-')}", type=kind, metavar=value, help=f"{text} (default: {default})" if default else text
+        )
     worker.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"], help="default: info")
-    options = parser.parse_args()
-    logging.basicConfig(level=options.log_level.upper(), format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    logging.getLogger("httpx").setLevel(logging.WARNING)
-    queues = options.queues.split(",") if options.queues else None
+    arguments = parser.parse_args()
+    logging.basicConfig(level=arguments.log_level.upper(), format=LOG_FORMAT)
     try:
-        ready = load(options.app).worker(queues, slots=options.slots, lease=options.lease, drain=options.drain, stop=options.stop)
+        app = load(arguments.app)
+    except NotFound as error:
+        worker.error(str(error))
+    options = {name: value for name, *_ in OPTIONS if (value := getattr(arguments, name)) is not None}
+    try:
+        ready = app.worker(arguments.queues.split(",") if arguments.queues else None, **options)
     except ValueError as error:
         worker.error(str(error))
     try:
         summary = ready.run()
-    except Error as error:
+    except (Error, WorkerFailed) as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return 1
     logging.getLogger("codeq").info("stopped: %s", summary)
@@ -57,42 +72,22 @@ def main() -> int:
 
 
 def load(name: str) -> Codeq:
-    """Imports an application. Raises `ValueError` if there is none with this name."""
+    """Imports an application. Raises `NotFound` if there is none with this name, and whatever its module raises."""
     module, _, attribute = name.partition(":")
+    if not module:
+        raise NotFound(f"{name!r} names no module")
     sys.path.insert(0, str(Path.cwd()))
-    has_django = "DJANGO_SETTINGS_MODULE" in os.environ and importlib.util.find_spec("django") is not None
-    if has_django:
-        importlib.import_module("django").setup()
+    django.set_up()
     try:
         found = importlib.import_module(module)
     except ModuleNotFoundError as error:
         if error.name and not f"{module}.".startswith(f"{error.name}."):
             raise
-        raise ValueError(f"cannot find the module {module!r}") from error
+        raise NotFound(f"cannot find the module {module!r}") from error
     app = getattr(found, attribute or "app", None)
     if not isinstance(app, Codeq):
-        raise ValueError(f"{module}:{attribute or 'app'} is not a Codeq application")
-    if has_django:
-        for task in app.tasks.values():
-            task.function = with_usable_connections(task.function)
+        raise NotFound(f"{module}:{attribute or 'app'} is not a Codeq application")
     return app
-
-
-def with_usable_connections(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Closes Django's broken and old database connections before and after each call, as Django does for a request."""
-    if inspect.iscoroutinefunction(function):
-        return function
-    close = importlib.import_module("django.db").close_old_connections
-
-    @functools.wraps(function)
-    def run(*args: Any, **kwargs: Any) -> Any:
-        close()
-        try:
-            return function(*args, **kwargs)
-        finally:
-            close()
-
-    return run
 
 
 if __name__ == "__main__":

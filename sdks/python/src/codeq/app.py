@@ -2,18 +2,33 @@
 
 from __future__ import annotations
 
-import functools
 import os
 import ssl
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+from urllib.parse import quote
 
+from . import creation
 from .calls import Calls, Flow, Request
-from .convert import Parameters, dump
-from .errors import Error, TaskFailed
-from .task import Task, TaskOptions, new_task
-from .transport import Http, Transport
+from .convert import dump
+from .errors import Error
+from .function import Many, ManyDecorator, TaskDecorator, TaskFunction, TaskHandle
+from .hooks import Event, Middleware
+from .http import Http, Tokens
+from .options import NewTask, TaskOptions
+from .routes.base import both
+from .routes.batches import Batches
+from .routes.dead_letters import DeadLetters
+from .routes.events import Changes
+from .routes.operations import Operations
+from .routes.queues import Queues
+from .routes.schedules import Schedules
+from .routes.tasks import Tasks
+from .routes.webhooks import Webhooks
+from .task import Task
+from .transport import Transport
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -21,13 +36,33 @@ if TYPE_CHECKING:
     from .testing import TestServer
     from .worker import Worker
 
-P = ParamSpec("P")
-R = TypeVar("R")
-D = TypeVar("D")
-"""What a direct call of a task function returns: `R`, or a coroutine that returns `R`."""
+Hook = TypeVar("Hook", bound=Callable[[Event], object])
 
 
-class Codeq:
+class WorkerOptions(TypedDict, total=False):
+    """Options of a worker. Times are in seconds."""
+
+    slots: int
+    """Number of functions that run at once, in threads or in the event loop. Default: 8."""
+    processes: int
+    """Instead of `slots`: number of processes, each of which runs one function at a time."""
+    lease: float
+    """Time after which another worker can have the tasks of this one if it crashes. Default: 30."""
+    drain: float
+    """Time that running functions have to finish when the worker stops. Default: 25."""
+    stop: float
+    """Time that they have after they were asked to stop. Then their tasks are returned. Default: 3."""
+    time_limit: float
+    """Time after which an attempt fails, unless the `attempt_timeout` of its task is shorter. Default: none."""
+    max_memory_mib: int
+    """With `processes`: a process whose resident memory has exceeded this is replaced after its task."""
+    max_tasks: int
+    """With `processes`: a process is replaced after this number of tasks."""
+    instance: str
+    """The name of the worker at the server. Default: the name of the host and the id of the process."""
+
+
+class Codeq(Tasks):
     """A codeq application.
 
     Methods that begin with `a` are the asyncio versions of the methods without it.
@@ -36,29 +71,39 @@ class Codeq:
     def __init__(
         self,
         endpoints: str | Iterable[str] | None = None,
-        token: str | None = None,
+        token: str | Callable[[], str] | None = None,
         *,
+        token_file: str | os.PathLike[str] | None = None,
         timeout: float = 15,
         retry_for: float = 30,
         ssl_context: ssl.SSLContext | None = None,
+        proxy: str | None = None,
     ) -> None:
         """Configures the connection. The application connects with the first call.
 
         `endpoints` are URLs of the cluster's servers, as a list or separated by commas. Default: the environment variable
-        `CODEQ_ENDPOINTS`, or `http://localhost:8080`. `token` defaults to `CODEQ_TOKEN`. `timeout` limits one answer and
-        `retry_for` all attempts of a call, in seconds.
+        `CODEQ_ENDPOINTS`, or `http://localhost:8080`. `timeout` limits one answer and `retry_for` all attempts of a call, in
+        seconds. `proxy` is the URL of an HTTP proxy.
+
+        `token` is a text or a function that returns one; `token_file` contains one. The function is called, and the file is
+        read, once a minute and when the server refuses the token. Default: `CODEQ_TOKEN`, or else `CODEQ_TOKEN_FILE`.
         """
+        super().__init__(self)
         endpoints = endpoints or os.environ.get("CODEQ_ENDPOINTS") or "http://localhost:8080"
         if isinstance(endpoints, str):
             endpoints = [each for each in endpoints.split(",") if each.strip()]
         self._calls = Calls(list(endpoints), timeout, retry_for)
-        if ssl_context is None:
-            is_encrypted = any(url.startswith("https") for url in self._calls.endpoints)
-            # Reading the system's certificates takes time, and plain HTTP does not need them.
-            ssl_context = ssl.create_default_context() if is_encrypted else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self._transport: Transport = Http(token or os.environ.get("CODEQ_TOKEN"), ssl_context)
+        self._transport: Transport = Http(Tokens(token, token_file), ssl_context, proxy)
         self.tasks: dict[str, TaskFunction[..., Any, Any]] = {}
         """The task functions by queue."""
+        self.middleware: list[Middleware] = []
+        self.hooks: list[Callable[[Event], object]] = []
+        self.schedules = Schedules(self)
+        self.batches = Batches(self)
+        self.queues = Queues(self)
+        self.dead_letters = DeadLetters(self)
+        self.operations = Operations(self)
+        self.webhooks = Webhooks(self)
 
     # Tasks
 
@@ -71,82 +116,73 @@ class Codeq:
             raise TypeError("write @app.task() with parentheses")
         return TaskDecorator(self, queue, options)
 
-    def create(self, queue: str, payload: object, **options: Unpack[TaskOptions]) -> TaskHandle[Any]:
+    def task_many(
+        self, queue: str | None = None, *, size: int = 100, linger: float = 0.1, **options: Unpack[TaskOptions]
+    ) -> ManyDecorator:
+        """Like `task`, for a function that takes a list of up to `size` payloads.
+
+        The worker waits for up to `linger` seconds for more tasks after the first one. The function returns nothing, or a
+        result for each payload; an exception in the place of a result fails only that task.
+        """
+        if callable(queue):
+            raise TypeError("write @app.task_many() with parentheses")
+        if size < 1 or linger < 0:
+            raise ValueError("size must be at least 1, and linger at least 0")
+        return ManyDecorator(self, queue, options, Many(size, linger))
+
+    def _create(self, task: NewTask) -> Flow[Task]:
+        return creation.surrounded(self.middleware, [task], partial(creation.create, self._calls))
+
+    def _create_any(self, queue: str, payload: object, **options: Unpack[TaskOptions]) -> Flow[TaskHandle[Any]]:
         """Creates a task for any queue, also one whose workers are written in another language."""
-        return TaskHandle(self, self._transport.drive(self._calls.create(new_task(queue, payload, **options))), _same)
+        return TaskHandle(self, (yield from self._create(NewTask(queue, payload, **options))), lambda result: result)
 
-    async def acreate(self, queue: str, payload: object, **options: Unpack[TaskOptions]) -> TaskHandle[Any]:
-        """Creates a task for any queue, also one whose workers are written in another language."""
-        return TaskHandle(self, await self._transport.adrive(self._calls.create(new_task(queue, payload, **options))), _same)
+    def _create_many(self, queue: str, payloads: Iterable[object], **options: Unpack[TaskOptions]) -> Flow[list[Task | Error]]:
+        """Creates a task per payload, in as few requests as possible. Returns a task or an error for each.
 
-    def create_many(self, queue: str, payloads: Iterable[object], **options: Unpack[TaskOptions]) -> list[Task | Error]:
-        """Creates a task per payload, in as few requests as possible. Returns a task or an error for each."""
-        return self._transport.drive(self._create_many(queue, payloads, options))
-
-    async def acreate_many(self, queue: str, payloads: Iterable[object], **options: Unpack[TaskOptions]) -> list[Task | Error]:
-        """Creates a task per payload, in as few requests as possible. Returns a task or an error for each."""
-        return await self._transport.adrive(self._create_many(queue, payloads, options))
-
-    def _create_many(self, queue: str, payloads: Iterable[object], options: TaskOptions) -> Flow[list[Task | Error]]:
+        Raises `Unavailable` or `OutcomeUnknown` if no server answers the first request.
+        """
         if "key" in options:
             raise TypeError("create_many() cannot use one idempotency key for several tasks; call create() for each")
-        return self._calls.create_many([new_task(queue, payload, **options) for payload in payloads])
+        tasks = [NewTask(queue, payload, **options) for payload in payloads]
+        return creation.surrounded(self.middleware, tasks, partial(creation.create_many, self._calls))
 
-    def get(self, task: str) -> Task:
-        """Reads a task. Raises `Refused` with the code `task_not_found` if it does not exist."""
-        return self._transport.drive(self._calls.task(task))
-
-    async def aget(self, task: str) -> Task:
-        """Reads a task. Raises `Refused` with the code `task_not_found` if it does not exist."""
-        return await self._transport.adrive(self._calls.task(task))
-
-    def wait(self, task: str, timeout: float | None = None) -> Task:
-        """Waits until a task has ended, and returns it with its result. Raises `TimeoutError` after `timeout` seconds."""
-        return _in_time(self._transport.drive(self._calls.ended(task, timeout)), task, timeout)
-
-    async def await_task(self, task: str, timeout: float | None = None) -> Task:
-        """Waits until a task has ended, and returns it with its result. Raises `TimeoutError` after `timeout` seconds."""
-        return _in_time(await self._transport.adrive(self._calls.ended(task, timeout)), task, timeout)
-
-    def cancel(self, task: str, reason: str = "", *, force: bool = False) -> Task:
-        """Cancels a task.
-
-        If a worker has it, its handler is asked to stop, and `Task.cancel_requested` is true. With `force`, the worker loses the
-        task at once.
-        """
-        return self._transport.drive(self._calls.cancel(task, reason, force))
-
-    async def acancel(self, task: str, reason: str = "", *, force: bool = False) -> Task:
-        """The asyncio version of `cancel`."""
-        return await self._transport.adrive(self._calls.cancel(task, reason, force))
-
-    def request(self, method: str, path: str, body: object = None, *, is_idempotent: bool = False) -> Any:
+    def _request(self, method: str, path: str, body: object = None, *, is_idempotent: bool = False) -> Flow[Any]:
         """Calls a route of the server that has no method here, and returns the parsed answer.
 
         An idempotent request is repeated even if an earlier attempt may have had an effect.
         """
-        content = None if body is None else dump(body)
-        answer = self._transport.drive(self._calls.call(Request(method, path, content, is_idempotent or method == "GET")))
+        if not (method.isascii() and method.isalpha() and path.startswith("/")):
+            raise ValueError(f"invalid request {method!r} {path!r}; pass a method and a path that begins with /")
+        method, content = method.upper(), None if body is None else dump(body)
+        request = Request(method, quote(path, safe="/%?&=:+,;@!$'()*[]"), content, is_idempotent or method == "GET")
+        answer = yield from self._calls.call(request)
         return answer.json() if answer.body else None
+
+    create, acreate = both(_create_any)
+    create_many, acreate_many = both(_create_many)
+    request, arequest = both(_request)
+
+    def events(self, *, queues: Sequence[str] = (), types: Sequence[str] = (), after: str | None = None) -> Changes:
+        """Streams the changes of tasks and queues from now on, or after the event with the id `after`."""
+        return Changes(self, queues, types, after)
+
+    # Middleware and hooks
+
+    def use(self, middleware: Middleware) -> None:
+        """Adds a middleware, which surrounds creations and handlers."""
+        self.middleware.append(middleware)
+
+    def on_event(self, hook: Hook) -> Hook:
+        """Adds a function that gets the events of this application's workers. It runs in their event loop and must not block."""
+        self.hooks.append(hook)
+        return hook
 
     # Workers
 
-    def worker(
-        self,
-        queues: Iterable[str] | None = None,
-        *,
-        slots: int = 8,
-        lease: float = 30,
-        drain: float = 25,
-        stop: float = 5,
-    ) -> Worker:
-        """Configures a worker for the functions of this application.
-
-        `queues` selects queues; default: all. `slots` is the number of tasks in progress at once. `lease` is the time in seconds
-        after which another worker can have the tasks of this one if it crashes. When the worker stops, running handlers have
-        `drain` seconds to finish. Then they are asked to stop, and after `stop` more seconds their tasks are returned.
-        """
-        from .worker import Worker  # noqa: PLC0415 - producers do not need it
+    def worker(self, queues: Iterable[str] | None = None, **options: Unpack[WorkerOptions]) -> Worker:
+        """Configures a worker for the functions of this application. `queues` selects queues; default: all."""
+        from .worker import Settings, Worker  # noqa: PLC0415 - producers do not need it
 
         names = list(self.tasks if queues is None else queues)
         if not names:
@@ -154,20 +190,13 @@ class Codeq:
         for name in names:
             if name not in self.tasks:
                 raise ValueError(f"the application has no task for the queue {name!r}; it has {', '.join(self.tasks) or 'none'}")
-        functions = {name: self.tasks[name] for name in names}
-        return Worker(self, functions, slots=slots, lease=lease, drain=drain, stop=stop)
+        if "slots" in options and "processes" in options:
+            raise ValueError("pass either slots or processes; each process runs one function at a time")
+        return Worker(self, {name: self.tasks[name] for name in names}, Settings(**options))
 
-    def work(
-        self,
-        queues: Iterable[str] | None = None,
-        *,
-        slots: int = 8,
-        lease: float = 30,
-        drain: float = 25,
-        stop: float = 5,
-    ) -> None:
+    def work(self, queues: Iterable[str] | None = None, **options: Unpack[WorkerOptions]) -> None:
         """Processes tasks until the process receives SIGINT or SIGTERM. The parameters are those of `worker`."""
-        self.worker(queues, slots=slots, lease=lease, drain=drain, stop=stop).run()
+        self.worker(queues, **options).run()
 
     # Tests and connections
 
@@ -189,120 +218,5 @@ class Codeq:
         self._transport.close()
 
     async def aclose(self) -> None:
-        """Closes the idle connections of the running event loop."""
-        await self._transport.aclose()
-
-
-class TaskDecorator:
-    """Registers the function below `@app.task(...)`."""
-
-    def __init__(self, app: Codeq, queue: str | None, options: TaskOptions) -> None:
-        """Keeps the arguments of the decorator."""
-        self._app, self._queue, self._options = app, queue, options
-
-    @overload
-    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> TaskFunction[P, R, Coroutine[Any, Any, R]]: ...
-
-    @overload
-    def __call__(self, function: Callable[P, R]) -> TaskFunction[P, R, R]: ...
-
-    def __call__(self, function: Callable[P, Any]) -> TaskFunction[P, Any, Any]:
-        """Registers `function`."""
-        queue = self._queue or function.__name__
-        if queue in self._app.tasks:
-            raise ValueError(f"the queue {queue!r} already has the function {self._app.tasks[queue].function.__qualname__}")
-        registered: TaskFunction[P, Any, Any] = TaskFunction(self._app, queue, function, self._options)
-        self._app.tasks[queue] = registered
-        return registered
-
-
-class TaskFunction(Generic[P, R, D]):
-    """A function that workers run. Calling it directly runs it here, without a task."""
-
-    def __init__(self, app: Codeq, queue: str, function: Callable[P, Any], options: TaskOptions) -> None:
-        """Created by `Codeq.task`."""
-        functools.update_wrapper(self, function)
-        self.app = app
-        self.queue = queue
-        self.function = function
-        self.parameters = Parameters(function)
-        self._options = options
-
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> D:
-        """Runs the function here, without a task."""
-        result: D = self.function(*args, **kwargs)
-        return result
-
-    def options(self, **options: Unpack[TaskOptions]) -> TaskFunction[P, R, D]:
-        """Returns the function with options for the tasks that it creates: `send.options(delay=60).create(...)`."""
-        return TaskFunction(self.app, self.queue, self.function, {**self._options, **options})
-
-    def create(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
-        """Creates a task that calls the function with these arguments."""
-        return TaskHandle(self.app, self.app._transport.drive(self._create(*args, **kwargs)), self.parameters.result)
-
-    async def acreate(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
-        """Creates a task that calls the function with these arguments."""
-        return TaskHandle(self.app, await self.app._transport.adrive(self._create(*args, **kwargs)), self.parameters.result)
-
-    def call(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Creates a task and waits for its result. Raises `TaskFailed` if there is none."""
-        return self.create(*args, **kwargs).result()
-
-    async def acall(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Creates a task and waits for its result. Raises `TaskFailed` if there is none."""
-        return await (await self.acreate(*args, **kwargs)).aresult()
-
-    def _create(self, *args: P.args, **kwargs: P.kwargs) -> Flow[Task]:
-        return self.app._calls.create(new_task(self.queue, self.parameters.payload(*args, **kwargs), **self._options))
-
-
-class TaskHandle(Generic[R]):
-    """A created task."""
-
-    def __init__(self, app: Codeq, task: Task, convert: Callable[[Any], Any]) -> None:
-        """`convert` makes the value of the function from the result of the task."""
-        self._app = app
-        self._convert = convert
-        self.task = task
-        """The task as it was created."""
-
-    def __repr__(self) -> str:
-        return f"<TaskHandle {self.id} {self.task.queue}>"
-
-    @property
-    def id(self) -> str:
-        """The id of the task."""
-        return self.task.id
-
-    def result(self, timeout: float | None = None) -> R:
-        """Waits for the result. Raises `TaskFailed` if the task fails, and `TimeoutError` after `timeout` seconds."""
-        return self._read(self._app.wait(self.id, timeout))
-
-    async def aresult(self, timeout: float | None = None) -> R:
-        """Waits for the result. Raises `TaskFailed` if the task fails, and `TimeoutError` after `timeout` seconds."""
-        return self._read(await self._app.await_task(self.id, timeout))
-
-    def cancel(self, reason: str = "", *, force: bool = False) -> Task:
-        """Cancels the task; see `Codeq.cancel`."""
-        return self._app.cancel(self.id, reason, force=force)
-
-    async def acancel(self, reason: str = "", *, force: bool = False) -> Task:
-        """Cancels the task; see `Codeq.cancel`."""
-        return await self._app.acancel(self.id, reason, force=force)
-
-    def _read(self, task: Task) -> R:
-        if task.state != "COMPLETED":
-            raise TaskFailed(task)
-        result: R = self._convert(task.result)
-        return result
-
-
-def _same(value: Any) -> Any:
-    return value
-
-
-def _in_time(task: Task | None, name: str, timeout: float | None) -> Task:
-    if task is None:
-        raise TimeoutError(f"task {name} has not ended within {timeout:g} s")
-    return task
+        """The asyncio version of `close`."""
+        self._transport.close()

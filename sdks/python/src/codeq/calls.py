@@ -1,7 +1,7 @@
 """Calls to the server, without input and output.
 
-A call is a *flow*: a generator that yields what to do next, an `Attempt` or a `Pause`, and receives the outcome. `transport` drives
-flows, blocking or with asyncio, so the rules exist once.
+A call is a *flow*: a generator that yields what to do next, such as an `Attempt` or a `Pause`, and receives the outcome.
+`transport` drives flows, blocking or with asyncio, so the rules exist once.
 
 | result of the attempt | idempotent request | other request |
 |---|---|---|
@@ -15,17 +15,17 @@ from __future__ import annotations
 
 import json
 import logging
+import math
 import random
+import threading
 import time
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
-from urllib.parse import quote, urlsplit
+from typing import Any, NamedTuple, Protocol, TypeVar
+from urllib.parse import urlsplit
 
-from .convert import dump
 from .errors import Error, OutcomeUnknown, Problem, Refused, Unavailable
 from .session import Sessions
-from .task import NewTask, Task
 
 T = TypeVar("T")
 
@@ -35,15 +35,40 @@ PAUSES = (0.05, 2.0)
 """The first and the longest pause between two attempts, in seconds."""
 SILENT = 1.0
 """Time in seconds for which a call is repeated before the reason is logged."""
-WAIT_MAX = 30.0
-"""Longest time in seconds that the server holds a request for a result."""
-BATCH_MAX = 100
-"""Default limit of the server for the items in a batch."""
-BATCH_BYTES_MAX = 8 << 20
+ANSWER_MIN = 0.25
+"""Time in seconds that even the last attempt of a call has for its answer."""
+LONG_POLLS_MAX = 128
+"""Number of waits for results that hold a connection each. Further ones poll."""
 
 
-@dataclass(frozen=True)
-class Request:
+class Hangup:
+    """Ends a request that waits at the server, without losing an answer that is under way."""
+
+    def __init__(self) -> None:
+        """Watches no connection yet."""
+        self.is_set = False
+        self._hang_up: Callable[[], None] | None = None
+
+    def set(self) -> None:
+        """Hangs up, and prevents further attempts."""
+        self.is_set = True
+        self.watch(self._hang_up)
+
+    def watch(self, hang_up: Callable[[], None] | None) -> None:
+        """Sets the function that hangs up the connection of the request."""
+        self._hang_up = hang_up
+        if hang_up and self.is_set:
+            hang_up()
+
+
+class Stream(Protocol):
+    """A response whose body is still arriving."""
+
+    def close(self) -> None:
+        """Closes its connection."""
+
+
+class Request(NamedTuple):
     """A request to any server of the cluster."""
 
     method: str
@@ -53,10 +78,17 @@ class Request:
     """Whether the request may be repeated although an earlier attempt may have had an effect."""
     wait: float = 0
     """Time in seconds for which the server may hold the request before it answers."""
+    headers: dict[str, str] | None = None
+    is_urgent: bool = False
+    """Whether the request belongs to a worker, and must not wait behind those of the application."""
+    hangup: Hangup | None = None
+    is_stream: bool = False
+    """Whether the answer is returned as soon as its body begins."""
+    may_redirect: bool = False
+    """Whether a redirect is an answer instead of an error."""
 
 
-@dataclass(frozen=True)
-class Attempt:
+class Attempt(NamedTuple):
     """Send `request` to `url` and wait up to `timeout` seconds for the answer."""
 
     url: str
@@ -71,6 +103,14 @@ class Pause:
     seconds: float
 
 
+@dataclass(frozen=True)
+class Read:
+    """Wait up to `timeout` seconds for the next part of a stream."""
+
+    stream: Stream
+    timeout: float
+
+
 @dataclass
 class Answer:
     """The answer of a server."""
@@ -79,6 +119,8 @@ class Answer:
     body: bytes
     maybe_done: bool = False
     """Whether an earlier attempt of the same call may have had an effect."""
+    location: str | None = None
+    stream: Stream | None = None
 
     def json(self) -> Any:
         """Parses the body."""
@@ -94,9 +136,11 @@ class Missed:
 
     why: str
     was_sent: bool
+    is_final: bool = False
+    """Whether another attempt at this server would fail in the same way."""
 
 
-Flow = Generator["Attempt | Pause", "Answer | Missed | None", T]
+Flow = Generator["Attempt | Pause | Read", "Answer | Missed | None", T]
 
 
 def pause(tries: int) -> float:
@@ -110,13 +154,17 @@ def read_endpoint(text: str) -> str:
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or " " in url:
         raise ValueError(f"invalid endpoint {text!r}; use host:port or an http:// or https:// URL")
+    try:
+        _ = parts.port, parts.hostname.encode("idna")
+    except ValueError as error:
+        raise ValueError(f"invalid endpoint {text!r}: {error}") from error
     if parts.username is not None:
         raise ValueError("an endpoint cannot contain credentials; pass the token separately")
     return url
 
 
 class Calls:
-    """The calls that the SDK uses. Each method returns a flow."""
+    """The servers of an application, and what its calls share."""
 
     def __init__(self, endpoints: Sequence[str], timeout: float, retry_for: float) -> None:
         """`timeout` limits one answer, `retry_for` all attempts of a call; both are in seconds."""
@@ -125,340 +173,92 @@ class Calls:
             raise ValueError("there is no endpoint; pass at least one server URL")
         self.timeout = timeout
         self.retry_for = retry_for
-        self._sessions = Sessions()
+        self.sessions = Sessions()
+        self.long_polls = threading.Semaphore(LONG_POLLS_MAX)
         self._preferred = 0
         self._is_outage = False
         """Whether an outage was logged that has not ended yet."""
 
-    def call(self, request: Request, retry_for: float | None = None) -> Flow[Answer]:
-        """Sends a request until a server answers, the error is final or the time is over."""
+    def call(self, request: Request, retry_for: float | None = None, limit: float | None = None) -> Flow[Answer]:
+        """Sends a request until a server answers, the error is final or the time is over.
+
+        No attempt begins after `retry_for` seconds, except the first one at each server. After `limit` seconds, the call
+        also stops waiting for an answer. Both default to the application's `retry_for`, whose 0 sets no `limit`.
+        """
         begun = time.monotonic()
         until = begun + (self.retry_for if retry_for is None else retry_for)
+        end = begun + ((self.retry_for or math.inf) + request.wait if limit is None else limit)
         count = len(self.endpoints)
         maybe_done, tries, said = False, 0, None
+        hopeless: set[int] = set()
         while True:
             tries += 1
             place = self._preferred
-            reply = yield Attempt(self.endpoints[place], request, self.timeout + request.wait)
-            if isinstance(reply, Answer) and reply.status < 300:
+            timeout = min(self.timeout + request.wait, max(end - time.monotonic(), ANSWER_MIN))
+            reply = yield Attempt(self.endpoints[place], request, timeout)
+            assert reply
+            if isinstance(reply, Answer) and reply.status < (400 if request.may_redirect else 300):
                 reply.maybe_done = maybe_done
                 self._is_outage = False
                 return reply
-            problem = Problem.parse(reply.status, reply.body) if isinstance(reply, Answer) else None
+            problem, why, is_definite = _failure(reply, self.endpoints[place])
             if problem and problem.is_final():
                 refusal = Refused(problem)
                 refusal.maybe_done = maybe_done
                 raise refusal
-            if problem:
-                why, is_definite, said = str(problem), problem.definite, problem
-            elif isinstance(reply, Missed):
-                why, is_definite = reply.why, not reply.was_sent
-            else:
-                status = reply.status if reply else 0
-                why, is_definite = f"{self.endpoints[place]}: status {status}, but the response is not from a codeq server", False
+            if isinstance(reply, Missed) and reply.is_final:
+                hopeless.add(place)
+            said = problem or said
             maybe_done = maybe_done or not is_definite
+            is_hung_up = request.hangup is not None and request.hangup.is_set
             # Every server of the cluster would give the same answer to these.
             is_about_all = problem is not None and problem.status in (429, 507)
-            if not is_about_all and self._preferred == place:
+            if not is_about_all and not is_hung_up and self._preferred == place:
                 self._preferred = (place + 1) % count
-            left = until - time.monotonic()
+            now = time.monotonic()
+            left = min(until, end) - now
             # Try the other servers before pausing.
-            rest = 0.0 if tries < count and not is_about_all else max(pause(max(tries - count, 0) + 1), _named(problem))
-            if (not is_definite and not request.is_idempotent) or (rest and rest >= left):
-                error: Error = Unavailable(f"no server answers: {why}")
-                if maybe_done:
-                    error = OutcomeUnknown(why)
-                elif said:
-                    error = Unavailable(str(said), said.code)
-                error.maybe_done = maybe_done
-                raise error
-            # Calls with a limit of their own belong to a worker, which logs outages itself.
-            if rest and retry_for is None and not self._is_outage and time.monotonic() - begun > SILENT:
+            named = (problem.retry_after or 0) if problem else 0
+            rest = 0.0 if tries < count and not is_about_all else max(pause(max(tries - count, 0) + 1), named)
+            is_over = now >= end or (rest and rest >= left) or len(hopeless) == count or is_hung_up
+            if is_over or not (is_definite or request.is_idempotent):
+                raise _given_up(why, said, maybe_done)
+            # A worker logs outages itself.
+            if rest and not request.is_urgent and not self._is_outage and now - begun > SILENT:
                 self._is_outage = True
                 log.warning("a call failed and is repeated for %.0f s: %s", left, why)
             if rest:
                 yield Pause(rest)
-
-    def post(self, path: str, body: bytes, retry_for: float | None = None) -> Flow[Answer]:
-        """Sends an idempotent POST request."""
-        # Every node accepts every request. `redirect=false` makes a node forward the request instead of redirecting the client.
-        return self.call(Request("POST", f"{path}?redirect=false", body), retry_for)
-
-    def create(self, task: NewTask) -> Flow[Task]:
-        """Creates a task. The task gets an idempotency key, so repeating the request does not create a second one."""
-        with self._sessions.keys() as keys:
-            try:
-                answer = yield from self.post("/v1/codeq/tasks", task.text if task.has_key else task.with_key(keys.issue(0)))
-            except Error as error:
-                if _is_settled(error):
-                    keys.settle(0)
-                raise
-            created = Task.parse(answer.json())
-            keys.settle(0)
-            return created
-
-    def create_many(self, tasks: Sequence[NewTask]) -> Flow[list[Task | Error]]:
-        """Creates tasks in batches and returns a task or an error for each."""
-        results: list[Task | Error] = []
-        while len(results) < len(tasks):
-            batch = tasks[len(results) : len(results) + BATCH_MAX]
-            batch = batch[: len(fitting([task.text for task in batch]))]
-            with self._sessions.keys() as keys:
-                texts = [task.text if task.has_key else task.with_key(keys.issue(place)) for place, task in enumerate(batch)]
-                for place, result in enumerate((yield from self._create_batch(texts))):
-                    results.append(result)
-                    if isinstance(result, Task) or _is_settled(result):
-                        keys.settle(place)
-        return results
-
-    def _create_batch(self, tasks: Sequence[bytes]) -> Flow[list[Task | Error]]:
-        until = time.monotonic() + self.retry_for
-        results: dict[int, Task | Error] = {}
-        waiting, tries = list(range(len(tasks))), 0
-        unsure: set[int] = set()
-        while waiting:
-            tries += 1
-            items = yield from self._create_once([tasks[place] for place in waiting], until - time.monotonic())
-            again = []
-            for place, item in zip(waiting, items, strict=True):
-                result = item.problem.as_error() if isinstance(item, ItemProblem) else item
-                if isinstance(item, ItemProblem):
-                    again.append(place)
-                    if item.maybe_done or not item.problem.definite:
-                        unsure.add(place)
-                # An earlier attempt may have created the task, whatever the last one says.
-                is_unknown = place in unsure and isinstance(result, Error) and result.definite
-                results[place] = OutcomeUnknown(str(result)) if is_unknown else result
-            rest = max([pause(tries)] + [_named(item.problem) for item in items if isinstance(item, ItemProblem)])
-            waiting = again
-            if waiting and rest >= until - time.monotonic():
-                break
-            if waiting:
-                yield Pause(rest)
-        return [result for _, result in sorted(results.items())]
-
-    def _create_once(self, tasks: Sequence[bytes], retry_for: float) -> Flow[list[Task | Error]]:
-        try:
-            answer = yield from self.post("/v1/codeq/tasks/batch", b'{"tasks":[' + b",".join(tasks) + b"]}", max(retry_for, 0))
-            items = answer.json()["results"]
-        except Refused as refusal:
-            if len(tasks) == 1 or refusal.problem.status not in (400, 413):
-                return [refusal] * len(tasks)
-            # The server may accept smaller batches, and one task must not fail the others.
-            half = len(tasks) // 2
-            first = yield from self._create_once(tasks[:half], retry_for)
-            return first + (yield from self._create_once(tasks[half:], retry_for))
-        except Error as error:
-            return [error] * len(tasks)
-        if len(items) != len(tasks):
-            return [OutcomeUnknown(f"the server returned {len(items)} results for {len(tasks)} tasks")] * len(tasks)
-        return [Task.parse(item["task"]) if item.get("task") else _item_error(item, answer) for item in items]
-
-    def task(self, task: str) -> Flow[Task]:
-        """Reads a task."""
-        answer = yield from self.call(Request("GET", f"/v1/codeq/tasks/{quote(task, safe='')}"))
-        return Task.parse(answer.json())
-
-    def ended(self, task: str, timeout: float | None) -> Flow[Task | None]:
-        """Waits for the end of a task. Returns `None` after `timeout` seconds."""
-        until = None if timeout is None else time.monotonic() + timeout
-        while True:
-            left = WAIT_MAX if until is None else max(until - time.monotonic(), 0)
-            wait = min(left, WAIT_MAX)
-            path = f"/v1/codeq/tasks/{quote(task, safe='')}/result?waitSeconds={wait:.3f}"
-            try:
-                found = (yield from self.call(Request("GET", path, wait=wait))).json()
-                return Task.parse(found["task"], found["result"])
-            except Refused as refusal:
-                if refusal.code != "result_not_found":
-                    raise
-            if until is not None and time.monotonic() >= until:
-                return None
-
-    def cancel(self, task: str, reason: str, force: bool) -> Flow[Task]:
-        """Cancels a task."""
-        body = dump({"reason": reason, "force": force})
-        answer = yield from self.post(f"/v1/codeq/tasks/{quote(task, safe='')}/cancel", body)
-        return Task.parse(answer.json())
-
-    def claim(self, queues: Sequence[str], count: int, lease: float, wait: float, retry_for: float) -> Flow[list[Task]]:
-        """Claims up to `count` tasks; waits up to `wait` seconds for the first one."""
-        members: dict[str, object] = {"commands": queues, "count": count, "leaseSeconds": lease, "waitSeconds": wait}
-        if len(queues) > 1:
-            # By priority, so that no queue starves another one of the same priority.
-            members["order"] = "priority"
-        request = Request("POST", "/v1/codeq/tasks/claim/batch?redirect=false", dump(members), is_idempotent=False, wait=wait)
-        answer = yield from self.call(request, retry_for)
-        return [Task.parse(task) for task in answer.json()["tasks"]] if answer.status == 200 else []
-
-    def extend_many(self, tasks: Sequence[Task], lease: float, retry_for: float) -> Flow[list[Extended | Error]]:
-        """Extends the leases of claimed tasks in one request. Raises `Error` if the request as a whole fails."""
-        beats = [{"taskId": task.id, "leaseToken": task.lease_token, "extendSeconds": lease} for task in tasks]
-        answer = yield from self.post("/v1/codeq/tasks/batch/heartbeat", dump({"heartbeats": beats}), retry_for)
-        items = answer.json()["results"]
-        return [Extended.parse(item) if item.get("ok") else Problem.of(item).as_error() for item in items]
-
-    def progress(self, task: Task, percent: int, text: str) -> Flow[None]:
-        """Records the progress of a claimed task. Its lease keeps its length."""
-        members = {"leaseToken": task.lease_token, "extendSeconds": task.lease, "progress": percent, "progressText": text}
-        yield from self.post(f"/v1/codeq/tasks/{quote(task.id, safe='')}/heartbeat", dump(members))
-
-    def release(self, task: Task, delay: float = 0) -> Flow[str]:
-        """Returns a claimed task without counting the attempt. Workers can get it after `delay` seconds.
-
-        Returns `requeued` or `cancelled`.
-        """
-        body = dump({"leaseToken": task.lease_token, "delaySeconds": delay})
-        answer = yield from self.post(f"/v1/codeq/tasks/{quote(task.id, safe='')}/abandon", body)
-        return str(answer.json()["status"])
-
-    def report(self, reports: Sequence[Report], retry_for: float) -> Flow[list[Settled | Error]]:
-        """Reports the outcomes of attempts and returns what became of each task."""
-        until = time.monotonic() + retry_for
-        results: dict[int, Settled | Error] = {}
-        waiting, tries, maybe_done = list(range(len(reports))), 0, False
-        while waiting:
-            tries += 1
-            items = yield from self._report_once([reports[place] for place in waiting], until - time.monotonic())
-            again = []
-            for place, item in zip(waiting, items, strict=True):
-                results[place] = item
-                if isinstance(item, ItemProblem):
-                    maybe_done = maybe_done or not item.problem.definite
-                    again.append(place)
-                elif isinstance(item, Refused) and (maybe_done or item.maybe_done):
-                    results[place] = yield from self._settled(reports[place], item)
-            waiting = again
-            rest = pause(tries)
-            if waiting and rest >= until - time.monotonic():
-                break
-            if waiting:
-                yield Pause(rest)
-        return [item.problem.as_error() if isinstance(item, ItemProblem) else item for _, item in sorted(results.items())]
-
-    def _report_once(self, reports: Sequence[Report], retry_for: float) -> Flow[list[Settled | Error]]:
-        body = b'{"results":[' + b",".join(report.text for report in reports) + b"]}"
-        try:
-            answer = yield from self.post("/v1/codeq/tasks/batch/results", body, max(retry_for, 0))
-            items = answer.json()["results"]
-        except Refused as refusal:
-            if len(reports) == 1 or refusal.problem.status not in (400, 404, 413):
-                return [refusal] * len(reports)
-            # One report must not fail the others.
-            half = len(reports) // 2
-            first = yield from self._report_once(reports[:half], retry_for)
-            return first + (yield from self._report_once(reports[half:], retry_for))
-        except Error as error:
-            return [error] * len(reports)
-        results: list[Settled | Error] = []
-        for item in items:
-            if item.get("result"):
-                results.append(Settled(item["result"]["status"], item["result"].get("delayMs", 0) / 1000))
-                continue
-            results.append(_item_error(item, answer))
-        return results
-
-    def _settled(self, report: Report, refusal: Refused) -> Flow[Settled | Error]:
-        """Finds out whether an earlier attempt to report, whose answer was lost, ended the task."""
-        if refusal.code not in LEASE_LOST or report.is_retry:
-            return refusal
-        try:
-            ended = yield from self.ended(report.task.id, 0)
-        except Error as error:
-            return error
-        is_own = ended is not None and (ended.result == report.result if report.error is None else ended.error == report.error)
-        return Settled("COMPLETED" if report.error is None else "FAILED") if is_own else refusal
+            if request.hangup and request.hangup.is_set:
+                raise _given_up(why, said, maybe_done)
 
 
-LEASE_LOST = frozenset({"lease_lost", "not_in_progress", "not_owner", "task_not_found"})
-"""The codes with which the server says that a worker no longer holds a task."""
+def post(path: str, body: bytes, **fields: Any) -> Request:
+    """Returns a POST request for a route that changes tasks. `fields` are further fields of `Request`."""
+    # Every node accepts every request. `redirect=false` makes a node forward the request instead of redirecting the client.
+    return Request("POST", f"/v1/codeq/{path}?redirect=false", body, **fields)
 
 
-@dataclass(frozen=True)
-class Extended:
-    """An extended lease."""
-
-    lease: float
-    """The length in seconds, from now."""
-    cancel_requested: bool
-
-    @staticmethod
-    def parse(members: dict[str, Any]) -> Extended:
-        """Reads an extended lease from the members of a response."""
-        return Extended(members["leaseMs"] / 1000, members.get("cancelRequested", False))
-
-
-@dataclass(frozen=True)
-class Settled:
-    """What became of a task after the outcome of an attempt."""
-
-    status: str
-    """`COMPLETED`, `FAILED`, `requeued`, `dlq` or `cancelled`."""
-    delay: float = 0
-    """Time in seconds until the next attempt."""
+def _failure(reply: Answer | Missed, url: str) -> tuple[Problem | None, str, bool]:
+    """Returns the problem of a failed attempt, its description, and whether it certainly had no effect."""
+    if isinstance(reply, Missed):
+        return None, reply.why, not reply.was_sent
+    if problem := Problem.parse(reply.status, reply.body):
+        return problem, str(problem), problem.definite
+    why = f"{url}: status {reply.status}, but the response is not from a codeq server"
+    if reply.location:
+        why += f"; it redirects to {reply.location}"
+    # A proxy answers with these while it has no route to a server, or is busy.
+    if reply.status >= 500 or reply.status in (404, 408, 429):
+        return None, why, reply.status < 500
+    return Problem(reply.status, "unexpected_response", why, definite=True), why, True
 
 
-class Report:
-    """The outcome of an attempt, as the server expects it."""
-
-    def __init__(
-        self, task: Task, result: bytes | None = None, error: str = "", retry: bool = False, delay: float | None = None
-    ) -> None:
-        """With `result`, the task is completed. Otherwise it fails with `error`, and is retried if `retry` is set."""
-        self.task = task
-        # The server refuses a blank reason.
-        self.error = None if result is not None else error if error.strip() else "no reason given"
-        self.is_retry = retry
-        self._result = result
-        members: dict[str, object] = {"taskId": task.id, "leaseToken": task.lease_token}
-        if result is not None:
-            head = dump({**members, "status": "COMPLETED"})
-            self.text = head[:-1] + b',"result":' + result + b"}"
-            return
-        members |= {"status": "FAILED", "error": self.error}
-        if retry:
-            members["retryable"] = True
-        if delay is not None:
-            members["delaySeconds"] = delay
-        self.text = dump(members)
-
-    @property
-    def result(self) -> Any:
-        """The result of the task, parsed."""
-        return None if self._result is None else json.loads(self._result)
-
-
-class ItemProblem(Error):
-    """An item of a batch that the server could not accept for now. Callers of this module never see it."""
-
-    def __init__(self, problem: Problem) -> None:
-        """Keeps the problem of the item."""
-        super().__init__(str(problem))
-        self.problem = problem
-
-
-def _item_error(item: dict[str, Any], answer: Answer) -> Error:
-    problem = Problem.of(item)
-    error = Refused(problem) if problem.is_final() else ItemProblem(problem)
-    error.maybe_done = answer.maybe_done
+def _given_up(why: str, said: Problem | None, maybe_done: bool) -> Error:
+    error: Error = Unavailable(f"no server answers: {why}")
+    if maybe_done:
+        error = OutcomeUnknown(why)
+    elif said:
+        error = Unavailable(str(said), said.code)
+    error.maybe_done = maybe_done
     return error
-
-
-def _is_settled(error: Error) -> bool:
-    """Whether no attempt of a failed creation has had an effect."""
-    return error.definite and not error.maybe_done
-
-
-def _named(problem: Problem | None) -> float:
-    """Returns the pause in seconds that a server asked for."""
-    return (problem.retry_after or 0) if problem else 0
-
-
-def fitting(items: Sequence[bytes]) -> Sequence[bytes]:
-    """Returns the first items that fit in one request, at least one."""
-    size = 0
-    for count, item in enumerate(items[:BATCH_MAX]):
-        size += len(item) + 1
-        if size > BATCH_BYTES_MAX and count:
-            return items[:count]
-    return items[:BATCH_MAX]

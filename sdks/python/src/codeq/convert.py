@@ -1,11 +1,12 @@
 """Converts between Python values and JSON, guided by type hints.
 
-`dump` writes dataclasses, enumerations, times, UUIDs, decimals, sets and pydantic models besides the types of the module `json`.
-`load` reads the same types back. `Parameters` maps the arguments of a function to a payload.
+`dump` writes dataclasses, enumerations, times, durations, paths, bytes, UUIDs, decimals, sets and pydantic models besides
+the types of the module `json`. `load` reads the same types back. `Parameters` maps the arguments of a function to a payload.
 """
 
 from __future__ import annotations
 
+import base64
 import collections.abc
 import dataclasses
 import enum
@@ -16,8 +17,9 @@ import types
 import typing
 import uuid
 from collections.abc import Callable
-from datetime import date, datetime, time
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
+from pathlib import PurePath
 from typing import Any
 
 
@@ -30,7 +32,7 @@ def dump(value: object) -> bytes:
 
     Raises `TypeError` or `ValueError` if JSON cannot represent the value.
     """
-    return json.dumps(value, default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    return _ENCODER.encode(value).encode()
 
 
 def _plain(value: Any) -> Any:
@@ -38,16 +40,32 @@ def _plain(value: Any) -> Any:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "model_dump"):
-        return value.model_dump(mode="json", by_alias=True)
+        members = value.model_dump(mode="json", by_alias=True)
+        if "**********" in str(members) and _has_secret(value.model_dump()):
+            raise TypeError(f"{type(value).__name__} has a secret that would arrive as asterisks; give its field a serializer")
+        return members
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, (bytes, bytearray)):
+        return base64.b64encode(value).decode()
     if isinstance(value, (datetime, date, time)):
         return value.isoformat()
-    if isinstance(value, (uuid.UUID, Decimal)):
+    if isinstance(value, (uuid.UUID, Decimal, PurePath)):
         return str(value)
     if isinstance(value, enum.Enum):
         return value.value
-    if isinstance(value, (collections.abc.Set, collections.abc.Mapping)):
+    if isinstance(value, (collections.abc.Set, collections.abc.Mapping, collections.deque, range)):
         return dict(value) if isinstance(value, collections.abc.Mapping) else list(value)
     raise TypeError(f"a value of type {type(value).__name__} cannot be converted to JSON")
+
+
+_ENCODER = json.JSONEncoder(default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def _has_secret(value: Any) -> bool:
+    if isinstance(value, (dict, list, tuple, set, frozenset)):
+        return any(map(_has_secret, value.values() if isinstance(value, dict) else value))
+    return hasattr(value, "get_secret_value")
 
 
 def load(hint: Any, value: Any, place: str = "value") -> Any:
@@ -55,6 +73,8 @@ def load(hint: Any, value: Any, place: str = "value") -> Any:
 
     Raises `Mismatch` with the place of the value if it does not fit.
     """
+    if type(value) is hint:
+        return value
     if hint in (Any, inspect.Parameter.empty, object) or isinstance(hint, typing.TypeVar):
         return value
     if hint is None or hint is type(None):
@@ -77,6 +97,9 @@ def load(hint: Any, value: Any, place: str = "value") -> Any:
 
 def _load_union(arguments: tuple[Any, ...], value: Any, place: str) -> Any:
     reasons = []
+    if isinstance(value, dict):
+        # A record ignores members that it does not know, so the one that knows the most comes first.
+        arguments = tuple(sorted(arguments, key=lambda each: _distance(each, value)))
     for each in arguments:
         try:
             return load(each, value, place)
@@ -86,12 +109,25 @@ def _load_union(arguments: tuple[Any, ...], value: Any, place: str) -> Any:
     raise Mismatch(" or ".join(reasons))
 
 
+def _distance(hint: Any, members: dict[str, Any]) -> tuple[int, int]:
+    """Returns how many of `members` a record type would drop, and how many of its fields they lack."""
+    if dataclasses.is_dataclass(hint):
+        names = {field.name for field in dataclasses.fields(hint)}
+    elif _is_typed_dict(hint):
+        names = set(hint.__annotations__)
+    elif hasattr(hint, "model_fields"):
+        names = {field.serialization_alias or name for name, field in hint.model_fields.items()}
+    else:
+        return 0, 0
+    return len(members.keys() - names), len(names - members.keys())
+
+
 PLAIN = {str: "a string", int: "an integer", bool: "a boolean", dict: "an object", list: "a list"}
 
 
 def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, place: str) -> Any:
     if hasattr(kind, "model_validate"):
-        return _parsed(kind.model_validate, value, place)
+        return _parsed(functools.partial(_load_model, kind), value, place)
     if dataclasses.is_dataclass(kind):
         required = {
             field.name
@@ -99,11 +135,17 @@ def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, p
             if field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING
         }
         hints = {field.name: _hints(kind)[field.name] for field in dataclasses.fields(kind) if field.init}
-        return kind(**load_members(hints, required, value, place))
-    if typing.is_typeddict(kind):
-        return load_members(_hints(kind), vars(kind)["__required_keys__"], value, place)
-    if issubclass(kind, enum.Enum) or kind in (uuid.UUID, Decimal):
+        return _parsed(lambda members: kind(**members), load_members(hints, required, value, place), place)
+    if _is_typed_dict(kind):
+        # With postponed annotations, the class does not know which of its keys are `NotRequired`.
+        optional = {name for name, each in _hints(kind).items() if getattr(typing.get_origin(each), "_name", "") == "NotRequired"}
+        return load_members(_hints(kind), vars(kind)["__required_keys__"] - optional, value, place)
+    if issubclass(kind, (enum.Enum, PurePath)) or kind in (uuid.UUID, Decimal):
         return _parsed(kind, value, place)
+    if kind is timedelta:
+        return _parsed(lambda length: timedelta(seconds=length), load(float, value, place), place)
+    if kind in (bytes, bytearray):
+        return _parsed(lambda text: kind(base64.b64decode(text, validate=True)), _checked(value, str, "a string", place), place)
     if kind in (datetime, date, time):
         text = _checked(value, str, "a string", place)
         return _parsed(kind.fromisoformat, text.replace("Z", "+00:00") if kind is not date else text, place)
@@ -113,19 +155,56 @@ def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, p
         raise Mismatch(f"{place} must be a number, not {_shown(value)}")
     if kind in (str, int, bool):
         return _checked(value, kind, PLAIN[kind], place)
-    if kind in (dict, collections.abc.Mapping, collections.abc.MutableMapping):
+    if issubclass(kind, collections.abc.Iterable):
+        return _load_collection(kind, arguments, value, place)
+    raise Mismatch(f"{place} has the unsupported type hint {hint!r}")
+
+
+def _load_model(kind: Any, value: Any) -> Any:
+    if isinstance(value, dict):
+        # `dump` writes the aliases for serialization, and the model reads those for validation.
+        value = dict(value)
+        for name, field in kind.model_fields.items():
+            read_as = field.validation_alias or name
+            if isinstance(read_as, str) and read_as not in value and (field.serialization_alias or name) in value:
+                value[read_as] = value.pop(field.serialization_alias or name)
+    # A strict model accepts a time as text only from JSON.
+    return kind.model_validate_json(json.dumps(value))
+
+
+def _load_key(hint: Any, name: str, place: str) -> Any:
+    """Converts the name of a member. JSON writes numbers, booleans and `None` as text there."""
+    try:
+        return load(hint, name, place)
+    except Mismatch as mismatch:
+        try:
+            return load(hint, json.loads(name), place)
+        except ValueError:
+            raise mismatch from None
+
+
+def _load_collection(kind: Any, arguments: tuple[Any, ...], value: Any, place: str) -> Any:
+    if issubclass(kind, collections.abc.Mapping):
         members = _checked(value, dict, "an object", place)
-        return {name: load(arguments[1], each, f"{place}.{name}") for name, each in members.items()} if arguments else members
+        if arguments:
+            keys, values = (*arguments, Any)[:2]
+            members = {
+                _load_key(keys, name, f"a key of {place}"): load(values, each, f"{place}.{name}") for name, each in members.items()
+            }
+        return members if inspect.isabstract(kind) or kind is dict else _parsed(kind, members, place)
+    if hasattr(kind, "_fields"):
+        hints = tuple(_hints(kind).get(name, Any) for name in kind._fields)
+        return kind(*_load_collection(tuple, hints, value, place))
     if kind is tuple and arguments and arguments[-1] is not Ellipsis:
         items = _checked(value, list, "a list", place)
         if len(items) != len(arguments):
             raise Mismatch(f"{place} must have {len(arguments)} items, not {len(items)}")
         return tuple(load(each, item, f"{place}[{index}]") for index, (each, item) in enumerate(zip(arguments, items, strict=True)))
-    if issubclass(kind, collections.abc.Collection):
-        item_hint = arguments[0] if arguments else Any
-        items = [load(item_hint, item, f"{place}[{index}]") for index, item in enumerate(_checked(value, list, "a list", place))]
-        return items if inspect.isabstract(kind) or kind is list else kind(items)  # type: ignore[call-arg]
-    raise Mismatch(f"{place} has the unsupported type hint {hint!r}")
+    item_hint = arguments[0] if arguments else Any
+    items = [load(item_hint, item, f"{place}[{index}]") for index, item in enumerate(_checked(value, list, "a list", place))]
+    if inspect.isabstract(kind):
+        return iter(items) if kind is collections.abc.Iterator else set(items) if issubclass(kind, collections.abc.Set) else items
+    return items if kind is list else _parsed(kind, items, place)
 
 
 def load_members(hints: dict[str, Any], required: collections.abc.Set[str], value: Any, place: str) -> dict[str, Any]:
@@ -140,6 +219,11 @@ def load_members(hints: dict[str, Any], required: collections.abc.Set[str], valu
 @functools.cache
 def _hints(kind: type) -> dict[str, Any]:
     return typing.get_type_hints(kind, include_extras=True)
+
+
+def _is_typed_dict(kind: Any) -> bool:
+    """Unlike `typing.is_typeddict`, also recognizes the class of `typing_extensions`."""
+    return isinstance(kind, type) and issubclass(kind, dict) and hasattr(kind, "__required_keys__")
 
 
 def _checked(value: Any, kind: type, name: str, place: str) -> Any:
@@ -167,10 +251,33 @@ def is_record(hint: Any) -> bool:
         return False
     return (
         dataclasses.is_dataclass(kind)
-        or typing.is_typeddict(kind)
+        or _is_typed_dict(kind)
         or hasattr(kind, "model_validate")
         or issubclass(kind, collections.abc.Mapping)
     )
+
+
+def check_arrival(sent: Any, arrived: Any, place: str) -> None:
+    """Raises `Mismatch` if a record in `sent` has become another class in `arrived`, or has lost a field."""
+    if isinstance(arrived, dict) and isinstance(sent, collections.abc.Mapping):
+        for name, each in arrived.items():
+            check_arrival(sent.get(name), each, f"{place}.{name}")
+    elif isinstance(arrived, (list, tuple)) and isinstance(sent, (list, tuple)):
+        for index, (one, other) in enumerate(zip(sent, arrived, strict=False)):
+            check_arrival(one, other, f"{place}[{index}]")
+    elif _is_instance(arrived) and _is_instance(sent):
+        # The classes may be two copies of one, if its module is also the main program.
+        if type(arrived).__name__ not in (kind.__name__ for kind in type(sent).__mro__):
+            raise Mismatch(f"{place} is a {type(sent).__name__}, but would arrive as a {type(arrived).__name__}")
+        for name, field in getattr(type(arrived), "model_fields", {}).items():
+            if name in sent.model_fields_set and name not in arrived.model_fields_set and not field.exclude:
+                raise Mismatch(f"{place}.{name} would not arrive, because the model reads it under another name")
+        for name, each in getattr(arrived, "__dict__", {}).items():
+            check_arrival(getattr(sent, name, None), each, f"{place}.{name}")
+
+
+def _is_instance(value: Any) -> bool:
+    return hasattr(value, "__dataclass_fields__") or hasattr(value, "model_fields_set")
 
 
 class Parameters:
@@ -187,11 +294,16 @@ class Parameters:
         for name, parameter in self._signature.parameters.items():
             if parameter.kind in (parameter.VAR_POSITIONAL, parameter.POSITIONAL_ONLY):
                 raise TypeError(f"the parameter {name!r} of {function.__qualname__} must be usable by its name")
+        named = [each for each in self._signature.parameters.values() if each.kind is not each.VAR_KEYWORD]
+        self._required = {each.name for each in named if each.default is each.empty}
 
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:
         """The type hints. They are resolved at the first use, when all names of the module exist."""
-        return typing.get_type_hints(self._function, include_extras=True)
+        try:
+            return typing.get_type_hints(self._function, include_extras=True)
+        except NameError as error:
+            raise TypeError(f"a type hint of {self._function.__qualname__} must exist at run time: {error}") from error
 
     @functools.cached_property
     def _whole(self) -> str | None:
@@ -203,6 +315,7 @@ class Parameters:
         """Returns the payload for a call. Raises `TypeError` if the function could not be called in this way."""
         bound = self._signature.bind(*args, **kwargs)
         if self._whole:
+            bound.apply_defaults()
             return bound.arguments[self._whole]
         members: dict[str, Any] = {}
         for name, value in bound.arguments.items():
@@ -214,33 +327,96 @@ class Parameters:
 
     def arguments(self, payload: Any) -> dict[str, Any]:
         """Returns the arguments for a payload. Raises `Mismatch` if it does not fit."""
+        if payload is None and not self._required:
+            return {}  # A schedule without a payload has `null`.
         if self._whole:
             return {self._whole: load(self._hints[self._whole], payload, "payload")}
-        hints, required, takes_all = {}, set(), False
+        hints, takes_all = {}, False
         for name, parameter in self._signature.parameters.items():
             if parameter.kind is parameter.VAR_KEYWORD:
                 takes_all = True
                 continue
             hints[name] = self._hints.get(name, Any)
-            if parameter.default is parameter.empty:
-                required.add(name)
-        found = load_members(hints, required, payload, "payload")
+        found = load_members(hints, self._required, payload, "payload")
         return {**payload, **found} if takes_all else found
+
+    def check(self, payload: Any) -> None:
+        """Raises `Mismatch` unless a worker would get the arguments from which `payload` was made."""
+        arrived = self.arguments(json.loads(dump(payload)))
+        check_arrival(payload, arrived.get(self._whole) if self._whole else arrived, "payload")
+
+    @functools.cached_property
+    def _result_hint(self) -> Any:
+        return self._hints.get("return", Any)
+
+    def result_text(self, value: object) -> bytes:
+        """Returns the JSON text of a result. Marks an object that `result` would take for the wrapper of another value."""
+        if value is not None and not is_record(self._result_hint):
+            text = dump(value)
+            if text == b"{}" or (text.startswith(b'{"value":') and len(json.loads(text)) == 1):
+                return dump({**json.loads(text), IS_OBJECT: True})
+            return _wrapped(text)
+        return as_result(value)
 
     def result(self, value: Any) -> Any:
         """Converts the result of a task to the return type of the function."""
-        hint = self._hints.get("return", Any)
+        hint = self._result_hint
         if hint is None or hint is type(None):
             return None
-        # The server keeps results as objects; see `as_result`.
-        if not is_record(hint) and isinstance(value, dict) and value.keys() <= {"value"}:
-            value = value.get("value")
+        if isinstance(value, dict) and value.keys() <= {"value", IS_OBJECT}:
+            if IS_OBJECT in value:
+                value = {name: each for name, each in value.items() if name != IS_OBJECT}
+            elif not is_record(hint):
+                value = value.get("value")
         return load(hint, value, "result")
+
+
+class ItemParameters(Parameters):
+    """The parameter of a function that takes a list of payloads and returns a list of results, or nothing."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        """Raises `TypeError` unless the function has one parameter."""
+        super().__init__(function)
+        if len(self._signature.parameters) != 1:
+            raise TypeError(f"{function.__qualname__} must have one parameter: the list of payloads")
+
+    @functools.cached_property
+    def _whole(self) -> str:
+        return next(iter(self._signature.parameters))
+
+    @functools.cached_property
+    def _result_hint(self) -> Any:
+        hint = self._hints.get("return", Any)
+        return None if hint is type(None) else _item(hint)
+
+    def payload(self, *args: Any, **kwargs: Any) -> Any:
+        """Returns the payload for a call with one item."""
+        return self._signature.bind(*args, **kwargs).arguments[self._whole]
+
+    def arguments(self, payload: Any) -> dict[str, Any]:
+        """Returns the item for a payload, under the name of the parameter."""
+        return {self._whole: load(_item(self._hints.get(self._whole)), payload, "payload")}
+
+
+def _item(hint: Any) -> Any:
+    """Returns the hint for the items of a list, without the exceptions that stand for failures."""
+    item = (*typing.get_args(hint), Any)[0]
+    if typing.get_origin(item) not in (typing.Union, types.UnionType):
+        return item
+    kept = [each for each in typing.get_args(item) if not (type(each) is type and issubclass(each, BaseException))]
+    return typing.Union[tuple(kept or [None])]  # noqa: UP007 - the number of members varies
+
+
+IS_OBJECT = "$object"
+"""The member that marks `{}` and `{"value": …}` as the result itself."""
 
 
 def as_result(value: object) -> bytes:
     """Returns the JSON text of a result. The server keeps results as objects, so another value `v` becomes `{"value": v}`."""
-    text = dump(value)
+    return b"{}" if value is None else _wrapped(dump(value))
+
+
+def _wrapped(text: bytes) -> bytes:
     if text.startswith(b"{"):
         return text
     return b"{}" if text == b"null" else b'{"value":' + text + b"}"

@@ -62,8 +62,13 @@ class TaskFailed(Exception):
 
     def __init__(self, task: Task) -> None:
         """`task` is the task that ended."""
-        super().__init__(f"task {task.id} is {task.state}: {task.error or 'no reason given'}")
+        what = f"task {task.id} is {task.state}" if task.id else "no task was created"
+        super().__init__(f"{what}: {task.error or 'no reason given'}")
         self.task = task
+
+
+class WorkerFailed(Exception):
+    """A worker cannot continue, because its processes do not start."""
 
 
 @dataclass(frozen=True)

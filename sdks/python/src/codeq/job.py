@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextvars
 import threading
+from collections.abc import Sequence
 from datetime import timedelta
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from .calls import Report
-from .convert import as_result
-from .task import Task, seconds
+from . import attempts
+from .options import seconds
+from .task import Task
 
 if TYPE_CHECKING:
     from .app import Codeq
@@ -26,6 +28,8 @@ class Interruption(str, Enum):
     """A client asked to cancel the task. The handler may still complete it; with any other outcome, the task is cancelled."""
     STOPPING = "stopping"
     """The worker is stopping. It returns the tasks whose handlers do not end in time."""
+    TIMED_OUT = "timed_out"
+    """The attempt has reached its time limit and has failed."""
 
 
 class Fail(Exception):
@@ -60,6 +64,9 @@ class Job:
         """`app` is the application whose worker processes the task."""
         self.task = task
         self.app = app
+        self.group: Sequence[Job] = ()
+        """For a function that takes many tasks: the jobs of its call, in the order of the payloads."""
+        self.artifacts: list[dict[str, str]] = []
         self._interruption: Interruption | None = None
         self._for_threads = threading.Event()
         self._for_loop = asyncio.Event()
@@ -92,23 +99,34 @@ class Job:
             return None
         return self._interruption
 
-    def progress(self, percent: int, text: str = "") -> None:
+    def progress(self, percent: float, text: str = "") -> None:
         """Records the progress of the task, which clients see: 0 to 100 percent, and a remark.
 
         Raises `Error` if the server does not accept it. The handler can ignore that.
         """
-        self.app._transport.drive(self.app._calls.progress(self.task, percent, text))
+        self.app._transport.drive(attempts.progress(self.app._calls, self.task, percent, text))
 
-    async def aprogress(self, percent: int, text: str = "") -> None:
+    async def aprogress(self, percent: float, text: str = "") -> None:
         """Like `progress`, for handlers with `async def`."""
-        await self.app._transport.adrive(self.app._calls.progress(self.task, percent, text))
+        await self.app._transport.adrive(attempts.progress(self.app._calls, self.task, percent, text))
 
-    def interrupt(self, reason: Interruption) -> None:
-        """Asks the handler to stop. A lost lease replaces an earlier reason."""
+    def attach(self, name: str, content: bytes | None = None, *, url: str | None = None, content_type: str | None = None) -> None:
+        """Adds a file to the result: its `content`, which the server stores, or the `url` at which it is stored."""
+        if (content is None) == (url is None):
+            raise TypeError("pass either content or url")
+        encoded = None if content is None else base64.b64encode(content).decode()
+        members = {"name": name, "contentBase64": encoded, "url": url, "contentType": content_type}
+        self.artifacts.append({field: value for field, value in members.items() if value is not None})
+
+    def interrupt(self, reason: Interruption, loop: asyncio.AbstractEventLoop | None = None) -> None:
+        """Asks the handler to stop. A lost lease replaces an earlier reason. From another thread, pass the handler's `loop`."""
         if self._interruption is None or reason is Interruption.LEASE_LOST:
             self._interruption = reason
         self._for_threads.set()
-        self._for_loop.set()
+        if loop:
+            loop.call_soon_threadsafe(self._for_loop.set)
+        else:
+            self._for_loop.set()
 
 
 _current: contextvars.ContextVar[Job] = contextvars.ContextVar("codeq_job")
@@ -127,22 +145,3 @@ def context_of(job: Job) -> contextvars.Context:
     context = contextvars.copy_context()
     context.run(_current.set, job)
     return context
-
-
-def completed(task: Task, value: object) -> Report:
-    """Returns the report for a handler that returned `value`."""
-    try:
-        return Report(task, result=as_result(value))
-    except (TypeError, ValueError) as error:
-        return Report(task, error=f"cannot convert the result to JSON: {error}")
-
-
-def failed(task: Task, error: BaseException) -> Report | Release:
-    """Returns the report for a handler that raised `error`, or the error itself if it returned the task."""
-    if isinstance(error, Release):
-        return error
-    if isinstance(error, Fail):
-        return Report(task, error=str(error))
-    if isinstance(error, Retry):
-        return Report(task, error=str(error), retry=True, delay=None if error.after is None else seconds(error.after))
-    return Report(task, error=f"{type(error).__name__}: {error}", retry=True)

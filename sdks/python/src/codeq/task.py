@@ -1,68 +1,42 @@
-"""Tasks as the server shows them, and tasks to create."""
+"""Tasks as the server shows them."""
 
 from __future__ import annotations
 
-import secrets
-from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
-from typing import Any, Literal, TypedDict
-
-from .convert import dump
+from datetime import datetime
+from typing import Any
 
 ENDED = frozenset({"COMPLETED", "FAILED", "DEAD", "CANCELLED"})
 """The states of tasks that have ended."""
 
 
 @dataclass(frozen=True)
-class Backoff:
-    """Delays between the attempts of a task. Fields that are not set have the values of the queue."""
+class Dependency:
+    """A completed task of a batch, on which another one depends."""
 
-    policy: Literal["fixed", "linear", "exponential", "exp_equal_jitter", "exp_full_jitter"] | None = None
-    base: float | timedelta | None = None
-    """Delay after the first failure; a number is in seconds."""
-    max: float | timedelta | None = None
-    """Maximum delay; a number is in seconds."""
-
-
-KeyMode = Literal["window", "untilEnded", "replace"]
-"""How long an idempotency key is bound to a task.
-
-- `window`: for a time after the creation, normally a day.
-- `untilEnded`: until the task has ended.
-- `replace`: the same, but a new task replaces one that still waits.
-"""
+    name: str
+    task_id: str
+    result: Any = None
+    result_omitted: bool = False
+    """Whether the result was too large to be included. `Codeq.wait` reads it."""
 
 
-class TaskOptions(TypedDict, total=False):
-    """Options of a new task."""
+@dataclass(frozen=True)
+class Artifact:
+    """A file of a result. `Codeq.artifact` downloads it."""
 
-    priority: int
-    """0 to 9. Tasks with a higher priority are claimed first. Default: 0."""
-    delay: float | timedelta
-    """Time until the task can be claimed; a number is in seconds."""
-    run_at: datetime
-    """Time from which the task can be claimed."""
-    max_attempts: int
-    """Number of attempts before the task becomes a dead letter. Default: the server's setting, normally 5."""
-    key: str
-    """Idempotency key: creating a task again with the same key returns the first task. Default: a key of the SDK."""
-    key_mode: KeyMode
-    """How long the idempotency key is bound. Default: `window`."""
-    ordering_key: str
-    """Tasks of the queue with the same ordering key run one after the other."""
-    fairness_key: str
-    """The fairness keys of a queue share its workers."""
-    backoff: Backoff
-    """Delays between the attempts. Default: those of the queue."""
-    expires_in: float | timedelta
-    """Time until the task is cancelled if no worker has it; a number is in seconds."""
-    expires_at: datetime
-    """Time at which the task is cancelled if no worker has it."""
-    attempt_timeout: float | timedelta
-    """Maximum duration of an attempt; a number is in seconds."""
-    labels: Mapping[str, str]
-    """Up to 16 names with values, by which lists find the task."""
+    name: str
+    url: str
+    content_type: str | None = None
+    size: int | None = None
+
+
+@dataclass(frozen=True)
+class ServerWarning:
+    """A part of an accepted request that the server changed or ignored."""
+
+    field: str
+    detail: str
 
 
 @dataclass(frozen=True)
@@ -93,6 +67,31 @@ class Task:
     progress: int | None = None
     """What a worker has reported last, in percent."""
     progress_text: str = ""
+    attempt_timeout: float | None = None
+    """Maximum duration of an attempt in seconds."""
+    run_at: datetime | None = None
+    finished_at: datetime | None = None
+    key: str | None = None
+    """The idempotency key."""
+    ordering_key: str | None = None
+    fairness_key: str | None = None
+    webhook: str | None = None
+    worker_id: str | None = None
+    """The worker that holds the lease."""
+    batch_id: str | None = None
+    depends_on: dict[str, Dependency] = field(default_factory=dict)
+    """The tasks of the batch on which this one depends, by name."""
+    schedule: str | None = None
+    """The name of the schedule that created the task."""
+    scheduled_for: datetime | None = None
+    """The time of the run for which the schedule created it."""
+    trace_parent: str | None = None
+    """The W3C trace context of the creation."""
+    trace_state: str | None = None
+    artifacts: tuple[Artifact, ...] = ()
+    """The files of the result, if the task was read with it."""
+    warnings: tuple[ServerWarning, ...] = ()
+    """What the server changed or ignored in the request that returned this task."""
 
     @staticmethod
     def parse(members: dict[str, Any], record: dict[str, Any] | None = None) -> Task:
@@ -107,7 +106,7 @@ class Task:
             max_attempts=members.get("maxAttempts", 0),
             priority=members.get("priority", 0),
             created_at=read_time(members["createdAt"]),
-            result=record.get("result"),
+            result=record.get("result", members.get("result")),
             error=members.get("error") or record.get("error") or members.get("lastError"),
             cancel_requested=members.get("cancelRequested", False),
             lease_token=members.get("leaseToken", ""),
@@ -116,6 +115,22 @@ class Task:
             labels=members.get("labels", {}),
             progress=members.get("progress"),
             progress_text=members.get("progressText", ""),
+            attempt_timeout=members.get("attemptTimeoutSeconds"),
+            run_at=read_time(members["runAt"]) if "runAt" in members else None,
+            finished_at=read_time(members["finishedAt"]) if "finishedAt" in members else None,
+            key=members.get("idempotencyKey"),
+            ordering_key=members.get("orderingKey"),
+            fairness_key=members.get("fairnessKey"),
+            webhook=members.get("webhook"),
+            worker_id=members.get("workerId"),
+            batch_id=members.get("batchId"),
+            depends_on={each["name"]: _dependency(each) for each in members["dependsOn"]} if "dependsOn" in members else {},
+            schedule=members.get("scheduleId"),
+            scheduled_for=read_time(members["scheduledFor"]) if "scheduledFor" in members else None,
+            trace_parent=members.get("traceParent"),
+            trace_state=members.get("traceState"),
+            artifacts=tuple(map(_artifact, record.get("artifacts", ()))),
+            warnings=tuple(map(_warning, members.get("warnings", ()))),
         )
 
     @property
@@ -124,62 +139,16 @@ class Task:
         return self.state in ENDED
 
 
-@dataclass(frozen=True)
-class NewTask:
-    """The JSON text of a task to create."""
-
-    text: bytes
-    has_key: bool
-
-    def with_key(self, key: str) -> bytes:
-        """Returns the text with an idempotency key that needs no escapes."""
-        return b'%b,"idempotencyKey":"%b"}' % (self.text[:-1], key.encode())
+def _dependency(members: dict[str, Any]) -> Dependency:
+    return Dependency(members["name"], members["taskId"], members.get("result"), members.get("resultOmitted", False))
 
 
-def new_task(
-    queue: str,
-    payload: object,
-    *,
-    priority: int | None = None,
-    delay: float | timedelta | None = None,
-    run_at: datetime | None = None,
-    max_attempts: int | None = None,
-    key: str | None = None,
-    key_mode: KeyMode | None = None,
-    ordering_key: str | None = None,
-    fairness_key: str | None = None,
-    backoff: Backoff | None = None,
-    expires_in: float | timedelta | None = None,
-    expires_at: datetime | None = None,
-    attempt_timeout: float | timedelta | None = None,
-    labels: Mapping[str, str] | None = None,
-) -> NewTask:
-    """Returns a task to create. A mode without a key gets a random key, because the keys of sessions have no mode."""
-    key = key or (secrets.token_hex(16) if key_mode else None)
-    members: dict[str, object] = {"command": queue, "payload": payload}
-    options: dict[str, object] = {
-        "idempotencyKey": key,
-        "priority": priority,
-        "maxAttempts": max_attempts,
-        "idempotencyMode": key_mode,
-        "orderingKey": ordering_key,
-        "fairnessKey": fairness_key,
-        "labels": None if labels is None else dict(labels),
-    }
-    lengths = {"delaySeconds": delay, "expiresInSeconds": expires_in, "attemptTimeoutSeconds": attempt_timeout}
-    options |= {name: seconds(length) for name, length in lengths.items() if length is not None}
-    times = {"runAt": run_at, "expiresAt": expires_at}
-    options |= {name: time.astimezone(timezone.utc).isoformat() for name, time in times.items() if time is not None}
-    if backoff is not None:
-        lengths = {"baseSeconds": backoff.base, "maxSeconds": backoff.max}
-        own = {name: seconds(length) for name, length in lengths.items() if length is not None}
-        options["retry"] = {**own, "policy": backoff.policy} if backoff.policy else own
-    return NewTask(dump(members | {name: value for name, value in options.items() if value is not None}), key is not None)
+def _artifact(members: dict[str, Any]) -> Artifact:
+    return Artifact(members["name"], members["url"], members.get("contentType"), members.get("size"))
 
 
-def seconds(length: float | timedelta) -> float:
-    """Returns a duration in seconds."""
-    return length.total_seconds() if isinstance(length, timedelta) else length
+def _warning(members: dict[str, Any]) -> ServerWarning:
+    return ServerWarning(members["field"], members["detail"])
 
 
 def read_time(text: str) -> datetime:

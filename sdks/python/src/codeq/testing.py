@@ -6,20 +6,21 @@ It runs handlers in this process: when a test calls `TestServer.run`, or when it
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextvars
-import inspect
 import json
 import re
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Coroutine
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from .calls import Answer, Attempt, Pause
-from .convert import Mismatch
-from .job import Job, Release, completed, context_of, failed
+from .execution import Execution
+from .hooks import Event, EventKind, emit
+from .job import Job, context_of
 from .session import PREFIX
 from .task import ENDED, Task
 from .transport import Transport
@@ -27,6 +28,7 @@ from .transport import Transport
 if TYPE_CHECKING:
     from .app import Codeq
 
+TASKS = "/v1/codeq/tasks"
 QUEUE_NAME = re.compile(r"[A-Za-z0-9._:-]{1,128}")
 RELEASES_MAX = 100
 """A test that returns a task more often than this fails, because it would never end."""
@@ -43,6 +45,7 @@ class TestServer(Transport):
         self._tasks: dict[str, dict[str, Any]] = {}
         self._records: dict[str, dict[str, Any]] = {}
         self._keys: dict[tuple[str, str], str] = {}
+        self._files: dict[tuple[str, str], bytes] = {}
         self._lock = threading.Lock()
         """Makes creating and claiming a task atomic. Handlers run without the lock, because they may create tasks in any thread."""
 
@@ -73,31 +76,34 @@ class TestServer(Transport):
         function, releases = self._app.tasks[task["command"]], 0
         while task["state"] not in ENDED:
             task["attempts"] += 1
-            claimed = Task.parse(task)
-            try:
-                arguments = function.parameters.arguments(claimed.payload)
-                context = context_of(Job(claimed, self._app))
-                report = completed(claimed, context.run(_called, function.function, arguments))
-            except Mismatch as mismatch:
-                self._end(task, "FAILED", error=f"invalid payload: {mismatch}")
-                return
-            except Exception as error:
-                failure = failed(claimed, error)
-                if isinstance(failure, Release):
-                    releases += 1
-                    task["attempts"] -= 1
-                    if releases > RELEASES_MAX:
-                        raise RuntimeError(f"the handler returned task {claimed.id} {releases} times") from error
-                    continue
-                report = failure
-            if report.error is None:
-                self._end(task, "COMPLETED", result=report.result)
+            job = Job(Task.parse(task), self._app)
+            # Failed assertions of pytest and Ctrl-C are no outcomes; they end the test.
+            [outcome] = context_of(job).run(Execution(function, [job], self._app.middleware).run, _finish, (Exception, SystemExit))
+            report = outcome.report
+            kind: EventKind = "failed"
+            if report is None:
+                releases += 1
+                task["attempts"] -= 1
+                if releases > RELEASES_MAX:
+                    raise RuntimeError(f"the handler returned task {job.id} {releases} times")
+                kind = "released"
+            elif report.error is None:
+                self._end(task, "COMPLETED", result=report.result, artifacts=self._store(job))
+                kind = "completed"
             elif not report.is_retry:
                 self._end(task, "FAILED", error=report.error)
             elif task["attempts"] >= task["maxAttempts"]:
                 self._end(task, "DEAD", error=report.error)
             else:
-                task["lastError"] = report.error
+                task["lastError"], kind = report.error, "retried"
+            emit(self._app.hooks, Event(kind, job.task, outcome.error))
+
+    def _store(self, job: Job) -> list[dict[str, Any]]:
+        """Keeps the artifacts of a job, and returns them as a result lists them."""
+        for each in job.artifacts:
+            if "contentBase64" in each:
+                self._files[job.id, f"artifacts/{each['name']}"] = base64.b64decode(each["contentBase64"])
+        return [{"url": f"{TASKS}/{job.id}/artifacts/{each['name']}", **each} for each in job.artifacts]
 
     def _end(self, task: dict[str, Any], state: str, **record: Any) -> None:
         task["state"] = state
@@ -111,7 +117,11 @@ class TestServer(Transport):
     def send(self, attempt: Attempt) -> Answer:
         """Answers a request."""
         request = attempt.request
-        path = request.path.partition("?")[0].removeprefix("/v1/codeq/tasks").strip("/")
+        route = request.path.partition("?")[0]
+        unsupported = _problem(404, "route_not_found", f"the test mode does not support {request.method} {route}")
+        path = route.removeprefix(TASKS).strip("/")
+        if not route.startswith(TASKS) or request.method not in ("GET", "POST") or (request.method, path) == ("GET", ""):
+            return unsupported
         body = json.loads(request.body) if request.body else {}
         if request.method == "POST" and path in ("", "batch"):
             with self._lock:
@@ -133,8 +143,11 @@ class TestServer(Transport):
             self._end(task, "CANCELLED", error=body.get("reason", ""))
         elif action == "heartbeat":
             task |= {"progress": body["progress"], "progressText": body["progressText"]}
+        elif action.startswith("artifacts/"):
+            content = self._files.get((task["id"], unquote(action)))
+            return _problem(404, "artifact_not_found", "the task has no such artifact") if content is None else Answer(200, content)
         elif action:
-            return _problem(404, "route_not_found", f"the test mode does not support {request.method} {request.path}")
+            return unsupported
         return _answer(200, task)
 
     async def asend(self, attempt: Attempt) -> Answer:
@@ -146,6 +159,8 @@ class TestServer(Transport):
         if not QUEUE_NAME.fullmatch(queue):
             return {"status": 400, "code": "invalid_command", "error": f"invalid queue name {queue!r}", "definite": True}
         first, mode = self._tasks.get(self._keys.get(key, "")), new.get("idempotencyMode", "window")
+        if first and mode == "window" and first["payload"] != new["payload"]:
+            return {"status": 409, "code": "idempotency_conflict", "error": "the key belongs to another payload", "definite": True}
         if first and (mode == "window" or first["state"] not in ENDED):
             if mode != "replace" or first["state"] == "LEASED":
                 return {"task": first}
@@ -161,11 +176,8 @@ class TestServer(Transport):
         return {"task": task}
 
 
-def _called(function: Callable[..., Any], arguments: dict[str, Any]) -> Any:
-    """Calls a handler. Runs an asynchronous one to its end, in a thread if this one already runs an event loop."""
-    result = function(**arguments)
-    if not inspect.iscoroutine(result):
-        return result
+def _finish(result: Coroutine[Any, Any, Any]) -> Any:
+    """Runs the coroutine of a handler to its end, in a thread if this one already runs an event loop."""
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -175,7 +187,7 @@ def _called(function: Callable[..., Any], arguments: dict[str, Any]) -> Any:
     def run() -> None:
         try:
             outcome.extend([asyncio.run(result), None])
-        except Exception as error:
+        except BaseException as error:
             outcome.extend([None, error])
 
     # The thread gets the context of the handler, so that `current_job` works there.

@@ -1,0 +1,166 @@
+"""The calls of workers: claim tasks, extend leases, and report the outcomes of attempts."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import quote
+
+from .batching import send_items
+from .calls import Answer, Calls, Flow, Hangup, Request, post
+from .convert import dump
+from .errors import Error, OutcomeUnknown, Problem, Refused
+from .task import Task
+from .version import USER_AGENT
+
+CLAIM_RETRY = 2.0
+"""Time in seconds for which a claim is tried at all servers before the worker reports an outage."""
+REPORT_RETRY = 120.0
+"""Time in seconds for which the worker tries to report an outcome. It is long because finished work would be lost."""
+ERROR_MAX = 1 << 16
+"""Highest value of the server's `limits.maxErrorBytes`. The server truncates longer errors too."""
+LEASE_LOST = frozenset({"lease_lost", "not_in_progress", "not_owner", "task_not_found"})
+"""The codes with which the server says that a worker no longer holds a task."""
+
+
+@dataclass(frozen=True)
+class Extended:
+    """An extended lease."""
+
+    lease: float
+    """The length in seconds, from now."""
+    cancel_requested: bool
+
+    @staticmethod
+    def parse(members: dict[str, Any]) -> Extended:
+        """Reads an extended lease from the members of a response."""
+        return Extended(members["leaseMs"] / 1000, members.get("cancelRequested", False))
+
+
+@dataclass(frozen=True)
+class Settled:
+    """What became of a task after the outcome of an attempt."""
+
+    status: str
+    """`COMPLETED`, `FAILED`, `requeued`, `dlq` or `cancelled`."""
+    delay: float = 0
+    """Time in seconds until the next attempt."""
+
+
+class Report:
+    """The outcome of an attempt, as the server expects it."""
+
+    def __init__(
+        self,
+        task: Task,
+        *,
+        result: bytes | None = None,
+        error: str = "",
+        retry: bool = False,
+        delay: float | None = None,
+        artifacts: Sequence[dict[str, str]] = (),
+    ) -> None:
+        """With `result`, the task is completed. Otherwise it fails with `error`, and is retried if `retry` is set."""
+        self.task_id = task.id
+        self.error: str | None = None
+        self.is_retry = retry
+        self.delay = delay
+        self._result = result
+        members: dict[str, object] = {"taskId": task.id, "leaseToken": task.lease_token}
+        if artifacts:
+            members["artifacts"] = artifacts
+        if result is not None:
+            self.text = b'%b,"status":"COMPLETED","result":%b}' % (dump(members)[:-1], result)
+            return
+        # The server refuses a blank reason. The name of a file that is not UTF-8 contains surrogates.
+        self.error = error[:ERROR_MAX].encode(errors="backslashreplace").decode() if error.strip() else "no reason given"
+        members |= {"status": "FAILED", "error": self.error}
+        if retry:
+            members["retryable"] = True
+        if delay is not None:
+            members["delaySeconds"] = delay
+        self.text = dump(members)
+
+    @property
+    def result(self) -> Any:
+        """The result of the task, parsed."""
+        return None if self._result is None else json.loads(self._result)
+
+
+@dataclass(frozen=True)
+class Claimant:
+    """What a worker says about itself in each claim."""
+
+    instance: str
+    slots: int
+    lease: float
+
+
+def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int, wait: float, hangup: Hangup) -> Flow[list[Task]]:
+    """Claims up to `count` tasks; waits up to `wait` seconds for the first one."""
+    members: dict[str, object] = {"commands": queues, "count": count, "waitSeconds": wait}
+    members |= {"leaseSeconds": claimant.lease, "instance": claimant.instance}
+    if len(queues) > 1:
+        # By priority, so that no queue starves another one of the same priority.
+        members["order"] = "priority"
+    headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}"}
+    request = post(
+        "tasks/claim/batch", dump(members), is_idempotent=False, wait=wait, headers=headers, is_urgent=True, hangup=hangup
+    )
+    answer = yield from calls.call(request, CLAIM_RETRY, math.inf)
+    return [Task.parse(task) for task in answer.json()["tasks"]] if answer.status == 200 else []
+
+
+def extend(calls: Calls, tasks: Sequence[Task], lease: float, limit: float) -> Flow[list[Extended | Error]]:
+    """Extends the leases of claimed tasks within `limit` seconds. Raises `Error` if the request as a whole fails."""
+    beats = [{"taskId": task.id, "leaseToken": task.lease_token, "extendSeconds": lease} for task in tasks]
+    answer = yield from calls.call(post("tasks/batch/heartbeat", dump({"heartbeats": beats}), is_urgent=True), limit / 2, limit)
+    items = answer.json()["results"]
+    if len(items) != len(tasks):
+        raise OutcomeUnknown(f"the server returned {len(items)} results for {len(tasks)} leases")
+    return [Extended.parse(item) if item.get("ok") else Problem.of(item).as_error() for item in items]
+
+
+def progress(calls: Calls, task: Task, percent: float, text: str) -> Flow[None]:
+    """Records the progress of a claimed task. Its lease keeps its length."""
+    members = {"leaseToken": task.lease_token, "extendSeconds": task.lease, "progress": math.floor(percent), "progressText": text}
+    yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/heartbeat", dump(members)))
+
+
+def release(calls: Calls, task: Task, delay: float) -> Flow[None]:
+    """Returns a claimed task without counting the attempt. Workers can get it after `delay` seconds."""
+    body = dump({"leaseToken": task.lease_token, "delaySeconds": delay})
+    yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/abandon", body, is_urgent=True), REPORT_RETRY, math.inf)
+
+
+def report(calls: Calls, reports: Sequence[Report]) -> Flow[list[Settled | Error]]:
+    """Reports the outcomes of attempts and returns what became of each task."""
+
+    def send(items: bytes, seconds: float) -> Flow[Answer]:
+        return calls.call(post("tasks/batch/results", b'{"results":[%b]}' % items, is_urgent=True), seconds, math.inf)
+
+    def read(item: dict[str, Any]) -> Settled:
+        return Settled(item["result"]["status"], item["result"].get("delayMs", 0) / 1000)
+
+    results = yield from send_items([each.text for each in reports], send, read, REPORT_RETRY)
+    for place, result in enumerate(results):
+        if isinstance(result, Refused) and result.maybe_done:
+            results[place] = yield from _settled(calls, reports[place], result)
+    return results
+
+
+def _settled(calls: Calls, sent: Report, refusal: Refused) -> Flow[Settled | Error]:
+    """Finds out whether an earlier attempt to report, whose answer was lost, ended the task."""
+    if refusal.code not in LEASE_LOST or sent.is_retry:
+        return refusal
+    try:
+        request = Request("GET", f"/v1/codeq/tasks/{quote(sent.task_id, safe='')}/result", is_urgent=True)
+        found = (yield from calls.call(request)).json()
+    except Error as error:
+        return refusal if isinstance(error, Refused) else error
+    ended = Task.parse(found["task"], found["result"])
+    is_own = ended.result == sent.result if sent.error is None else ended.error == sent.error
+    return Settled("COMPLETED" if sent.error is None else "FAILED") if is_own else refusal

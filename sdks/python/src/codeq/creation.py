@@ -1,0 +1,118 @@
+"""The calls that create tasks. Each task has an idempotency key, so a repeated request does not create a second one."""
+
+from __future__ import annotations
+
+import functools
+import logging
+import secrets
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from typing import TypeVar
+
+from .batching import BATCH_MAX, fitting, send_items
+from .calls import Answer, Calls, Flow, post
+from .convert import dump
+from .errors import Error, OutcomeUnknown, Refused, Unavailable
+from .hooks import Creation, Middleware
+from .options import NewTask
+from .session import Keys
+from .task import Task
+
+T = TypeVar("T")
+
+log = logging.getLogger("codeq")
+
+
+def surrounded(middleware: Sequence[Middleware], tasks: list[NewTask], send: Callable[[Creation], Flow[T]]) -> Flow[T]:
+    """Runs a creation inside the middleware."""
+    creation = Creation(tasks)
+    if not middleware:
+        return (yield from send(creation))
+    with ExitStack() as stack:
+        for each in middleware:
+            stack.enter_context(each.around_create(creation))
+        return (yield from send(creation))
+    raise RuntimeError("a middleware has suppressed the error of a creation")
+
+
+def create(calls: Calls, creation: Creation) -> Flow[Task]:
+    """Creates one task."""
+    [task] = creation.tasks
+    text = _text(task)
+    with calls.sessions.keys() as keys:
+        try:
+            answer = yield from calls.call(post("tasks", _with_key(task, text, keys, 0), headers=creation.headers))
+        except Error as error:
+            if _had_no_effect(error):
+                keys.settle(0)
+            raise
+        created = Task.parse(answer.json())
+        keys.settle(0)
+    creation.created.append(created)
+    for warning in created.warnings:
+        _warn_once(created.queue, warning.field, warning.detail)
+    return created
+
+
+def create_many(calls: Calls, creation: Creation) -> Flow[list[Task | Error]]:
+    """Creates tasks in few requests and returns a task or an error for each. Raises if no server answers the first one."""
+
+    def send(items: bytes, seconds: float) -> Flow[Answer]:
+        request = post("tasks/batch", b'{"tasks":[%b]}' % items, headers=creation.headers)
+        answer = yield from calls.call(request, seconds, seconds if calls.retry_for else None)
+        if b'"warnings"' in answer.body:
+            for warning in answer.json().get("warnings", ()):
+                _warn_once(tasks[0].queue, warning["field"].rpartition(".")[2], warning["detail"])
+        return answer
+
+    tasks = creation.tasks
+    texts = [_text(task) for task in tasks]
+    results: list[Task | Error] = []
+    while (start := len(results)) < len(tasks):
+        places = range(start, start + len(fitting(texts[start : start + BATCH_MAX])))
+        with calls.sessions.keys() as keys:
+            items = [_with_key(tasks[place], texts[place], keys, place) for place in places]
+            answers = yield from send_items(items, send, lambda item: Task.parse(item["task"]), calls.retry_for)
+            for place, answer in zip(places, answers, strict=True):
+                if isinstance(answer, Task) or _had_no_effect(answer):
+                    keys.settle(place)
+                # An earlier attempt may have created the task, whatever the last one says.
+                is_unknown = isinstance(answer, Error) and answer.definite and answer.maybe_done
+                results.append(OutcomeUnknown(str(answer)) if is_unknown else answer)
+        first = answers[0]
+        if isinstance(first, Error) and all(map(_is_unanswered, answers)):
+            if start == 0:
+                raise first
+            results += [Unavailable(f"not sent, because an earlier request failed: {first}")] * (len(tasks) - len(results))
+    creation.created += [result for result in results if isinstance(result, Task)]
+    if errors := [result for result in results if isinstance(result, Error)]:
+        log.error("the creation of %d of %d tasks failed; the first error: %s", len(errors), len(results), errors[0])
+    return results
+
+
+def _text(task: NewTask) -> bytes:
+    members = task.members()
+    if not members.get("idempotencyKey"):
+        members.pop("idempotencyKey", None)
+        if "idempotencyMode" in members:
+            members["idempotencyKey"] = secrets.token_hex(16)  # The keys of sessions have no mode.
+    return dump(members)
+
+
+def _with_key(task: NewTask, text: bytes, keys: Keys, place: int) -> bytes:
+    if task.options.get("key") or task.options.get("key_mode"):
+        return text
+    return b'%b,"idempotencyKey":"%b"}' % (text[:-1], keys.issue(place).encode())
+
+
+def _had_no_effect(error: Error) -> bool:
+    return error.definite and not error.maybe_done
+
+
+def _is_unanswered(result: Task | Error) -> bool:
+    return isinstance(result, Error) and not isinstance(result, Refused) and result.code in (Unavailable.code, OutcomeUnknown.code)
+
+
+@functools.lru_cache(256)
+def _warn_once(queue: str, field: str, detail: str) -> None:
+    log.warning("the server changed %s of a task of the queue %s: %s", field, queue, detail)

@@ -1,0 +1,166 @@
+"""One call of a task function, from the payloads to the outcomes. Threads, processes and the test mode share it.
+
+Whatever the function, its type hints or a middleware raise becomes an outcome, and is logged with its traceback.
+"""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import math
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from .attempts import Report
+from .convert import Mismatch
+from .hooks import Middleware
+from .job import Fail, Job, Release, Retry
+from .options import seconds
+from .task import Task
+
+if TYPE_CHECKING:
+    from .function import TaskFunction
+
+log = logging.getLogger("codeq")
+
+RESULT_MAX = 3 << 20
+"""Highest value of the server's `limits.maxResultBytes`. A larger result is not sent."""
+
+
+@dataclass
+class Outcome:
+    """How an attempt has ended."""
+
+    report: Report | None
+    """What the server is told. Without a report, the task is returned."""
+    error: BaseException | None = None
+    delay: float = 0
+    """Time in seconds until workers can get a returned task."""
+
+
+class Execution:
+    """Calls a function for one job, or for several if it takes many tasks."""
+
+    def __init__(self, function: TaskFunction[..., Any, Any], jobs: Sequence[Job], middleware: Sequence[Middleware]) -> None:
+        """Nothing runs before `run` or `arun`, which the caller calls in the context of the first job."""
+        self.function = function
+        self.jobs = jobs
+        self.is_aborted = False
+        """Whether the worker no longer waits for the outcomes."""
+        self._middleware = middleware
+        self._valid: list[Job] = []
+        self._outcomes: dict[Job, Outcome] = {}
+
+    def run(
+        self, finish: Callable[[Coroutine[Any, Any, Any]], Any], caught: tuple[type[BaseException], ...] = (BaseException,)
+    ) -> list[Outcome]:
+        """Calls the function. `finish` runs a coroutine that it returns, for example through a plain decorator."""
+        value = None
+        try:
+            if (arguments := self._arguments()) is not None:
+                with self._surrounded():
+                    value = self.function.function(**arguments)
+                    if inspect.iscoroutine(value):
+                        coroutine, value = value, None
+                        value = finish(coroutine)
+                self._returned(value)
+        except caught as error:
+            self._raised(error)
+        return [self._outcomes[job] for job in self.jobs]
+
+    async def arun(self, call: Callable[..., Coroutine[Any, Any, Any]]) -> list[Outcome]:
+        """Awaits `call`, which is the function or a wrapper of it."""
+        value = None
+        try:
+            if (arguments := self._arguments()) is not None:
+                with self._surrounded():
+                    value = await call(**arguments)
+                self._returned(value)
+        except GeneratorExit:
+            raise
+        except BaseException as error:
+            self._raised(error)
+        return [self._outcomes[job] for job in self.jobs]
+
+    def _arguments(self) -> dict[str, Any] | None:
+        """Converts the payloads and fails the tasks with invalid ones. Returns `None` if no task is left."""
+        converted = []
+        for job in self.jobs:
+            try:
+                converted.append(self.function.parameters.arguments(job.task.payload))
+                self._valid.append(job)
+            except Mismatch as mismatch:
+                self._outcomes[job] = failure(job.task, mismatch, Report(job.task, error=f"invalid payload: {mismatch}"))
+        if not converted:
+            return None
+        if self.function.many is None:
+            return converted[0]
+        for job in self.jobs:
+            job.group = self._valid
+        return {name: [each[name] for each in converted] for name in converted[0]}
+
+    def _surrounded(self) -> ExitStack:
+        with ExitStack() as stack:
+            for each in self._middleware:
+                stack.enter_context(each.around_handler(self.jobs[0]))
+            return stack.pop_all()
+
+    def _returned(self, value: Any) -> None:
+        if self.function.many is None or value is None:
+            values = [value] * len(self._valid)
+        elif len(values := list(value)) != len(self._valid):
+            raise TypeError(f"the function returned {len(values)} results for {len(self._valid)} payloads")
+        for job, each in zip(self._valid, values, strict=True):
+            is_failure = self.function.many is not None and isinstance(each, Exception)
+            self._outcomes[job] = _failed(job, each) if is_failure else self._completed(job, each)
+
+    def _completed(self, job: Job, value: object) -> Outcome:
+        try:
+            result = self.function.parameters.result_text(value)
+        except Exception as error:
+            return failure(job.task, error, Report(job.task, error=f"cannot convert the result to JSON: {_text(error)}"))
+        if len(result) > RESULT_MAX:
+            refusal = ValueError(f"the result has {len(result)} bytes, more than any server accepts (result_too_large)")
+            return failure(job.task, refusal, Report(job.task, error=str(refusal)))
+        return Outcome(Report(job.task, result=result, artifacts=job.artifacts))
+
+    def _raised(self, error: BaseException) -> None:
+        for job in self.jobs:
+            if job not in self._outcomes:
+                self._outcomes[job] = Outcome(None) if self.is_aborted else _failed(job, error)
+
+
+def _failed(job: Job, error: BaseException) -> Outcome:
+    task = job.task
+    if isinstance(error, Fail):
+        return failure(task, error, Report(task, error=_text(error), artifacts=job.artifacts))
+    if not isinstance(error, (Release, Retry)):
+        return failure(task, error)
+    delay = None if error.after is None else seconds(error.after)
+    if delay is not None and not (isinstance(delay, (int, float)) and math.isfinite(delay)):
+        return failure(task, error, Report(task, error=f"{type(error).__name__}: invalid delay {delay!r}", retry=True))
+    if isinstance(error, Release):
+        return Outcome(None, delay=delay or 0)
+    return failure(task, error, Report(task, error=_text(error), retry=True, delay=delay))
+
+
+def failure(task: Task, error: BaseException, report: Report | None = None) -> Outcome:
+    """Logs a failed attempt and returns its outcome. The default report names the exception and asks for a retry."""
+    report = report or Report(task, error=f"{type(error).__name__}: {_text(error)}", retry=True)
+    is_expected = isinstance(error, Retry) and task.attempts < task.max_attempts
+    log.log(
+        logging.WARNING if is_expected else logging.ERROR,
+        "task %s of the queue %s, attempt %d of %d failed: %s",
+        *(task.id, task.queue, task.attempts, task.max_attempts, report.error),
+        exc_info=error if error.__traceback__ and not is_expected else None,
+    )
+    return Outcome(report, error)
+
+
+def _text(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:
+        return "(the exception has no readable message)"

@@ -1,0 +1,190 @@
+"""Task functions, and the tasks that they create."""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
+
+from .convert import ItemParameters, Mismatch, Parameters
+from .errors import TaskFailed
+from .options import NewTask, TaskOptions
+from .task import Task
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from .app import Codeq
+
+P = ParamSpec("P")
+R = TypeVar("R")
+D = TypeVar("D")
+"""What a direct call of a task function returns: `R`, or a coroutine that returns `R`."""
+Item = TypeVar("Item")
+
+
+@dataclass(frozen=True)
+class Many:
+    """How a worker gathers the tasks for a function that takes many."""
+
+    size: int
+    linger: float
+    """Time in seconds for which the worker waits for more tasks after the first one."""
+
+
+class TaskDecorator:
+    """Registers the function below `@app.task(...)`."""
+
+    def __init__(self, app: Codeq, queue: str | None, options: TaskOptions) -> None:
+        """Keeps the arguments of the decorator."""
+        self._app, self._queue, self._options = app, queue, options
+
+    @overload
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> TaskFunction[P, R, Coroutine[Any, Any, R]]: ...
+
+    @overload
+    def __call__(self, function: Callable[P, R]) -> TaskFunction[P, R, R]: ...
+
+    def __call__(self, function: Callable[P, Any]) -> TaskFunction[P, Any, Any]:
+        """Registers `function`."""
+        return _registered(TaskFunction(self._app, self._queue or function.__name__, function, self._options))
+
+
+class ManyDecorator:
+    """Registers the function below `@app.task_many(...)`."""
+
+    def __init__(self, app: Codeq, queue: str | None, options: TaskOptions, many: Many) -> None:
+        """Keeps the arguments of the decorator."""
+        self._app, self._queue, self._options, self._many = app, queue, options, many
+
+    @overload
+    def __call__(
+        self, function: Callable[[list[Item]], Coroutine[Any, Any, Sequence[R | Exception]]]
+    ) -> TaskFunction[[Item], R, Any]: ...
+
+    @overload
+    def __call__(self, function: Callable[[list[Item]], Sequence[R | Exception]]) -> TaskFunction[[Item], R, Any]: ...
+
+    @overload
+    def __call__(self, function: Callable[[list[Item]], Coroutine[Any, Any, None] | None]) -> TaskFunction[[Item], None, Any]: ...
+
+    def __call__(self, function: Callable[..., Any]) -> TaskFunction[..., Any, Any]:
+        """Registers `function`."""
+        return _registered(TaskFunction(self._app, self._queue or function.__name__, function, self._options, self._many))
+
+
+def _registered(function: TaskFunction[P, Any, Any]) -> TaskFunction[P, Any, Any]:
+    if other := function.app.tasks.get(function.queue):
+        raise ValueError(f"the queue {function.queue!r} already has the function {other.function.__qualname__}")
+    function.app.tasks[function.queue] = function
+    return function
+
+
+class TaskFunction(Generic[P, R, D]):
+    """A function that workers run. Calling it directly runs it here, without a task."""
+
+    def __init__(self, app: Codeq, queue: str, function: Callable[P, Any], options: TaskOptions, many: Many | None = None) -> None:
+        """Created by `Codeq.task` and `Codeq.task_many`."""
+        functools.update_wrapper(self, function)
+        self.app = app
+        self.queue = queue
+        self.function = function
+        self.is_async = inspect.iscoroutinefunction(function)
+        self.many = many
+        self.parameters = ItemParameters(function) if many else Parameters(function)
+        self._options = options
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> D:
+        """Runs the function here, without a task. One that takes many tasks gets a list of one item."""
+        function: Callable[..., D] = self.function
+        return function([self.parameters.payload(*args, **kwargs)]) if self.many else function(*args, **kwargs)
+
+    def options(self, **options: Unpack[TaskOptions]) -> TaskFunction[P, R, D]:
+        """Returns the function with options for the tasks that it creates: `send.options(delay=60).create(...)`."""
+        changed = copy.copy(self)
+        changed._options = {**self._options, **options}
+        return changed
+
+    def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> NewTask:
+        """Returns the task for these arguments without creating it, for a batch or a schedule.
+
+        Raises `Mismatch` if the arguments do not fit the type hints, or would arrive changed.
+        """
+        payload = self.parameters.payload(*args, **kwargs)
+        self.parameters.check(payload)
+        return NewTask(self.queue, payload, **self._options)
+
+    def create(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
+        """Creates a task that calls the function with these arguments. Raises `Mismatch` like `prepare`."""
+        task = self.app._transport.drive(self.app._create(self.prepare(*args, **kwargs)))
+        return TaskHandle(self.app, task, self.parameters.result)
+
+    async def acreate(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
+        """The asyncio version of `create`."""
+        task = await self.app._transport.adrive(self.app._create(self.prepare(*args, **kwargs)))
+        return TaskHandle(self.app, task, self.parameters.result)
+
+    def call(self, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Creates a task and waits for its result. Raises `TaskFailed` if there is none, also for invalid arguments."""
+        try:
+            handle = self.create(*args, **kwargs)
+        except Mismatch as mismatch:
+            raise self._invalid(mismatch) from mismatch
+        return handle.result()
+
+    async def acall(self, *args: P.args, **kwargs: P.kwargs) -> R:
+        """The asyncio version of `call`."""
+        try:
+            handle = await self.acreate(*args, **kwargs)
+        except Mismatch as mismatch:
+            raise self._invalid(mismatch) from mismatch
+        return await handle.aresult()
+
+    def _invalid(self, mismatch: Mismatch) -> TaskFailed:
+        now = datetime.now(timezone.utc)
+        return TaskFailed(Task("", self.queue, "FAILED", None, 0, 0, 0, now, error=f"invalid payload: {mismatch}"))
+
+
+class TaskHandle(Generic[R]):
+    """A created task."""
+
+    def __init__(self, app: Codeq, task: Task, convert: Callable[[Any], Any]) -> None:
+        """`convert` makes the value of the function from the result of the task."""
+        self._app = app
+        self._convert = convert
+        self.task = task
+        """The task as it was created."""
+
+    def __repr__(self) -> str:
+        return f"<TaskHandle {self.id} {self.task.queue}>"
+
+    @property
+    def id(self) -> str:
+        """The id of the task."""
+        return self.task.id
+
+    def result(self, timeout: float | None = None) -> R:
+        """Waits for the result. Raises `TaskFailed` if the task fails, and `TimeoutError` after `timeout` seconds."""
+        return self._read(self._app.wait(self.id, timeout))
+
+    async def aresult(self, timeout: float | None = None) -> R:
+        """Waits for the result. Raises `TaskFailed` if the task fails, and `TimeoutError` after `timeout` seconds."""
+        return self._read(await self._app.await_task(self.id, timeout))
+
+    def cancel(self, reason: str = "", *, force: bool = False) -> Task:
+        """Cancels the task; see `Codeq.cancel`."""
+        return self._app.cancel(self.id, reason, force=force)
+
+    async def acancel(self, reason: str = "", *, force: bool = False) -> Task:
+        """Cancels the task; see `Codeq.cancel`."""
+        return await self._app.acancel(self.id, reason, force=force)
+
+    def _read(self, task: Task) -> R:
+        if task.state != "COMPLETED":
+            raise TaskFailed(task)
+        result: R = self._convert(task.result)
+        return result

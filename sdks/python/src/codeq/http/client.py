@@ -1,0 +1,238 @@
+"""The transport that sends requests over HTTP, with the token, and reuses connections."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import logging
+import os
+import ssl
+import time
+import weakref
+from collections import deque
+
+from ..calls import Answer, Attempt, Missed, Read
+from ..errors import Problem
+from ..transport import Transport
+from ..version import USER_AGENT
+from .connection import Connection, Origin
+from .tokens import Tokens
+from .waiting import Steps, arun, run
+
+log = logging.getLogger("codeq")
+
+IDLE_MAX = 64
+"""Number of idle connections that are kept for each server."""
+IDLE_SECONDS = 60.0
+"""Servers close connections that are idle for two minutes. The client stops using them earlier."""
+ACTIVE_MAX = 64
+"""Number of concurrent requests of an event loop. Further ones wait. Those of workers and long polls do not count."""
+
+_origin = functools.lru_cache(256)(Origin.of)
+
+
+class Http(Transport):
+    """Sends requests over HTTP. Threads and event loops share the connections; a forked process opens its own."""
+
+    def __init__(self, tokens: Tokens, context: ssl.SSLContext | None, proxy: str | None) -> None:
+        """`context` applies to https endpoints; the default trusts the certificates of the system."""
+        if proxy is not None and not (proxy.startswith("http://") and Origin.of(proxy).host):
+            raise ValueError("invalid proxy; use an http:// URL")
+        self._tokens = tokens
+        self._context = context
+        self._proxy = Origin.of(proxy) if proxy else None
+        self._process = os.getpid()
+        self._idle: dict[str, deque[Connection]] = {}
+        self._turns: dict[asyncio.AbstractEventLoop, Turns] = {}
+        weakref.finalize(self, _close_all, self._idle)
+
+    def send(self, attempt: Attempt) -> Answer | Missed:
+        """Sends a request and waits for the answer. Repeats it once if the token was refused and there is a new one."""
+        until = time.monotonic() + attempt.timeout
+        if self._tokens.is_due and (missed := self._renew()) and not self._tokens.current:
+            return missed
+        token = self._tokens.current
+        reply = run(self._exchange(attempt, token, until))
+        if self._needs_token(reply):
+            return self._after_refusal(reply, token) or run(self._exchange(attempt, self._tokens.current, until))
+        return reply
+
+    async def asend(self, attempt: Attempt) -> Answer | Missed:
+        """The asyncio version of `send`."""
+        until = time.monotonic() + attempt.timeout
+        if attempt.request.wait or attempt.request.is_urgent:
+            return await self._asend(attempt, until)
+        loop = asyncio.get_running_loop()
+        turns = self._turns.get(loop) or self._turns.setdefault(loop, Turns())
+        turns.users += 1
+        try:
+            if not await turns.take(attempt.timeout):
+                return Missed(f"{attempt.url}: timed out behind {ACTIVE_MAX} other requests", was_sent=False)
+            try:
+                return await self._asend(attempt, until)
+            finally:
+                turns.free.release()
+        finally:
+            turns.users -= 1
+            if not turns.users:
+                del self._turns[loop]
+
+    async def _asend(self, attempt: Attempt, until: float) -> Answer | Missed:
+        # The function that returns the token may block.
+        if self._tokens.is_due and (missed := await asyncio.to_thread(self._renew)) and not self._tokens.current:
+            return missed
+        token = self._tokens.current
+        reply = await arun(self._exchange(attempt, token, until))
+        if self._needs_token(reply):
+            last = await asyncio.to_thread(self._after_refusal, reply, token)
+            return last or await arun(self._exchange(attempt, self._tokens.current, until))
+        return reply
+
+    def read(self, step: Read) -> Answer | Missed:
+        """Waits for the next part of a stream."""
+        return run(_read(step))
+
+    async def aread(self, step: Read) -> Answer | Missed:
+        """The asyncio version of `read`."""
+        return await arun(_read(step))
+
+    def close(self) -> None:
+        """Closes the idle connections."""
+        _close_all(self._idle)
+
+    # Tokens
+
+    def _renew(self) -> Missed | None:
+        try:
+            self._tokens.renew()
+        except Exception as error:
+            if self._tokens.current:
+                log.warning("cannot renew the token: %r", error)
+            return Missed(f"cannot get the token: {error!r}", was_sent=False)
+        return None
+
+    def _needs_token(self, reply: Answer | Missed) -> bool:
+        return isinstance(reply, Answer) and reply.status == 401 and self._tokens.is_renewable
+
+    def _after_refusal(self, reply: Answer | Missed, refused: str) -> Answer | Missed | None:
+        """Renews a refused token. Returns the outcome of the attempt, or `None` if there is a new token to try."""
+        if self._tokens.current == refused and (missed := self._renew()):
+            return missed
+        if self._tokens.current != refused:
+            return None
+        problem = Problem.parse(reply.status, reply.body) if isinstance(reply, Answer) else None
+        if problem and problem.code == "token_expired":
+            return Missed("the token has expired, and its source has no new one yet", was_sent=False)
+        return reply
+
+    # Connections
+
+    def _exchange(self, attempt: Attempt, token: str, until: float) -> Steps[Answer | Missed]:
+        request, origin = attempt.request, _origin(attempt.url)
+        text = self._head(attempt, origin, token) + (request.body or b"")
+        try:
+            connection = self._take_idle(attempt.url) or (yield from self._open(origin, until))
+        except OSError as error:
+            return Missed(f"{attempt.url}: {error}", was_sent=False, is_final=isinstance(error, ssl.SSLCertVerificationError))
+        is_kept = False
+        try:
+            yield from connection.send(text, until)
+            if request.hangup:
+                request.hangup.watch(connection.hang_up)
+            while not connection.is_complete and not (request.method == "HEAD" and connection.status):
+                yield from connection.receive(until)
+                if request.is_stream and connection.status == 200:
+                    is_kept = True
+                    return Answer(200, connection.take_body(), stream=connection)
+            answer = Answer(connection.status, connection.take_body(), location=connection.location)
+            is_kept = connection.is_reusable and self._keep_idle(attempt.url, connection)
+            return answer
+        except OSError as error:
+            return Missed(f"{attempt.url}: {error}", was_sent=True)
+        finally:
+            if request.hangup:
+                request.hangup.watch(None)
+            if not is_kept:
+                connection.close()
+
+    def _head(self, attempt: Attempt, origin: Origin, token: str) -> bytes:
+        request = attempt.request
+        target, lines = origin.prefix + request.path, ""
+        if self._proxy and not origin.is_encrypted:
+            target, lines = f"http://{origin.authority}{target}", self._proxy.credentials
+        if token:
+            lines += f"Authorization: Bearer {token}\r\n"
+        for name, value in ({"User-Agent": USER_AGENT} | (request.headers or {})).items():
+            if not (name + value).isprintable():
+                raise ValueError(f"the header {name!r} contains characters that are not allowed")
+            lines += f"{name}: {value}\r\n"
+        # Without `Codeq-Payload`, a server that is set up for codeQ's clients sends payloads as JSON text.
+        return (
+            f"{request.method} {target} HTTP/1.1\r\nHost: {origin.authority}\r\nContent-Type: application/json\r\n"
+            f"Codeq-Payload: json\r\nContent-Length: {len(request.body or b'')}\r\n{lines}\r\n"
+        ).encode()
+
+    def _open(self, origin: Origin, until: float) -> Steps[Connection]:
+        if origin.is_encrypted and self._context is None:
+            self._context = ssl.create_default_context()
+        return Connection.open(origin, self._proxy, self._context if origin.is_encrypted else None, until)
+
+    def _take_idle(self, url: str) -> Connection | None:
+        # No lock, which could be held during a fork: each operation on a deque is atomic.
+        if self._process != os.getpid():
+            _close_all(self._idle)
+            self._process = os.getpid()
+        while idle := self._idle.get(url):
+            try:
+                connection = idle.pop()
+            except IndexError:
+                break
+            if time.monotonic() - connection.idle_since < IDLE_SECONDS and not connection.was_closed():
+                return connection
+            connection.close()
+        return None
+
+    def _keep_idle(self, url: str, connection: Connection) -> bool:
+        idle = self._idle.setdefault(url, deque())
+        if len(idle) >= IDLE_MAX:
+            return False
+        connection.idle_since = time.monotonic()
+        idle.append(connection)
+        return True
+
+
+class Turns:
+    """Limits the concurrent requests of an event loop. It exists only while the loop has requests."""
+
+    def __init__(self) -> None:
+        """All turns are free."""
+        self.free = asyncio.Semaphore(ACTIVE_MAX)
+        self.users = 0
+
+    async def take(self, timeout: float) -> bool:
+        """Waits for a turn. Returns false after `timeout` seconds."""
+        try:
+            return await (asyncio.wait_for(self.free.acquire(), timeout) if self.free.locked() else self.free.acquire())
+        except asyncio.TimeoutError:
+            return False
+
+
+def _read(step: Read) -> Steps[Answer | Missed]:
+    connection = step.stream
+    assert isinstance(connection, Connection)
+    if connection.is_complete:
+        return Missed("the server ended the stream", was_sent=True)
+    try:
+        yield from connection.receive(time.monotonic() + step.timeout)
+    except OSError as error:
+        return Missed(str(error), was_sent=True)
+    return Answer(200, connection.take_body())
+
+
+def _close_all(idle: dict[str, deque[Connection]]) -> None:
+    for connections in list(idle.values()):
+        try:
+            while True:
+                connections.pop().close()
+        except IndexError:
+            continue

@@ -1,0 +1,80 @@
+"""Tasks that have used up their attempts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from ..calls import Flow
+from ..options import seconds
+from ..task import Task
+from .base import Listing, Routes, both, named, path, read, with_query
+from .filter import Filter, parameters
+from .operations import Operation, start
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+@dataclass(frozen=True, kw_only=True)
+class DeadGroup:
+    """Dead letters of one queue with similar errors."""
+
+    queue: str = named("command")
+    error: str
+    count: int
+    fingerprint: str
+    """The condition `fingerprint` with this value selects the group."""
+    first_at: datetime
+    last_at: datetime
+    sample_ids: tuple[str, ...]
+
+
+@dataclass(frozen=True, kw_only=True)
+class DeadGroups:
+    """Dead letters, grouped by queue and error."""
+
+    groups: Sequence[DeadGroup]
+    """The largest first."""
+    partial: bool = False
+    """Whether the groups count only a part of the dead letters."""
+
+
+class DeadLetters(Routes):
+    """`app.dead_letters`. `app.redrive` redrives a single task."""
+
+    def list(self, *, with_data: bool = False, **conditions: Unpack[Filter]) -> Listing[Task]:
+        """Lists dead letters, the latest first. They have their payloads only `with_data`."""
+        return self._list(path("dlq"), "tasks", Task.parse, parameters(conditions) | {"include": "payload" if with_data else None})
+
+    def _groups(self, *, limit: int | None = None, **conditions: Unpack[Filter]) -> Flow[DeadGroups]:
+        """Returns the `limit` largest groups of dead letters."""
+        route = with_query(path("dlq", "groups"), parameters(conditions) | {"limit": limit})
+        return read(DeadGroups, (yield from self._send("GET", route)))
+
+    def _redrive(
+        self,
+        *,
+        delay: float | timedelta = 0,
+        keep_attempts: bool = False,
+        rate: int | None = None,
+        dry_run: bool = False,
+        **conditions: Unpack[Filter],
+    ) -> Flow[Operation]:
+        """Starts to put dead letters back into their queues, `rate` tasks per second."""
+        members = {
+            "filter": parameters(conditions),
+            "delaySeconds": seconds(delay),
+            "attempts": "keep" if keep_attempts else "reset",
+        }
+        return start(self, path("dlq", "redrive"), members, rate, dry_run)
+
+    def _purge(self, *, rate: int | None = None, dry_run: bool = False, **conditions: Unpack[Filter]) -> Flow[Operation]:
+        """Starts to delete dead letters, `rate` tasks per second."""
+        return start(self, path("dlq", "purge"), {"filter": parameters(conditions), "confirm": "purge"}, rate, dry_run)
+
+    groups, agroups = both(_groups)
+    redrive, aredrive = both(_redrive)
+    purge, apurge = both(_purge)

@@ -1,0 +1,54 @@
+"""Selects tasks in lists and in operations on many tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any, TypedDict
+
+from .base import camel_case, write
+
+
+class Filter(TypedDict, total=False):
+    """Conditions that a task must all meet."""
+
+    queue: str | Sequence[str]
+    state: str | Sequence[str]
+    ids: Sequence[str]
+    labels: Mapping[str, str]
+    key: str
+    """The idempotency key."""
+    schedule: str
+    worker_id: str | Sequence[str]
+    priority: int | str
+    """A priority, or a range such as `5-9`."""
+    attempts: int | str
+    """A number of attempts, or a range."""
+    error_contains: str
+    fingerprint: str
+    """A group of dead letters."""
+    topic: str
+    """The label that the policy of their queue gives dead letters."""
+    created_after: datetime
+    created_before: datetime
+    finished_after: datetime
+    finished_before: datetime
+    run_after: datetime
+    run_before: datetime
+
+
+RENAMED = {"queue": "command", "key": "idempotencyKey", "schedule": "scheduleId", "labels": "label"}
+
+
+def parameters(conditions: Mapping[str, Any]) -> dict[str, object]:
+    """Returns a filter under the names of the server."""
+    found: dict[str, object] = {}
+    for name, value in conditions.items():
+        if name not in Filter.__annotations__:
+            raise TypeError(f"unknown condition {name!r}; the conditions are {', '.join(Filter.__annotations__)}")
+        if value is None or (hasattr(value, "__len__") and not value):
+            # Without its parameter, the request would select all tasks.
+            raise ValueError(f"the condition {name!r} is empty; leave it out to select all tasks")
+        written = [f"{label}:{text}" for label, text in value.items()] if name == "labels" else write(value)
+        found[RENAMED.get(name) or camel_case(name)] = str(written) if isinstance(written, int) else written
+    return found

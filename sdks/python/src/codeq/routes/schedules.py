@@ -1,0 +1,139 @@
+"""Schedules: tasks that the server creates at the times of a cron expression, or at an interval."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
+
+from ..calls import Flow
+from ..options import NewTask, seconds
+from ..task import ServerWarning, Task
+from .base import Listing, Routes, both, named, path, read
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ..app import Codeq
+
+
+class Timing(TypedDict, total=False):
+    """When a schedule runs. It needs either `cron` or `every`."""
+
+    cron: str
+    every: float | timedelta
+    """Time between two runs; a number is in seconds."""
+    time_zone: str
+    """The zone of `cron`, such as `Europe/Berlin`. Default: UTC."""
+    missed: Literal["once", "all", "skip"]
+    """Which runs the server makes up for after an outage. Default: `once`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Run:
+    """A run of a schedule. A past one has a task."""
+
+    at: datetime
+    task_id: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Blocked:
+    """Why a schedule cannot create its task now."""
+
+    code: str
+    detail: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Schedule:
+    """A schedule as the server showed it."""
+
+    queue: str = named("command")
+    name: str
+    task: dict[str, Any]
+    """The payload and the options of its tasks, under the names of the server."""
+    time_zone: str
+    missed: str
+    paused: bool
+    runs: int
+    next_runs: tuple[Run, ...] = ()
+    cron: str | None = None
+    every: float | None = named("intervalSeconds", default=None)
+    last_run: Run | None = None
+    blocked: Blocked | None = None
+    warnings: tuple[ServerWarning, ...] = ()
+
+
+class Schedules(Routes):
+    """`app.schedules`. A schedule has a name that is unique in its queue."""
+
+    def __init__(self, app: Codeq) -> None:
+        """No schedule is declared yet."""
+        super().__init__(app)
+        self._declared: dict[tuple[str, str], dict[str, object]] = {}
+
+    def declare(self, name: str, task: NewTask, **timing: Unpack[Timing]) -> None:
+        """Declares a schedule in code, without a request. Each worker of its queue sets it when it starts."""
+        if (task.queue, name) in self._declared:
+            raise ValueError(f"the queue {task.queue!r} already has the schedule {name!r}")
+        self._declared[task.queue, name] = _members(task, timing)
+
+    def list(self, queue: str | None = None) -> Listing[Schedule]:
+        """Lists all schedules, or those of a queue."""
+        return self._list(path("schedules"), "schedules", functools.partial(read, Schedule), {"command": queue})
+
+    def _set_declared(self, queues: Iterable[str] | None = None) -> Flow[Sequence[Schedule]]:
+        """Sets the declared schedules, or those of `queues`. Deletes none."""
+        wanted = None if queues is None else frozenset(queues)
+        stored = []
+        for (queue, name), members in self._declared.items():
+            if wanted is None or queue in wanted:
+                stored.append(read(Schedule, (yield from self._send("PUT", path("schedules", queue, name), members))))
+        return stored
+
+    def _set(self, name: str, task: NewTask, **timing: Unpack[Timing]) -> Flow[Schedule]:
+        """Creates or replaces a schedule. Setting the same one again changes nothing."""
+        return read(Schedule, (yield from self._send("PUT", path("schedules", task.queue, name), _members(task, timing))))
+
+    def _get(self, queue: str, name: str) -> Flow[Schedule]:
+        """Reads a schedule."""
+        return read(Schedule, (yield from self._send("GET", path("schedules", queue, name))))
+
+    def _delete(self, queue: str, name: str) -> Flow[None]:
+        """Deletes a schedule."""
+        yield from self._send("DELETE", path("schedules", queue, name))
+
+    def _pause(self, queue: str, name: str) -> Flow[Schedule]:
+        """Pauses a schedule."""
+        return read(Schedule, (yield from self._send("POST", path("schedules", queue, name, "pause"))))
+
+    def _resume(self, queue: str, name: str) -> Flow[Schedule]:
+        """Resumes a schedule with its next run."""
+        return read(Schedule, (yield from self._send("POST", path("schedules", queue, name, "resume"))))
+
+    def _run(self, queue: str, name: str) -> Flow[Task]:
+        """Creates a task of a schedule now."""
+        return Task.parse((yield from self._send("POST", path("schedules", queue, name, "run"), is_idempotent=False)))
+
+    set_declared, aset_declared = both(_set_declared)
+    set, aset = both(_set)
+    get, aget = both(_get)
+    delete, adelete = both(_delete)
+    pause, apause = both(_pause)
+    resume, aresume = both(_resume)
+    run, arun = both(_run)
+
+
+def _members(task: NewTask, timing: Timing) -> dict[str, object]:
+    if unknown := timing.keys() - Timing.__annotations__.keys():
+        raise TypeError(f"unknown argument {unknown.pop()!r}; a schedule takes {', '.join(Timing.__annotations__)}")
+    if ("cron" in timing) == ("every" in timing):
+        raise TypeError("a schedule needs either cron or every")
+    members = task.members()
+    del members["command"]
+    every = seconds(timing["every"]) if "every" in timing else None
+    times = {"cron": timing.get("cron"), "intervalSeconds": every, "timeZone": timing.get("time_zone")}
+    return {"task": members, "missed": timing.get("missed"), **times}

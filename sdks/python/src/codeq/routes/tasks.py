@@ -1,0 +1,184 @@
+"""Reads, finds and changes tasks that exist. `Codeq` has these methods."""
+
+from __future__ import annotations
+
+import functools
+import math
+import time
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Literal
+from urllib.parse import quote, urlsplit
+
+from ..calls import Attempt, Flow, Missed, Pause, Request, pause
+from ..errors import Error, Problem, Refused, Unavailable
+from ..options import seconds
+from ..task import Task
+from . import operations
+from .base import Listing, Routes, both, named, path, read, write
+from .filter import Filter, parameters
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+WAIT_MAX = 30.0
+"""Longest time in seconds that the server holds a request for a result."""
+WAIT_MARGIN = 0.5
+"""Time in seconds that the answer to the last request of a wait may take."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class HistoryEntry:
+    """A change of a task."""
+
+    type: str
+    """For example `created`, `claimed`, `retry` or `completed`."""
+    at: datetime | None = None
+    attempt: int | None = None
+    from_state: str | None = named("from", default=None)
+    to_state: str | None = named("to", default=None)
+    reason: str | None = None
+    count: int = 1
+    """The number of changes for which the entry stands."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkerInfo:
+    """A worker that holds tasks or has sent a request within the last hour."""
+
+    id: str = named("workerId")
+    queues: tuple[str, ...] = named("commands")
+    tasks: int
+    waiting: int
+    """The number of its claims that wait for a task."""
+    agent: str | None = None
+    last_claim_at: datetime | None = None
+
+
+class Tasks(Routes):
+    """The methods of `Codeq` for tasks that exist."""
+
+    def _get(self, task: str) -> Flow[Task]:
+        """Reads a task. Raises `Refused` with the code `task_not_found` if it does not exist."""
+        return Task.parse((yield from self._send("GET", path("tasks", task))))
+
+    def _wait(self, task: str, timeout: float | None = None) -> Flow[Task]:
+        """Waits until a task has ended, and returns it with its result. Raises `TimeoutError` after `timeout` seconds."""
+        calls = self._app._calls
+        until = math.inf if timeout is None else time.monotonic() + timeout
+        polls, is_crowded = 0, False
+        while True:
+            left = max(until - time.monotonic(), 0)
+            is_long = not is_crowded and calls.long_polls.acquire(blocking=False)
+            wait = min(left, WAIT_MAX) if is_long else 0
+            request = Request("GET", f"{path('tasks', task, 'result')}?waitSeconds={wait:.3f}", wait=wait)
+            # A timeout of 0 reads the task once, within the usual limits.
+            limit = min(left + WAIT_MARGIN, (calls.retry_for or math.inf) + wait) if timeout else None
+            try:
+                found = (yield from calls.call(request, limit=limit)).json()
+                return Task.parse(found["task"], found["result"])
+            except Error as error:
+                is_crowded = error.code == "too_many_waiters"
+                is_open = is_crowded or error.code == "result_not_found"
+                if time.monotonic() >= until and (is_open or (timeout and not isinstance(error, Refused))):
+                    raise TimeoutError(f"task {task} has not ended within {timeout:g} s") from (None if is_open else error)
+                if not is_open:
+                    raise
+            finally:
+                if is_long:
+                    calls.long_polls.release()
+            if not is_long:
+                polls += 1
+                yield Pause(min(pause(polls), max(until - time.monotonic(), 0)))
+
+    def _cancel(self, task: str, reason: str = "", *, force: bool = False) -> Flow[Task]:
+        """Cancels a task.
+
+        If a worker has it, its handler is asked to stop, and `Task.cancel_requested` is true. With `force`, the worker loses the
+        task at once.
+        """
+        return Task.parse((yield from self._send("POST", path("tasks", task, "cancel"), {"reason": reason, "force": force})))
+
+    def _cancel_many(
+        self, reason: str = "", *, force: bool = False, rate: int | None = None, dry_run: bool = False, **conditions: Unpack[Filter]
+    ) -> Flow[operations.Operation]:
+        """Starts to cancel the tasks that meet the conditions, `rate` tasks per second."""
+        members = {"filter": parameters(conditions), "reason": reason, "force": force}
+        return operations.start(self, path("tasks", "cancel"), members, rate, dry_run)
+
+    def _edit(
+        self,
+        task: str,
+        *,
+        payload: object = None,
+        priority: int | None = None,
+        delay: float | timedelta | None = None,
+        run_at: datetime | None = None,
+        max_attempts: int | None = None,
+        webhook: str | None = None,
+    ) -> Flow[Task]:
+        """Changes a waiting or dead task."""
+        members = {"payload": payload, "priority": priority, "maxAttempts": max_attempts, "webhook": webhook}
+        members |= {"delaySeconds": None if delay is None else seconds(delay), "runAt": write(run_at)}
+        return Task.parse((yield from self._send("PATCH", path("tasks", task), members)))
+
+    def _redrive(
+        self,
+        task: str,
+        *,
+        payload: object = None,
+        priority: int | None = None,
+        delay: float | timedelta = 0,
+        keep_attempts: bool = False,
+    ) -> Flow[Task]:
+        """Puts a task that has ended back into its queue."""
+        members = {"payload": payload, "priority": priority, "delaySeconds": seconds(delay)}
+        members["attempts"] = "keep" if keep_attempts else "reset"
+        return Task.parse((yield from self._send("POST", path("tasks", task, "redrive"), members, is_idempotent=False)))
+
+    def _artifact(self, task: str, name: str) -> Flow[bytes]:
+        """Downloads a file of a result whose content the server stores."""
+        calls = self._app._calls
+        answer = yield from calls.call(Request("GET", f"{path('tasks', task, 'artifacts')}/{quote(name)}", may_redirect=True))
+        if answer.status < 300:
+            return answer.body
+        # Another member has the file. The request carries the token, so it goes only to a configured server.
+        target = urlsplit(answer.location or "")
+        url = f"{target.scheme}://{target.netloc}"
+        if url not in calls.endpoints:
+            raise Unavailable(f"the artifact is at {answer.location}; if {url} is a member, add it to the endpoints")
+        reply = yield Attempt(url, Request("GET", target.path), calls.timeout)
+        assert reply
+        if isinstance(reply, Missed):
+            raise Unavailable(f"the member that has the artifact does not answer: {reply.why}")
+        if reply.status != 200:
+            problem = Problem.parse(reply.status, reply.body)
+            raise problem.as_error() if problem else Unavailable(f"{url}: status {reply.status}")
+        return reply.body
+
+    get, aget = both(_get)
+    wait, await_task = both(_wait)
+    cancel, acancel = both(_cancel)
+    cancel_many, acancel_many = both(_cancel_many)
+    edit, aedit = both(_edit)
+    redrive, aredrive = both(_redrive)
+    artifact, aartifact = both(_artifact)
+
+    def find(
+        self,
+        *,
+        order: Literal["-created", "created", "-finished", "queue"] | None = None,
+        with_data: bool = False,
+        **conditions: Unpack[Filter],
+    ) -> Listing[Task]:
+        """Lists the tasks that meet the conditions. They have their payloads and results only `with_data`."""
+        query = parameters(conditions) | {"order": order, "include": "payload,result" if with_data else None}
+        return self._list(path("tasks"), "tasks", Task.parse, query)
+
+    def history(self, task: str) -> Listing[HistoryEntry]:
+        """Lists the changes of a task, the oldest first."""
+        return self._list(path("tasks", task, "history"), "entries", functools.partial(read, HistoryEntry))
+
+    def workers(self, queue: str | None = None) -> Listing[WorkerInfo]:
+        """Lists the workers of the tenant, or those of one queue."""
+        return self._list(path("workers"), "workers", functools.partial(read, WorkerInfo), {"command": queue})

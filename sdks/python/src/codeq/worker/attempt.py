@@ -1,0 +1,246 @@
+"""The attempts of one run of a worker: from the claim, through the function, to the server's answer to the outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from .. import attempts
+from ..attempts import Report
+from ..calls import pause
+from ..errors import Error, Refused
+from ..execution import Outcome, failure
+from ..function import TaskFunction
+from ..hooks import Event, EventKind, emit
+from ..http.waiting import resolve
+from ..job import Interruption, Job
+from ..task import Task
+from .leases import Held, Leases
+from .reports import Reports
+from .runner import Call, Runner
+from .settings import Settings
+from .slots import Slots
+
+if TYPE_CHECKING:
+    from ..app import Codeq
+
+log = logging.getLogger("codeq")
+
+AFTER_LOSS = 5.0
+"""Longest time in seconds that a function can continue after its lease was lost."""
+REPORT_MARGIN = 0.25
+"""Time in seconds before its `attempt_timeout` at which an attempt fails, so that the server still accepts the reason."""
+UNREPORTED_PER_SLOT = 4
+"""Number of ended calls per slot whose outcomes may be on their way. Beyond it, a slot waits for its report."""
+
+
+class TimeLimitExceeded(Exception):
+    """An attempt has reached its time limit."""
+
+
+@dataclass
+class Summary:
+    """The number of tasks that a worker processed, by outcome."""
+
+    completed: int = 0
+    failed: int = 0
+    """Tasks that ended without a result."""
+    retried: int = 0
+    """Failed attempts that are retried."""
+    released: int = 0
+    """Tasks that were returned without counting the attempt."""
+    lost: int = 0
+    """Tasks whose outcome the server did not accept. Another worker repeats them."""
+
+
+class Occupied:
+    """A slot that a call occupies. It is free when both the runner and the worker have left it."""
+
+    def __init__(self, slots: Slots) -> None:
+        """Both are in it."""
+        self._slots, self._users = slots, 2
+
+    def leave(self) -> None:
+        """Notes that one of the two has left."""
+        self._users -= 1
+        if not self._users:
+            self._slots.give()
+
+
+class Attempts:
+    """The tasks that a worker holds."""
+
+    def __init__(
+        self, app: Codeq, functions: Mapping[str, TaskFunction[..., Any, Any]], settings: Settings, runner: Runner, summary: Summary
+    ) -> None:
+        """Counts the outcomes in `summary`."""
+        self._app, self._functions, self._settings, self._runner, self._summary = app, functions, settings, runner, summary
+        self.slots = Slots()
+        self.open: set[asyncio.Task[None]] = set()
+        """One task for each call whose outcomes are not reported yet."""
+        self.calls: set[Call] = set()
+        """The calls whose functions run."""
+        self.last_claims: asyncio.Task[None] | None = None
+        """From the stop on: waits for the answers to the open claims. Their tasks are returned without a call."""
+        self._leases = Leases(app, settings.lease)
+        self._reports = Reports(app)
+        self._held: dict[int, Held] = {}
+        """By the identity of the claimed task: a task whose lease was lost can be claimed again."""
+        self._releases = 0
+        """Number of consecutive calls that returned their tasks."""
+
+    def hold(self, tasks: list[Task]) -> None:
+        """Keeps the leases of claimed tasks."""
+        now = time.monotonic()
+        for task in tasks:
+            held = self._held[id(task)] = Held(Job(task, self._app), now, now, task.lease, Job.interrupt)
+            self._leases.add(held)
+
+    def start(self, tasks: list[Task]) -> None:
+        """Processes held tasks in one call, and then frees their slot."""
+        running = asyncio.create_task(self._process([self._held[id(task)] for task in tasks]))
+        self.open.add(running)
+        running.add_done_callback(self.open.discard)
+
+    def interrupt_all(self) -> None:
+        """Tells the running functions that the worker stops."""
+        for call in self.calls:
+            for job in call.jobs:
+                self._interrupt(call, job, Interruption.STOPPING)
+
+    def release_all(self) -> None:
+        """Aborts the running functions and returns their tasks."""
+        for call in list(self.calls):
+            self._give_up(call, [Outcome(None) for _ in call.jobs])
+
+    def close(self) -> None:
+        """Gives up all tasks."""
+        self.release_all()
+        for running in self.open:
+            running.cancel()
+        self._reports.close()
+        self._leases.close()
+        for held in self._held.values():
+            log.error("task %s: the outcome is lost: the worker has stopped before the server answered", held.job.id)
+            self._note("lost", held, None, 0)
+
+    # The function
+
+    async def _process(self, group: list[Held]) -> None:
+        slot = Occupied(self.slots)
+        outcomes = await self._call(group, slot)
+        ended = time.monotonic()
+        for held in group:
+            held.interrupt = None
+        # The next claim may return a released task at once, so its slot rests.
+        must_rest = outcomes is not None and all(each.report is None and not each.delay for each in outcomes)
+        self._releases = self._releases + 1 if must_rest else 0
+        is_kept = must_rest or len(self.open) > self._settings.concurrency * (1 + UNREPORTED_PER_SLOT)
+        if not is_kept:
+            slot.leave()
+        settling = [self._settle(held, outcomes[place] if outcomes else None, ended) for place, held in enumerate(group)]
+        await (settling[0] if len(settling) == 1 else asyncio.gather(*settling))
+        if is_kept:
+            asyncio.get_running_loop().call_later(pause(self._releases) if must_rest else 0, slot.leave)
+
+    async def _call(self, group: list[Held], slot: Occupied) -> list[Outcome] | None:
+        """Runs the function. Returns `None` if it was aborted because its leases were lost."""
+        jobs = [held.job for held in group]
+        if self.last_claims:
+            return [Outcome(None) for _ in jobs]
+        loop = asyncio.get_running_loop()
+        call = Call(self._functions[jobs[0].task.queue], jobs, loop.create_future(), slot.leave)
+        try:
+            self._runner.start(call)
+        except Exception as error:
+            log.exception("task %s is returned, because its function cannot be started", jobs[0].id)
+            slot.leave()
+            return [Outcome(None, error) for _ in jobs]
+        for held in group:
+            held.interrupt = lambda job, reason: self._interrupt(call, job, reason)
+        deadline, limit = min(map(self._deadline, group))
+        timer = loop.call_later(deadline - time.monotonic(), self._time_out, call, limit) if limit < math.inf else None
+        self.calls.add(call)
+        try:
+            return await call.outcomes
+        finally:
+            self.calls.discard(call)
+            if timer:
+                timer.cancel()
+
+    def _deadline(self, held: Held) -> tuple[float, float]:
+        """Returns when an attempt fails, and the limit that is the reason."""
+        own, of_task = self._settings.time_limit or math.inf, held.job.task.attempt_timeout or math.inf
+        return min((time.monotonic() + own, own), (held.received + of_task - min(of_task / 10, REPORT_MARGIN), of_task))
+
+    def _time_out(self, call: Call, limit: float) -> None:
+        if not call.outcomes.done():
+            error = TimeLimitExceeded(f"the attempt has reached its time limit of {limit:g} s")
+            for job in call.jobs:
+                job.interrupt(Interruption.TIMED_OUT)
+            self._give_up(call, [failure(job.task, error) for job in call.jobs])
+
+    def _interrupt(self, call: Call, job: Job, reason: Interruption) -> None:
+        job.interrupt(reason)
+        self._runner.interrupt(call, job, reason)
+        if reason is Interruption.LEASE_LOST and all(each.interruption is reason for each in call.jobs):
+            asyncio.get_running_loop().call_later(min(job.task.lease / 2, AFTER_LOSS), self._give_up, call, None)
+
+    def _give_up(self, call: Call, outcomes: list[Outcome] | None) -> None:
+        if not call.outcomes.done():
+            resolve(call.outcomes, outcomes)
+            self._runner.abort(call)
+
+    # The outcome
+
+    async def _settle(self, held: Held, outcome: Outcome | None, ended: float) -> None:
+        task = held.job.task
+        kind: EventKind = "lost"
+        error = outcome.error if outcome else None
+        try:
+            if outcome is None:
+                log.error("task %s: the function was given up, because its lease is lost", task.id)
+            elif outcome.report is None:
+                if self.last_claims:
+                    await asyncio.wait([self.last_claims])  # Otherwise one of them would get the task again.
+                await self._app._transport.adrive(attempts.release(self._app._calls, task, outcome.delay))
+                kind = "released"
+            else:
+                kind, refusal = await self._report(task, outcome.report)
+                error = error or refusal
+        except Exception as failed:
+            log.error("task %s: the outcome is lost: %s", task.id, failed, exc_info=not isinstance(failed, Error))
+            error = error or failed
+        self._leases.remove(held)
+        del self._held[id(task)]
+        self._note(kind, held, error, ended - held.received)
+
+    async def _report(self, task: Task, report: Report) -> tuple[EventKind, Refused | None]:
+        settled, refusal = await self._reports.send(report), None
+        if isinstance(settled, Refused) and settled.code not in attempts.LEASE_LOST and settled.problem.status != 401:
+            # Without a report, the task would be repeated after its lease and refused again. The refusal becomes its error.
+            refusal, report = settled, Report(task, error=str(settled), retry=report.is_retry or settled.problem.status >= 500)
+            failure(task, refusal, report)
+            settled = await self._reports.send(report)
+            if isinstance(settled, Refused) and settled.code in attempts.LEASE_LOST:
+                return "failed", refusal  # The server has ended the task with its refusal.
+        if isinstance(settled, Error):
+            raise settled
+        if settled.status == "COMPLETED":
+            log.info("task %s of the queue %s is completed", task.id, task.queue)
+            return "completed", None
+        if settled.status != "requeued":
+            return "failed", refusal
+        if report.delay and settled.delay < report.delay - 1:
+            log.warning("task %s: the server retries it after %g s instead of %g s", task.id, settled.delay, report.delay)
+        return "retried", refusal
+
+    def _note(self, kind: EventKind, held: Held, error: BaseException | None, duration: float) -> None:
+        setattr(self._summary, kind, getattr(self._summary, kind) + 1)
+        if self._app.hooks:
+            emit(self._app.hooks, Event(kind, held.job.task, error, duration))

@@ -1,0 +1,165 @@
+"""Worker processes: a function that crashes, hangs or blocks harms no other task."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+from harness import Server, until
+
+from codeq import Codeq, Task
+
+PROGRAM = """
+import ctypes, os, resource, signal, time
+from codeq import Codeq, Release, current_job
+
+app = Codeq()
+kept = []
+
+@app.task("{queue}")
+def act(how: str, amount: int = 0) -> int:
+    if how == "crash":
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        os.kill(os.getpid(), signal.SIGSEGV)
+    elif how == "block":
+        current_job().progress(1, str(os.getpid()))
+        ctypes.PyDLL(None).sleep(amount)  # It keeps the interpreter's lock.
+    elif how == "wait" and current_job().wait(amount):
+        raise Release
+    elif how == "grow":
+        kept.append(b"x" * (amount << 20))
+    elif how == "fail":
+        raise KeyError("customer")
+    return os.getpid()
+
+@app.task("{queue}.async")
+async def wait() -> str:
+    await current_job().aprogress(1)
+    return await current_job().await_interruption()
+
+@app.on_event
+def show(event):
+    if event.error:
+        print(event.kind, repr(event.error), "in act" in str(event.error.__cause__), flush=True)
+"""
+
+
+class Supervised:
+    def __init__(self, app: Codeq, queue: str, process: subprocess.Popen[str]) -> None:
+        """`process` is the supervisor."""
+        self.app, self.queue, self.process = app, queue, process
+
+    def create(self, how: str, amount: int = 0) -> str:
+        return self.app.create(self.queue, {"how": how, "amount": amount}, max_attempts=1).id
+
+    def ended(self, task: str) -> Task:
+        return self.app.wait(task, 50)
+
+    def run(self, how: str, amount: int = 0) -> Any:
+        task = self.ended(self.create(how, amount))
+        return task.error or task.result["value"]
+
+    def blocked(self) -> tuple[str, int]:
+        """Returns a task whose function does not end, and the id of its process."""
+        task = self.create("block", 600)
+        return task, int(until(lambda: self.app.get(task).progress_text, "the function runs"))
+
+
+Start = Callable[..., Supervised]
+
+
+@pytest.fixture
+def start(server: Server, app: Codeq, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Start]:
+    queue = f"python.{request.node.name}"[:100]
+    environment = {"CODEQ_ENDPOINTS": server.url, "PYTHONPATH": str(Path(__file__).parents[1] / "src")}
+
+    def start(*options: str, more: str = "", command: str = "-m codeq worker tasks:app") -> Supervised:
+        (tmp_path / "tasks.py").write_text(PROGRAM.format(queue=queue) + more)
+        arguments = [sys.executable, *command.split(), *options]
+        process = stack.enter_context(subprocess.Popen(arguments, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True))
+        stack.callback(process.terminate)
+        return Supervised(app, queue, process)
+
+    with ExitStack() as stack:
+        yield start
+
+
+def has_ended(process: int) -> bool:
+    status = subprocess.run(["ps", "-o", "stat=", "-p", str(process)], capture_output=True, text=True, check=False).stdout
+    return status.strip()[:1] in ("", "Z")
+
+
+def test_a_crash_a_hang_and_a_block_harm_no_other_task(start: Start) -> None:
+    worker = start("--processes", "3", "--lease", "2", "--time-limit", "6")
+    hanging, process = worker.blocked()
+    blocking = worker.create("block", 4)
+    assert "was killed by signal 11" in worker.run("crash")
+    assert worker.run("fail") == "KeyError: 'customer'"
+    assert worker.ended(blocking).state == "COMPLETED"
+    assert "time limit of 6 s" in str(worker.ended(hanging).error)
+    until(lambda: has_ended(process), "the hanging process is killed")
+    tasks = [worker.create("wait", 1) for _ in range(3)]
+    assert [worker.ended(task).state for task in tasks] == ["COMPLETED"] * 3
+    worker.process.terminate()
+    assert "failed KeyError('customer') True\n" in worker.process.communicate()[0]
+    assert worker.process.returncode == 0
+
+
+def test_processes_are_replaced_by_memory_by_tasks_and_after_their_death(start: Start) -> None:
+    worker = start("--processes", "1", "--max-memory-mib", "100", "--max-tasks", "3")
+    first = worker.run("nothing")
+    assert worker.run("grow", 120) == first
+    processes = [worker.run("nothing") for _ in range(4)]
+    assert first != processes[0] == processes[1] == processes[2] != processes[3]
+    os.kill(processes[3], signal.SIGKILL)
+    until(lambda: not Path(f"/proc/{processes[3]}").exists(), "the supervisor has noticed the death")
+    assert isinstance(worker.run("nothing"), int)
+
+
+def test_a_stop_asks_the_functions_and_then_kills_their_processes(start: Start) -> None:
+    worker = start("--processes", "3", "--drain", "0", "--stop", "2")
+    waiting = worker.create("wait", 600)
+    coroutine = worker.app.create(f"{worker.queue}.async", {}).id
+    stubborn, process = worker.blocked()
+    until(lambda: worker.app.get(coroutine).progress, "the coroutine runs")
+    worker.process.terminate()
+    assert worker.process.wait(30) == 0
+    assert [(task.state, task.attempts) for task in map(worker.app.get, (waiting, stubborn))] == [("READY", 0)] * 2
+    assert worker.ended(coroutine).result == {"value": "stopping"}
+    assert has_ended(process)
+
+
+def test_the_processes_of_a_program_end_with_their_supervisor(start: Start) -> None:
+    worker = start(more='if __name__ == "__main__":\n    app.work(processes=1)', command="tasks.py")
+    process = worker.run("nothing")
+    worker.process.kill()
+    until(lambda: has_ended(process), "the process has ended")
+
+
+def test_a_process_that_cannot_start_ends_the_worker(start: Start) -> None:
+    worker = start("--processes", "1", more="import multiprocessing\nassert multiprocessing.parent_process() is None")
+    assert worker.process.wait(50) == 1
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"processes": 1}, "must be a global variable"),
+        ({"processes": 1, "slots": 2}, "either slots or processes"),
+        ({"processes": 0}, "processes must be greater than zero"),
+        ({"max_tasks": 1}, "set processes too"),
+        ({"instance": "a b"}, "invalid instance"),
+    ],
+)
+def test_invalid_options_are_refused(options: Any, message: str) -> None:
+    app = Codeq()
+    app.task("a")(lambda: None)
+    with pytest.raises(ValueError, match=message):
+        app.worker(**options)
