@@ -50,6 +50,7 @@ const COMPILERS: Stage = &[
         "cargo xtask sdks --quick",
         "cargo xtask openapi",
         "go -C deploy/monitoring/test test -count=1 .",
+        "cargo xtask chart --no-containers",
         "cargo xtask dist --check --no-image",
     ],
     &[

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use serde_json::Value;
 
 use crate::faults::cluster::NODES;
 use crate::programs::{Folder, Program};
@@ -25,6 +26,7 @@ use crate::soak::flood::Flood;
 use crate::soak::nodes::{CappedCluster, KILLED};
 use crate::soak::traffic::Traffic;
 use crate::upgrade::batches::{Plan, StartedBatch};
+use crate::upgrade::client::Retrying;
 use crate::upgrade::features::{self, Clients};
 
 #[derive(Args)]
@@ -98,8 +100,22 @@ fn use_features(nodes: &CappedCluster, name: &str, length: Duration) -> Result<(
         for plan in [Plan::Finish, Plan::Extend, Plan::Cancel] {
             StartedBatch::new(&clients, "soak", plan)?.end(&clients)?;
         }
+        delete_queues(nodes, &format!("-{name}-"))?;
         if begun.elapsed() >= length {
             break;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the queues whose names contain `part`. A schedule may have left a task in one.
+fn delete_queues(nodes: &CappedCluster, part: &str) -> Result<()> {
+    let client = Retrying(nodes.cluster.addrs());
+    let page = client.get("/v1/codeq/queues?limit=200")?;
+    let queues = page["queues"].as_array().context("the page has no queues")?;
+    for queue in queues.iter().filter_map(|queue| queue["command"].as_str()).filter(|queue| queue.contains(part)) {
+        if client.send("DELETE", &format!("/v1/codeq/queues/{queue}"), &Value::Null).is_err() {
+            nodes.cluster.command(KILLED, &["queue", "delete", queue, "--purge", "--yes"])?;
         }
     }
     Ok(())
