@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -47,17 +50,29 @@ func (c *Client) endCreation(item *creation) {
 
 // Create creates a task in a queue. The payload is any value that can be written as JSON.
 func (c *Client) Create(ctx context.Context, queue string, payload any, options ...TaskOption) (*Task, error) {
-	task := newTask(queue, payload, options)
-	wire, fault := task.wire()
-	if fault != nil {
-		return nil, fault
+	created, err := wrap(Creator(c.createEach), c.middleware)(ctx, []NewTask{newTask(queue, payload, options)})
+	if err != nil {
+		return nil, err
+	} else if len(created) != 1 {
+		return nil, invalid("a middleware has made %d tasks of one", len(created))
 	}
-	item := &creation{wire: wire}
-	c.createOne(ctx, item)
-	if item.err != nil {
-		return nil, item.err
+	return created[0], nil
+}
+
+// createEach creates tasks with one request each, and stops at the first error.
+func (c *Client) createEach(ctx context.Context, tasks []NewTask) ([]*Task, error) {
+	var created []*Task
+	for _, task := range tasks {
+		item := new(creation)
+		if item.wire, item.err = task.wire(); item.err == nil {
+			c.createOne(ctx, item)
+		}
+		if item.err != nil {
+			return nil, item.err
+		}
+		created = append(created, item.task)
 	}
-	return item.task, nil
+	return created, nil
 }
 
 func (c *Client) createOne(ctx context.Context, item *creation) {
@@ -73,8 +88,8 @@ func (c *Client) createOne(ctx context.Context, item *creation) {
 	}
 }
 
-// A BatchError contains the errors of the tasks that [Client.CreateMany] did not create, by index. [errors.As] and [errors.Is] examine each
-// of them.
+// A BatchError contains the errors of the tasks that [Client.CreateMany] did not create, by index. [errors.As] and
+// [errors.Is] examine each of them.
 type BatchError map[int]error
 
 // Error returns the number of errors and the first one.
@@ -102,6 +117,17 @@ func (e BatchError) Unwrap() []error {
 //
 // [RetryFor] applies to each request. If no server accepts one in that time, the remaining tasks are not sent.
 func (c *Client) CreateMany(ctx context.Context, tasks []NewTask) ([]*Task, error) {
+	if len(c.middleware) > 0 {
+		// Middleware must not change the tasks of the caller.
+		tasks = slices.Clone(tasks)
+		for place := range tasks {
+			tasks[place].Labels = maps.Clone(tasks[place].Labels)
+		}
+	}
+	return wrap(Creator(c.createMany), c.middleware)(ctx, tasks)
+}
+
+func (c *Client) createMany(ctx context.Context, tasks []NewTask) ([]*Task, error) {
 	items := make([]creation, len(tasks))
 	var request []*creation
 	var outage *Error
@@ -181,6 +207,7 @@ func (c *Client) createOnce(ctx context.Context, items []*creation, longest time
 			Task     *Task `json:"task"`
 			Replayed bool  `json:"replayed"`
 		} `json:"results"`
+		Warnings []Warning `json:"warnings"`
 	}
 	call := post(tasksPath+"/batch", map[string]any{"tasks": tasks})
 	call.retryFor = max(longest, time.Nanosecond)
@@ -200,6 +227,7 @@ func (c *Client) createOnce(ctx context.Context, items []*creation, longest time
 		default:
 			item.task, item.err = answers.Results[place].Task, nil
 			item.task.Replayed = answers.Results[place].Replayed && !item.maybeDone
+			item.task.Warnings = append(item.task.Warnings, warningsOf(answers.Warnings, place)...)
 		}
 		item.maybeDone = item.maybeDone || item.err != nil && !item.err.Definite
 	}
@@ -213,8 +241,19 @@ func (c *Client) createOnce(ctx context.Context, items []*creation, longest time
 			return outage
 		}
 		return c.createOnce(ctx, items[half:], longest)
-	case failure.isFinal() && failure.Code != Unavailable:
+	case failure.isFinal():
 		return nil
 	}
 	return failure
+}
+
+// warningsOf returns the warnings of a request that are about one of its tasks.
+func warningsOf(all []Warning, place int) []Warning {
+	var own []Warning
+	for _, warning := range all {
+		if field, isOwn := strings.CutPrefix(warning.Field, "tasks["+strconv.Itoa(place)+"]."); isOwn {
+			own = append(own, Warning{field, warning.Detail})
+		}
+	}
+	return own
 }

@@ -22,7 +22,7 @@
 //
 // A failed call returns an [*Error] with the server's stable code. [Error.Definite] reports whether the call certainly had no effect. The
 // client repeats a call if no server accepted it, or if the answer was lost and repeating is harmless. Creating a task is harmless to
-// repeat, because the client generates an idempotency key for each task that has none.
+// repeat, because the client numbers each task without an idempotency key in a producer session.
 //
 // # Tests
 //

@@ -22,6 +22,8 @@ const (
 	OutcomeUnknown Code = "outcome_unknown"
 	// InvalidArgument: the client did not send the request, because an option, a payload or another argument is invalid.
 	InvalidArgument Code = "invalid_argument"
+	// UnexpectedResponse: a proxy or another program refused or redirected the request. The call had no effect.
+	UnexpectedResponse Code = "unexpected_response"
 
 	AlreadyFinished     Code = "already_finished"
 	IdempotencyConflict Code = "idempotency_conflict"
@@ -37,6 +39,7 @@ const (
 	notOwner       Code = "not_owner"
 	resultNotFound Code = "result_not_found"
 	resultTooLarge Code = "result_too_large"
+	tooManyWaiters Code = "too_many_waiters"
 )
 
 // Error returns the code, so that a Code can be the target of [errors.Is].
@@ -62,7 +65,10 @@ type Error struct {
 	retryAfter time.Duration
 	// isSettled says that the client repeated the call for as long as it may.
 	isSettled bool
-	cause     error
+	// isLocal says that the fault lies in the token source, a certificate or a proxy. Another server may work. Waiting
+	// helps only after a repair, so only workers do it.
+	isLocal bool
+	cause   error
 }
 
 // Error returns the message and the code.
@@ -85,7 +91,7 @@ func (e *Error) Unwrap() error { return e.cause }
 
 // isFinal reports whether the server would refuse the same request again, regardless of its current state.
 func (e *Error) isFinal() bool {
-	if !e.Definite {
+	if !e.Definite || e.isLocal || e.Code == Unavailable {
 		return false
 	}
 	switch e.Status {

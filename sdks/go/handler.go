@@ -16,6 +16,8 @@ var (
 	ErrCancelled = errors.New("codeq: the task is cancelled")
 	// ErrStopping: the worker is stopping. If the handler returns an error, another worker repeats the task, and the attempt does not count.
 	ErrStopping = errors.New("codeq: the worker is stopping")
+	// ErrTimeout: the time of [AttemptTimeout] is almost over. It wraps [context.DeadlineExceeded].
+	ErrTimeout = fmt.Errorf("codeq: the time for the attempt is over: %w", context.DeadlineExceeded)
 )
 
 // ErrRelease is the error with which a handler returns its task to the queue. The attempt does not count.
@@ -45,7 +47,7 @@ func (f *failure) Error() string {
 	if f.cause == nil {
 		return "no reason given"
 	}
-	return f.cause.Error()
+	return fmt.Sprint(f.cause)
 }
 
 func (f *failure) Unwrap() error { return f.cause }
@@ -59,24 +61,22 @@ func RetryAfter(delay time.Duration, err error) error {
 	return &failure{cause: err, delay: max(delay, 0)}
 }
 
-type (
-	taskKey   struct{}
-	clientKey struct{}
-)
-
 // CurrentTask returns the task of the handler to which ctx belongs, for example to read the attempt. It returns nil outside of handlers.
 func CurrentTask(ctx context.Context) *Task {
-	task, _ := ctx.Value(taskKey{}).(*Task)
-	return task
+	if current, isHandler := ctx.Value(runningKey{}).(*running); isHandler {
+		return current.task
+	}
+	return nil
 }
 
 // ReportProgress records the progress of the task of the handler to which ctx belongs: 0 to 100 percent, and a remark. Clients see both in
 // the task. The handler can ignore an error.
 func ReportProgress(ctx context.Context, percent int, text string) error {
-	task, client := CurrentTask(ctx), ctx.Value(clientKey{})
-	if task == nil || client == nil {
+	current, isHandler := ctx.Value(runningKey{}).(*running)
+	if !isHandler {
 		return invalid("ReportProgress needs the context of a handler")
 	}
+	task := current.task
 	// The lease keeps its length.
 	beat := struct {
 		LeaseToken string  `json:"leaseToken"`
@@ -84,15 +84,12 @@ func ReportProgress(ctx context.Context, percent int, text string) error {
 		Progress   int     `json:"progress"`
 		Text       string  `json:"progressText"`
 	}{task.LeaseToken, float64(task.LeaseMs) / 1000, percent, text}
-	_, err := client.(*Client).do(ctx, post(taskPath(task.ID, "/heartbeat"), beat), nil)
+	_, err := current.client.do(ctx, post(taskPath(task.ID, "/heartbeat"), beat), nil)
 	return err
 }
 
 // Context is [context.Context]. The alias saves small programs an import.
 type Context = context.Context
-
-// A handler processes a task and returns a value that can be written as JSON.
-type handler func(ctx context.Context, task *Task) (any, error)
 
 // Handle sets the handler for the tasks of a queue. The value that it returns becomes the result of the task. For handlers without a result,
 // see [Consume].
@@ -101,7 +98,8 @@ type handler func(ctx context.Context, task *Task) (any, error)
 // panics, the server repeats the task after a pause while attempts are left; see [Fail], [RetryAfter], [ErrRelease]
 // and [ReleaseFor] for other outcomes.
 //
-// The worker cancels ctx if the handler should stop. [context.Cause] returns the reason: [ErrLeaseLost], [ErrCancelled] or [ErrStopping].
+// The worker cancels ctx if the handler should stop. [context.Cause] returns the reason: [ErrLeaseLost],
+// [ErrCancelled], [ErrStopping] or [ErrTimeout].
 func Handle[P, R any](queue string, handle func(ctx context.Context, payload P) (R, error)) WorkerOption {
 	return func(worker *Worker) {
 		if worker.handlers[queue] != nil {

@@ -12,6 +12,10 @@ const (
 	extensions = 100
 	// looks is the number of checks within a third of a lease.
 	looks = 4
+	// The time between two checks lies within these limits.
+	shortestCheck, longestCheck = 20 * time.Millisecond, 5 * time.Second
+	// ignoredTime is the time after the end of its context from which the worker logs a handler that still runs.
+	ignoredTime = 5 * time.Second
 )
 
 // leases contains the leases of all tasks in progress. The worker extends each lease after a third of its length.
@@ -23,6 +27,9 @@ type leases struct {
 	held  map[*lease]struct{}
 	// interruption is the cause with which new handlers are cancelled, because the worker is stopping.
 	interruption error
+	// interval is the time between two checks. shortened receives a value when a lease needs a shorter one.
+	interval  time.Duration
+	shortened chan struct{}
 }
 
 type lease struct {
@@ -30,23 +37,44 @@ type lease struct {
 	length   time.Duration
 	since    time.Time
 	isAsking bool
-	// isFinished says that the handler has returned.
+	// isFinished says that no handler runs for the task.
 	isFinished bool
+	ctx        context.Context
 	cancel     context.CancelCauseFunc
+	// endedAt is the time at which a check found ctx ended, and isLogged says that the handler has ignored that.
+	endedAt  time.Time
+	isLogged bool
 }
 
-func (l *leases) hold(task *Task, received time.Time, cancel context.CancelCauseFunc) *lease {
-	held := &lease{task: task, length: time.Duration(task.LeaseMs) * time.Millisecond, since: received, cancel: cancel}
+func (l *leases) hold(ctx context.Context, task *Task, received time.Time, cancel context.CancelCauseFunc, isRunning bool) *lease {
+	held := &lease{
+		task: task, length: time.Duration(task.LeaseMs) * time.Millisecond, since: received,
+		ctx: ctx, cancel: cancel, isFinished: !isRunning,
+	}
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.held == nil {
-		l.held = map[*lease]struct{}{}
-	}
+	l.watch(held)
 	l.held[held] = struct{}{}
 	if l.interruption != nil {
 		cancel(l.interruption)
 	}
 	return held
+}
+
+// checkInterval returns the time between two checks of a lease.
+func checkInterval(length time.Duration) time.Duration {
+	return min(max(length/(3*looks), shortestCheck), longestCheck)
+}
+
+// watch makes the checks frequent enough for the length that the server has granted. The caller holds the mutex.
+func (l *leases) watch(held *lease) {
+	if needed := checkInterval(held.length); needed < l.interval {
+		l.interval = needed
+		select {
+		case l.shortened <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // finish records that the handler has returned. It returns false if the task was abandoned before.
@@ -88,39 +116,54 @@ func (l *leases) abandon() []*Task {
 	return tasks
 }
 
-// due returns the leases to extend now, and cancels the handlers of expired ones.
-func (l *leases) due(now time.Time) []*lease {
+// check cancels the handlers of expired leases. It returns the leases to extend now, the tasks whose handlers ignore
+// the end of their contexts, and the time until the next check, which is at most longest.
+func (l *leases) check(now time.Time, longest time.Duration) (due []*lease, ignoring []*Task, next time.Duration) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	var due []*lease
+	l.interval = longest
 	for held := range l.held {
-		age := now.Sub(held.since)
-		if age >= held.length*9/10 {
+		if age := now.Sub(held.since); age >= held.length*9/10 {
 			held.cancel(ErrLeaseLost)
-		} else if age >= held.length/3 && !held.isAsking {
-			held.isAsking = true
-			due = append(due, held)
+		} else {
+			l.interval = min(l.interval, checkInterval(held.length))
+			if age >= held.length/3 && !held.isAsking {
+				held.isAsking = true
+				due = append(due, held)
+			}
+		}
+		switch {
+		case held.isFinished || held.isLogged || held.ctx.Err() == nil:
+		case held.endedAt.IsZero():
+			held.endedAt = now
+		case now.Sub(held.endedAt) >= ignoredTime:
+			held.isLogged = true
+			ignoring = append(ignoring, held.task)
 		}
 	}
-	return due
+	return due, ignoring, l.interval
 }
 
 // keepLeases extends leases until ctx ends.
 func (w *Worker) keepLeases(ctx context.Context) {
-	ticker := time.NewTicker(min(max(w.lease/(3*looks), 20*time.Millisecond), 5*time.Second))
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-ticker.C:
-			due := w.leases.due(now)
-			for len(due) > 0 {
-				batch := due[:min(len(due), extensions)]
-				due = due[len(batch):]
-				go w.extend(ctx, batch)
-			}
+	for ctx.Err() == nil {
+		due, ignoring, next := w.leases.check(time.Now(), checkInterval(w.lease))
+		for len(due) > 0 {
+			batch := due[:min(len(due), extensions)]
+			due = due[len(batch):]
+			go w.extend(ctx, batch)
 		}
+		for _, task := range ignoring {
+			w.log.Error("a handler ignores the end of its context and keeps its slot",
+				"task", task.ID, "queue", task.Queue, "slots", w.slots)
+		}
+		timer := time.NewTimer(next)
+		select {
+		case <-timer.C:
+		case <-w.leases.shortened:
+		case <-ctx.Done():
+		}
+		timer.Stop()
 	}
 }
 
@@ -162,6 +205,7 @@ func (w *Worker) extend(ctx context.Context, batch []*lease) {
 		switch item := &answers.Results[place]; {
 		case item.OK:
 			held.since, held.length = sent, time.Duration(item.LeaseMs)*time.Millisecond
+			w.leases.watch(held)
 			if item.CancelRequested {
 				held.cancel(ErrCancelled)
 			}

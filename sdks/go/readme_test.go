@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"codeq"
 )
 
 // TestReadme checks that each Go snippet of the README is part of a file that is compiled. `cargo xtask sdks` runs the whole program.
@@ -42,4 +44,11 @@ func withoutIndent(t *testing.T, file string) string {
 		lines[number] = strings.TrimLeft(line, "\t")
 	}
 	return strings.Join(lines, "\n")
+}
+
+// TestVersion checks that the SDKs, which are released together, have the same version.
+func TestVersion(t *testing.T) {
+	if !strings.Contains(withoutIndent(t, "../java/pom.xml"), "<version>"+codeq.Version+"</version>") {
+		t.Errorf("the version %s is not that of the release", codeq.Version)
+	}
 }

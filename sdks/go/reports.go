@@ -2,6 +2,7 @@ package codeq
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,9 +30,16 @@ type outcome struct {
 	Error      string          `json:"error,omitempty"`
 	Retryable  bool            `json:"retryable,omitempty"`
 	Delay      *float64        `json:"delaySeconds,omitempty"`
+	Artifacts  []NewArtifact   `json:"artifacts,omitempty"`
 }
 
-func (o *outcome) bytes() int { return 200 + len(o.Result) + len(o.Error) }
+func (o *outcome) bytes() int {
+	length := 200 + len(o.Result) + len(o.Error)
+	for _, artifact := range o.Artifacts {
+		length += 200 + len(artifact.Content)*4/3
+	}
+	return length
+}
 
 // A report is an outcome that a handler's goroutine waits to have accepted.
 type report struct {
@@ -43,65 +51,58 @@ type report struct {
 
 // settled is what the server did with an outcome.
 type settled struct {
-	status  string
-	delayMs int64
-	err     error
+	status string
+	err    error
 }
 
-// reason returns the text of an error for the server, which refuses a blank one.
-func reason(err error) string {
-	text := strings.ToValidUTF8(err.Error(), "\uFFFD")
+// failedOutcome returns the outcome of a failed attempt. The server refuses a blank or invalid text.
+func failedOutcome(task *Task, reason string, isRetryable bool) *outcome {
+	text := strings.ToValidUTF8(reason, "\uFFFD")
 	if len(text) > reasonBytes {
 		text = strings.ToValidUTF8(text[:reasonBytes], "")
 	}
 	if strings.TrimSpace(text) == "" {
-		return "no reason given"
+		text = "no reason given"
 	}
-	return text
+	return &outcome{TaskID: task.ID, LeaseToken: task.LeaseToken, Status: "FAILED", Error: text, Retryable: isRetryable}
 }
 
-// settle reports an outcome and logs a failed attempt. If the server refuses the outcome, for example because the result is too large, it
-// reports the refusal instead. Otherwise the task would be repeated and refused again.
-func (w *Worker) settle(task *Task, outcome *outcome) {
-	answer := w.tell(outcome)
+// outcomes contains the outcome for each status with which the server accepts a report.
+var outcomes = map[string]Outcome{
+	"COMPLETED": OutcomeCompleted, "requeued": OutcomeRetried, "dlq": OutcomeDead, "cancelled": OutcomeCancelled,
+}
+
+// settle reports an outcome. If the server refuses it, for example because the result is too large, it reports the
+// refusal instead. Otherwise the task would be repeated and refused again.
+func (w *Worker) settle(task *Task, found verdict) Attempt {
+	answer, err := w.tell(found.outcome), found.err
 	var refusal *Error
-	if errors.As(answer.err, &refusal) && refusal.Status != 0 && refusal.isFinal() && !isLost(refusal) {
-		instead := *outcome
-		instead.Status, instead.Result, instead.Delay = "FAILED", nil, nil
-		instead.Error = string(refusal.Code) + ": " + refusal.Message
-		instead.Retryable = outcome.Retryable || refusal.Status >= 500
-		outcome = &instead
-		answer = w.tell(outcome)
-	}
-	w.count(func(s *Summary) {
-		switch {
-		case answer.err != nil:
-			s.Lost++
-		case outcome.Status == "COMPLETED":
-			s.Completed++
-		case answer.status == "requeued":
-			s.Retried++
-		default:
-			s.Failed++
+	if errors.As(answer.err, &refusal) && refusal.isAboutOutcome() {
+		err = errors.Join(err, refusal)
+		answer = w.tell(failedOutcome(task, string(refusal.Code)+": "+refusal.Message, found.outcome.Retryable || refusal.Status >= 500))
+		if isLost(answer.err) {
+			// The server has failed the task itself.
+			return Attempt{Task: task, Outcome: OutcomeFailed, Err: err}
 		}
-	})
-	switch {
-	case answer.err != nil:
-		w.log.Warn("the outcome of an attempt is lost", "task", task.ID, "attempt", task.Attempt, "error", answer.err)
-	case outcome.Status == "FAILED":
-		next := map[string]string{"requeued": "retry", "dlq": "dead", "cancelled": "cancelled"}[answer.status]
-		if next == "" {
-			next = "failed"
-		}
-		w.log.Info("an attempt failed", "task", task.ID, "queue", task.Queue, "attempt", task.Attempt, "of", task.MaxAttempts,
-			"error", outcome.Error, "next", next, "delay", time.Duration(answer.delayMs)*time.Millisecond)
 	}
+	if answer.err != nil {
+		return Attempt{Task: task, Outcome: OutcomeLost, Err: errors.Join(answer.err, err)}
+	}
+	return Attempt{Task: task, Outcome: cmp.Or(outcomes[answer.status], OutcomeFailed), Err: err}
+}
+
+// isAboutOutcome reports whether the server has refused a report because of its content.
+func (e *Error) isAboutOutcome() bool {
+	return e.Status != 0 && e.Status != http.StatusUnauthorized && e.isFinal() && !isLost(e)
 }
 
 // tell reports an outcome and waits until a server has accepted or refused it, or the time is over.
 func (w *Worker) tell(outcome *outcome) settled {
 	report := &report{outcome: outcome, settled: make(chan settled, 1)}
-	w.reports <- report
+	select {
+	case w.reports <- report:
+	case <-w.done:
+	}
 	select {
 	case answer := <-report.settled:
 		return answer
@@ -170,21 +171,20 @@ func (w *Worker) sendBatch(ctx context.Context, batch []*report) {
 
 // sendOnce reports outcomes in one request.
 func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Duration) []settled {
-	outcomes := make([]*outcome, len(batch))
+	items := make([]*outcome, len(batch))
 	for place, report := range batch {
-		outcomes[place] = report.outcome
+		items[place] = report.outcome
 	}
 	var answers struct {
 		Results []struct {
 			problem
 			Result *struct {
-				Status  string `json:"status"`
-				DelayMs int64  `json:"delayMs"`
+				Status string `json:"status"`
 			} `json:"result"`
 		} `json:"results"`
 	}
-	call := post(tasksPath+"/batch/results", map[string]any{"results": outcomes})
-	call.retryFor, call.isQuiet = max(longest, time.Millisecond), true
+	call := post(tasksPath+"/batch/results", map[string]any{"results": items})
+	call.retryFor, call.ofWorker = max(longest, time.Millisecond), true
 	answer, err := w.client.do(ctx, call, &answers)
 	var failure *Error
 	isTooLarge := errors.As(err, &failure) && (failure.Status == http.StatusBadRequest || failure.Status == http.StatusRequestEntityTooLarge)
@@ -205,8 +205,7 @@ func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Dur
 			whole.isSettled = true
 			all[place].err = &whole
 		case answers.Results[place].Result != nil:
-			result := answers.Results[place].Result
-			all[place] = settled{status: result.Status, delayMs: result.DelayMs}
+			all[place].status = answers.Results[place].Result.Status
 		default:
 			all[place].err = answers.Results[place].err()
 		}

@@ -113,7 +113,8 @@ func TestUnknownOutcomeStartsANewSession(t *testing.T) {
 		t.Errorf("expected an unknown outcome, found %v", err)
 	}
 	mustCreate(t, client, "a", 2)
-	if !slices.Equal(keys.numbers, []string{"1:1", "1:1", "1:1"}) || keys.sessions[0] != keys.sessions[1] || keys.sessions[1] == keys.sessions[2] {
+	if !slices.Equal(keys.numbers, []string{"1:1", "1:1", "1:1"}) ||
+		keys.sessions[0] != keys.sessions[1] || keys.sessions[1] == keys.sessions[2] {
 		t.Errorf("expected a repeat and then a new session, found %v, %v", keys.sessions, keys.numbers)
 	}
 }
@@ -135,7 +136,8 @@ func TestCreateManyMakesKeysRequestByRequest(t *testing.T) {
 	if _, err := client.CreateMany(context.Background(), manyTasks(250)); err != nil {
 		t.Fatal(err)
 	}
-	if found := []string{keys.numbers[99], keys.numbers[100], keys.numbers[249]}; !slices.Equal(found, []string{"100:1", "101:101", "250:201"}) {
+	found := []string{keys.numbers[99], keys.numbers[100], keys.numbers[249]}
+	if !slices.Equal(found, []string{"100:1", "101:101", "250:201"}) {
 		t.Errorf("unexpected keys %v", found)
 	}
 	repeat := func(numbers string) error {

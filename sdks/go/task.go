@@ -60,29 +60,77 @@ type Task struct {
 	ProgressText string `json:"progressText"`
 	// Replayed reports whether an earlier call with the same idempotency key created the task. Set by [Client.Create].
 	Replayed bool `json:"-"`
+	// Warnings are the options that the server has changed or ignored. Set when the task is created or changed.
+	Warnings []Warning `json:"warnings,omitempty"`
+	// Artifacts are the files of the result. Set by [Client.Wait].
+	Artifacts []Artifact `json:"artifacts,omitempty"`
+
+	OrderingKey           string  `json:"orderingKey,omitempty"`
+	FairnessKey           string  `json:"fairnessKey,omitempty"`
+	Webhook               string  `json:"webhook,omitempty"`
+	AttemptTimeoutSeconds float64 `json:"attemptTimeoutSeconds,omitempty"`
+	// BatchID is the batch to which the task belongs, or whose callback it is.
+	BatchID string `json:"batchId,omitempty"`
+	// DependsOn contains the tasks of the batch for which this one has waited, with their results.
+	DependsOn []Dependency `json:"dependsOn,omitempty"`
+	// ScheduleID is the name of the schedule that created the task, and ScheduledFor the time of that run.
+	ScheduleID   string    `json:"scheduleId,omitempty"`
+	ScheduledFor time.Time `json:"scheduledFor"`
+	// TraceParent and TraceState are the W3C trace context of the creation.
+	TraceParent string `json:"traceParent,omitempty"`
+	TraceState  string `json:"traceState,omitempty"`
 
 	LeaseToken string `json:"leaseToken"`
 	LeaseMs    int64  `json:"leaseMs"`
 }
 
+// A Warning is a part of an accepted request that the server has changed or ignored.
+type Warning struct {
+	// Field is the field, as a dotted path.
+	Field  string `json:"field"`
+	Detail string `json:"detail"`
+}
+
+// A Dependency is a completed task on which another task of its batch depends.
+type Dependency struct {
+	// Name is its name in the batch.
+	Name   string          `json:"name"`
+	TaskID string          `json:"taskId"`
+	Result json.RawMessage `json:"result"`
+	// ResultOmitted reports whether the result is too large to be included. [Await] reads it.
+	ResultOmitted bool `json:"resultOmitted"`
+}
+
+// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the result is omitted.
+func (d *Dependency) DecodeResult(target any) error {
+	if d.ResultOmitted {
+		return fmt.Errorf("codeq: the result of %q is too large to be included; read it from task %s", d.Name, d.TaskID)
+	}
+	return decodeResult(d.TaskID, d.Result, target)
+}
+
 // DecodeResult parses the result of a completed task into the value to which target points.
 //
 // The server stores results as JSON objects. The SDK stores another value v as {"value": v}, and DecodeResult unwraps it if target does not
-// match the object.
-func (t *Task) DecodeResult(target any) error {
-	text := bytes.TrimSpace(t.Result)
+// match the object or points to an empty interface.
+func (t *Task) DecodeResult(target any) error { return decodeResult(t.ID, t.Result, target) }
+
+func decodeResult(id string, result json.RawMessage, target any) error {
+	text := bytes.TrimSpace(result)
 	if len(text) == 0 || bytes.Equal(text, []byte("{}")) {
 		return nil
 	}
-	err := json.Unmarshal(text, target)
-	if err == nil {
+	unwrap := func() bool {
+		var wrapped map[string]json.RawMessage
+		return json.Unmarshal(text, &wrapped) == nil && len(wrapped) == 1 && json.Unmarshal(wrapped["value"], target) == nil
+	}
+	if _, isUntyped := target.(*any); isUntyped && unwrap() {
 		return nil
 	}
-	var wrapped map[string]json.RawMessage
-	if json.Unmarshal(text, &wrapped) == nil && len(wrapped) == 1 && wrapped["value"] != nil && json.Unmarshal(wrapped["value"], target) == nil {
-		return nil
+	if err := json.Unmarshal(text, target); err != nil && !unwrap() {
+		return fmt.Errorf("codeq: the result of task %s does not match %T: %w", id, target, err)
 	}
-	return fmt.Errorf("codeq: the result of task %s does not match %T: %w", t.ID, target, err)
+	return nil
 }
 
 // wrapResult converts the return value of a handler to a JSON object.
@@ -97,109 +145,4 @@ func wrapResult(value any) (json.RawMessage, error) {
 		return json.RawMessage("{}"), nil
 	}
 	return json.RawMessage(`{"value":` + string(text) + `}`), nil
-}
-
-// A NewTask is a task to create. Only Queue is required.
-type NewTask struct {
-	Queue string
-	// Payload is any value that can be written as JSON.
-	Payload any
-	// Priority is 0 to 9. Workers claim tasks with a higher priority first.
-	Priority int
-	// Delay postpones the task, with a precision of 1 ms.
-	Delay time.Duration
-	// RunAt postpones the task to a time. It overrides Delay.
-	RunAt time.Time
-	// MaxAttempts is the number of attempts after which the task becomes a dead letter. 0 uses the setting of the server.
-	MaxAttempts int
-	// Key is the idempotency key. Creating a task again with the same key returns the first task. Without a key, the client generates one,
-	// so that a repeated request creates no second task.
-	Key string
-	// KeyMode is how long Key is bound to the task. Default: for a day after its creation.
-	KeyMode KeyBinding
-	// OrderingKey makes the tasks of the queue with the same ordering key run one after the other.
-	OrderingKey string
-	// FairnessKey is for example a customer. The fairness keys of a queue share its workers.
-	FairnessKey string
-	// Retry is the delays between the attempts. Default: those of the queue.
-	Retry Backoff
-	// ExpiresIn is the time after which the task is cancelled if no worker has it. 0 means never.
-	ExpiresIn time.Duration
-	// ExpiresAt is the time at which the task is cancelled if no worker has it. It overrides ExpiresIn.
-	ExpiresAt time.Time
-	// AttemptTimeout is the maximum duration of an attempt, 1 s to 30 days. 0 means no limit.
-	AttemptTimeout time.Duration
-	// Labels are up to 16 names with values, by which lists find the task.
-	Labels map[string]string
-}
-
-// A KeyBinding is how long an idempotency key is bound to a task.
-type KeyBinding string
-
-const (
-	// UntilEnded binds the key until the task has ended.
-	UntilEnded KeyBinding = "untilEnded"
-	// Replace does the same, but a new task replaces one that still waits.
-	Replace KeyBinding = "replace"
-)
-
-// A Backoff is the delays between the attempts of a task. Fields that are not set have the values of the queue.
-type Backoff struct {
-	// Policy is "fixed", "linear", "exponential", "exp_equal_jitter" or "exp_full_jitter".
-	Policy string
-	// Base is the delay after the first failure.
-	Base time.Duration
-	// Max is the maximum delay.
-	Max time.Duration
-}
-
-// A TaskOption sets an option of a task in [Client.Create].
-type TaskOption func(*NewTask)
-
-// Priority sets [NewTask.Priority].
-func Priority(priority int) TaskOption { return func(t *NewTask) { t.Priority = priority } }
-
-// Delay sets [NewTask.Delay].
-func Delay(delay time.Duration) TaskOption { return func(t *NewTask) { t.Delay = delay } }
-
-// RunAt sets [NewTask.RunAt].
-func RunAt(time time.Time) TaskOption { return func(t *NewTask) { t.RunAt = time } }
-
-// MaxAttempts sets [NewTask.MaxAttempts].
-func MaxAttempts(attempts int) TaskOption { return func(t *NewTask) { t.MaxAttempts = attempts } }
-
-// Key sets [NewTask.Key].
-func Key(key string) TaskOption { return func(t *NewTask) { t.Key = key } }
-
-// KeyMode sets [NewTask.KeyMode].
-func KeyMode(mode KeyBinding) TaskOption { return func(t *NewTask) { t.KeyMode = mode } }
-
-// OrderingKey sets [NewTask.OrderingKey].
-func OrderingKey(key string) TaskOption { return func(t *NewTask) { t.OrderingKey = key } }
-
-// FairnessKey sets [NewTask.FairnessKey].
-func FairnessKey(key string) TaskOption { return func(t *NewTask) { t.FairnessKey = key } }
-
-// Retry sets [NewTask.Retry].
-func Retry(backoff Backoff) TaskOption { return func(t *NewTask) { t.Retry = backoff } }
-
-// ExpiresIn sets [NewTask.ExpiresIn].
-func ExpiresIn(length time.Duration) TaskOption { return func(t *NewTask) { t.ExpiresIn = length } }
-
-// ExpiresAt sets [NewTask.ExpiresAt].
-func ExpiresAt(time time.Time) TaskOption { return func(t *NewTask) { t.ExpiresAt = time } }
-
-// AttemptTimeout sets [NewTask.AttemptTimeout].
-func AttemptTimeout(longest time.Duration) TaskOption {
-	return func(t *NewTask) { t.AttemptTimeout = longest }
-}
-
-// Label adds a label to [NewTask.Labels].
-func Label(name, value string) TaskOption {
-	return func(t *NewTask) {
-		if t.Labels == nil {
-			t.Labels = map[string]string{}
-		}
-		t.Labels[name] = value
-	}
 }

@@ -5,50 +5,53 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
-	// claimTasks is the server's default limit of tasks in a claim.
-	claimTasks    = 10
-	longestClaims = 4
-	claimWait     = 20 * time.Second
-	// claimRetry limits the time for a claim at all servers before the worker logs an outage.
-	claimRetry = 2 * time.Second
-	// stopTime is the time for handlers to return after their contexts were cancelled.
-	stopTime = 5 * time.Second
-	// lastReports is the minimum time for reporting the last outcomes.
-	lastReports = 2 * time.Second
+	defaultSlots = 8
+	// stopTime is the time for handlers to return after their contexts were cancelled, and hurriedStopTime the same
+	// after the context of Shutdown has ended.
+	stopTime, hurriedStopTime = 5 * time.Second, time.Second
+	// lastReports is the time for the last reports and releases.
+	lastReports = 5 * time.Second
 )
 
 // A Worker claims tasks and runs a handler for each. Create it with [Client.Worker] and start it with [Worker.Run].
 type Worker struct {
-	client   *Client
-	handlers map[string]handler
+	client     *Client
+	handlers   map[string]Handler
+	middleware []Middleware
+	hooks      []func(context.Context, Attempt)
 	// fault is an invalid option. Run returns it.
 	fault *Error
 	slots int
-	lease time.Duration
-	grace time.Duration
-	log   *slog.Logger
+	// hasSlots says that the program has set slots. largestGroup is the most tasks that a handler takes at once.
+	hasSlots     bool
+	largestGroup int
+	lease        time.Duration
+	grace        time.Duration
+	instance     string
+	log          *slog.Logger
 
 	free    chan struct{}
+	claims  claims
 	leases  leases
 	reports chan *report
-	// draining is closed when the worker claims no more tasks, hurry when running handlers should stop, and done when Run returns.
-	draining, hurry, done chan struct{}
-	drainOnce, hurryOnce  sync.Once
-	start                 sync.Mutex
-	isStarted             bool
+	// releases is the number of tasks that were released one after the other.
+	releases  atomic.Int32
+	isStarted atomic.Bool
+	// stopping ends when the worker claims no more tasks, and hurrying when running handlers should stop.
+	stopping, hurrying context.Context
+	stop, hurry        context.CancelFunc
+	// done is closed when Run returns.
+	done chan struct{}
 
 	mutex   sync.Mutex
 	summary Summary
-	// releases is the number of tasks that were released one after the other.
-	releases int
-	isCut    bool
 }
 
 // A Summary is the number of tasks that a worker processed, by outcome.
@@ -64,11 +67,26 @@ type Summary struct {
 	Lost int
 }
 
+func (s *Summary) add(outcome Outcome) {
+	switch outcome {
+	case OutcomeCompleted:
+		s.Completed++
+	case OutcomeRetried:
+		s.Retried++
+	case OutcomeReleased:
+		s.Released++
+	case OutcomeLost:
+		s.Lost++
+	default:
+		s.Failed++
+	}
+}
+
 // A WorkerOption configures a [Worker]: a handler, see [Handle] and [Consume], or a setting.
 type WorkerOption func(*Worker)
 
 // Slots sets the number of tasks that the worker processes at the same time. Default: 8.
-func Slots(slots int) WorkerOption { return func(w *Worker) { w.slots = slots } }
+func Slots(slots int) WorkerOption { return func(w *Worker) { w.slots, w.hasSlots = slots, true } }
 
 // Lease sets the time after which another worker gets a task if this one crashes. The worker extends the leases of running tasks. Default:
 // 30 s.
@@ -77,6 +95,10 @@ func Lease(length time.Duration) WorkerOption { return func(w *Worker) { w.lease
 // Grace sets how long running handlers may continue after the context of [Worker.Run] has ended. Then the worker cancels their contexts
 // and waits 5 s more. Default: 25 s.
 func Grace(longest time.Duration) WorkerOption { return func(w *Worker) { w.grace = longest } }
+
+// Instance sets the name by which the server tells this process from others with the same token: up to 64 letters,
+// digits and ".", "_", ":" or "-". The policy maxConsumers counts these names. Default: the host and the process id.
+func Instance(name string) WorkerOption { return func(w *Worker) { w.instance = name } }
 
 // Logger sets the logger for failed attempts, lost leases and outages. Default: [slog.Default].
 func Logger(logger *slog.Logger) WorkerOption { return func(w *Worker) { w.log = logger } }
@@ -88,11 +110,20 @@ func Logger(logger *slog.Logger) WorkerOption { return func(w *Worker) { w.log =
 // It starts with [Worker.Run].
 func (c *Client) Worker(options ...WorkerOption) *Worker {
 	worker := &Worker{
-		client: c, handlers: map[string]handler{}, slots: 8, lease: 30 * time.Second, grace: 25 * time.Second, log: slog.Default(),
-		draining: make(chan struct{}), hurry: make(chan struct{}), done: make(chan struct{}),
+		client: c, handlers: map[string]Handler{}, lease: 30 * time.Second, grace: 25 * time.Second,
+		instance: defaultInstance(), log: slog.Default(), done: make(chan struct{}),
+		leases: leases{held: map[*lease]struct{}{}, shortened: make(chan struct{}, 1)},
 	}
+	worker.stopping, worker.stop = context.WithCancel(context.Background())
+	worker.hurrying, worker.hurry = context.WithCancel(context.Background())
 	for _, option := range options {
 		option(worker)
+	}
+	if !worker.hasSlots {
+		worker.slots = max(defaultSlots, worker.largestGroup)
+	}
+	for queue, handle := range worker.handlers {
+		worker.handlers[queue] = wrap(handle, worker.middleware)
 	}
 	return worker
 }
@@ -110,30 +141,29 @@ func (w *Worker) Run(ctx context.Context) error {
 }
 
 // begin returns whether this is the first start of the worker.
-func (w *Worker) begin() bool {
-	w.start.Lock()
-	defer w.start.Unlock()
-	isFirst := !w.isStarted
-	w.isStarted = true
-	return isFirst
-}
+func (w *Worker) begin() bool { return !w.isStarted.Swap(true) }
 
-func (w *Worker) run(ctx context.Context) error {
-	defer close(w.done)
+func (w *Worker) check() error {
 	switch {
 	case w.fault != nil:
 		return w.fault
 	case len(w.handlers) == 0:
 		return invalid("the worker has no handler; add one with codeq.Handle")
-	case w.slots < 1:
-		return invalid("invalid number of slots %d: expected at least 1", w.slots)
+	case w.slots < max(w.largestGroup, 1):
+		return invalid("invalid number of slots %d: expected at least %d", w.slots, max(w.largestGroup, 1))
 	case w.lease <= 0:
 		return invalid("invalid lease %v: expected a positive length", w.lease)
 	}
-	w.free = make(chan struct{}, w.slots)
-	for range w.slots {
-		w.free <- struct{}{}
+	return nil
+}
+
+func (w *Worker) run(ctx context.Context) error {
+	defer close(w.done)
+	if err := w.check(); err != nil {
+		return err
 	}
+	w.free = make(chan struct{}, w.slots)
+	w.giveBack(w.slots)
 	// Handlers and reports continue after ctx has ended, but keep its values.
 	base, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
@@ -143,59 +173,62 @@ func (w *Worker) run(ctx context.Context) error {
 	}
 	go w.keepLeases(base)
 
-	claiming, stopClaims := context.WithCancel(ctx)
-	defer stopClaims()
-	refused := make(chan error, longestClaims)
-	for range min((w.slots+claimTasks-1)/claimTasks, longestClaims) {
-		go func() { refused <- w.claim(claiming, base) }()
+	if ctx.Err() != nil {
+		w.stop()
 	}
+	refused, claimsEnded := w.startClaims(w.stopping, base)
 	var err error
 	select {
 	case <-ctx.Done():
-	case <-w.draining:
+	case <-w.stopping.Done():
 	case err = <-refused:
 	}
-	w.drainOnce.Do(func() { close(w.draining) })
-	stopClaims()
-	if w.waitIdle(w.grace, w.hurry) {
-		return err
-	}
-	w.leases.interrupt(ErrStopping)
-	if w.waitIdle(stopTime, nil) {
-		return err
-	}
-	left := w.leases.abandon()
-	var releases sync.WaitGroup
-	for _, task := range left {
-		releases.Add(1)
-		go func() {
-			defer releases.Done()
-			w.release(base, task, 0, lastReports)
-		}()
-	}
-	releases.Wait()
-	w.waitIdle(lastReports, nil)
-	if len(left) > 0 {
-		err = errors.Join(err, fmt.Errorf("codeq: %d handlers did not stop in time; their tasks are released", len(left)))
+	w.stop()
+	if unfinished := w.drain(base, claimsEnded); unfinished != nil {
+		return errors.Join(err, unfinished)
 	}
 	return err
 }
 
-// Shutdown stops the worker and waits until [Worker.Run] has returned. Running handlers may continue until ctx ends or the time of [Grace]
-// is over. Then the worker cancels their contexts.
+// drain waits for the handlers, claims and reports of a stopping worker.
+func (w *Worker) drain(base context.Context, claimsEnded <-chan struct{}) error {
+	if w.waitIdle(w.hurrying, w.grace) {
+		return nil
+	}
+	w.leases.interrupt(ErrStopping)
+	patience := stopTime
+	if w.hurrying.Err() != nil {
+		patience = hurriedStopTime
+	}
+	if w.waitIdle(base, patience) {
+		return nil
+	}
+	<-claimsEnded
+	left := w.leases.abandon()
+	for _, task := range left {
+		go func() {
+			defer w.giveBack(1)
+			w.record(base, w.release(base, task, 0))
+		}()
+	}
+	w.waitIdle(base, lastReports)
+	if len(left) > 0 {
+		return fmt.Errorf("codeq: %d handlers did not stop in time; their tasks are released", len(left))
+	}
+	return nil
+}
+
+// Shutdown stops the worker and waits until [Worker.Run] has returned. Running handlers may continue until ctx ends or
+// the time of [Grace] is over. Then the worker cancels their contexts. If ctx has ended, they have 1 s more.
+//
+// An idle worker needs up to 2 s, because it waits for the answer to its last claim.
 func (w *Worker) Shutdown(ctx context.Context) {
 	isStarted := !w.begin()
-	w.drainOnce.Do(func() { close(w.draining) })
-	if !isStarted {
-		return
+	w.stop()
+	if isStarted {
+		defer context.AfterFunc(ctx, w.hurry)()
+		<-w.done
 	}
-	select {
-	case <-w.done:
-		return
-	case <-ctx.Done():
-		w.hurryOnce.Do(func() { close(w.hurry) })
-	}
-	<-w.done
 }
 
 // queues returns the names of the queues, in alphabetical order.
@@ -215,15 +248,8 @@ func (w *Worker) Summary() Summary {
 	return w.summary
 }
 
-// count changes the summary.
-func (w *Worker) count(change func(summary *Summary)) {
-	w.mutex.Lock()
-	defer w.mutex.Unlock()
-	change(&w.summary)
-}
-
-// waitIdle waits until all slots are free. It returns false after longest, or when hurry is closed.
-func (w *Worker) waitIdle(longest time.Duration, hurry <-chan struct{}) bool {
+// waitIdle waits until all slots are free. It returns false after longest, or when ctx ends.
+func (w *Worker) waitIdle(ctx context.Context, longest time.Duration) bool {
 	timer := time.NewTimer(longest)
 	defer timer.Stop()
 	for taken := range w.slots {
@@ -237,7 +263,7 @@ func (w *Worker) waitIdle(longest time.Duration, hurry <-chan struct{}) bool {
 		case <-timer.C:
 			w.giveBack(taken)
 			return false
-		case <-hurry:
+		case <-ctx.Done():
 			w.giveBack(taken)
 			return false
 		}
@@ -248,211 +274,5 @@ func (w *Worker) waitIdle(longest time.Duration, hurry <-chan struct{}) bool {
 func (w *Worker) giveBack(slots int) {
 	for range slots {
 		w.free <- struct{}{}
-	}
-}
-
-// claim claims as many tasks as there are free slots, until ctx ends or the server refuses the claim.
-func (w *Worker) claim(ctx, base context.Context) error {
-	question := struct {
-		Queues []string `json:"commands"`
-		Lease  float64  `json:"leaseSeconds"`
-		Wait   float64  `json:"waitSeconds"`
-		Order  string   `json:"order,omitempty"`
-		Count  int      `json:"count"`
-	}{Queues: w.queues(), Lease: seconds(w.lease)}
-	if len(question.Queues) > 1 {
-		// No queue starves another one of the same priority.
-		question.Order = "priority"
-	}
-	failures := 0
-	for {
-		question.Count = 0
-		select {
-		case <-w.free:
-			question.Count++
-		case <-ctx.Done():
-			return nil
-		}
-	more:
-		for question.Count < claimTasks {
-			select {
-			case <-w.free:
-				question.Count++
-			default:
-				break more
-			}
-		}
-		call := post(tasksPath+"/claim/batch", &question)
-		call.repeatable, call.keepAnswer, call.retryFor, call.wait = false, true, claimRetry, claimWait
-		call.isQuiet = true
-		if failures > 0 {
-			// Without a wait, the answer shows at once that the outage is over.
-			call.wait = 0
-		}
-		question.Wait = seconds(call.wait)
-		var claimed struct {
-			Tasks []*Task `json:"tasks"`
-		}
-		_, err := w.client.do(ctx, call, &claimed)
-		w.giveBack(question.Count - len(claimed.Tasks))
-		for _, task := range claimed.Tasks {
-			go w.process(base, task, time.Now())
-		}
-		var refusal *Error
-		switch {
-		case err == nil:
-			failures = 0
-			w.logOutage(nil)
-		case ctx.Err() != nil:
-			return nil
-		case errors.As(err, &refusal) && refusal.isFinal() && refusal.Code != Unavailable:
-			return err
-		default:
-			failures++
-			// A single lost answer is no outage. The next attempt shows whether a server is available.
-			if failures > 1 || !errors.Is(err, OutcomeUnknown) {
-				w.logOutage(err)
-			}
-			sleep(ctx, pause(failures))
-		}
-	}
-}
-
-// logOutage logs when servers stop accepting claims, and when they accept them again.
-func (w *Worker) logOutage(err error) {
-	w.mutex.Lock()
-	defer w.mutex.Unlock()
-	if w.isCut == (err != nil) {
-		return
-	}
-	w.isCut = err != nil
-	if err != nil {
-		w.log.Warn("no server accepts claims", "error", err)
-	} else {
-		w.log.Info("a server accepts claims again")
-	}
-}
-
-// process runs the handler of a task, reports the outcome and frees the slot.
-func (w *Worker) process(base context.Context, task *Task, received time.Time) {
-	defer w.giveBack(1)
-	select {
-	case <-w.draining:
-		// The claim was answered while the worker stopped.
-		w.release(base, task, 0, lastReports)
-		return
-	default:
-	}
-	ctx := context.WithValue(context.WithValue(base, taskKey{}, task), clientKey{}, w.client)
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	held := w.leases.hold(task, received, cancel)
-	value, err := w.call(ctx, task)
-	if !w.leases.finish(held) {
-		// Run has released the task already.
-		return
-	}
-	defer w.leases.forget(held)
-	outcome := outcomeOf(task, value, err, context.Cause(ctx))
-	if outcome == nil {
-		if later := new(release); errors.As(err, &later) && later.delay > 0 {
-			w.release(base, task, later.delay, reportRetry)
-			return
-		}
-		w.release(base, task, 0, reportRetry)
-		w.rest(base)
-		return
-	}
-	w.mutex.Lock()
-	w.releases = 0
-	w.mutex.Unlock()
-	w.settle(task, outcome)
-}
-
-// call calls the handler and converts a panic to an error.
-func (w *Worker) call(ctx context.Context, task *Task) (value any, err error) {
-	handle := w.handlers[task.Queue]
-	if handle == nil {
-		return nil, ErrRelease
-	}
-	hasReturned := false
-	defer func() {
-		if hasReturned {
-			return
-		}
-		// runtime.Goexit, for example from a failed test assertion, ends the handler without a panic value.
-		cause := recover()
-		w.log.Error("a handler panicked", "task", task.ID, "panic", cause, "stack", string(debug.Stack()))
-		value, err = nil, fmt.Errorf("the handler panicked: %v", cause)
-	}()
-	value, err = handle(ctx, task)
-	hasReturned = true
-	return value, err
-}
-
-// outcomeOf converts the return values of a handler to the report for the server. It returns nil if the task is to be released. cause is
-// the reason for which the context of the handler was cancelled.
-func outcomeOf(task *Task, value any, err, cause error) *outcome {
-	outcome := &outcome{TaskID: task.ID, LeaseToken: task.LeaseToken, Status: "FAILED"}
-	if err == nil {
-		result, fault := wrapResult(value)
-		switch {
-		case fault != nil:
-			outcome.Error = "cannot write the result as JSON: " + fault.Error()
-		case len(result) > resultBytes:
-			// Servers refuse a request of this size before they read it.
-			outcome.Error = fmt.Sprintf("%s: the result has %d bytes, the limit is %d", resultTooLarge, len(result), resultBytes)
-		default:
-			outcome.Status, outcome.Result = "COMPLETED", result
-		}
-		return outcome
-	}
-	var failure *failure
-	isExplicit := errors.As(err, &failure)
-	if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(cause, ErrStopping) {
-		return nil
-	}
-	outcome.Error = reason(err)
-	outcome.Retryable = !isExplicit || !failure.isPermanent
-	if isExplicit && outcome.Retryable {
-		delay := seconds(failure.delay)
-		outcome.Delay = &delay
-	}
-	return outcome
-}
-
-// rest keeps the slot of a released task for a pause that grows with each release, because the next claim may return the same task.
-func (w *Worker) rest(base context.Context) {
-	w.mutex.Lock()
-	w.releases++
-	length := pause(w.releases)
-	w.mutex.Unlock()
-	timer := time.NewTimer(length)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-w.draining:
-	case <-base.Done():
-	}
-}
-
-// release returns a task to its queue. Workers can claim it after delay.
-func (w *Worker) release(base context.Context, task *Task, delay, longest time.Duration) {
-	call := post(taskPath(task.ID, "/abandon"), map[string]any{"leaseToken": task.LeaseToken, "delaySeconds": seconds(delay)})
-	call.retryFor, call.isQuiet = longest, true
-	ctx, cancel := context.WithTimeout(base, longest)
-	defer cancel()
-	var answer struct {
-		Status string `json:"status"`
-	}
-	_, err := w.client.do(ctx, call, &answer)
-	switch {
-	case err != nil:
-		w.log.Warn("cannot release a task; it is repeated when its lease ends", "task", task.ID, "error", err)
-		w.count(func(s *Summary) { s.Lost++ })
-	case answer.Status == "cancelled":
-		w.count(func(s *Summary) { s.Failed++ })
-	default:
-		w.count(func(s *Summary) { s.Released++ })
 	}
 }

@@ -6,8 +6,9 @@
 //	server.Wait()
 //	if tasks := server.Tasks("mail"); tasks[0].State != codeq.Completed { … }
 //
-// All calls and workers behave as with a real server, with two differences: tasks are ready at once, whatever their delay or backoff, and
-// leases do not expire.
+// Creating, reading, awaiting, cancelling and processing tasks behave as with a real server, with two differences:
+// tasks are ready at once, whatever their delay or backoff, and leases do not expire. Other calls, such as those for
+// schedules and batches, fail with the code route_not_found.
 package codeqtest
 
 import (
@@ -103,7 +104,7 @@ func (s *Server) Tasks(queue string) []*codeq.Task {
 				ID: kept.ID, Queue: kept.Queue, State: kept.State, Payload: kept.Payload, Priority: kept.Priority, Attempt: kept.Attempts,
 				MaxAttempts: kept.MaxAttempts, Result: kept.result, Error: kept.Error, LastError: kept.LastError, Key: kept.Key,
 				CancelRequested: kept.CancelRequested, CreatedAt: kept.CreatedAt, Labels: kept.Labels, Progress: kept.Progress,
-				ProgressText: kept.ProgressText,
+				ProgressText: kept.ProgressText, TraceParent: kept.TraceParent, TraceState: kept.TraceState,
 			})
 		}
 	}
@@ -149,6 +150,10 @@ type task struct {
 	Progress     int               `json:"progress,omitempty"`
 	ProgressText string            `json:"progressText,omitempty"`
 
+	AttemptTimeout float64 `json:"attemptTimeoutSeconds,omitempty"`
+	TraceParent    string  `json:"traceParent,omitempty"`
+	TraceState     string  `json:"traceState,omitempty"`
+
 	result json.RawMessage
 }
 
@@ -160,11 +165,14 @@ type transport struct{ http.Handler }
 func (t transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	recorder := httptest.NewRecorder()
 	t.ServeHTTP(recorder, request)
-	if err := request.Context().Err(); err != nil {
+	if err := request.Context().Err(); err != nil && recorder.Code != http.StatusOK {
 		return nil, err
 	}
 	return recorder.Result(), nil
 }
+
+// DeliversEveryAnswer tells a stopping worker that it can cancel its claims without losing tasks.
+func (transport) DeliversEveryAnswer() {}
 
 func (s *Server) mux() http.Handler {
 	mux := http.NewServeMux()
@@ -224,7 +232,8 @@ func (s *Server) makeReady(t *task) {
 // taskID returns the id of the task with a number, from 0.
 func taskID(number int) string { return "task-" + strconv.Itoa(number+1) }
 
-func (s *Server) add(new *task) (int, any, bool) {
+func (s *Server) add(new *task, header http.Header) (int, any, bool) {
+	new.TraceParent, new.TraceState = header.Get("Traceparent"), header.Get("Tracestate")
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	if !queueName.MatchString(new.Queue) {
@@ -266,14 +275,14 @@ func (s *Server) add(new *task) (int, any, bool) {
 }
 
 func (s *Server) create(request *http.Request) (int, any) {
-	status, body, _ := s.add(read[*task](request))
+	status, body, _ := s.add(read[*task](request), request.Header)
 	return status, body
 }
 
 func (s *Server) createMany(request *http.Request) (int, any) {
 	var results []any
 	for _, new := range read[struct{ Tasks []*task }](request).Tasks {
-		if status, body, replayed := s.add(new); status < 300 {
+		if status, body, replayed := s.add(new, request.Header); status < 300 {
 			results = append(results, object{"task": body, "replayed": replayed})
 		} else {
 			results = append(results, body)

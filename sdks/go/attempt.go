@@ -1,0 +1,174 @@
+package codeq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+)
+
+// timeToReport is the part of an attempt's time limit that is left for reporting its failure, at most a tenth.
+const timeToReport = time.Second
+
+// A running attempt is what the context of a handler knows about it.
+type running struct {
+	task      *Task
+	client    *Client
+	artifacts artifacts
+}
+
+type runningKey struct{}
+
+// A verdict is what a handler has decided about its task.
+type verdict struct {
+	// outcome is nil if the task returns to its queue, where workers can claim it after delay.
+	outcome *outcome
+	delay   time.Duration
+	err     error
+}
+
+// process runs the handler of a task, reports the outcome and frees the slot.
+func (w *Worker) process(base context.Context, task *Task, received time.Time) {
+	current := &running{task: task, client: w.client}
+	values := context.WithValue(base, runningKey{}, current)
+	if task.TraceParent != "" {
+		values = WithTrace(values, Trace{task.TraceParent, task.TraceState})
+	}
+	ctx, cancel := context.WithCancelCause(values)
+	defer cancel(nil)
+	if limit := duration(task.AttemptTimeoutSeconds); limit > 0 {
+		var stop context.CancelFunc
+		ctx, stop = context.WithDeadlineCause(ctx, received.Add(limit-min(limit/10, timeToReport)), ErrTimeout)
+		defer stop()
+	}
+	handle := w.handlers[task.Queue]
+	// A claim can be answered while the worker stops.
+	isWanted := handle != nil && w.stopping.Err() == nil
+	held := w.leases.hold(ctx, task, received, cancel, isWanted)
+	var found verdict
+	guard(func() {
+		if isWanted {
+			value, err := handle(ctx, task)
+			found = verdictOf(current, value, err, context.Cause(ctx))
+		}
+	}, func(crash *PanicError) {
+		if crash != nil {
+			found = verdict{outcome: failedOutcome(task, crash.Error(), true), err: crash}
+		}
+		w.conclude(values, held, found, time.Since(received))
+	})
+}
+
+// verdictOf interprets the return values of a handler. cause is the reason for which its context has ended. It calls
+// methods of the values, which can panic.
+func verdictOf(current *running, value any, err, cause error) verdict {
+	task := current.task
+	if err == nil {
+		return completion(current, value)
+	}
+	if pointer := reflect.ValueOf(err); pointer.Kind() == reflect.Pointer && pointer.IsNil() {
+		err = fmt.Errorf("the handler returned a nil %T as its error", err)
+	}
+	var failure *failure
+	isExplicit := errors.As(err, &failure)
+	if later := new(release); errors.As(err, &later) {
+		return verdict{delay: later.delay}
+	} else if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(cause, ErrStopping) {
+		return verdict{}
+	}
+	if cause == ErrTimeout && !errors.Is(err, ErrTimeout) {
+		err = fmt.Errorf("%w: %w", ErrTimeout, err)
+	}
+	outcome := failedOutcome(task, err.Error(), !isExplicit || !failure.isPermanent)
+	if isExplicit && outcome.Retryable {
+		delay := seconds(failure.delay)
+		outcome.Delay = &delay
+	}
+	return verdict{outcome: outcome, err: err}
+}
+
+func completion(current *running, value any) verdict {
+	task := current.task
+	result, err := wrapResult(value)
+	switch {
+	case err != nil:
+		err = fmt.Errorf("cannot write the result as JSON: %w", err)
+	case len(result) > resultBytes:
+		// Servers refuse a request of this size before they read it.
+		err = fmt.Errorf("%w: the result has %d bytes, the limit is %d", resultTooLarge, len(result), resultBytes)
+	default:
+		return verdict{outcome: &outcome{
+			TaskID: task.ID, LeaseToken: task.LeaseToken, Status: "COMPLETED", Result: result, Artifacts: current.artifacts.all(),
+		}}
+	}
+	return verdict{outcome: failedOutcome(task, err.Error(), false), err: err}
+}
+
+// conclude reports a verdict and frees the slot.
+func (w *Worker) conclude(ctx context.Context, held *lease, found verdict, length time.Duration) {
+	if !w.leases.finish(held) {
+		// Run has released the task already, and freed its slot.
+		return
+	}
+	defer w.giveBack(1)
+	var attempt Attempt
+	if found.outcome != nil {
+		w.releases.Store(0)
+		attempt = w.settle(held.task, found)
+	} else {
+		attempt = w.release(ctx, held.task, found.delay)
+	}
+	w.leases.forget(held)
+	attempt.Duration = length
+	w.record(ctx, attempt)
+	if found.outcome == nil && found.delay == 0 {
+		// The next claim may return the same task, so the slot rests for a pause that grows with each release.
+		sleep(w.stopping, pause(int(w.releases.Add(1))))
+	}
+}
+
+// release returns a task to its queue. Workers can claim it after delay.
+func (w *Worker) release(ctx context.Context, task *Task, delay time.Duration) Attempt {
+	call := post(taskPath(task.ID, "/abandon"), map[string]any{"leaseToken": task.LeaseToken, "delaySeconds": seconds(delay)})
+	call.retryFor, call.ofWorker = reportRetry, true
+	var answer struct {
+		Status string `json:"status"`
+	}
+	switch _, err := w.client.do(ctx, call, &answer); {
+	case err != nil:
+		return Attempt{Task: task, Outcome: OutcomeLost, Err: fmt.Errorf("cannot release the task: %w", err)}
+	case answer.Status == "cancelled":
+		return Attempt{Task: task, Outcome: OutcomeCancelled}
+	}
+	return Attempt{Task: task, Outcome: OutcomeReleased}
+}
+
+// record counts an attempt, logs its failure and calls the hooks.
+func (w *Worker) record(ctx context.Context, attempt Attempt) {
+	w.mutex.Lock()
+	w.summary.add(attempt.Outcome)
+	w.mutex.Unlock()
+	if task := attempt.Task; attempt.Err != nil {
+		facts := []any{"task", task.ID, "queue", task.Queue, "attempt", task.Attempt, "of", task.MaxAttempts,
+			"outcome", attempt.Outcome, "error", attempt.Err}
+		if crash := new(PanicError); errors.As(attempt.Err, &crash) {
+			facts = append(facts, "stack", crash.Stack)
+		}
+		switch attempt.Outcome {
+		case OutcomeCancelled:
+			w.log.InfoContext(ctx, "a task is cancelled", facts...)
+		case OutcomeLost:
+			w.log.ErrorContext(ctx, "the outcome of an attempt is lost", facts...)
+		default:
+			w.log.ErrorContext(ctx, "an attempt failed", facts...)
+		}
+	}
+	for _, hook := range w.hooks {
+		guard(func() { hook(ctx, attempt) }, func(crash *PanicError) {
+			if crash != nil {
+				w.log.ErrorContext(ctx, "a hook panicked", "task", attempt.Task.ID, "panic", crash.Value, "stack", crash.Stack)
+			}
+		})
+	}
+}

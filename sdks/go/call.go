@@ -1,0 +1,178 @@
+package codeq
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"time"
+)
+
+const (
+	// answerTimeout is longer than a server takes to report an unknown outcome.
+	answerTimeout = 15 * time.Second
+	// shortestTimeout is the time for an answer when the time for retries is almost over.
+	shortestTimeout = time.Second
+	firstPause      = 50 * time.Millisecond
+	longestPause    = 2 * time.Second
+	// silentTime is the time for which a call is repeated before the client logs the reason.
+	silentTime = time.Second
+)
+
+// A call is one request with its retry policy.
+type call struct {
+	method, path string
+	body         any
+	// repeatable says that the call may be repeated after a lost answer.
+	repeatable bool
+	// wait is the time that the server may hold the request, in addition to the answer timeout.
+	wait time.Duration
+	// timeout limits the time for each answer. 0 uses answerTimeout.
+	timeout time.Duration
+	// retryFor limits the time for all attempts. 0 uses the client's limit, a negative value tries each server once.
+	retryFor time.Duration
+	// ofWorker says that the caller logs outages itself, and outlasts faults that would end the call of a producer.
+	ofWorker bool
+	// answerUntil replaces the context of the call while a request is under way. It can be nil.
+	answerUntil context.Context
+	header      map[string]string
+}
+
+// within limits the time for a call. A server that does not answer leaves time to ask another one.
+func (c call) within(longest time.Duration) call {
+	c.timeout, c.retryFor = min(max(longest, 100*time.Millisecond), answerTimeout), max(longest, time.Millisecond)
+	c.ofWorker = true
+	return c
+}
+
+// An answer describes how the client got an answer.
+type answer struct {
+	replayed bool
+	// maybeDone says that an earlier attempt of the call may have had an effect.
+	maybeDone bool
+}
+
+// do sends a request until a server answers, the error is final or the time is over, and parses the answer into result.
+func (c *Client) do(ctx context.Context, call call, result any) (answer, error) {
+	if c.fault != nil {
+		return answer{}, c.fault
+	}
+	var body []byte
+	if call.body != nil {
+		var err error
+		if body, err = marshal(call.body); err != nil {
+			return answer{}, invalid("cannot write the request as JSON: %w", err)
+		}
+	}
+	retryFor := call.retryFor
+	if retryFor == 0 {
+		retryFor = c.retryFor
+	}
+	begun := time.Now()
+	end := begun.Add(retryFor)
+	deadline, isLimited := ctx.Deadline()
+	var maybeDone bool
+	var said *Error
+	for tries := 1; ; tries++ {
+		if err := ctx.Err(); err != nil && tries == 1 {
+			return answer{}, &Error{Code: Unavailable, Message: "the request was not sent: " + err.Error(), Definite: true, cause: err}
+		}
+		place, sent := c.preferred.Load(), time.Now()
+		if !call.ofWorker && c.retryFor > 0 {
+			call.timeout = min(max(end.Sub(sent), shortestTimeout), answerTimeout)
+		}
+		found, failure := c.attempt(ctx, c.endpoints[place], &call, body, result)
+		if failure == nil {
+			if c.isCut.Load() {
+				c.isCut.Store(false)
+			}
+			found.maybeDone = maybeDone
+			return found, nil
+		}
+		if failure.isFinal() {
+			return answer{maybeDone: maybeDone}, failure
+		}
+		// The time for which the server held the request does not count.
+		end = end.Add(min(time.Since(sent), call.wait))
+		maybeDone = maybeDone || !failure.Definite
+		if failure.Status != 0 && failure.Definite {
+			said = failure
+		}
+		// Each server gets one attempt at once, and a renewed token another one.
+		hasOtherWay := tries < len(c.endpoints) && !failure.isAboutAll() || tries == 1 && failure.Status == http.StatusUnauthorized
+		isOver := ctx.Err() != nil || failure.isLocal && !call.ofWorker && !hasOtherWay
+		if !failure.isAboutAll() && !isOver {
+			// Another call may have switched to the next server already.
+			c.preferred.CompareAndSwap(place, (place+1)%int32(len(c.endpoints)))
+		}
+		wait := max(failure.retryAfter, pause(tries-len(c.endpoints)+1))
+		if hasOtherWay {
+			wait = 0
+		}
+		next := time.Now().Add(wait)
+		isOver = isOver || !failure.Definite && !call.repeatable || wait > 0 && (next.After(end) || isLimited && next.After(deadline))
+		if !isOver && !call.ofWorker && time.Since(begun) > silentTime && c.isCut.CompareAndSwap(false, true) {
+			slog.Warn("a call failed and is repeated", "for", retryFor, "error", failure)
+		}
+		if !isOver {
+			isOver = !sleep(ctx, wait)
+		}
+		if !isOver {
+			continue
+		}
+		switch {
+		case maybeDone && failure.Code != OutcomeUnknown:
+			text := "an earlier attempt may have taken effect; the last one failed: " + failure.Message
+			failure = &Error{Code: OutcomeUnknown, Message: text, cause: failure}
+		case !maybeDone && said != nil:
+			failure = said
+		}
+		return answer{maybeDone: maybeDone}, failure
+	}
+}
+
+// pause returns the pause after a number of failed attempts. It doubles with each attempt, and a random part spreads
+// the clients.
+func pause(tries int) time.Duration {
+	whole := min(firstPause<<min(max(tries-1, 0), 10), longestPause)
+	return whole - time.Duration(rand.Int64N(int64(whole)/2+1))
+}
+
+// sleep waits. It returns false if ctx ended before.
+func sleep(ctx context.Context, length time.Duration) bool {
+	if length <= 0 {
+		return ctx.Err() == nil
+	}
+	timer := time.NewTimer(length)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func get(path string) call { return call{method: http.MethodGet, path: path, repeatable: true} }
+
+func post(path string, body any) call { return write(http.MethodPost, path, body) }
+
+func write(method, path string, body any) call {
+	// With redirect=false, a node forwards the request instead of redirecting the client.
+	return call{method: method, path: path + "?redirect=false", body: body, repeatable: true}
+}
+
+// once returns a call that the client does not repeat after a lost answer.
+func (c call) once() call {
+	c.repeatable = false
+	return c
+}
+
+// fetch sends a call and returns its answer as a T.
+func fetch[T any](ctx context.Context, client *Client, call call) (*T, error) {
+	result := new(T)
+	if _, err := client.do(ctx, call, result); err != nil {
+		return nil, err
+	}
+	return result, nil
+}

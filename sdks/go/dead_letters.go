@@ -1,0 +1,55 @@
+package codeq
+
+import (
+	"context"
+	"time"
+)
+
+const deadLettersPath = "/v1/codeq/dlq"
+
+// DeadLetters lists the tasks whose attempts have all failed.
+func (c *Client) DeadLetters(ctx context.Context, filter Filter, paging Paging) (*Page[*Task], error) {
+	return c.listTasks(ctx, deadLettersPath, filter, paging)
+}
+
+// A DeadLetterGroup is the dead letters of one queue that have similar errors.
+type DeadLetterGroup struct {
+	Queue string `json:"command"`
+	Error string `json:"error"`
+	Count int    `json:"count"`
+	// Fingerprint selects the group in a [Filter].
+	Fingerprint string    `json:"fingerprint"`
+	FirstAt     time.Time `json:"firstAt"`
+	LastAt      time.Time `json:"lastAt"`
+	SampleIDs   []string  `json:"sampleIds"`
+}
+
+// DeadLetterGroups are groups of dead letters, the largest first.
+type DeadLetterGroups struct {
+	Groups []DeadLetterGroup `json:"groups"`
+	// Partial reports whether the groups count only a part of the dead letters.
+	Partial bool `json:"partial"`
+}
+
+// DeadLetterGroups groups dead letters by queue and error.
+func (c *Client) DeadLetterGroups(ctx context.Context, filter Filter) (*DeadLetterGroups, error) {
+	if err := filter.check(); err != nil {
+		return nil, err
+	}
+	return fetch[DeadLetterGroups](ctx, c, get(deadLettersPath+"/groups?"+filter.query().withoutEmpty().Encode()))
+}
+
+// Redrive returns a dead letter, or another ended task, to its queue with new attempts.
+func (c *Client) Redrive(ctx context.Context, id string) (*Task, error) {
+	return fetch[Task](ctx, c, post(taskPath(id, "/redrive"), nil).once())
+}
+
+// RedriveDeadLetters starts an operation that returns dead letters to their queues.
+func (c *Client) RedriveDeadLetters(ctx context.Context, bulk Bulk) (*Operation, error) {
+	return c.startOperation(ctx, deadLettersPath+"/redrive", bulk, "")
+}
+
+// PurgeDeadLetters starts an operation that deletes dead letters.
+func (c *Client) PurgeDeadLetters(ctx context.Context, bulk Bulk) (*Operation, error) {
+	return c.startOperation(ctx, deadLettersPath+"/purge", bulk, "purge")
+}

@@ -1,0 +1,97 @@
+package codeq
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+)
+
+// streamSilence is the time without data after which a stream counts as broken. The server sends a comment every 15 s.
+const streamSilence = 45 * time.Second
+
+// An EventFilter selects events. The zero value selects all new ones.
+type EventFilter struct {
+	Queues []string
+	// Types contains names such as "task.dead".
+	Types []string
+	// After is the [Event.ID] after which the stream continues.
+	After string
+}
+
+// An Event is a change of a task, a queue or an operation.
+type Event struct {
+	ID string `json:"-"`
+	// Type is for example "task.completed" or "queue.paused". "gap" says that events are missing.
+	Type    string    `json:"-"`
+	Queue   string    `json:"command"`
+	TaskID  string    `json:"taskId"`
+	At      time.Time `json:"at"`
+	Attempt int       `json:"attempt"`
+	Reason  string    `json:"reason"`
+	// Data is the whole event.
+	Data json.RawMessage `json:"-"`
+}
+
+// Events calls receive for each event until ctx ends, receive returns an error or the server refuses the stream. After
+// a broken connection it continues behind the last event, at any server. It returns the reason for its end.
+func (c *Client) Events(ctx context.Context, filter EventFilter, receive func(Event) error) error {
+	if c.fault != nil {
+		return c.fault
+	}
+	for tries, place := 1, int(c.preferred.Load()); ; tries, place = tries+1, place+1 {
+		parameters := query{"command": filter.Queues, "type": filter.Types, "after": {filter.After}}
+		call := get("/v1/codeq/events?" + parameters.withoutEmpty().Encode())
+		connection, cut := context.WithCancel(ctx)
+		watchdog := time.AfterFunc(streamSilence, cut)
+		response, failure := c.send(connection, c.endpoints[place%len(c.endpoints)], &call, nil)
+		var err error
+		if failure == nil {
+			tries = 0
+			err = readEvents(response.Body, &filter.After, watchdog, receive)
+			response.Body.Close()
+		} else if failure.isFinal() || failure.isLocal && tries > len(c.endpoints) {
+			err = failure
+		}
+		watchdog.Stop()
+		cut()
+		if err != nil {
+			return err
+		} else if !sleep(ctx, pause(tries)) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// readEvents reads server-sent events and records their ids in last. It returns nil when the connection ends.
+func readEvents(body io.Reader, last *string, watchdog *time.Timer, receive func(Event) error) error {
+	lines := bufio.NewScanner(body)
+	lines.Buffer(nil, answerBytes)
+	event := Event{ID: *last}
+	for lines.Scan() {
+		watchdog.Reset(streamSilence)
+		name, value, _ := strings.Cut(lines.Text(), ":")
+		switch value = strings.TrimPrefix(value, " "); {
+		case name == "id":
+			event.ID = value
+		case name == "event":
+			event.Type = value
+		case name == "data":
+			event.Data = append(event.Data, value...)
+		case len(lines.Bytes()) == 0:
+			if *last = event.ID; event.Data != nil {
+				if err := json.Unmarshal(event.Data, &event); err != nil {
+					return fmt.Errorf("codeq: invalid event %s: %w", event.ID, err)
+				}
+				if err := receive(event); err != nil {
+					return err
+				}
+			}
+			event = Event{ID: *last}
+		}
+	}
+	return nil
+}

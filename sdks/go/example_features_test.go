@@ -1,0 +1,48 @@
+package codeq_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"codeq"
+)
+
+func ExampleClient_SetSchedule() {
+	ctx, client := context.Background(), codeq.New()
+
+	_, err := client.SetSchedule(ctx, codeq.NewSchedule{
+		Name: "daily", Cron: "0 8 * * *", TimeZone: "Europe/Berlin", Task: codeq.NewTask{Queue: "report", Payload: "sales"},
+	})
+
+	fmt.Println(err)
+}
+
+func ExampleClient_CreateBatch() {
+	ctx, client := context.Background(), codeq.New()
+
+	batch, err := client.CreateBatch(ctx, codeq.NewBatch{
+		Tasks: []codeq.BatchTask{
+			{Name: "transcode", Task: codeq.NewTask{Queue: "video", Payload: "intro.mp4"}},
+			{DependsOn: []string{"transcode"}, Task: codeq.NewTask{Queue: "web", Payload: "intro.mp4"}},
+		},
+		WhenSucceeded: &codeq.NewTask{Queue: "mail", Payload: Mail{To: "you@example.org"}},
+	})
+
+	fmt.Println(batch, err)
+}
+
+func ExampleUse() {
+	limit := func(next codeq.Handler) codeq.Handler {
+		return func(ctx context.Context, task *codeq.Task) (any, error) {
+			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			return next(ctx, task)
+		}
+	}
+	observe := func(_ context.Context, attempt codeq.Attempt) {
+		slog.Info("attempt", "queue", attempt.Task.Queue, "outcome", attempt.Outcome, "error", attempt.Err)
+	}
+	codeq.Run(codeq.Handle("mail", send), codeq.Use(limit), codeq.OnAttempt(observe))
+}

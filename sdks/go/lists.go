@@ -1,0 +1,156 @@
+package codeq
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Paging selects a page of a list. The zero value is the first page.
+type Paging struct {
+	// Limit is the maximum number of items, up to 500. 0 uses the default of the server.
+	Limit int
+	// Cursor is [Page.NextCursor] of the previous page.
+	Cursor string
+}
+
+// A Page is a part of a list.
+type Page[T any] struct {
+	Items []T
+	// NextCursor is empty on the last page. Other pages can be short or empty.
+	NextCursor string
+}
+
+// A query contains the parameters of a request. Empty values are not sent.
+type query map[string][]string
+
+func (q query) withoutEmpty() url.Values {
+	values := url.Values{}
+	for name, texts := range q {
+		if texts = slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return text == "" }); len(texts) > 0 {
+			values[name] = texts
+		}
+	}
+	return values
+}
+
+// list reads a page whose items are in the member of the answer with this name.
+func list[T any](ctx context.Context, client *Client, path, name string, parameters query, paging Paging) (*Page[T], error) {
+	parameters["cursor"] = []string{paging.Cursor}
+	if paging.Limit != 0 {
+		parameters["limit"] = []string{strconv.Itoa(paging.Limit)}
+	}
+	members, err := fetch[map[string]json.RawMessage](ctx, client, get(path+"?"+parameters.withoutEmpty().Encode()))
+	if err != nil {
+		return nil, err
+	}
+	page := new(Page[T])
+	err = json.Unmarshal((*members)[name], &page.Items)
+	if cursor := (*members)["nextCursor"]; err == nil && cursor != nil {
+		err = json.Unmarshal(cursor, &page.NextCursor)
+	}
+	if err != nil {
+		return nil, &Error{Code: UnexpectedResponse, Message: fmt.Sprintf("invalid list of %s: %v", name, err), Definite: true, cause: err}
+	}
+	return page, nil
+}
+
+// A Filter selects tasks. A task must match all fields that are set.
+type Filter struct {
+	Queues []string
+	// States does not apply to dead letters.
+	States []State
+	IDs    []string
+	Labels map[string]string
+	// Key is an idempotency key.
+	Key                  string
+	WorkerID, ScheduleID string
+	ErrorContains        string
+	// Fingerprint selects the dead letters of a [DeadLetterGroup].
+	Fingerprint                   string
+	CreatedAfter, CreatedBefore   time.Time
+	FinishedAfter, FinishedBefore time.Time
+}
+
+func (f *Filter) query() query {
+	parameters := query{
+		"command": f.Queues, "ids": f.IDs, "idempotencyKey": {f.Key}, "workerId": {f.WorkerID}, "scheduleId": {f.ScheduleID},
+		"errorContains": {f.ErrorContains}, "fingerprint": {f.Fingerprint},
+	}
+	for _, state := range f.States {
+		parameters["state"] = append(parameters["state"], string(state))
+	}
+	for name, value := range f.Labels {
+		parameters["label"] = append(parameters["label"], name+":"+value)
+	}
+	// A cursor belongs to one filter, so the order must be the same for each page.
+	slices.Sort(parameters["label"])
+	for name, at := range map[string]time.Time{
+		"createdAfter": f.CreatedAfter, "createdBefore": f.CreatedBefore,
+		"finishedAfter": f.FinishedAfter, "finishedBefore": f.FinishedBefore,
+	} {
+		if !at.IsZero() {
+			parameters[name] = []string{at.UTC().Format(time.RFC3339Nano)}
+		}
+	}
+	return parameters
+}
+
+// check refuses an empty name or id. Leaving it out would select the tasks of all queues.
+func (f *Filter) check() error {
+	if slices.Contains(f.Queues, "") || slices.Contains(f.IDs, "") || slices.Contains(f.States, "") {
+		return invalid("the filter contains an empty queue, id or state")
+	}
+	return nil
+}
+
+func (c *Client) listTasks(ctx context.Context, path string, filter Filter, paging Paging) (*Page[*Task], error) {
+	if err := filter.check(); err != nil {
+		return nil, err
+	}
+	parameters := filter.query()
+	parameters["include"] = []string{"payload,result"}
+	return list[*Task](ctx, c, path, "tasks", parameters, paging)
+}
+
+// Tasks lists tasks with their payloads and results.
+func (c *Client) Tasks(ctx context.Context, filter Filter, paging Paging) (*Page[*Task], error) {
+	return c.listTasks(ctx, tasksPath, filter, paging)
+}
+
+// A Change is an entry in the history of a task.
+type Change struct {
+	// Type is for example "created", "claimed", "retry" or "completed".
+	Type    string    `json:"type"`
+	At      time.Time `json:"at"`
+	From    State     `json:"from"`
+	To      State     `json:"to"`
+	Attempt int       `json:"attempt"`
+	// Reason is the reason or the error.
+	Reason string `json:"reason"`
+}
+
+// History lists the changes of a task, the oldest first.
+func (c *Client) History(ctx context.Context, id string, paging Paging) (*Page[Change], error) {
+	return list[Change](ctx, c, taskPath(id, "/history"), "entries", query{}, paging)
+}
+
+// A WorkerInfo is what the servers know about a worker.
+type WorkerInfo struct {
+	ID string `json:"workerId"`
+	// Agent is the program that sent its last claim.
+	Agent  string   `json:"agent"`
+	Queues []string `json:"commands"`
+	// Tasks is the number of tasks that it holds.
+	Tasks       int       `json:"tasks"`
+	LastClaimAt time.Time `json:"lastClaimAt"`
+}
+
+// Workers lists the workers of a queue, or of all queues if queue is empty.
+func (c *Client) Workers(ctx context.Context, queue string, paging Paging) (*Page[WorkerInfo], error) {
+	return list[WorkerInfo](ctx, c, "/v1/codeq/workers", "workers", query{"command": {queue}}, paging)
+}

@@ -1,0 +1,65 @@
+package codeq
+
+import (
+	"context"
+	"net/url"
+)
+
+// A Bulk selects the tasks of an operation, which the server runs in the background.
+type Bulk struct {
+	Filter Filter
+	// DryRun only counts the tasks.
+	DryRun bool
+	// RatePerSecond is the maximum number of tasks per second. 0 uses the default of the server.
+	RatePerSecond int
+}
+
+// An Operation is a change of many tasks.
+type Operation struct {
+	ID   string `json:"operationId"`
+	Kind string `json:"kind"`
+	// State is "RUNNING", "STOPPED", "SUCCEEDED" or "FAILED".
+	State  string `json:"state"`
+	DryRun bool   `json:"dryRun"`
+	// Processed is the number of examined tasks. Each one is changed or skipped.
+	Processed int       `json:"processed"`
+	Changed   int       `json:"changed"`
+	Skipped   int       `json:"skipped"`
+	Error     string    `json:"error"`
+	Warnings  []Warning `json:"warnings"`
+}
+
+func (c *Client) startOperation(ctx context.Context, path string, bulk Bulk, confirm string) (*Operation, error) {
+	if err := bulk.Filter.check(); err != nil {
+		return nil, err
+	}
+	body := struct {
+		Filter  url.Values `json:"filter,omitempty"`
+		DryRun  bool       `json:"dryRun,omitempty"`
+		Rate    int        `json:"ratePerSecond,omitempty"`
+		Confirm string     `json:"confirm,omitempty"`
+	}{bulk.Filter.query().withoutEmpty(), bulk.DryRun, bulk.RatePerSecond, confirm}
+	return fetch[Operation](ctx, c, post(path, body).once())
+}
+
+func operationPath(id string) string { return "/v1/codeq/operations/" + url.PathEscape(id) }
+
+// CancelTasks starts an operation that cancels tasks. The filter must not be empty.
+func (c *Client) CancelTasks(ctx context.Context, bulk Bulk) (*Operation, error) {
+	return c.startOperation(ctx, tasksPath+"/cancel", bulk, "")
+}
+
+// Operation returns an operation with its progress.
+func (c *Client) Operation(ctx context.Context, id string) (*Operation, error) {
+	return fetch[Operation](ctx, c, get(operationPath(id)))
+}
+
+// StopOperation stops an operation.
+func (c *Client) StopOperation(ctx context.Context, id string) (*Operation, error) {
+	return fetch[Operation](ctx, c, post(operationPath(id)+"/stop", nil))
+}
+
+// ResumeOperation continues a stopped operation.
+func (c *Client) ResumeOperation(ctx context.Context, id string) (*Operation, error) {
+	return fetch[Operation](ctx, c, post(operationPath(id)+"/resume", nil))
+}

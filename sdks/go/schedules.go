@@ -1,0 +1,100 @@
+package codeq
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+const schedulesPath = "/v1/codeq/schedules"
+
+// A NewSchedule makes the server create a task at the times of a cron expression, or at an interval.
+type NewSchedule struct {
+	// Name identifies the schedule within the queue of its task.
+	Name string
+	// Cron is a cron expression, in TimeZone or else in UTC.
+	Cron, TimeZone string
+	// Interval is the time between two runs. It is an alternative to Cron.
+	Interval time.Duration
+	// Missed is what happens to runs that were due during an outage: "once", "all" or "skip". Default: "once".
+	Missed string
+	// Task is the task to create. It cannot have a delay, a start time, an idempotency key or ExpiresAt.
+	Task NewTask
+}
+
+// A Schedule is a schedule as a server returned it.
+type Schedule struct {
+	Queue           string  `json:"command"`
+	Name            string  `json:"name"`
+	Cron            string  `json:"cron"`
+	TimeZone        string  `json:"timeZone"`
+	IntervalSeconds float64 `json:"intervalSeconds"`
+	Missed          string  `json:"missed"`
+	Paused          bool    `json:"paused"`
+	// Runs is the number of runs so far.
+	Runs     int64         `json:"runs"`
+	LastRun  *ScheduleRun  `json:"lastRun"`
+	NextRuns []ScheduleRun `json:"nextRuns"`
+	Warnings []Warning     `json:"warnings"`
+}
+
+// A ScheduleRun is a run of a schedule.
+type ScheduleRun struct {
+	At time.Time `json:"at"`
+	// TaskID is the task of a past run.
+	TaskID string `json:"taskId"`
+}
+
+func schedulePath(queue, name string) string {
+	return schedulesPath + "/" + url.PathEscape(queue) + "/" + url.PathEscape(name)
+}
+
+// SetSchedule creates or replaces a schedule. Each process of a program can call it at its start: the cluster keeps
+// one schedule, and creates one task per run.
+func (c *Client) SetSchedule(ctx context.Context, schedule NewSchedule) (*Schedule, error) {
+	task, fault := schedule.Task.wire()
+	if fault != nil {
+		return nil, fault
+	}
+	task.Queue = ""
+	body := struct {
+		Cron     string    `json:"cron,omitempty"`
+		TimeZone string    `json:"timeZone,omitempty"`
+		Interval float64   `json:"intervalSeconds,omitempty"`
+		Missed   string    `json:"missed,omitempty"`
+		Task     *wireTask `json:"task"`
+	}{schedule.Cron, schedule.TimeZone, seconds(schedule.Interval), schedule.Missed, task}
+	return fetch[Schedule](ctx, c, write(http.MethodPut, schedulePath(schedule.Task.Queue, schedule.Name), body))
+}
+
+// Schedule returns a schedule.
+func (c *Client) Schedule(ctx context.Context, queue, name string) (*Schedule, error) {
+	return fetch[Schedule](ctx, c, get(schedulePath(queue, name)))
+}
+
+// Schedules lists the schedules of a queue, or of all queues if queue is empty.
+func (c *Client) Schedules(ctx context.Context, queue string, paging Paging) (*Page[Schedule], error) {
+	return list[Schedule](ctx, c, schedulesPath, "schedules", query{"command": {queue}}, paging)
+}
+
+// DeleteSchedule deletes a schedule. The tasks that it has created remain.
+func (c *Client) DeleteSchedule(ctx context.Context, queue, name string) error {
+	_, err := c.do(ctx, write(http.MethodDelete, schedulePath(queue, name), nil), nil)
+	return err
+}
+
+// PauseSchedule stops the runs of a schedule.
+func (c *Client) PauseSchedule(ctx context.Context, queue, name string) (*Schedule, error) {
+	return fetch[Schedule](ctx, c, post(schedulePath(queue, name)+"/pause", nil))
+}
+
+// ResumeSchedule continues the runs of a paused schedule.
+func (c *Client) ResumeSchedule(ctx context.Context, queue, name string) (*Schedule, error) {
+	return fetch[Schedule](ctx, c, post(schedulePath(queue, name)+"/resume", nil))
+}
+
+// RunSchedule creates the task of a schedule now.
+func (c *Client) RunSchedule(ctx context.Context, queue, name string) (*Task, error) {
+	return fetch[Task](ctx, c, post(schedulePath(queue, name)+"/run", nil).once())
+}
