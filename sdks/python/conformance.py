@@ -113,8 +113,9 @@ def run(members: dict[str, Any]) -> dict[str, object]:
             return {"state": app.cancel(members["task"]).state}
         case "work":
             for queue in members["queues"]:
-                app.task(queue)(aact if IS_ASYNC else act)
-            worker = app.worker(slots=members["slots"], lease=members["leaseMs"] / 1000, stop=2)
+                if queue not in app.tasks:
+                    app.task(queue)(aact if IS_ASYNC else act)
+            worker = app.worker(members["queues"], slots=members["slots"], lease=members["leaseMs"] / 1000, stop=2)
             worker.__enter__()
             return {"ok": True}
         case "stop":

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from harness import Server, until
 
-from codeq import Codeq, Event, Interruption, LeaseLengths, Policy, Retry, current_job
+from codeq import Codeq, Event, Fail, Interruption, LeaseLengths, Policy, Retry, current_job
 from codeq.worker import Settings, threads
 
 SOURCES = str(Path(__file__).parents[1] / "src")
@@ -52,6 +52,20 @@ def endless_delay() -> None:
     raise Retry(after=float("inf"))
 
 
+class Busy(Retry):
+    def __init__(self) -> None:
+        """Does not call the constructor of `Retry`."""
+
+
+def own_retry() -> None:
+    raise Busy
+
+
+def odd_artifact() -> None:
+    current_job().attach(os.fsdecode(b"caf\xe9"), b"")
+    raise Fail("with a file")
+
+
 async def leave() -> None:
     sys.exit(0)
 
@@ -69,6 +83,8 @@ async def leave_in_a_task() -> None:
         (odd_file, "OSError: caf\\udce9"),
         (huge, "result_too_large"),
         (endless_delay, "invalid delay inf"),
+        (own_retry, "no reason given"),
+        (odd_artifact, "UnicodeEncodeError"),
         (leave, "SystemExit: 0"),
         (leave_in_a_task, "SystemExit: 0"),
     ],

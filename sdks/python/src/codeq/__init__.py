@@ -21,7 +21,7 @@ from .errors import Error, OutcomeUnknown, Problem, Refused, TaskFailed, Unavail
 from .function import TaskFunction, TaskHandle
 from .hooks import Creation, Event, Middleware
 from .job import Fail, Interruption, Job, Release, Retry, current_job
-from .options import Backoff, NewTask, TaskOptions
+from .options import Backoff, KeyMode, NewTask, TaskOptions
 from .routes.base import Listing
 from .routes.batches import Batch, BatchMember
 from .routes.dead_letters import DeadGroup, DeadGroups
@@ -53,6 +53,7 @@ __all__ = [
     "HistoryEntry",
     "Interruption",
     "Job",
+    "KeyMode",
     "LeaseLengths",
     "Limits",
     "Listing",

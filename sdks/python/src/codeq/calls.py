@@ -47,17 +47,18 @@ class Hangup:
     def __init__(self) -> None:
         """Watches no connection yet."""
         self.is_set = False
+        self._is_at_once = False
         self._hang_up: Callable[[], None] | None = None
 
-    def set(self) -> None:
-        """Hangs up, and prevents further attempts."""
-        self.is_set = True
+    def set(self, *, at_once: bool) -> None:
+        """Prevents further attempts. With `at_once`, also hangs up on the current one."""
+        self.is_set, self._is_at_once = True, at_once
         self.watch(self._hang_up)
 
     def watch(self, hang_up: Callable[[], None] | None) -> None:
         """Sets the function that hangs up the connection of the request."""
         self._hang_up = hang_up
-        if hang_up and self.is_set:
+        if hang_up and self._is_at_once:
             hang_up()
 
 

@@ -42,6 +42,8 @@ class Retry(Exception):
     Any other exception has the same effect; this one can name the time of the next attempt.
     """
 
+    after: float | timedelta | None = None
+
     def __init__(self, message: str = "", after: float | timedelta | None = None) -> None:
         """`after` is the time until the next attempt; a number is in seconds. Default: the backoff of the server."""
         super().__init__(message)
@@ -50,6 +52,8 @@ class Retry(Exception):
 
 class Release(Exception):
     """The handler returns the task for another worker. The attempt does not count. Raised by handlers."""
+
+    after: float = 0
 
     def __init__(self, message: str = "", after: float | timedelta = 0) -> None:
         """`after` is the time until a worker can get the task again; a number is in seconds."""
@@ -114,6 +118,8 @@ class Job:
         """Adds a file to the result: its `content`, which the server stores, or the `url` at which it is stored."""
         if (content is None) == (url is None):
             raise TypeError("pass either content or url")
+        for text in (name, url or "", content_type or ""):
+            str.encode(text)  # An invalid text fails here, not in the report.
         encoded = None if content is None else base64.b64encode(content).decode()
         members = {"name": name, "contentBase64": encoded, "url": url, "contentType": content_type}
         self.artifacts.append({field: value for field, value in members.items() if value is not None})

@@ -6,6 +6,11 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from .options import Backoff, KeyMode, TaskOptions
+
+# Programs also import the options from this module.
+__all__ = ["ENDED", "Artifact", "Backoff", "Dependency", "KeyMode", "ServerWarning", "Task", "TaskOptions"]
+
 ENDED = frozenset({"COMPLETED", "FAILED", "DEAD", "CANCELLED"})
 """The states of tasks that have ended."""
 

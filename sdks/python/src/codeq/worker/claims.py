@@ -86,10 +86,7 @@ class Claims:
         self._ended.set()
         self._slots.close()
         for hangup, wait in self._hangups.items():
-            if wait > SHORT_WAIT:
-                hangup.set()
-            else:
-                hangup.is_set = True  # The claim ends by itself and is not repeated.
+            hangup.set(at_once=wait > SHORT_WAIT)
 
     async def _run(self) -> None:
         failures = 0
