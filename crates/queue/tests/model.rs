@@ -27,6 +27,7 @@ use queue::batches::{
 use queue::bulk::steps::{Page, Plan};
 use queue::bulk::{BulkId, BulkKind, BulkState};
 use queue::history::{HistoryKind, entries};
+use queue::idempotency::SessionKey;
 use queue::listing::decode_places;
 use queue::op::{Amend, Claim, ClaimOrder, Create, Credential, Discard, Edit, LeaseRef, ReadyAt, Redrive, SetPolicy};
 use queue::options::{BatchPart, IdempotencyMode, TaskMetadata};
@@ -74,6 +75,8 @@ enum Step {
         priority: u8,
         schedule: u8,
         key: Option<u8>,
+        /// For a creation without a key: a sequence of a producer session, and the distance of the floor from it.
+        session: Option<(u8, u8)>,
         body: u8,
         max: Option<u8>,
         options: Option<Box<TaskMetadata>>,
@@ -259,9 +262,10 @@ fn step() -> impl Strategy<Value = Step> {
     let token = || option::weighted(0.7, any::<u16>());
     prop_oneof![
         12 => (0..2u8, 0..3u8, 0..10u8, 0..10u8, option::weighted(0.3, 0..2u8), 0..2u8, option::of(1..4u8),
-            option::weighted(0.4, options()))
-            .prop_map(|(tenant, command, priority, schedule, key, body, max, options)| Step::Create {
-                tenant, command, priority: priority / 3, schedule, key, body, max, options: options.map(Box::new)
+            option::weighted(0.4, options()), option::weighted(0.3, (1..6u8, 0..4u8)))
+            .prop_map(|(tenant, command, priority, schedule, key, body, max, options, session)| Step::Create {
+                tenant, command, priority: priority / 3, schedule, key, session, body, max,
+                options: options.map(Box::new)
             }),
         12 => (0..2u8, 0..2u8, bool::weighted(0.2), collection::vec(0..3u8, 0..3), 0..3u8, 1..4u8,
             option::of(0..20_000u16))
@@ -579,7 +583,7 @@ impl World {
     /// Performs a step on both sides, if it applies to an existing task.
     fn ask(&mut self, step: &Step, joined: bool) -> Result<(), TestCaseError> {
         match step {
-            Step::Create { tenant, command, priority, schedule, key, body, max, options } => {
+            Step::Create { tenant, command, priority, schedule, key, session, body, max, options } => {
                 let (tenant, command) = (TENANTS[usize::from(*tenant)], COMMANDS[usize::from(*command)]);
                 let (payload, max_attempts) = (PAYLOADS[usize::from(*body)].as_bytes(), max.map(u32::from));
                 // The schedule of a keyed creation is part of its body and must repeat exactly.
@@ -593,7 +597,18 @@ impl World {
                 let (text, key) = (key.map(|key| KEYS[usize::from(key)]), None);
                 let create =
                     Create { tenant, command, priority, payload, schedule, webhook, max_attempts, key, options };
-                self.apply(&Op::Create(text.map_or(create.clone(), |text| create.keyed(text))), joined)
+                let create = match (text, *session) {
+                    (Some(text), _) => create.keyed(text),
+                    (None, Some((sequence, lag))) => {
+                        let floor = sequence.saturating_sub(lag).max(1).into();
+                        let key = SessionKey { session: [7; 16], sequence: sequence.into(), floor };
+                        // Few fields vary, so that some creations are repeats.
+                        let schedule = ReadyAt::Now;
+                        Create { priority: 0, webhook: "", max_attempts: None, schedule, ..create }.in_session(key)
+                    }
+                    (None, None) => create,
+                };
+                self.apply(&Op::Create(create), joined)
             }
             Step::Claim { tenant, worker, instance, commands, order, count, lease } => {
                 let mut names: Vec<&str> = Vec::new();

@@ -23,7 +23,11 @@ pub(crate) fn answer(
         (Call::Create(create), ..) => {
             let id = match (answer, expected) {
                 (Answer::Created { .. }, Answer::Created { .. }) => "S16",
-                (Answer::Created { .. } | Answer::Replayed(_), _) if create.key.is_some() => "S7",
+                (Answer::Created { .. } | Answer::Replayed(_), _)
+                    if create.key.is_some() || create.session.is_some() =>
+                {
+                    "S7"
+                }
                 _ => "S8",
             };
             (id, describe("a creation"), None)

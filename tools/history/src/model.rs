@@ -18,6 +18,7 @@ mod queues;
 mod quotas;
 mod rules;
 mod schedules;
+mod sessions;
 mod state;
 
 use std::collections::BTreeSet;
@@ -524,6 +525,9 @@ impl Model {
     fn create(&mut self, create: &Create) -> Result<Answer, Rejection> {
         let queue = (create.tenant, create.command);
         self.open(queue);
+        if let Some(answer) = self.answer_of_session(create) {
+            return answer;
+        }
         match create.key.and_then(|key| self.bound.get(&(queue, key))) {
             // The limit does not apply to the tasks of batches.
             None if create.options.values().part.is_some() => {}
@@ -551,6 +555,7 @@ impl Model {
         let key = self.index * 65_536 + self.created;
         self.created += 1;
         let mut options = create.options.values();
+        self.add_to_session(create, key);
         if let Some(name) = create.key {
             let since = if options.unique.is_some() { u64::MAX } else { self.lease };
             self.bound.insert((queue, name), Binding { task: key, create: create.clone(), since });

@@ -604,9 +604,23 @@ pub struct Create {
     pub max_attempts: Option<u32>,
     /// The idempotency key.
     pub key: Option<Name>,
+    /// The key of a producer session, in place of an idempotency key.
+    #[serde(default)]
+    pub session: Option<SessionKey>,
     /// Rare properties.
     #[serde(default)]
     pub options: Options,
+}
+
+/// The key of a creation in a producer session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SessionKey {
+    /// The session.
+    pub session: Name,
+    /// The number of the creation.
+    pub sequence: u64,
+    /// The lowest sequence that the producer may still send.
+    pub floor: u64,
 }
 
 /// The rare properties of a task, as far as the model knows them. Durations are in ms.
@@ -1100,6 +1114,8 @@ pub enum Rejection {
         /// The task of that creation.
         first: Task,
     },
+    /// The sequence is below the floor of its producer session.
+    SequenceSettled,
     /// The task has not ended.
     NotEnded,
     /// The task has ended again, or its record has changed, since it was read.

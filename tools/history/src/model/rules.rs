@@ -109,7 +109,8 @@ impl Model {
     /// Whether a creation would be refused because its queue is full.
     pub fn is_full(&self, create: &Create) -> bool {
         let queue = (create.tenant, create.command);
-        let is_repeat = create.key.is_some_and(|key| self.bound.contains_key(&(queue, key)));
+        let is_repeat = create.key.is_some_and(|key| self.bound.contains_key(&(queue, key)))
+            || self.answer_of_session(create).is_some();
         !is_repeat && self.check_room(queue) == Err(Rejection::QueueFull)
     }
 

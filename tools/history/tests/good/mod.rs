@@ -197,6 +197,7 @@ impl World<'_> {
                     webhook: Digest::EMPTY,
                     max_attempts: (!keyed && self.chance(30)).then(|| 1 + self.rng.below(4) as u32),
                     key,
+                    session: None,
                     options: Options::default(),
                 };
                 return (shard, Call::Create(if keyed { Create { priority: 4, ..create } } else { create }));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::rng::SplitMix;
 use base::{Millis, ScheduleTime, ShardId};
+use queue::idempotency::SessionKey;
 use queue::op::{Create, ReadyAt};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::OwnBackoff;
@@ -42,6 +43,9 @@ fn rare(rng: &mut SplitMix, is_keyed: bool) -> Option<Arc<TaskMetadata>> {
 /// Maximum number of repetitions of a creation.
 const REPEATS_MAX: u32 = 5;
 
+/// The distance between the sequence and the floor of a session key.
+const FLOOR_LAG: u64 = 6;
+
 pub(super) fn act(world: &mut World, by: Requester) -> bool {
     let (tenant, command, shard) = world.some_queue();
     let tenant = tenant.as_str();
@@ -68,7 +72,12 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
         let is_keyed = happens(rng, options.keyed);
         let options = rare(rng, is_keyed);
         let create = Create { tenant, command, priority, payload, schedule, webhook, max_attempts, key: None, options };
-        let create = if is_keyed { create.keyed(text) } else { create };
+        let has_mode = create.options.as_ref().is_some_and(|options| options.idempotency_mode.is_some());
+        let create = match is_keyed {
+            true if clients.keys.is_multiple_of(3) && !has_mode => create.in_session(session_key(by, clients.keys)),
+            true => create.keyed(text),
+            false => create,
+        };
         let mut bytes = Vec::new();
         codec::encode(&Op::Create(create), &mut bytes);
         bytes
@@ -76,6 +85,12 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
     let creations: Vec<Vec<u8>> = (0..count as usize).map(create).collect();
     send(world, by, shard, &creations, 0);
     true
+}
+
+/// Returns a key in the session of a client. The floor follows at a distance, so that some repeats come too late.
+fn session_key(by: Requester, sequence: u64) -> SessionKey {
+    let floor = sequence.saturating_sub(FLOOR_LAG).max(1);
+    SessionKey { session: (by.client as u128).to_be_bytes(), sequence, floor }
 }
 
 /// Sends encoded creations. Those with keys are sent again if there is no answer.

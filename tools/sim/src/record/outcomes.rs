@@ -15,6 +15,7 @@ impl Translate<judged::Rejection> for Rejection {
             Rejection::NotLive => judged::Rejection::NotLive,
             Rejection::NotLeased => judged::Rejection::NotLeased,
             Rejection::NotOwner => judged::Rejection::NotOwner,
+            Rejection::SequenceSettled => judged::Rejection::SequenceSettled,
             Rejection::NotEnded => judged::Rejection::NotEnded,
             Rejection::RecordChanged => judged::Rejection::RecordChanged,
             Rejection::IsLeased => judged::Rejection::IsLeased,

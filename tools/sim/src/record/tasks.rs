@@ -2,7 +2,8 @@
 
 use history::record::{self as judged, Digest};
 use queue::batches::batch_id;
-use queue::op::{ClaimOrder, Create, Credential, LeaseRef, ReadyAt};
+use queue::idempotency::SessionKey;
+use queue::op::{ClaimOrder, Create, CreationKey, Credential, LeaseRef, ReadyAt};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::outcome::Grant;
 use queue::{LeaseToken, Payload, State, TaskId, TaskKey, TaskView};
@@ -87,8 +88,20 @@ impl Translate<judged::Lease> for LeaseRef<'_> {
     }
 }
 
+impl Translate<judged::SessionKey> for SessionKey {
+    fn translate(&self, names: &mut Names) -> judged::SessionKey {
+        let session = names.of(&format!("session {:x}", u128::from_be_bytes(self.session)));
+        judged::SessionKey { session, sequence: self.sequence, floor: self.floor }
+    }
+}
+
 impl Translate<judged::Create> for Create<'_> {
     fn translate(&self, names: &mut Names) -> judged::Create {
+        let (key, session) = match self.key {
+            None => (None, None),
+            Some(CreationKey::Ordinary(key)) => (Some(names.of_key(self.tenant, self.command, key.text)), None),
+            Some(CreationKey::Session { key, .. }) => (None, Some(key.translate(names))),
+        };
         judged::Create {
             tenant: self.tenant.translate(names),
             command: self.command.translate(names),
@@ -97,7 +110,8 @@ impl Translate<judged::Create> for Create<'_> {
             schedule: self.schedule.translate(names),
             webhook: self.webhook.translate(names),
             max_attempts: self.max_attempts,
-            key: self.key.map(|key| names.of_key(self.tenant, self.command, key.stored_text())),
+            key,
+            session,
             options: self.options.translate(names).unwrap_or_default(),
         }
     }

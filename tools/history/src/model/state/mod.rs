@@ -45,6 +45,8 @@ pub struct Model {
     pub(crate) bound: BTreeMap<(Queue, Name), Binding>,
     /// Idempotency keys in order of time, to find the expired ones.
     pub(crate) bindings: VecDeque<(u64, Queue, Name)>,
+    /// Producer sessions by tenant and name, also those that have expired.
+    pub(crate) sessions: BTreeMap<(Name, Name), Session>,
     pub(crate) queues: BTreeMap<Queue, QueueState>,
     pub(crate) tenants: BTreeMap<Name, Tenant>,
     /// The quotas in tasks and in bytes, by tenant. `None` has the default.
@@ -139,6 +141,15 @@ pub(crate) struct Binding {
 }
 
 #[derive(Clone, Default)]
+pub(crate) struct Session {
+    pub(crate) floor: u64,
+    /// When it expires, on the lease clock.
+    pub(crate) ends: u64,
+    /// The task and the request of each sequence from the floor on.
+    pub(crate) tasks: BTreeMap<u64, (u64, Create)>,
+}
+
+#[derive(Clone, Default)]
 pub(crate) struct QueueState {
     /// The lowest number that no other queue had when this one was created.
     pub(crate) rank: usize,
@@ -201,6 +212,7 @@ impl Model {
             starts: BTreeMap::new(),
             bound: BTreeMap::new(),
             bindings: VecDeque::new(),
+            sessions: BTreeMap::new(),
             queues: BTreeMap::new(),
             tenants: BTreeMap::new(),
             quotas: BTreeMap::new(),
