@@ -3,6 +3,10 @@ package codeq;
 import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.BooleanSupplier;
 
 /** One request with its retry policy. Times are in nanoseconds. */
 final class Call {
@@ -15,13 +19,17 @@ final class Call {
     private static final long ANSWER = Duration.ofSeconds(15).toNanos();
 
     final String method;
-    final String path;
+    String path;
     final Object body;
+    final Map<String, String> headers = new HashMap<>();
     /** Whether the call may be repeated after a lost answer. */
     boolean isRepeatable = true;
-    /** Whether the caller logs outages itself, as a worker does. */
-    boolean isQuiet;
-    boolean keepAnswer;
+    /** Whether the caller logs outages itself, and outlasts faults that would end the call of a producer. */
+    boolean isOfWorker;
+    /** Whether the answer is a file. */
+    boolean isBinary;
+    /** Whether the client should start no further attempt. */
+    BooleanSupplier isGivenUp = () -> false;
     /** The time for which the server may hold the request, in addition to {@link #timeout}. */
     long wait;
     /** The time for each answer. */
@@ -40,20 +48,58 @@ final class Call {
     }
 
     static Call post(String path, Object body) {
+        return write("POST", path, body);
+    }
+
+    static Call write(String method, String path, Object body) {
         // With redirect=false, a node forwards the request instead of redirecting the client.
-        return new Call("POST", path + "?redirect=false", body);
+        return new Call(method, path + "?redirect=false", body);
     }
 
     static String task(String id, String action) {
-        if (id == null || id.isEmpty()) {
-            throw CodeqException.invalid("the id of the task is empty");
-        }
-        return TASKS + "/" + URLEncoder.encode(id, StandardCharsets.UTF_8).replace("+", "%20") + action;
+        return TASKS + segment(id) + action;
     }
 
-    /** Sets the time for retries of a call of a worker. */
-    Call retryFor(long longest) {
-        isQuiet = true;
+    /** Returns a name as a part of a path, with its slash. */
+    static String segment(String name) {
+        if (name == null || name.isEmpty()) {
+            throw CodeqException.invalid("the id or name is empty");
+        }
+        return "/" + encode(name);
+    }
+
+    private static String encode(Object value) {
+        return URLEncoder.encode(value.toString(), StandardCharsets.UTF_8).replace("+", "%20");
+    }
+
+    /** Adds parameters. A list stands for a repeated one. */
+    Call query(Map<String, ?> parameters) {
+        parameters.forEach((name, values) -> {
+            for (var value : values instanceof List<?> list ? list : List.of(values)) {
+                path += (path.contains("?") ? "&" : "?") + name + "=" + encode(value);
+            }
+        });
+        return this;
+    }
+
+    /** Sets a header, unless the value is null. */
+    Call header(String name, String value) {
+        if (value != null && value.chars().anyMatch(letter -> letter < ' ' || letter > '~')) {
+            throw CodeqException.invalid("the value of " + name + " contains a control character or a letter outside ASCII");
+        }
+        headers.compute(name, (same, old) -> value);
+        return this;
+    }
+
+    /** Keeps the client from repeating the call after a lost answer. */
+    Call once() {
+        isRepeatable = false;
+        return this;
+    }
+
+    /** Makes this the call of a worker, with its own time for retries. */
+    Call ofWorker(long longest) {
+        isOfWorker = true;
         retryFor = Math.max(longest, 0);
         return this;
     }
@@ -61,6 +107,6 @@ final class Call {
     /** Limits the time for the call. A server that does not answer leaves time to ask another one. */
     Call within(long longest) {
         timeout = Math.min(Math.max(longest, Duration.ofMillis(100).toNanos()), ANSWER);
-        return retryFor(longest);
+        return ofWorker(longest);
     }
 }

@@ -2,11 +2,13 @@ package codeq;
 
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.security.cert.CertificateException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 
 /** Sends calls to the servers of one cluster, and repeats them where that is useful and harmless. */
 final class Client {
@@ -17,10 +19,12 @@ final class Client {
     /** The time for which a call is repeated before the client logs the reason. */
     private static final long SILENT_TIME = Duration.ofSeconds(1).toNanos();
     private static final System.Logger LOG = System.getLogger("codeq");
+    /** The time for an answer when the time for retries is almost over. */
+    private static final long SHORTEST_ANSWER = Duration.ofSeconds(1).toNanos();
 
-    private final Transport transport;
-    private final List<String> endpoints;
-    private final String token;
+    final Transport transport;
+    final List<String> endpoints;
+    private final Credentials credentials;
     final long retryFor;
     final Sessions sessions = new Sessions();
     /** The index of the server that answered last. */
@@ -28,10 +32,10 @@ final class Client {
     /** Whether the client has logged an outage that has not ended yet. */
     private final AtomicBoolean isCut = new AtomicBoolean();
 
-    Client(Transport transport, List<String> endpoints, String token, Duration retryFor) {
+    Client(Transport transport, List<String> endpoints, Credentials credentials, Duration retryFor) {
         this.transport = transport;
         this.endpoints = endpoints;
-        this.token = token;
+        this.credentials = credentials;
         this.retryFor = nanos(retryFor);
     }
 
@@ -63,11 +67,14 @@ final class Client {
             long sent = System.nanoTime();
             CodeqException failure;
             try {
-                var response = attempt(endpoints.get(place), call, body, deadline);
+                long timeout = call.isOfWorker || retryFor == 0
+                        ? call.timeout : Math.min(call.timeout, Math.max(end - sent, SHORTEST_ANSWER));
+                var response = attempt(endpoints.get(place), call, body, Math.min(timeout + call.wait, deadline - sent), null);
                 if (isCut.get()) {
                     isCut.set(false);
                 }
-                return new Answer<>(parse(response, type), response.isReplayed() && !isMaybeDone, isMaybeDone);
+                var value = call.isBinary ? type.cast(response.body()) : parse(response, type);
+                return new Answer<>(value, response.isReplayed() && !isMaybeDone, isMaybeDone);
             } catch (CodeqException refusal) {
                 failure = refusal;
             }
@@ -86,16 +93,19 @@ final class Client {
                 preferred.compareAndSet(place, (place + 1) % endpoints.size());
             }
             long pause = Math.max(Duration.ofMillis(failure.retryAfterMs).toNanos(), pause(tries - endpoints.size() + 1));
-            if (tries < endpoints.size() && !failure.isAboutAll()) {
+            // Each server gets one attempt at once, and a renewed token another one.
+            boolean hasOtherWay = tries < endpoints.size() && !failure.isAboutAll() || tries == 1 && failure.status() == 401;
+            if (hasOtherWay) {
                 pause = 0;
             }
             long next = System.nanoTime() + pause;
-            boolean isOver = !failure.isDefinite() && !call.isRepeatable || next - deadline >= 0 || pause > 0 && next - end > 0;
-            boolean isSilent = isOver || call.isQuiet || System.nanoTime() - begun < SILENT_TIME;
+            boolean isOver = !failure.isDefinite() && !call.isRepeatable || next - deadline >= 0 || pause > 0 && next - end > 0
+                    || failure.isLocal && !call.isOfWorker && !hasOtherWay;
+            boolean isSilent = isOver || call.isOfWorker || System.nanoTime() - begun < SILENT_TIME;
             if (!isSilent && isCut.compareAndSet(false, true)) {
                 LOG.log(Level.WARNING, "a call failed and is repeated: " + failure.getMessage());
             }
-            if (isOver || !sleep(pause)) {
+            if (isOver || call.isGivenUp.getAsBoolean() || !sleep(pause) || call.isGivenUp.getAsBoolean()) {
                 throw last(failure, said, isMaybeDone);
             }
         }
@@ -114,24 +124,36 @@ final class Client {
         return last;
     }
 
-    private Transport.Response attempt(String endpoint, Call call, String body, long deadline) {
-        long timeout = Math.min(call.timeout + call.wait, deadline - System.nanoTime());
+    /** Reads a stream until its connection ends. Successive values of {@code connection} select the servers in turn. */
+    void stream(int connection, Call call, Consumer<String> lines) {
+        attempt(endpoints.get(Math.floorMod(preferred.get() + connection, endpoints.size())), call, null, call.timeout, lines);
+    }
+
+    /** Sends a request to one server. {@code lines} is null unless the answer is a stream. */
+    private Transport.Response attempt(String endpoint, Call call, String body, long timeout, Consumer<String> lines) {
         try {
-            var request = new Transport.Request(call.method, endpoint, call.path, body, token, timeout, call.keepAnswer);
-            var response = transport.send(request);
+            var request = new Transport.Request(
+                    call.method, endpoint, call.path, body, credentials.token(), timeout, call.isBinary, call.headers);
+            var response = lines == null ? transport.send(request) : transport.stream(request, lines);
             if (response.status() >= 300) {
-                throw problem(endpoint, response);
+                var refusal = problem(endpoint, response);
+                throw response.status() == 401 && credentials.refused() ? refusal.local() : refusal;
             }
             return response;
         } catch (Transport.NotSentException failure) {
             var text = "no server answers: " + endpoint + ": " + failure.getMessage();
-            throw new CodeqException(CodeqException.UNAVAILABLE, text, true, failure);
+            var unsent = new CodeqException(CodeqException.UNAVAILABLE, text, true, failure);
+            throw isUntrusted(failure) ? unsent.local() : unsent;
         } catch (IOException failure) {
             throw lost(endpoint, failure.getMessage(), failure);
         } catch (InterruptedException interruption) {
             Thread.currentThread().interrupt();
             throw lost(endpoint, "the thread was interrupted", interruption);
         }
+    }
+
+    private static boolean isUntrusted(Throwable failure) {
+        return failure != null && (failure instanceof CertificateException || isUntrusted(failure.getCause()));
     }
 
     private static CodeqException lost(String endpoint, String text, Throwable cause) {
@@ -148,7 +170,14 @@ final class Client {
         } catch (Exception notJson) {
             // A proxy may have answered.
         }
-        return lost(endpoint, "status " + response.status() + ", but the response is not from a codeq server", null);
+        var text = "status " + response.status() + ", but the response is not from a codeq server";
+        if (response.status() >= 500) {
+            return lost(endpoint, text, null);
+        }
+        var unexpected = new Wire.Item(CodeqException.UNEXPECTED_RESPONSE, endpoint + ": " + text, true);
+        var refusal = new CodeqException(unexpected, response.status(), null);
+        // A smaller request helps after 413, and patience after 408 and 429.
+        return refusal.isFinal() && response.status() != 413 ? refusal.local() : refusal;
     }
 
     private static <T> T parse(Transport.Response response, Class<T> type) {

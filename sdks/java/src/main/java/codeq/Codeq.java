@@ -1,12 +1,19 @@
 package codeq;
 
+import java.lang.reflect.Type;
 import java.net.URI;
 import java.net.http.HttpClient;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
+import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * A client of a codeq cluster: creates tasks, awaits results and starts workers. It is safe for concurrent use. Create one per program.
@@ -29,14 +36,17 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     private static final long ANSWER_TIME = Duration.ofSeconds(2).toNanos();
 
     private final Client client;
-    private final Json json;
+    private final Options options;
     /** The time limit for each call, or null. */
     private final Duration limit;
     private final Set<Worker> workers;
 
-    Codeq(Client client, Json json, Duration limit, Set<Worker> workers) {
+    /** The code of the program that a client calls. */
+    record Options(Json json, List<CreateMiddleware> middleware, Supplier<TraceContext> trace) {}
+
+    Codeq(Client client, Options options, Duration limit, Set<Worker> workers) {
         this.client = client;
-        this.json = json;
+        this.options = options;
         this.limit = limit;
         this.workers = workers;
     }
@@ -56,8 +66,10 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     }
 
     /**
-     * Returns a client for tests, which needs no server. Its tasks exist only in memory. All calls and workers behave as with a server,
-     * with two differences: tasks are ready at once, whatever their delay or backoff, and leases do not expire.
+     * Returns a client for tests, which needs no server. Its tasks exist only in memory. Creating, reading, awaiting,
+     * cancelling and processing tasks behave as with a server, with two differences: tasks are ready at once, whatever
+     * their delay or backoff, and leases do not expire. Other calls, such as those for schedules and batches, fail with
+     * the code {@code route_not_found}.
      */
     public static TestCodeq inMemory() {
         return new Builder().inMemory();
@@ -66,15 +78,16 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     /** Options of a client. */
     public static final class Builder {
         private List<String> endpoints;
-        private String token;
+        private Credentials credentials = Credentials.fromEnvironment();
         private Duration retryFor = Duration.ofSeconds(30);
         private Json json = Json.standard();
         private HttpClient http;
+        private Supplier<TraceContext> trace = () -> null;
+        private final List<CreateMiddleware> middleware = new ArrayList<>();
 
         private Builder() {
             var named = System.getenv("CODEQ_ENDPOINTS");
             endpoints = List.of((named == null || named.isBlank() ? DEFAULT_ENDPOINT : named).split(","));
-            token = System.getenv("CODEQ_TOKEN");
         }
 
         /** Sets the URLs of the servers. Pass all nodes of a cluster: the client uses another one if a node does not answer. */
@@ -85,11 +98,47 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
         /** Sets the token that authenticates the client. */
         public Builder token(String token) {
-            this.token = token;
+            credentials = Credentials.fixed(token);
             return this;
         }
 
-        /** Sets how long the client repeats a call that no server accepts. With 0, the client tries each server once. Default: 30 s. */
+        /**
+         * Sets a function that returns the current token. The client calls it before each request, also from several
+         * threads, so it should cache its token. A worker keeps running while the server refuses an expired one.
+         */
+        public Builder tokenSource(Callable<String> source) {
+            credentials = Credentials.from(Objects.requireNonNull(source));
+            return this;
+        }
+
+        /**
+         * Sets a file that contains the token. The client reads it again every 10 s, and when the server refuses the
+         * token. Default: the environment variable {@code CODEQ_TOKEN_FILE}, if {@code CODEQ_TOKEN} is not set.
+         */
+        public Builder tokenFile(Path file) {
+            credentials = Credentials.from(Objects.requireNonNull(file));
+            return this;
+        }
+
+        /**
+         * Sets a function that returns the trace of the calling thread, or null. A task keeps the trace of its
+         * creation.
+         */
+        public Builder trace(Supplier<TraceContext> current) {
+            trace = Objects.requireNonNull(current);
+            return this;
+        }
+
+        /** Adds middleware for the creation of tasks. The first one is the outermost. */
+        public Builder use(CreateMiddleware next) {
+            middleware.add(Objects.requireNonNull(next));
+            return this;
+        }
+
+        /**
+         * Sets how long the client repeats a call that no server accepts. With 0, the client tries each server once.
+         * The limit includes the wait for an answer, but each server gets at least 1 s. Default: 30 s.
+         */
         public Builder retryFor(Duration longest) {
             retryFor = longest;
             return this;
@@ -113,26 +162,33 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             if (urls.isEmpty()) {
                 throw CodeqException.invalid("the client has no endpoint; pass at least one server URL");
             }
-            var client = http != null ? http : HttpClient.newBuilder().connectTimeout(Duration.ofSeconds(3)).build();
-            return new Codeq(client(new HttpTransport(client), urls), json, null, ConcurrentHashMap.newKeySet());
+            var client = http != null ? http : defaultHttp();
+            return new Codeq(client(new HttpTransport(client), urls), options(), null, ConcurrentHashMap.newKeySet());
         }
 
         /** Returns a client for tests, which needs no server; see {@link Codeq#inMemory()}. */
         public TestCodeq inMemory() {
             var server = new MemoryServer();
-            return new TestCodeq(server, client(server, List.of("memory")), json);
+            return new TestCodeq(server, client(server, List.of("memory")), options());
+        }
+
+        private static HttpClient defaultHttp() {
+            // No callback of the SDK blocks, so the thread that reads the sockets can run them without a handover.
+            return HttpClient.newBuilder().connectTimeout(Duration.ofSeconds(3)).executor(Runnable::run).build();
+        }
+
+        private Options options() {
+            return new Options(json, List.copyOf(middleware), trace);
         }
 
         private Client client(Transport transport, List<String> urls) {
-            var bearer = token == null ? "" : token.strip();
-            if (bearer.chars().anyMatch(letter -> letter <= ' ' || letter > '~')) {
-                throw CodeqException.invalid("the token contains a space, a control character or a letter outside ASCII");
-            } else if (retryFor == null || retryFor.isNegative()) {
+            credentials.check();
+            if (retryFor == null || retryFor.isNegative()) {
                 throw CodeqException.invalid("invalid time for retries " + retryFor + ": expected 0 or more");
             } else if (json == null) {
                 throw CodeqException.invalid("the JSON converter is null");
             }
-            return new Client(transport, urls, bearer, retryFor);
+            return new Client(transport, urls, credentials, retryFor);
         }
 
         private static String url(String text) {
@@ -157,7 +213,15 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         if (limit == null || limit.isNegative() || limit.isZero()) {
             throw CodeqException.invalid("invalid time limit " + limit + ": expected more than 0");
         }
-        return new Codeq(client, json, limit, workers);
+        return new Codeq(client, options, limit, workers);
+    }
+
+    /**
+     * Returns a view of this client whose calls belong to a trace, or to none:
+     * {@code codeq.inTrace(job.task().trace())}.
+     */
+    public Codeq inTrace(TraceContext trace) {
+        return new Codeq(client, new Options(options.json(), options.middleware(), () -> trace), limit, workers);
     }
 
     /** Creates a task in a queue. The payload is any value that the client's {@link Json} converter can write. */
@@ -167,17 +231,32 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     /** Creates a task with options. */
     public Task create(NewTask task) {
-        return new Creations(this, client, deadline()).create(task);
+        var creations = new Creations(this, client, deadline());
+        var created = throughMiddleware(tasks -> tasks.stream().map(creations::create).toList()).apply(List.of(task));
+        if (created.size() != 1) {
+            throw CodeqException.invalid("a middleware has made " + created.size() + " tasks of one");
+        }
+        return created.get(0);
     }
 
     /**
-     * Creates tasks, up to 100 per request, and returns them in the same order. {@link Builder#retryFor} applies to each
-     * request. If no server accepts one in that time, the remaining tasks are not sent.
+     * Creates tasks, up to 100 per request, and returns them in the same order. {@link Builder#retryFor} applies to
+     * each request. If no server accepts one in that time, the remaining tasks are not sent.
      *
      * @throws BatchException if some tasks were not created. It contains the created tasks.
      */
     public List<Task> createMany(List<NewTask> tasks) {
-        return new Creations(this, client, deadline()).create(tasks);
+        return throughMiddleware(new Creations(this, client, deadline())::create).apply(tasks);
+    }
+
+    private Function<List<NewTask>, List<Task>> throughMiddleware(Function<List<NewTask>, List<Task>> inner) {
+        var outer = inner;
+        for (int place = options.middleware().size() - 1; place >= 0; place--) {
+            var middleware = options.middleware().get(place);
+            var next = outer;
+            outer = tasks -> middleware.create(tasks, next);
+        }
+        return outer;
     }
 
     /**
@@ -186,12 +265,52 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
      * @throws CodeqException with the code {@link CodeqException#TASK_NOT_FOUND} if it does not exist
      */
     public Task task(String id) {
-        return new Task(this, client.send(Call.get(Call.task(id, "")), Wire.TaskData.class, deadline()).value(), false, null);
+        return sendForTask(Call.get(Call.task(id, "")));
+    }
+
+    /** Lists tasks with their payloads and results. */
+    public ListPage<Task> list(TaskFilter filter) {
+        return listTasks(Call.TASKS, filter);
+    }
+
+    /** Prepares an operation that cancels tasks. The filter needs a condition. */
+    public BulkOperation.Plan cancelAll(TaskFilter filter) {
+        return new BulkOperation.Plan(this, Call.TASKS + "/cancel", filter, null);
+    }
+
+    /** Returns the operation with an id. */
+    public BulkOperation operation(String id) {
+        return BulkOperation.read(this, id);
+    }
+
+    /** Returns the calls for schedules. */
+    public Schedules schedules() {
+        return new Schedules(this);
+    }
+
+    /** Returns the calls for batches. */
+    public Batches batches() {
+        return new Batches(this);
+    }
+
+    /** Returns the calls for queues and their policies. */
+    public Queues queues() {
+        return new Queues(this);
+    }
+
+    /** Returns the calls for dead letters. */
+    public DeadLetters deadLetters() {
+        return new DeadLetters(this);
+    }
+
+    /** Prepares a stream of events. */
+    public EventStream events() {
+        return new EventStream(client);
     }
 
     /**
-     * Calls any route of the server, for example {@code codeq.request("POST", "/v1/codeq/tasks/" + id + "/redrive", null, Json.Raw.class)} to
-     * repeat a dead letter. After a lost answer, the client repeats only GET requests.
+     * Calls any route of the server, for example {@code codeq.request("GET", "/cluster/health", null, Json.Raw.class)}.
+     * After a lost answer, the client repeats only GET requests.
      *
      * @param body any value that the client's {@link Json} converter can write, or null
      * @return the answer, or null if there is none
@@ -199,7 +318,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     public <T> T request(String method, String path, Object body, Class<T> type) {
         var call = new Call(method, path, body == null ? null : written(body));
         call.isRepeatable = method.equals("GET");
-        var answer = client.send(call, Json.Raw.class, deadline()).value();
+        var answer = send(call, Json.Raw.class);
         try {
             return answer == null ? null : read(answer, type);
         } catch (Exception failure) {
@@ -208,7 +327,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         }
     }
 
-    private Json.Raw written(Object body) {
+    Json.Raw written(Object body) {
         try {
             return write(body);
         } catch (Exception failure) {
@@ -244,12 +363,33 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     /** Writes a payload or a result. */
     Json.Raw write(Object value) throws Exception {
-        return value instanceof Json.Raw raw ? raw : new Json.Raw(value == null ? "null" : json.write(value).strip());
+        return value instanceof Json.Raw raw ? raw : new Json.Raw(value == null ? "null" : options.json().write(value).strip());
     }
 
     /** Parses a payload or a result. */
-    <T> T read(Json.Raw text, Class<T> type) throws Exception {
-        return type == Json.Raw.class ? type.cast(text) : json.read(text.text(), type);
+    @SuppressWarnings("unchecked") // The callers pass the type of T.
+    <T> T read(Json.Raw text, Type type) throws Exception {
+        return (T) (type == Json.Raw.class ? text : options.json().readGeneric(text.text(), type));
+    }
+
+    /** Sends a call within the time limit and the trace of this client, and returns the answer. */
+    <T> T send(Call call, Class<T> type) {
+        return client.send(traced(call), type, deadline()).value();
+    }
+
+    Task sendForTask(Call call) {
+        return new Task(this, send(call, Wire.TaskData.class));
+    }
+
+    Call traced(Call call) {
+        var trace = options.trace().get();
+        return trace == null ? call : call.header("traceparent", trace.parent()).header("tracestate", trace.state());
+    }
+
+    ListPage<Task> listTasks(String path, TaskFilter filter) {
+        var query = filter.parameters();
+        query.put("include", List.of("payload,result"));
+        return ListPage.read(this, path, query, Wire.Tasks.class, page -> page.tasks().stream().map(data -> new Task(this, data)).toList());
     }
 
     Set<Worker> workers() {
@@ -258,7 +398,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     Task cancel(String id, String reason, boolean isForced) {
         var call = Call.post(Call.task(id, "/cancel"), Wire.object("reason", reason, "force", isForced ? true : null));
-        return new Task(this, client.send(call, Wire.TaskData.class, deadline()).value(), false, null);
+        return sendForTask(call);
     }
 
     /** Reports the progress of a claimed task. Its lease keeps its length. */
@@ -280,10 +420,11 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             try {
                 // The server answers when the time is over, so its answer needs a little longer.
                 var ended = client.send(call, Wire.Ended.class, end + ANSWER_TIME).value();
-                var result = ended.result();
-                return new Task(this, ended.task(), false, result == null ? null : result.result());
+                return ended.result() == null ? new Task(this, ended.task()) : new Task(this, ended);
             } catch (CodeqException failure) {
-                if (!failure.code().equals("result_not_found")) {
+                boolean isCrowded = failure.code().equals("too_many_waiters")
+                        && Client.sleep(Math.min(ANSWER_TIME, end - System.nanoTime()));
+                if (!isCrowded && !failure.code().equals("result_not_found")) {
                     throw failure;
                 }
             }

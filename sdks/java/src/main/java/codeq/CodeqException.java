@@ -13,6 +13,8 @@ public class CodeqException extends RuntimeException {
     public static final String OUTCOME_UNKNOWN = "outcome_unknown";
     /** The client did not send the request, because an option, a payload or another argument is invalid. */
     public static final String INVALID_ARGUMENT = "invalid_argument";
+    /** A proxy or another program refused or redirected the request. The call had no effect. */
+    public static final String UNEXPECTED_RESPONSE = "unexpected_response";
     /** The task has not ended within the time for which the caller waited. */
     public static final String TIMEOUT = "timeout";
     /** The task has ended and cannot be cancelled. */
@@ -38,6 +40,11 @@ public class CodeqException extends RuntimeException {
     boolean isMaybeDone;
     /** Whether the client repeated the call for as long as it may. */
     boolean isSettled;
+    /**
+     * Whether the fault lies in the token source, a certificate or a proxy. Another server may work. Waiting helps only
+     * after a repair, so only workers do it.
+     */
+    boolean isLocal;
 
     CodeqException(String code, String message, boolean isDefinite, Throwable cause) {
         this(new Wire.Item(code, message, isDefinite), 0, cause);
@@ -72,6 +79,11 @@ public class CodeqException extends RuntimeException {
     /** Returns this error for a call of which an earlier attempt may have had an effect. */
     CodeqException indefinite() {
         return isDefinite ? new CodeqException(this) : this;
+    }
+
+    CodeqException local() {
+        isLocal = true;
+        return this;
     }
 
     private static String describe(Wire.Item problem) {
@@ -110,7 +122,7 @@ public class CodeqException extends RuntimeException {
 
     /** Returns whether the server would refuse the same request again, regardless of its current state. */
     boolean isFinal() {
-        return isDefinite && status != 0 && status != 408 && status != 429 && status != 503 && status != 507;
+        return isDefinite && !isLocal && status != 0 && status != 408 && status != 429 && status != 503 && status != 507;
     }
 
     /** Returns whether every server of the cluster would give the same answer. */

@@ -47,8 +47,8 @@ final class Creations {
         item.wire = task.wire(codeq);
         begin(item);
         try {
-            var answer = client.send(Call.post(Call.TASKS, item.wire), Wire.TaskData.class, deadline);
-            item.task = new Task(codeq, answer.value(), answer.isReplayed(), null);
+            var answer = client.send(codeq.traced(Call.post(Call.TASKS, item.wire)), Wire.TaskData.class, deadline);
+            item.task = new Task(codeq, answer.value(), answer.isReplayed(), answer.value().warnings());
         } catch (CodeqException failure) {
             item.fail(failure);
         } finally {
@@ -157,11 +157,11 @@ final class Creations {
         try {
             var call = Call.post(Call.TASKS + "/batch", Map.of("tasks", items.stream().map(item -> item.wire).toList()));
             call.retryFor = Math.max(end - System.nanoTime(), 0);
-            var answer = client.send(call, Wire.Items.class, deadline);
+            var answer = client.send(codeq.traced(call), Wire.Items.class, deadline);
             var results = answer.value().results();
             if (results.size() == items.size()) {
                 for (int place = 0; place < results.size(); place++) {
-                    apply(items.get(place), results.get(place), answer.isMaybeDone());
+                    apply(items.get(place), results.get(place), answer.isMaybeDone(), warningsOf(answer.value(), place));
                 }
                 return;
             }
@@ -186,13 +186,22 @@ final class Creations {
         }
     }
 
-    private void apply(Item item, Wire.Item result, boolean isMaybeDone) {
+    /** Returns the warnings of a request that are about one of its tasks. */
+    private static List<ServerWarning> warningsOf(Wire.Items answer, int place) {
+        var prefix = "tasks[" + place + "].";
+        return Wire.list(answer.warnings()).stream()
+                .filter(warning -> warning.field().startsWith(prefix))
+                .map(warning -> new ServerWarning(warning.field().substring(prefix.length()), warning.detail()))
+                .toList();
+    }
+
+    private void apply(Item item, Wire.Item result, boolean isMaybeDone, List<ServerWarning> warnings) {
         item.isMaybeDone |= isMaybeDone;
         if (result.task() == null) {
             item.fail(result.failure());
         } else {
             item.error = null;
-            item.task = new Task(codeq, result.task(), result.replayed() && !item.isMaybeDone, null);
+            item.task = new Task(codeq, result.task(), result.replayed() && !item.isMaybeDone, warnings);
         }
     }
 }

@@ -7,78 +7,89 @@ import java.net.http.HttpClient;
 import java.net.http.HttpConnectTimeoutException;
 import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
-import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodySubscribers;
+import java.net.http.HttpTimeoutException;
 import java.nio.charset.StandardCharsets;
-import java.util.concurrent.CompletableFuture;
+import java.time.Duration;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import javax.net.ssl.SSLHandshakeException;
 
 /** Sends requests with the HTTP client of the JDK. */
 record HttpTransport(HttpClient http) implements Transport {
     @Override
     public Response send(Request request) throws IOException, InterruptedException {
-        var hasBegun = new AtomicBoolean();
-        var answer = http.sendAsync(build(request), head -> {
-            hasBegun.set(true);
-            return BodySubscribers.ofString(StandardCharsets.UTF_8);
-        });
         long end = System.nanoTime() + request.timeoutNanos();
-        boolean isInterrupted = false;
         try {
-            while (true) {
-                try {
-                    return response(answer, end - System.nanoTime());
-                } catch (InterruptedException interruption) {
-                    if (!request.keepAnswer() || !hasBegun.get()) {
-                        throw interruption;
-                    }
-                    isInterrupted = true;
-                }
+            // With few processors, `sendAsync` starts a thread for each answer.
+            var response = http.send(build(request), head -> {
+                boolean isBinary = request.isBinary() && head.statusCode() < 300;
+                var body = BodySubscribers.ofString(isBinary ? StandardCharsets.ISO_8859_1 : StandardCharsets.UTF_8);
+                // The time limit of the request ends with the head of the answer.
+                body.getBody().toCompletableFuture().orTimeout(end - System.nanoTime(), TimeUnit.NANOSECONDS);
+                return body;
+            });
+            boolean isReplayed = response.headers().firstValue("Idempotency-Replayed").filter("true"::equals).isPresent();
+            return new Response(response.statusCode(), response.body(), isReplayed);
+        } catch (IOException failure) {
+            throw explained(failure);
+        }
+    }
+
+    @Override
+    public Response stream(Request request, Consumer<String> receive) throws IOException, InterruptedException {
+        var lines = new LineQueue();
+        var answer = http.sendAsync(build(request), head -> head.statusCode() < 300
+                ? BodySubscribers.fromLineSubscriber(lines, ended -> "", StandardCharsets.UTF_8, null)
+                : BodySubscribers.ofString(StandardCharsets.UTF_8));
+        answer.whenComplete((response, failure) -> lines.onComplete());
+        try {
+            for (var line = lines.next(request.timeoutNanos()); line != null; line = lines.next(request.timeoutNanos())) {
+                receive.accept(line);
             }
+            var response = answer.get(request.timeoutNanos(), TimeUnit.NANOSECONDS);
+            return new Response(response.statusCode(), response.body(), false);
+        } catch (ExecutionException failure) {
+            throw explained(failure.getCause());
+        } catch (TimeoutException silence) {
+            throw explained(silence);
         } finally {
-            answer.cancel(true); // without effect if the answer is complete
-            if (isInterrupted) {
-                Thread.currentThread().interrupt();
-            }
+            lines.cancel();
+            answer.cancel(true);
         }
     }
 
     private static HttpRequest build(Request request) {
-        var builder = HttpRequest.newBuilder(URI.create(request.endpoint() + request.path())).version(HttpClient.Version.HTTP_1_1);
+        var builder = HttpRequest.newBuilder(URI.create(request.endpoint() + request.path()))
+                .version(HttpClient.Version.HTTP_1_1)
+                .timeout(Duration.ofNanos(Math.max(request.timeoutNanos(), 1)));
         if (request.body() == null) {
             builder.method(request.method(), BodyPublishers.noBody());
         } else {
             builder.method(request.method(), BodyPublishers.ofString(request.body())).header("Content-Type", "application/json");
         }
         // A server that is set up for codeQ's clients sends payloads as JSON text to the others.
-        builder.header("Codeq-Payload", "json");
+        builder.header("Codeq-Payload", "json").header("User-Agent", Identity.AGENT);
         if (!request.token().isEmpty()) {
             builder.header("Authorization", "Bearer " + request.token());
         }
+        request.headers().forEach(builder::setHeader);
         return builder.build();
     }
 
-    private static Response response(CompletableFuture<HttpResponse<String>> answer, long timeoutNanos)
-            throws IOException, InterruptedException {
-        try {
-            var response = answer.get(Math.max(timeoutNanos, 0), TimeUnit.NANOSECONDS);
-            boolean isReplayed = response.headers().firstValue("Idempotency-Replayed").filter("true"::equals).isPresent();
-            return new Response(response.statusCode(), response.body(), isReplayed);
-        } catch (TimeoutException timeout) {
-            throw new IOException("the server did not answer in time", timeout);
-        } catch (ExecutionException failure) {
-            var cause = failure.getCause();
-            // The JDK often gives no message.
-            var text = cause.getMessage() == null ? cause.getClass().getSimpleName() : cause.getMessage();
+    private static IOException explained(Throwable failure) {
+        // The JDK often gives no message.
+        var text = failure.getMessage() == null ? failure.getClass().getSimpleName() : failure.getMessage();
+        for (var cause = failure; cause != null; cause = cause.getCause()) {
             if (cause instanceof ConnectException || cause instanceof HttpConnectTimeoutException
                     || cause instanceof SSLHandshakeException) {
-                throw new NotSentException("cannot connect: " + text, cause);
+                return new NotSentException("cannot connect: " + text, failure);
             }
-            throw new IOException(text, cause);
         }
+        boolean isLate = failure instanceof HttpTimeoutException || failure instanceof TimeoutException
+                || failure.getCause() instanceof TimeoutException;
+        return new IOException(isLate ? "the server did not answer in time" : text, failure);
     }
 }

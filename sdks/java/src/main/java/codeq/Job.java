@@ -1,6 +1,12 @@
 package codeq;
 
+import java.net.URI;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Base64;
+import java.util.List;
+import java.util.Map;
 
 /**
  * The attempt that a handler processes.
@@ -20,13 +26,18 @@ public final class Job {
 
     private final Task task;
     private volatile CancelReason reason;
-    /** The time until workers can claim the task again, if the handler returns it. */
-    Duration returnsAfter = Duration.ZERO;
+    private volatile boolean isTimedOut;
+    private final Slots slots;
+    private final long received = System.nanoTime();
+    private final List<Map<String, Object>> artifacts = new ArrayList<>();
+    /** Replaces the interruption of the thread, or is null. */
+    private Runnable onCancel;
     /** The thread that runs the handler, or null. */
     private Thread thread;
 
-    Job(Task task) {
+    Job(Task task, Slots slots) {
         this.task = task;
+        this.slots = slots;
     }
 
     /** Returns the task. */
@@ -54,6 +65,24 @@ public final class Job {
         task.codeq.progress(task, percent, text);
     }
 
+    /** Adds a file to the result. The worker sends it if the task completes. {@code contentType} can be null. */
+    public synchronized void attach(String name, String contentType, byte[] content) {
+        artifacts.add(Wire.object("name", name, "contentType", contentType, "contentBase64", Base64.getEncoder().encodeToString(content)));
+    }
+
+    /** Adds a file that the program has stored at a URL to the result. */
+    public synchronized void attach(String name, String contentType, URI url) {
+        artifacts.add(Wire.object("name", name, "contentType", contentType, "url", url.toString()));
+    }
+
+    /**
+     * Returns whether the handler should stop because the time of {@link NewTask#attemptTimeout} is almost over. The
+     * lease ends with that time, so the reason is {@link CancelReason#LEASE_LOST}.
+     */
+    public boolean isTimedOut() {
+        return isTimedOut;
+    }
+
     /** Returns whether the handler should stop. */
     public boolean isCancelled() {
         return reason != null;
@@ -68,10 +97,39 @@ public final class Job {
     synchronized void cancel(CancelReason because) {
         if (reason == null) {
             reason = because;
-            if (thread != null) {
+            if (onCancel != null) {
+                onCancel.run();
+            } else if (thread != null) {
                 thread.interrupt();
             }
         }
+    }
+
+    synchronized void timeOut() {
+        isTimedOut |= reason == null;
+        cancel(CancelReason.LEASE_LOST);
+    }
+
+    /** Makes a cancellation, also an earlier one, run {@code action} instead of interrupting this thread. */
+    synchronized void onCancel(Runnable action) {
+        onCancel = action;
+        if (reason != null) {
+            Thread.interrupted();
+            action.run();
+        }
+    }
+
+    boolean isWorkerStopping() {
+        return slots.isStopping();
+    }
+
+    /** Returns the time since the arrival of the task. */
+    Duration age() {
+        return Duration.ofNanos(System.nanoTime() - received);
+    }
+
+    synchronized List<Map<String, Object>> artifacts() {
+        return List.copyOf(artifacts);
     }
 
     /** Records that this thread runs the handler. */
@@ -88,8 +146,16 @@ public final class Job {
         Thread.interrupted();
     }
 
-    /** Returns the stack of the running handler. */
-    synchronized StackTraceElement[] stack() {
-        return thread == null ? new StackTraceElement[0] : thread.getStackTrace();
+    /** Returns an exception with the stack of the running handler. */
+    synchronized Throwable where(String message) {
+        var place = new IllegalStateException(message);
+        place.setStackTrace(thread == null ? new StackTraceElement[0] : thread.getStackTrace());
+        return place;
+    }
+
+    /** Returns whether the handler has called {@link System#exit}, which never returns. */
+    boolean isExiting() {
+        return Arrays.stream(where(null).getStackTrace())
+                .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
     }
 }

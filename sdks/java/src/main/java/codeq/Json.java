@@ -1,5 +1,7 @@
 package codeq;
 
+import java.lang.reflect.Type;
+
 /**
  * Converts payloads and results to JSON and back.
  *
@@ -28,6 +30,18 @@ public interface Json {
      */
     <T> T read(String text, Class<T> type) throws Exception;
 
+    /**
+     * Parses JSON into a value of a type that can be generic; see {@link JsonType}.
+     *
+     * @throws Exception if the text does not match the type, or the converter supports only classes
+     */
+    default Object readGeneric(String text, Type type) throws Exception {
+        if (type instanceof Class<?> plain) {
+            return read(text, plain);
+        }
+        throw new UnsupportedOperationException("the JSON converter supports no generic types; create it with Json.ofGeneric");
+    }
+
     /** Writes a value as JSON. */
     @FunctionalInterface
     interface Writer {
@@ -52,6 +66,37 @@ public interface Json {
 
             @Override
             public <T> T read(String text, Class<T> type) throws Exception {
+                return reader.read(text, type);
+            }
+        };
+    }
+
+    /** Parses JSON into any type. */
+    @FunctionalInterface
+    interface GenericReader {
+        /** Implements {@link Json#readGeneric}. */
+        Object read(String text, Type type) throws Exception;
+    }
+
+    /**
+     * Like {@link #of}, for a reader that supports generic types: {@code (text, type) -> mapper.readValue(text,
+     * mapper.constructType(type))}.
+     */
+    static Json ofGeneric(Writer writer, GenericReader reader) {
+        return new Json() {
+            @Override
+            public String write(Object value) throws Exception {
+                return writer.write(value);
+            }
+
+            @Override
+            @SuppressWarnings("unchecked") // The reader returns a value of the type, or its wrapper class for a primitive type.
+            public <T> T read(String text, Class<T> type) throws Exception {
+                return (T) reader.read(text, type);
+            }
+
+            @Override
+            public Object readGeneric(String text, Type type) throws Exception {
                 return reader.read(text, type);
             }
         };

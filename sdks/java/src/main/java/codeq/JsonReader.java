@@ -14,9 +14,17 @@ import java.time.Instant;
 import java.time.LocalDate;
 import java.time.LocalDateTime;
 import java.time.LocalTime;
+import java.time.MonthDay;
 import java.time.OffsetDateTime;
+import java.time.OffsetTime;
+import java.time.Period;
+import java.time.Year;
+import java.time.YearMonth;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
 import java.time.ZonedDateTime;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -27,6 +35,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * Parses JSON text into Java values. Throws {@link IllegalArgumentException} if the text is not JSON or does not match the type.
@@ -65,6 +74,13 @@ final class JsonReader {
         TEXTS.put(LocalDateTime.class, LocalDateTime::parse);
         TEXTS.put(OffsetDateTime.class, OffsetDateTime::parse);
         TEXTS.put(ZonedDateTime.class, ZonedDateTime::parse);
+        TEXTS.put(OffsetTime.class, OffsetTime::parse);
+        TEXTS.put(YearMonth.class, YearMonth::parse);
+        TEXTS.put(MonthDay.class, MonthDay::parse);
+        TEXTS.put(Period.class, Period::parse);
+        TEXTS.put(ZoneId.class, ZoneId::of);
+        TEXTS.put(ZoneOffset.class, ZoneOffset::of);
+        TEXTS.put(Year.class, text -> Year.of(Integer.parseInt(text)));
         TEXTS.put(char.class, JsonReader::letter);
         TEXTS.put(Character.class, JsonReader::letter);
     }
@@ -72,6 +88,11 @@ final class JsonReader {
     private final String text;
     private int place;
     private int depth;
+    /** The type arguments of the generic record that is being parsed. */
+    private Map<Type, Bound> bindings = Map.of();
+
+    /** A type argument, with the bindings of the place that names it. */
+    private record Bound(Type type, Map<Type, Bound> bindings) {}
 
     JsonReader(String text) {
         this.text = text;
@@ -96,7 +117,8 @@ final class JsonReader {
         } else if (type instanceof WildcardType wildcard) {
             return read(wildcard.getUpperBounds()[0]);
         } else if (type instanceof TypeVariable<?> variable) {
-            return read(variable.getBounds()[0]);
+            var bound = bindings.get(variable);
+            return bound == null ? read(variable.getBounds()[0]) : within(bound.bindings(), () -> read(bound.type()));
         } else if (type instanceof GenericArrayType array && array.getGenericComponentType() instanceof ParameterizedType item) {
             var items = array(item);
             return items == null ? null : toArray(items, (Class<?>) item.getRawType());
@@ -132,17 +154,35 @@ final class JsonReader {
         } else if (type.isEnum()) {
             return convert(string(), type, name -> constant(type, name));
         } else if (type.isRecord()) {
-            return record(type);
+            return arguments.length == 0 && bindings.isEmpty() ? record(type) : within(bind(type, arguments), () -> record(type));
         } else if (type.isAssignableFrom(LinkedHashMap.class)) {
             return map(argument(arguments, 0), argument(arguments, 1));
         } else if (type == List.class || type == Collection.class || type == Iterable.class || type == ArrayList.class) {
             return array(argument(arguments, 0));
         } else if (type == Set.class) {
             return new LinkedHashSet<>(array(argument(arguments, 0)));
+        } else if (type == byte[].class && first == '"') {
+            return convert(string(), type, Base64.getDecoder()::decode);
         } else if (type.isArray()) {
             return toArray(array(type.getComponentType()), type.getComponentType());
         }
         throw new IllegalArgumentException(unsupported(type));
+    }
+
+    private Map<Type, Bound> bind(Class<?> type, Type[] arguments) {
+        var inner = new HashMap<Type, Bound>();
+        for (int number = 0; number < arguments.length; number++) {
+            inner.put(type.getTypeParameters()[number], new Bound(arguments[number], bindings));
+        }
+        return inner;
+    }
+
+    private Object within(Map<Type, Bound> inner, Supplier<Object> parse) {
+        var outer = bindings;
+        bindings = inner;
+        var value = parse.get();
+        bindings = outer;
+        return value;
     }
 
     private Object any(char first) {

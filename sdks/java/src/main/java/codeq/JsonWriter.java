@@ -2,6 +2,7 @@ package codeq;
 
 import java.lang.reflect.Array;
 import java.net.URI;
+import java.time.ZoneId;
 import java.time.temporal.TemporalAccessor;
 import java.time.temporal.TemporalAmount;
 import java.util.Map;
@@ -24,7 +25,7 @@ final class JsonWriter {
         if (value == null || value instanceof Boolean) {
             text.append(value);
         } else if (value instanceof CharSequence || value instanceof Character || value instanceof TemporalAccessor
-                || value instanceof TemporalAmount || value instanceof UUID || value instanceof URI) {
+                || value instanceof TemporalAmount || value instanceof UUID || value instanceof URI || value instanceof ZoneId) {
             string(value.toString());
         } else if (value instanceof Enum<?> constant) {
             string(constant.name());

@@ -1,5 +1,6 @@
 package codeq;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -8,8 +9,8 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
 
 /**
  * The leases of all tasks in progress. Extends each lease after a third of its length, on threads that handlers cannot block.
@@ -20,14 +21,21 @@ import java.util.concurrent.TimeUnit;
 final class Leases {
     /** The number of checks within a third of a lease. */
     private static final int CHECKS = 4;
+    private static final long SHORTEST_CHECK = TimeUnit.MILLISECONDS.toNanos(20);
+    private static final long LONGEST_CHECK = TimeUnit.SECONDS.toNanos(5);
+    /** The time after its interruption from which the worker logs a handler that still runs. */
+    private static final long IGNORED_TIME = TimeUnit.SECONDS.toNanos(5);
+    /** The part of an attempt's time limit that is left for reporting its failure, at most a tenth. */
+    private static final long TIME_TO_REPORT = TimeUnit.SECONDS.toNanos(1);
 
     private final Client client;
     private final Duration length;
     private final Set<Lease> held = new HashSet<>();
-    private final ScheduledExecutorService clock = Executors.newSingleThreadScheduledExecutor(task -> Worker.daemon(task, "codeq-leases"));
+    private final Thread clock = Worker.daemon(this::keep, "codeq-leases");
     private final ExecutorService calls = Executors.newCachedThreadPool(task -> Worker.daemon(task, "codeq-extend"));
     /** Whether the handlers of new leases are cancelled at once. */
     private boolean isStopping;
+    private long nextCheck = System.nanoTime();
 
     /** The lease of one task. The monitor of {@link Leases} guards its fields. */
     static final class Lease {
@@ -36,10 +44,17 @@ final class Leases {
         private long since = System.nanoTime();
         private boolean isAsking;
         private boolean isFinished;
+        /** The time at which the handler must stop because of the attempt's time limit. */
+        private final long deadline;
+        /** The time at which a check found the job cancelled, or null. */
+        private Long cancelledAt;
+        private boolean isLogged;
 
         private Lease(Job job) {
             this.job = job;
             length = TimeUnit.MILLISECONDS.toNanos(job.task().data.leaseMs());
+            long limit = (long) (job.task().data.attemptTimeoutSeconds() * 1e9);
+            deadline = since + (limit == 0 ? Client.FOREVER : limit - Math.min(limit / 10, TIME_TO_REPORT));
         }
     }
 
@@ -49,18 +64,18 @@ final class Leases {
     }
 
     void start() {
-        long pause = Math.min(Math.max(length.toMillis() / (3 * CHECKS), 20), 5_000);
-        clock.scheduleWithFixedDelay(this::check, pause, pause, TimeUnit.MILLISECONDS);
+        clock.start();
     }
 
     void close() {
-        clock.shutdownNow();
+        clock.interrupt();
         calls.shutdownNow();
     }
 
     synchronized Lease hold(Job job) {
         var lease = new Lease(job);
         held.add(lease);
+        watch(lease);
         if (isStopping) {
             job.cancel(Job.CancelReason.WORKER_STOPPING);
         }
@@ -83,35 +98,91 @@ final class Leases {
         held.forEach(lease -> lease.job.cancel(Job.CancelReason.WORKER_STOPPING));
     }
 
-    /** Forgets the leases of all running handlers, and returns their jobs. */
-    synchronized List<Job> abandon() {
-        var running = held.stream().filter(lease -> !lease.isFinished).toList();
+    /** Forgets the leases of the selected jobs whose handlers have not returned, and returns these jobs. */
+    synchronized List<Job> abandon(Predicate<Job> isSelected) {
+        var running = held.stream().filter(lease -> !lease.isFinished && isSelected.test(lease.job)).toList();
         running.forEach(held::remove);
         return running.stream().map(lease -> lease.job).toList();
     }
 
-    /** Starts the extension of the leases that need it. */
-    private void check() {
-        var due = due();
-        for (int from = 0; from < due.size(); from += Call.ITEMS) {
-            var batch = due.subList(from, Math.min(from + Call.ITEMS, due.size()));
-            calls.execute(() -> extend(batch));
+    /** Extends the leases that need it, until the thread is interrupted. */
+    private void keep() {
+        try {
+            while (true) {
+                var due = awaitCheck();
+                for (int from = 0; from < due.size(); from += Call.ITEMS) {
+                    begin(due.subList(from, Math.min(from + Call.ITEMS, due.size())));
+                }
+            }
+        } catch (InterruptedException closing) {
+            Worker.LOG.log(Level.DEBUG, "the worker extends no more leases");
         }
     }
 
-    private synchronized List<Lease> due() {
+    private void begin(List<Lease> batch) {
+        try {
+            calls.execute(() -> extend(batch));
+        } catch (RuntimeException | Error refusal) {
+            // The system may have no thread left.
+            extend(batch);
+        }
+    }
+
+    /**
+     * Waits for the time of the next check, cancels the handlers that should stop, and returns the leases to extend.
+     */
+    private synchronized List<Lease> awaitCheck() throws InterruptedException {
+        while (nextCheck - System.nanoTime() > 0) {
+            TimeUnit.NANOSECONDS.timedWait(this, nextCheck - System.nanoTime());
+        }
         var due = new ArrayList<Lease>();
         long now = System.nanoTime();
+        nextCheck = now + interval(Client.nanos(length));
         for (var lease : held) {
+            if (now - lease.deadline >= 0) {
+                lease.job.timeOut();
+            }
             long age = now - lease.since;
             if (age >= lease.length / 10 * 9) {
                 lease.job.cancel(Job.CancelReason.LEASE_LOST);
-            } else if (age >= lease.length / 3 && !lease.isAsking) {
-                lease.isAsking = true;
-                due.add(lease);
+            } else {
+                watch(lease);
+                if (age >= lease.length / 3 && !lease.isAsking) {
+                    lease.isAsking = true;
+                    due.add(lease);
+                }
             }
+            noteIgnoring(lease, now);
         }
         return due;
+    }
+
+    /** Returns the time between two checks of a lease. */
+    private static long interval(long length) {
+        return Math.min(Math.max(length / (3 * CHECKS), SHORTEST_CHECK), LONGEST_CHECK);
+    }
+
+    /** Makes the next check early enough for the length that the server has granted, and for the deadline. */
+    private void watch(Lease lease) {
+        long now = System.nanoTime();
+        long needed = now + (lease.deadline - now > 0 ? Math.min(interval(lease.length), lease.deadline - now) : interval(lease.length));
+        if (needed - nextCheck < 0) {
+            nextCheck = needed;
+            notifyAll();
+        }
+    }
+
+    /** Logs once that a handler still runs long after its interruption. */
+    private static void noteIgnoring(Lease lease, long now) {
+        if (lease.isFinished || lease.isLogged || !lease.job.isCancelled()) {
+            return;
+        } else if (lease.cancelledAt == null) {
+            lease.cancelledAt = now;
+        } else if (now - lease.cancelledAt >= IGNORED_TIME) {
+            lease.isLogged = true;
+            var text = "the handler of " + lease.job.task().attemptName() + " ignores its interruption and keeps its slot";
+            Worker.LOG.log(Level.ERROR, text, lease.job.where("the handler is still here"));
+        }
     }
 
     /** Extends the leases of a batch. If that fails, the next check repeats it. */
@@ -120,6 +191,8 @@ final class Leases {
         List<Wire.Item> answers = List.of();
         try {
             answers = ask(batch);
+        } catch (RuntimeException | Error failure) {
+            Worker.LOG.log(Level.ERROR, "cannot extend " + batch.size() + " leases", failure);
         } finally {
             apply(batch, answers, sent);
         }
@@ -136,6 +209,7 @@ final class Leases {
             if (answer.ok()) {
                 lease.since = sent;
                 lease.length = TimeUnit.MILLISECONDS.toNanos(answer.leaseMs());
+                watch(lease);
                 if (answer.cancelRequested()) {
                     lease.job.cancel(Job.CancelReason.TASK_CANCELLED);
                 }

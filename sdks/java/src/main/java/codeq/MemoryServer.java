@@ -37,6 +37,7 @@ final class MemoryServer implements Transport {
         String id;
         NewTaskBody body;
         String key;
+        Map<String, String> headers;
         TaskState state = TaskState.READY;
         int attempts;
         String leaseToken;
@@ -56,7 +57,8 @@ final class MemoryServer implements Transport {
                     "attempts", attempts, "maxAttempts", maxAttempts(), "idempotencyKey", key, "leaseToken", leaseToken,
                     "leaseMs", leaseMs, "cancelRequested", isCancelRequested, "error", error, "lastError", lastError,
                     "createdAt", createdAt, "finishedAt", finishedAt, "labels", body.labels(), "progress", progress,
-                    "progressText", progressText);
+                    "progressText", progressText, "attemptTimeoutSeconds", body.attemptTimeoutSeconds(),
+                    "traceParent", headers.get("traceparent"), "traceState", headers.get("tracestate"));
         }
 
         Map<String, Object> withResult() {
@@ -75,7 +77,7 @@ final class MemoryServer implements Transport {
 
     private record NewTaskBody(
             String command, Json.Raw payload, int priority, int maxAttempts, String idempotencyKey, String idempotencyMode,
-            Map<String, String> labels) {}
+            Map<String, String> labels, Double attemptTimeoutSeconds) {}
 
     private record NewTasksBody(List<NewTaskBody> tasks) {}
 
@@ -106,6 +108,11 @@ final class MemoryServer implements Transport {
         return new Response(reply.status(), StandardJson.INSTANCE.write(reply.body()), reply.isReplayed());
     }
 
+    @Override
+    public boolean deliversEveryAnswer() {
+        return true;
+    }
+
     /** Returns the tasks of a queue with their results, in the order of their creation. */
     synchronized List<Wire.Ended> tasks(String queue) {
         return tasks.values().stream()
@@ -130,9 +137,9 @@ final class MemoryServer implements Transport {
         var path = request.path().replace("?redirect=false", "");
         switch (path) {
             case Call.TASKS:
-                return create(read(request, NewTaskBody.class));
+                return create(read(request, NewTaskBody.class), request);
             case Call.TASKS + "/batch":
-                return all(read(request, NewTasksBody.class).tasks().stream().map(this::create).map(MemoryServer::item).toList());
+                return all(read(request, NewTasksBody.class).tasks().stream().map(body -> item(create(body, request))).toList());
             case Call.TASKS + "/claim/batch":
                 return claim(read(request, ClaimBody.class));
             case Call.TASKS + "/batch/heartbeat":
@@ -141,8 +148,8 @@ final class MemoryServer implements Transport {
                 return all(read(request, OutcomesBody.class).results().stream().map(this::settle).map(Reply::body).toList());
             default:
                 var matcher = PATH.matcher(path);
-                if (!matcher.matches()) {
-                    return refuse(404, "route_not_found", "the server in memory has no route " + path);
+                if (!matcher.matches() || request.method().equals("PATCH") || path.equals(Call.TASKS + "/cancel")) {
+                    return noRoute(path);
                 }
                 return answer(request, matcher);
         }
@@ -158,8 +165,13 @@ final class MemoryServer implements Transport {
             case "/heartbeat" -> progress(task, read(request, ProgressBody.class));
             case "/abandon" -> release(task, read(request, LeaseBody.class).leaseToken());
             case "/cancel" -> cancel(task, read(request, CancelBody.class));
-            default -> result(task, path.group(3) == null ? "" : path.group(3));
+            case "/result" -> result(task, path.group(3) == null ? "" : path.group(3));
+            default -> noRoute(path.group());
         };
+    }
+
+    private static Reply noRoute(String path) {
+        return refuse(404, "route_not_found", "the server in memory has no route " + path);
     }
 
     private static Reply refuse(int status, String code, String text) {
@@ -174,7 +186,7 @@ final class MemoryServer implements Transport {
         return reply.status() >= 300 ? reply.body() : Wire.object("task", reply.body(), "replayed", reply.isReplayed());
     }
 
-    private Reply create(NewTaskBody body) {
+    private Reply create(NewTaskBody body, Request request) {
         if (!QUEUE.matcher(body.command()).matches()) {
             return refuse(400, "invalid_command", "invalid queue name \"" + body.command() + "\"");
         } else if (body.payload().text().length() > PAYLOAD_BYTES) {
@@ -197,6 +209,7 @@ final class MemoryServer implements Transport {
         var task = new StoredTask();
         task.id = "task-" + (tasks.size() + 1);
         task.body = body;
+        task.headers = request.headers();
         tasks.put(task.id, task);
         task.key = key.shown();
         bound.put(key.name(), task);

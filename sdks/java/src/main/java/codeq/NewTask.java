@@ -43,6 +43,7 @@ public final class NewTask {
     private Duration expiresIn;
     private Instant expiresAt;
     private Duration attemptTimeout;
+    private String webhook;
     private final Map<String, String> labels = new TreeMap<>();
 
     private NewTask(String queue, Object payload) {
@@ -80,8 +81,8 @@ public final class NewTask {
     }
 
     /**
-     * Sets the idempotency key. Creating a task again with the same key returns the first task. Without a key, each call generates one, so
-     * that a repeated request creates no second task.
+     * Sets the idempotency key. Creating a task again with the same key returns the first task. Without a key, the
+     * client numbers the task in a producer session, so that a repeated request creates no second task.
      */
     public NewTask key(String key) {
         this.key = key;
@@ -142,6 +143,22 @@ public final class NewTask {
         return this;
     }
 
+    /** Sets a URL that the server calls when the task has ended; see {@link WebhookCall}. */
+    public NewTask webhook(String url) {
+        webhook = url;
+        return this;
+    }
+
+    /** Returns the name of the queue. */
+    public String queue() {
+        return queue;
+    }
+
+    /** Returns the payload. */
+    public Object payload() {
+        return payload;
+    }
+
     /** Returns the task in the format of the API. */
     Map<String, Object> wire(Codeq codeq) {
         if (queue == null) {
@@ -175,7 +192,8 @@ public final class NewTask {
                 "expiresInSeconds", seconds(expiresIn),
                 "expiresAt", expiresAt,
                 "attemptTimeoutSeconds", seconds(attemptTimeout),
-                "labels", labels.isEmpty() ? null : labels);
+                "labels", labels.isEmpty() ? null : labels,
+                "webhook", webhook);
     }
 
     /** Converts to the unit of the API, with a precision of 1 ms. Returns null for null. */

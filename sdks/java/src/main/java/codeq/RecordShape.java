@@ -51,12 +51,17 @@ record RecordShape(Class<?> type, List<Component> components, Constructor<?> con
         try {
             var constructor = open(type, type.getDeclaredConstructor(types));
             var components = Arrays.stream(found)
-                    .map(each -> new Component(each.getName(), each.getGenericType(), each.getType(), open(type, each.getAccessor())))
+                    .map(each -> new Component(name(each), each.getGenericType(), each.getType(), open(type, each.getAccessor())))
                     .toList();
             return new RecordShape(type, components, constructor);
         } catch (NoSuchMethodException impossible) {
             throw new IllegalStateException(impossible);
         }
+    }
+
+    private static String name(RecordComponent component) {
+        var renamed = component.getAnnotation(WireName.class);
+        return renamed == null ? component.getName() : renamed.value();
     }
 
     private static <T extends AccessibleObject> T open(Class<?> type, T member) {

@@ -1,5 +1,6 @@
 package codeq;
 
+import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -12,7 +13,7 @@ import java.util.concurrent.TimeUnit;
 final class Reports {
     private static final int THREADS = 4;
     /** Long because finished work would be lost. The worker extends the lease meanwhile. */
-    private static final long RETRY = TimeUnit.MINUTES.toNanos(2);
+    static final long RETRY = TimeUnit.MINUTES.toNanos(2);
 
     private final Client client;
     private final BlockingQueue<Report> waiting = new LinkedBlockingQueue<>();
@@ -25,22 +26,26 @@ final class Reports {
      * @param result JSON text, or null if the attempt failed
      * @param delaySeconds the delay before the next attempt, or null for the backoff of the server
      */
-    record Outcome(Task task, String status, Json.Raw result, String error, boolean isRetryable, Double delaySeconds) {
+    record Outcome(
+            Task task, String status, Json.Raw result, String error, boolean isRetryable, Double delaySeconds,
+            List<Map<String, Object>> artifacts) {
         Map<String, Object> wire() {
             return Wire.object(
                     "taskId", task.id(), "leaseToken", task.data.leaseToken(), "status", status, "result", result, "error", error,
-                    "retryable", isRetryable ? true : null, "delaySeconds", delaySeconds);
+                    "retryable", isRetryable ? true : null, "delaySeconds", delaySeconds,
+                    "artifacts", artifacts.isEmpty() ? null : artifacts);
         }
 
         int bytes() {
-            return 200 + (result == null ? 0 : result.text().length()) + (error == null ? 0 : error.length());
+            int files = artifacts.stream().mapToInt(file -> 200 + file.getOrDefault("contentBase64", "").toString().length()).sum();
+            return 200 + files + (result == null ? 0 : result.text().length()) + (error == null ? 0 : error.length());
         }
     }
 
     /** What the server did with an outcome. {@code failure} is null if the server accepted it. */
-    record Settled(String status, long delayMs, CodeqException failure) {
+    record Settled(String status, CodeqException failure) {
         static Settled failed(CodeqException failure) {
-            return new Settled(null, 0, failure);
+            return new Settled(null, failure);
         }
     }
 
@@ -73,6 +78,10 @@ final class Reports {
         isClosed = true;
         threads.forEach(Thread::interrupt);
         refuseWaiting();
+    }
+
+    boolean isClosed() {
+        return isClosed;
     }
 
     /** Reports an outcome and waits until a server has accepted or refused it, or the time is over. */
@@ -120,6 +129,9 @@ final class Reports {
             }
             try {
                 send(batch);
+            } catch (RuntimeException | Error failure) {
+                // The thread must live on, or later handlers would wait for ever.
+                Worker.LOG.log(Level.ERROR, "cannot report " + batch.size() + " outcomes", failure);
             } finally {
                 batch.forEach(report -> report.settled.complete(Settled.failed(closed())));
             }
@@ -162,7 +174,7 @@ final class Reports {
         CodeqException failure;
         try {
             var outcomes = batch.stream().map(report -> report.outcome.wire()).toList();
-            var call = Call.post(Call.TASKS + "/batch/results", Map.of("results", outcomes)).retryFor(end - System.nanoTime());
+            var call = Call.post(Call.TASKS + "/batch/results", Map.of("results", outcomes)).ofWorker(end - System.nanoTime());
             var answer = client.send(call, Wire.Items.class);
             var results = answer.value().results();
             if (results.size() == batch.size()) {
@@ -188,7 +200,7 @@ final class Reports {
 
     private static Settled settled(Wire.Item item) {
         var result = item.result();
-        return result != null ? new Settled(result.status(), result.delayMs(), null) : Settled.failed(item.failure());
+        return result != null ? new Settled(result.status(), null) : Settled.failed(item.failure());
     }
 
     /** Resolves a refusal that an earlier attempt of the same report may have caused: checks whether the task has the result. */
@@ -202,7 +214,7 @@ final class Reports {
             var found = client.send(Call.get(Call.task(outcome.task().id(), "/result")), Wire.Ended.class).value().result();
             boolean isSame = outcome.status().equals(found.status()) && java.util.Objects.equals(outcome.result(), found.result())
                     && java.util.Objects.equals(outcome.error(), found.error());
-            return isSame ? new Settled(outcome.status(), 0, null) : refused;
+            return isSame ? new Settled(outcome.status(), null) : refused;
         } catch (CodeqException unreadable) {
             return refused;
         }

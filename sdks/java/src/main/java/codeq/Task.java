@@ -1,22 +1,87 @@
 package codeq;
 
+import java.lang.reflect.Type;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Map;
-import java.util.Set;
 
 /** A task as a server returned it. {@link #refresh} reads its current state. */
 public final class Task {
     final Codeq codeq;
     private final boolean isReplayed;
     private final Json.Raw result;
+    private final List<Artifact> artifacts;
+    private final List<ServerWarning> warnings;
     final Wire.TaskData data;
 
-    Task(Codeq codeq, Wire.TaskData data, boolean isReplayed, Json.Raw result) {
+    /** A file of a result. {@code size} is its size in bytes if the server stores the content. */
+    public record Artifact(String name, String contentType, long size, String url) {}
+
+    /**
+     * An entry in the history of a task. {@code type} is for example {@code created}, {@code claimed} or {@code retry}.
+     */
+    public record Change(String type, Instant at, int attempt, String reason) {}
+
+    /** A completed task on which another task of its batch depends. */
+    public static final class Dependency {
+        private final Codeq codeq;
+        private final Wire.DependencyData data;
+
+        private Dependency(Codeq codeq, Wire.DependencyData data) {
+            this.codeq = codeq;
+            this.data = data;
+        }
+
+        /** Returns its name in the batch. */
+        public String name() {
+            return data.name();
+        }
+
+        /** Returns its id. */
+        public String taskId() {
+            return data.taskId();
+        }
+
+        /**
+         * Parses its result as {@link Task#result(Class)} does. If the result is too large to be included, reads it
+         * from the server.
+         */
+        public <T> T result(Class<T> type) {
+            return parse(type);
+        }
+
+        /** Parses its result into a generic type. */
+        public <T> T result(JsonType<T> type) {
+            return parse(type.type);
+        }
+
+        private <T> T parse(Type type) {
+            return new Values(codeq, taskId()).result(data.resultOmitted() ? codeq.await(taskId(), null).result : data.result(), type);
+        }
+    }
+
+    Task(Codeq codeq, Wire.TaskData data) {
+        this(codeq, data, false, data.warnings());
+    }
+
+    Task(Codeq codeq, Wire.TaskData data, boolean isReplayed, List<ServerWarning> warnings) {
+        this(codeq, data, isReplayed, warnings, data.result(), null);
+    }
+
+    Task(Codeq codeq, Wire.Ended ended) {
+        this(codeq, ended.task(), false, null, ended.result().result(), ended.result().artifacts());
+    }
+
+    private Task(
+            Codeq codeq, Wire.TaskData data, boolean isReplayed, List<ServerWarning> warnings, Json.Raw result, List<Artifact> artifacts) {
         this.codeq = codeq;
         this.data = data;
         this.isReplayed = isReplayed;
+        this.warnings = Wire.list(warnings);
         this.result = result;
+        this.artifacts = Wire.list(artifacts);
     }
 
     /** Returns the id. {@link Codeq#task} finds the task again. */
@@ -36,7 +101,12 @@ public final class Task {
 
     /** Parses the payload. */
     public <T> T payload(Class<T> type) {
-        return read(data.payload(), type, "payload");
+        return values().payload(data.payload(), type);
+    }
+
+    /** Parses the payload into a generic type. */
+    public <T> T payload(JsonType<T> type) {
+        return values().payload(data.payload(), type.type);
     }
 
     /** Returns the priority, 0 to 9. */
@@ -54,7 +124,7 @@ public final class Task {
         return data.maxAttempts();
     }
 
-    /** Returns the idempotency key. */
+    /** Returns the idempotency key that the program has set, or null. */
     public String key() {
         return data.idempotencyKey();
     }
@@ -99,6 +169,51 @@ public final class Task {
         return data.progressText();
     }
 
+    /** Returns the ordering key, or null. */
+    public String orderingKey() {
+        return data.orderingKey();
+    }
+
+    /** Returns the fairness key, or null. */
+    public String fairnessKey() {
+        return data.fairnessKey();
+    }
+
+    /** Returns the URL that the server calls when the task has ended, or null. */
+    public String webhook() {
+        return data.webhook();
+    }
+
+    /** Returns the batch to which the task belongs, or whose callback it is, or null. */
+    public String batchId() {
+        return data.batchId();
+    }
+
+    /** Returns the tasks of the batch for which this one has waited. */
+    public List<Dependency> dependsOn() {
+        return Wire.list(data.dependsOn()).stream().map(earlier -> new Dependency(codeq, earlier)).toList();
+    }
+
+    /** Returns the name of the schedule that created the task, or null. */
+    public String scheduleId() {
+        return data.scheduleId();
+    }
+
+    /** Returns the time for which a schedule created the task, or null. */
+    public Instant scheduledFor() {
+        return data.scheduledFor();
+    }
+
+    /** Returns the trace context of the creation, or null. */
+    public TraceContext trace() {
+        return data.traceParent() == null ? null : new TraceContext(data.traceParent(), data.traceState());
+    }
+
+    /** Returns the options that the server has changed or ignored. Set when the task is created or changed. */
+    public List<ServerWarning> warnings() {
+        return warnings;
+    }
+
     /** Returns whether an earlier call with the same idempotency key had created the task. Set by {@link Codeq#create}. */
     public boolean isReplayed() {
         return isReplayed;
@@ -108,38 +223,34 @@ public final class Task {
      * Parses the result of a completed task. {@link #await()} returns a task with its result.
      *
      * <p>The server stores results as JSON objects. The SDK stores another value {@code v} as <code>{"value": v}</code> and unwraps it here
-     * if the type does not match the object. Returns null if there is no result.
+     * if the type does not match the object or is {@code Object}. Returns null if there is no result.
      */
     public <T> T result(Class<T> type) {
-        if (result == null) {
-            return null;
-        }
-        try {
-            return read(result, type, "result");
-        } catch (CodeqException mismatch) {
-            var members = StandardJson.INSTANCE.read(result.text(), Map.class).keySet();
-            if (members.isEmpty()) {
-                return null;
-            } else if (members.equals(Set.of("value"))) {
-                return read(StandardJson.INSTANCE.read(result.text(), Wrapped.class).value(), type, "result");
-            }
-            throw mismatch;
-        }
+        return values().result(result, type);
     }
 
-    /** A result that is not a JSON object. */
-    private record Wrapped(Json.Raw value) {}
+    /** Parses the result of a completed task into a generic type. */
+    public <T> T result(JsonType<T> type) {
+        return values().result(result, type.type);
+    }
 
-    private <T> T read(Json.Raw text, Class<T> type, String what) {
-        if (text == null) {
-            return null;
-        }
-        try {
-            return codeq.read(text, type);
-        } catch (Exception failure) {
-            var message = "the " + what + " of task " + id() + " does not match " + type.getSimpleName() + ": " + failure.getMessage();
-            throw new CodeqException(CodeqException.INVALID_ARGUMENT, message, true, failure);
-        }
+    Values values() {
+        return new Values(codeq, id());
+    }
+
+    /** Returns the files of the result. Set by {@link #await()}. */
+    public List<Artifact> artifacts() {
+        return artifacts;
+    }
+
+    /**
+     * Downloads a file of the result. If the server keeps files in a directory, the endpoints of the client must
+     * include the node that has the file.
+     */
+    public byte[] artifact(String name) {
+        var call = Call.get(Call.task(id(), "/artifacts" + Call.segment(name)));
+        call.isBinary = true;
+        return codeq.send(call, String.class).getBytes(StandardCharsets.ISO_8859_1);
     }
 
     /** Waits until the task has ended, and returns it with its result. */
@@ -175,11 +286,20 @@ public final class Task {
         return await(timeout).completed(type);
     }
 
-    private <T> T completed(Class<T> type) {
+    /**
+     * Waits until the task has ended, and returns its result as a generic type.
+     *
+     * @throws TaskFailedException if the task failed or was cancelled
+     */
+    public <T> T await(JsonType<T> type) {
+        return await().completed(type.type);
+    }
+
+    private <T> T completed(Type type) {
         if (state() != TaskState.COMPLETED) {
             throw new TaskFailedException(this);
         }
-        return result(type);
+        return values().result(result, type);
     }
 
     /** Reads the task again. */
@@ -205,6 +325,25 @@ public final class Task {
      */
     public Task cancel(String reason, boolean isForced) {
         return codeq.cancel(id(), reason, isForced);
+    }
+
+    /** Returns a dead letter, or another ended task, to its queue with new attempts. */
+    public Task redrive() {
+        return codeq.sendForTask(Call.post(Call.task(id(), "/redrive"), null).once());
+    }
+
+    /** Prepares changes to a task that waits or is a dead letter. */
+    public TaskEdit edit() {
+        return new TaskEdit(this);
+    }
+
+    /** Lists the changes of the task, the oldest first. */
+    public ListPage<Change> history() {
+        return ListPage.read(codeq, Call.task(id(), "/history"), Map.of(), Wire.History.class, Wire.History::entries);
+    }
+
+    String attemptName() {
+        return "attempt " + attempts() + " of " + maxAttempts() + " of task " + id() + " in queue " + queue();
     }
 
     /** Returns the id, the queue and the state. */

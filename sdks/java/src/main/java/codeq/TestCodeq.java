@@ -18,14 +18,14 @@ import java.util.concurrent.ConcurrentHashMap;
 public final class TestCodeq extends Codeq {
     private final MemoryServer server;
 
-    TestCodeq(MemoryServer server, Client client, Json json) {
-        super(client, json, null, ConcurrentHashMap.newKeySet());
+    TestCodeq(MemoryServer server, Client client, Options options) {
+        super(client, options, null, ConcurrentHashMap.newKeySet());
         this.server = server;
     }
 
     /** Returns the tasks of a queue with their results, in the order of their creation. */
     public List<Task> tasks(String queue) {
-        return server.tasks(queue).stream().map(ended -> new Task(this, ended.task(), false, ended.result().result())).toList();
+        return server.tasks(queue).stream().map(ended -> new Task(this, ended)).toList();
     }
 
     /** Waits until the workers have nothing to do: none of them processes a task, and no task waits in their queues. */

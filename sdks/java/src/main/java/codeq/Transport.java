@@ -1,6 +1,8 @@
 package codeq;
 
 import java.io.IOException;
+import java.util.Map;
+import java.util.function.Consumer;
 
 /** Carries requests to servers. */
 interface Transport {
@@ -14,12 +16,31 @@ interface Transport {
     Response send(Request request) throws IOException, InterruptedException;
 
     /**
+     * Like {@link #send}, but passes the lines of an accepted request's answer to {@code receive}. The time limit
+     * applies to each.
+     */
+    default Response stream(Request request, Consumer<String> receive) throws IOException, InterruptedException {
+        return send(request);
+    }
+
+    /** Returns whether an interrupted thread still gets an answer that the server has sent. */
+    default boolean deliversEveryAnswer() {
+        return false;
+    }
+
+    /**
      * A request.
      *
      * @param body JSON text, or null
-     * @param keepAnswer whether to read an answer that has begun to arrive even if the thread is interrupted
+     * @param isBinary whether each character of the answer stands for one byte
      */
-    record Request(String method, String endpoint, String path, String body, String token, long timeoutNanos, boolean keepAnswer) {}
+    record Request(
+            String method, String endpoint, String path, String body, String token, long timeoutNanos, boolean isBinary,
+            Map<String, String> headers) {
+        Request(String method, String endpoint, String path, String body, String token, long timeoutNanos, boolean isBinary) {
+            this(method, endpoint, path, body, token, timeoutNanos, isBinary, Map.of());
+        }
+    }
 
     record Response(int status, String body, boolean isReplayed) {}
 

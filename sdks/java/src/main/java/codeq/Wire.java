@@ -9,19 +9,25 @@ import java.util.Map;
 final class Wire {
     private Wire() {}
 
-    record Tasks(List<TaskData> tasks) {}
+    record Tasks(List<TaskData> tasks, List<ServerWarning> warnings) {}
 
     record TaskData(
             String id, String command, String state, Json.Raw payload, int priority, int attempts, int maxAttempts, String error,
             String lastError, String idempotencyKey, String workerId, boolean cancelRequested, Instant createdAt, Instant runAt,
             Instant finishedAt, Instant expiresAt, Map<String, String> labels, int progress, String progressText, String leaseToken,
-            long leaseMs) {}
+            long leaseMs, String orderingKey, String fairnessKey, String webhook, double attemptTimeoutSeconds, String batchId,
+            List<DependencyData> dependsOn, String scheduleId, Instant scheduledFor, String traceParent, String traceState,
+            Json.Raw result, List<ServerWarning> warnings) {}
+
+    record DependencyData(String name, String taskId, Json.Raw result, boolean resultOmitted) {}
+
+    record History(List<Task.Change> entries) {}
 
     record Ended(TaskData task, Result result) {}
 
-    record Result(String status, Json.Raw result, String error, long delayMs) {}
+    record Result(String status, Json.Raw result, String error, List<Task.Artifact> artifacts) {}
 
-    record Items(List<Item> results) {}
+    record Items(List<Item> results, List<ServerWarning> warnings) {}
 
     /** An item of a batch, or the body of an error response. */
     record Item(
@@ -39,6 +45,11 @@ final class Wire {
         CodeqException failure() {
             return new CodeqException(this, status, null);
         }
+    }
+
+    /** Returns an empty list for one that the server has left out. */
+    static <T> List<T> list(List<T> items) {
+        return items == null ? List.of() : List.copyOf(items);
     }
 
     /** Returns a JSON object of names and values. Leaves out values that are null. */

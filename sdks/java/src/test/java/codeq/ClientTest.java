@@ -9,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -53,6 +55,11 @@ class ClientTest {
             assertCode("invalid_command", () -> codeq.create("no spaces", 1));
             assertCode(CodeqException.TASK_NOT_FOUND, () -> codeq.task("a/b c?"));
         }
+    }
+
+    @Test
+    void namesTheVersionOfTheRelease() throws Exception {
+        assertTrue(Files.readString(Path.of("pom.xml")).contains("<version>" + Identity.VERSION + "</version>"));
     }
 
     @Test

@@ -9,6 +9,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.math.BigInteger;
 import java.time.Duration;
 import java.time.Instant;
+import java.time.MonthDay;
+import java.time.OffsetTime;
+import java.time.Period;
+import java.time.Year;
+import java.time.YearMonth;
+import java.time.ZoneId;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -51,6 +57,33 @@ class JsonTest {
         assertEquals(order.byNumber(), found.byNumber());
         assertEquals(order.raw(), found.raw());
         assertEquals(Optional.empty(), found.other());
+    }
+
+    @Test
+    void readsFurtherTimesAndBase64() {
+        for (var value : List.of(YearMonth.of(2026, 1), Period.ofDays(3), OffsetTime.parse("10:15+01:00"),
+                Year.of(2026), MonthDay.of(2, 3))) {
+            assertEquals(value, read(JSON.write(value), value.getClass()));
+        }
+        assertEquals(ZoneId.of("Europe/Berlin"), read(JSON.write(ZoneId.of("Europe/Berlin")), ZoneId.class));
+        assertArrayEquals(new byte[] {1, -1}, read("\"Af8=\"", byte[].class));
+        assertArrayEquals(new byte[] {1, -1}, read(JSON.write(new byte[] {1, -1}), byte[].class));
+    }
+
+    record Box<T>(T first, List<T> rest) {}
+
+    @Test
+    void readsGenericTypes() {
+        var type = new JsonType<Box<Box<Item>>>() {};
+        var inner = new Box<>(new Item("a", 1), List.of(new Item("b", 2)));
+        var boxes = new Box<>(inner, List.of(inner));
+        try (var codeq = Codeq.inMemory()) {
+            codeq.worker().handle("a", type, (payload, job) -> payload.rest().get(0).rest()).start();
+            assertEquals(inner.rest(), codeq.create("a", boxes).await(new JsonType<List<Item>>() {}));
+        }
+        try (var codeq = Codeq.builder().json(Json.ofGeneric(JSON::write, JSON::readGeneric)).inMemory()) {
+            assertEquals(boxes, codeq.create("a", boxes).payload(type));
+        }
     }
 
     @Test

@@ -246,7 +246,7 @@ class WorkerTest {
         }
     }
 
-    private static Process program(String name, MemoryHttp server) throws IOException {
+    static Process program(String name, MemoryHttp server) throws IOException {
         var java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
         var builder = new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"), "example." + name);
         builder.environment().putAll(Map.of("CODEQ_ENDPOINTS", server.url(), "CODEQ_TOKEN", ""));

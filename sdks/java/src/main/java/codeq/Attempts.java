@@ -1,0 +1,191 @@
+package codeq;
+
+import codeq.JobAttempt.Outcome;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLongArray;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Predicate;
+
+/** Runs the handler of each claimed task, reports the outcome and frees the slot. */
+final class Attempts {
+    private final Client client;
+    private final Handlers handlers;
+    private final Executor executor;
+    private final Slots slots;
+    private final Leases leases;
+    private final Reports reports;
+    /** The number of tasks that were released one after the other. */
+    private final AtomicInteger releases = new AtomicInteger();
+    private final AtomicLongArray counts = new AtomicLongArray(Outcome.values().length);
+
+    /** The code of the program that a worker calls. */
+    record Handlers(
+            Map<String, Function<Job, Callable<Object>>> byQueue, List<JobMiddleware> middleware, List<Consumer<JobAttempt>> hooks) {}
+
+    Attempts(Client client, Handlers handlers, Executor executor, Slots slots, Leases leases, Reports reports) {
+        this.client = client;
+        this.handlers = handlers;
+        this.executor = executor;
+        this.slots = slots;
+        this.leases = leases;
+        this.reports = reports;
+    }
+
+    /** Hands a claimed task to the executor. */
+    void begin(Task task) {
+        var held = leases.hold(new Job(task, slots));
+        try {
+            executor.execute(() -> finish(held, run(held.job)));
+        } catch (RuntimeException | Error refusal) {
+            // The system may have no thread left, so this one releases the task.
+            Worker.LOG.log(Level.ERROR, "the executor refuses " + task.attemptName() + "; the task is released", refusal);
+            finish(held, Verdict.RELEASE);
+        }
+    }
+
+    /** Ends the attempts of the selected handlers without waiting for them. Returns whether there were any. */
+    boolean abandon(Predicate<Job> isSelected, Function<Job, Verdict> verdict) {
+        var jobs = leases.abandon(isSelected);
+        for (var job : jobs) {
+            var found = verdict.apply(job);
+            Worker.daemon(() -> {
+                try {
+                    record(report(job, found));
+                } finally {
+                    slots.giveBack(1);
+                }
+            }, "codeq-release").start();
+        }
+        return !jobs.isEmpty();
+    }
+
+    long count(Outcome outcome) {
+        return counts.get(outcome.ordinal());
+    }
+
+    private Verdict run(Job job) {
+        var handler = handlers.byQueue().get(job.task().queue());
+        // A claim can be answered while the worker stops.
+        if (handler == null || slots.isStopping()) {
+            return Verdict.RELEASE;
+        }
+        try {
+            var call = handler.apply(job);
+            for (int place = handlers.middleware().size() - 1; place >= 0; place--) {
+                var middleware = handlers.middleware().get(place);
+                var next = call;
+                call = () -> middleware.handle(job, next);
+            }
+            Object value;
+            job.begin();
+            try {
+                value = call.call();
+            } finally {
+                job.end();
+            }
+            return Verdict.returned(job, value);
+        } catch (Throwable failure) {
+            return Verdict.thrown(job, failure);
+        }
+    }
+
+    private void finish(Leases.Lease held, Verdict verdict) {
+        if (!leases.finish(held)) {
+            return; // The stopping worker has ended the attempt, and freed its slot.
+        }
+        try {
+            JobAttempt attempt;
+            try {
+                attempt = report(held.job, verdict);
+            } finally {
+                leases.forget(held);
+            }
+            record(attempt);
+            if (verdict.outcome() != null) {
+                releases.set(0);
+            } else if (verdict.delay().isZero()) {
+                // The next claim may return the same task, so the slot rests for a pause that grows with each release.
+                slots.pause(Client.pause(releases.incrementAndGet()));
+            }
+        } finally {
+            slots.giveBack(1);
+        }
+    }
+
+    /**
+     * Reports a verdict. If the server refuses it, for example because the result is too large, reports the refusal
+     * instead. Otherwise the task would be repeated and refused again.
+     */
+    private JobAttempt report(Job job, Verdict verdict) {
+        var task = job.task();
+        var duration = job.age();
+        if (verdict.outcome() == null) {
+            return release(task, verdict.delay(), duration);
+        }
+        var answer = reports.tell(verdict.outcome());
+        var error = verdict.error();
+        var refusal = answer.failure();
+        if (refusal != null && refusal.isFinal() && refusal.status() != 401 && !refusal.isLeaseLost()) {
+            error = error == null ? refusal : error;
+            boolean isRetryable = verdict.outcome().isRetryable() || refusal.status() >= 500;
+            answer = reports.tell(Verdict.failed(task, refusal.getMessage(), isRetryable, null, error).outcome());
+            if (answer.failure() != null && answer.failure().isLeaseLost()) {
+                // The server has failed the task itself.
+                return new JobAttempt(task, Outcome.FAILED, error, duration);
+            }
+        }
+        if (answer.failure() != null) {
+            // Several reports can share one failure.
+            var lost = new CodeqException(answer.failure().code(), "no server accepted the outcome", false, answer.failure());
+            if (error != null) {
+                lost.addSuppressed(error);
+            }
+            return new JobAttempt(task, Outcome.LOST, lost, duration);
+        }
+        var outcome = switch (answer.status()) {
+            case "COMPLETED" -> Outcome.COMPLETED;
+            case "requeued" -> Outcome.RETRIED;
+            case "dlq" -> Outcome.DEAD;
+            case "cancelled" -> Outcome.CANCELLED;
+            default -> Outcome.FAILED;
+        };
+        return new JobAttempt(task, outcome, error, duration);
+    }
+
+    /** Returns a task to its queue. */
+    private JobAttempt release(Task task, Duration delay, Duration duration) {
+        var body = Wire.object("leaseToken", task.data.leaseToken(), "delaySeconds", NewTask.seconds(delay));
+        var call = Call.post(Call.task(task.id(), "/abandon"), body).ofWorker(Reports.RETRY);
+        call.isGivenUp = reports::isClosed;
+        try {
+            boolean isCancelled = client.send(call, Wire.Result.class).value().status().equals("cancelled");
+            return new JobAttempt(task, isCancelled ? Outcome.CANCELLED : Outcome.RELEASED, null, duration);
+        } catch (CodeqException failure) {
+            return new JobAttempt(task, Outcome.LOST, failure, duration);
+        }
+    }
+
+    /** Counts an attempt, logs its failure and calls the hooks. */
+    private void record(JobAttempt attempt) {
+        counts.incrementAndGet(attempt.outcome().ordinal());
+        if (attempt.error() != null) {
+            var text = attempt.task().attemptName() + " failed; outcome: " + attempt.outcome().name().toLowerCase(Locale.ROOT);
+            Worker.LOG.log(attempt.outcome() == Outcome.CANCELLED ? Level.INFO : Level.ERROR, text, attempt.error());
+        }
+        for (var hook : handlers.hooks()) {
+            try {
+                hook.accept(attempt);
+            } catch (RuntimeException | Error failure) {
+                Worker.LOG.log(Level.ERROR, "a hook failed after " + attempt.task().attemptName(), failure);
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+package codeq;
+
+import java.util.List;
+import java.util.Map;
+
+/** A change of many tasks that the server runs in the background, as the server returned it. */
+public final class BulkOperation {
+    private static final String PATH = "/v1/codeq/operations";
+
+    private final Codeq codeq;
+    private final Status status;
+
+    /**
+     * The progress of an operation. {@code state} is {@code RUNNING}, {@code STOPPED}, {@code SUCCEEDED} or
+     * {@code FAILED}. Each processed task is changed or skipped.
+     */
+    public record Status(
+            @WireName("operationId") String id, String kind, String state, boolean dryRun, long processed, long changed, long skipped,
+            String error, List<ServerWarning> warnings) {
+        /** Replaces absent warnings with an empty list. */
+        public Status {
+            warnings = Wire.list(warnings);
+        }
+    }
+
+    /** An operation that has no effect before {@link #start}. */
+    public static final class Plan {
+        private final Codeq codeq;
+        private final String path;
+        private final Map<String, Object> body;
+
+        Plan(Codeq codeq, String path, TaskFilter filter, String confirm) {
+            this.codeq = codeq;
+            this.path = path;
+            var parameters = filter.parameters();
+            body = Wire.object("filter", parameters.isEmpty() ? null : parameters, "confirm", confirm);
+        }
+
+        /** Makes the operation only count the tasks. */
+        public Plan dryRun() {
+            body.put("dryRun", true);
+            return this;
+        }
+
+        /** Sets the maximum number of tasks per second. */
+        public Plan ratePerSecond(int rate) {
+            body.put("ratePerSecond", rate);
+            return this;
+        }
+
+        /** Starts the operation. */
+        public BulkOperation start() {
+            return new BulkOperation(codeq, Call.post(path, body).once());
+        }
+    }
+
+    private BulkOperation(Codeq codeq, Call call) {
+        this.codeq = codeq;
+        status = codeq.send(call, Status.class);
+    }
+
+    static BulkOperation read(Codeq codeq, String id) {
+        return new BulkOperation(codeq, Call.get(PATH + Call.segment(id)));
+    }
+
+    /** Returns the progress at the time of the server's answer. */
+    public Status status() {
+        return status;
+    }
+
+    /** Reads the operation again. */
+    public BulkOperation refresh() {
+        return read(codeq, status.id());
+    }
+
+    /** Stops the operation. */
+    public BulkOperation stop() {
+        return new BulkOperation(codeq, Call.post(PATH + Call.segment(status.id()) + "/stop", null));
+    }
+
+    /** Continues a stopped operation. */
+    public BulkOperation resume() {
+        return new BulkOperation(codeq, Call.post(PATH + Call.segment(status.id()) + "/resume", null));
+    }
+}

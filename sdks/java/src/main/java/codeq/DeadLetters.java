@@ -1,0 +1,45 @@
+package codeq;
+
+import java.time.Instant;
+import java.util.List;
+
+/**
+ * The tasks whose attempts have all failed; see {@link Codeq#deadLetters}. {@link Task#redrive} repeats a single one.
+ */
+public final class DeadLetters {
+    private static final String PATH = "/v1/codeq/dlq";
+
+    private final Codeq codeq;
+
+    /** The dead letters of one queue that have similar errors. {@link TaskFilter#fingerprint} selects them. */
+    public record Group(
+            @WireName("command") String queue, String error, long count, String fingerprint, Instant firstAt, Instant lastAt,
+            List<String> sampleIds) {}
+
+    /** Groups, the largest first. {@code partial} says that they count only a part of the dead letters. */
+    public record Groups(List<Group> groups, boolean partial) {}
+
+    DeadLetters(Codeq codeq) {
+        this.codeq = codeq;
+    }
+
+    /** Lists dead letters with their payloads. */
+    public ListPage<Task> list(TaskFilter filter) {
+        return codeq.listTasks(PATH, filter);
+    }
+
+    /** Groups dead letters by queue and error. */
+    public Groups groups(TaskFilter filter) {
+        return codeq.send(Call.get(PATH + "/groups").query(filter.parameters()), Groups.class);
+    }
+
+    /** Prepares an operation that returns dead letters to their queues. */
+    public BulkOperation.Plan redrive(TaskFilter filter) {
+        return new BulkOperation.Plan(codeq, PATH + "/redrive", filter, null);
+    }
+
+    /** Prepares an operation that deletes dead letters. */
+    public BulkOperation.Plan purge(TaskFilter filter) {
+        return new BulkOperation.Plan(codeq, PATH + "/purge", filter, "purge");
+    }
+}

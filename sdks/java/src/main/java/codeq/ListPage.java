@@ -1,0 +1,50 @@
+package codeq;
+
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.function.Function;
+import java.util.stream.Stream;
+
+/** A part of a list. Pages before the last one can be short or empty. */
+public final class ListPage<T> {
+    private final List<T> items;
+    private final String cursor;
+    private final Function<String, ListPage<T>> reader;
+
+    private record Next(String nextCursor) {}
+
+    private ListPage(List<T> items, String cursor, Function<String, ListPage<T>> reader) {
+        this.items = items;
+        this.cursor = cursor;
+        this.reader = reader;
+    }
+
+    /** Reads the first page of a list. {@code items} takes the items from an answer of the type {@code type}. */
+    static <A, T> ListPage<T> read(Codeq codeq, String path, Map<String, ?> query, Class<A> type, Function<A, List<T>> items) {
+        return new Function<String, ListPage<T>>() {
+            @Override
+            public ListPage<T> apply(String cursor) {
+                var call = Call.get(path).query(query).query(Wire.object("cursor", cursor));
+                var text = codeq.send(call, Json.Raw.class).text();
+                var found = items.apply(StandardJson.INSTANCE.read(text, type));
+                return new ListPage<>(List.copyOf(found), StandardJson.INSTANCE.read(text, Next.class).nextCursor(), this);
+            }
+        }.apply(null);
+    }
+
+    /** Returns the items of this page. */
+    public List<T> items() {
+        return items;
+    }
+
+    /** Reads the next page. Returns null after the last one. */
+    public ListPage<T> next() {
+        return cursor == null ? null : reader.apply(cursor);
+    }
+
+    /** Returns the items of this page and all later ones, which it reads as they are needed. */
+    public Stream<T> all() {
+        return Stream.iterate(this, Objects::nonNull, ListPage::next).flatMap(page -> page.items.stream());
+    }
+}

@@ -1,0 +1,119 @@
+package codeq;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.time.ZoneId;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+
+/** Schedules create tasks at the times of a cron expression, or at an interval; see {@link Codeq#schedules}. */
+public final class Schedules {
+    private static final String PATH = "/v1/codeq/schedules";
+
+    private final Codeq codeq;
+
+    /** What happens to runs that were due during an outage. */
+    public enum Missed {
+        /** One task makes up for all of them. This is the default. */
+        ONCE,
+        /** Each one gets its task. */
+        ALL,
+        /** None gets a task. */
+        SKIP
+    }
+
+    /** The times of a schedule. */
+    public static final class Times {
+        private final Map<String, Object> wire;
+
+        private Times(Map<String, Object> wire) {
+            this.wire = wire;
+        }
+
+        /** Returns the times of a cron expression in a time zone. */
+        public static Times cron(String expression, ZoneId zone) {
+            // Java calls the offset 0 "Z".
+            return new Times(Wire.object("cron", expression, "timeZone", zone.getId().equals("Z") ? "UTC" : zone.getId()));
+        }
+
+        /** Returns times at an interval of at least 1 s. */
+        public static Times every(Duration interval) {
+            return new Times(Wire.object("intervalSeconds", NewTask.seconds(interval)));
+        }
+
+        /** Sets what happens to runs that were due during an outage. */
+        public Times missed(Missed missed) {
+            wire.put("missed", missed.name().toLowerCase(Locale.ROOT));
+            return this;
+        }
+    }
+
+    /** A schedule as a server returned it. It has either {@code cron} or {@code intervalSeconds}. */
+    public record Schedule(
+            @WireName("command") String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
+            long runs, Run lastRun, List<Run> nextRuns, List<ServerWarning> warnings) {
+        /** Replaces absent warnings with an empty list. */
+        public Schedule {
+            warnings = Wire.list(warnings);
+        }
+    }
+
+    /** A run of a schedule. A past one has the id of its task. */
+    public record Run(Instant at, String taskId) {}
+
+    private record Page(List<Schedule> schedules) {}
+
+    Schedules(Codeq codeq) {
+        this.codeq = codeq;
+    }
+
+    private static String path(String queue, String name) {
+        return PATH + Call.segment(queue) + Call.segment(name);
+    }
+
+    /**
+     * Creates or replaces a schedule. Each process of a program can call this at its start: the cluster keeps one
+     * schedule, and creates one task per run.
+     *
+     * @param name identifies the schedule within the queue of the task
+     * @param task cannot have a delay, a start time, an idempotency key or {@link NewTask#expiresAt}
+     */
+    public Schedule set(String name, Times times, NewTask task) {
+        var wire = task.wire(codeq);
+        wire.remove("command");
+        var body = Wire.object("task", wire);
+        body.putAll(times.wire);
+        return codeq.send(Call.write("PUT", path(task.queue(), name), body), Schedule.class);
+    }
+
+    /** Returns a schedule. */
+    public Schedule get(String queue, String name) {
+        return codeq.send(Call.get(path(queue, name)), Schedule.class);
+    }
+
+    /** Lists the schedules of a queue, or of all queues if {@code queue} is null. */
+    public ListPage<Schedule> list(String queue) {
+        return ListPage.read(codeq, PATH, Wire.object("command", queue), Page.class, Page::schedules);
+    }
+
+    /** Deletes a schedule. The tasks that it has created remain. */
+    public void delete(String queue, String name) {
+        codeq.send(Call.write("DELETE", path(queue, name), null), Json.Raw.class);
+    }
+
+    /** Stops the runs of a schedule. */
+    public Schedule pause(String queue, String name) {
+        return codeq.send(Call.post(path(queue, name) + "/pause", null), Schedule.class);
+    }
+
+    /** Continues the runs of a paused schedule. */
+    public Schedule resume(String queue, String name) {
+        return codeq.send(Call.post(path(queue, name) + "/resume", null), Schedule.class);
+    }
+
+    /** Creates the task of a schedule now. */
+    public Task run(String queue, String name) {
+        return codeq.sendForTask(Call.post(path(queue, name) + "/run", null).once());
+    }
+}

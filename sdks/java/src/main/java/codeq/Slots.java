@@ -1,0 +1,66 @@
+package codeq;
+
+import java.time.Duration;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+
+/** The slots of a worker. A claim or a task occupies each one that is not free. */
+final class Slots {
+    final int count;
+    private final CountDownLatch stopping = new CountDownLatch(1);
+    private int free;
+
+    Slots(int count) {
+        this.count = count;
+        free = count;
+    }
+
+    /** Waits for a free slot, and takes up to {@code most}. Returns 0 if the worker is stopping. */
+    synchronized int take(int most) throws InterruptedException {
+        while (free == 0 && !isStopping()) {
+            wait();
+        }
+        int taken = isStopping() ? 0 : Math.min(free, most);
+        free -= taken;
+        return taken;
+    }
+
+    synchronized void giveBack(int slots) {
+        free += slots;
+        notifyAll();
+    }
+
+    /** Hands out no more slots. Returns false if that was so before. */
+    synchronized boolean stop() {
+        boolean isFirst = !isStopping();
+        stopping.countDown();
+        notifyAll();
+        return isFirst;
+    }
+
+    boolean isStopping() {
+        return stopping.getCount() == 0;
+    }
+
+    /** Waits for a time, or until the worker is stopping. */
+    void pause(long nanos) {
+        try {
+            stopping.await(nanos, TimeUnit.NANOSECONDS);
+        } catch (InterruptedException interruption) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Waits until all slots are free, and returns whether they are. An interrupted thread does not wait. */
+    synchronized boolean awaitIdle(Duration longest) {
+        long end = System.nanoTime() + Client.nanos(longest);
+        try {
+            while (free < count && end - System.nanoTime() > 0) {
+                TimeUnit.NANOSECONDS.timedWait(this, end - System.nanoTime());
+            }
+        } catch (InterruptedException interruption) {
+            Thread.currentThread().interrupt();
+        }
+        return free == count;
+    }
+}

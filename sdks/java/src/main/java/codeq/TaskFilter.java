@@ -1,0 +1,94 @@
+package codeq;
+
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+
+/** Selects tasks. A task must meet all conditions, and one of the values of a condition with several. */
+public final class TaskFilter {
+    private final Map<String, List<String>> parameters = new LinkedHashMap<>();
+
+    private TaskFilter() {}
+
+    /** Returns a filter without conditions. */
+    public static TaskFilter all() {
+        return new TaskFilter();
+    }
+
+    /** Returns a filter for the tasks of some queues. */
+    public static TaskFilter queues(String... names) {
+        return all().add("command", List.of(names));
+    }
+
+    /** Selects states. This does not apply to dead letters. */
+    public TaskFilter states(TaskState... states) {
+        return add("state", List.of(states));
+    }
+
+    /** Selects tasks by id. */
+    public TaskFilter ids(String... ids) {
+        return add("ids", List.of(ids));
+    }
+
+    /** Selects the tasks with a label. */
+    public TaskFilter label(String name, String value) {
+        return add("label", List.of(name + ":" + value));
+    }
+
+    /** Selects the tasks with an idempotency key. */
+    public TaskFilter key(String key) {
+        return add("idempotencyKey", List.of(key));
+    }
+
+    /** Selects the tasks of a worker. */
+    public TaskFilter worker(String id) {
+        return add("workerId", List.of(id));
+    }
+
+    /** Selects the tasks of a schedule. */
+    public TaskFilter schedule(String name) {
+        return add("scheduleId", List.of(name));
+    }
+
+    /** Selects the tasks whose error contains a text. */
+    public TaskFilter errorContains(String text) {
+        return add("errorContains", List.of(text));
+    }
+
+    /** Selects the dead letters of a {@link DeadLetters.Group}. */
+    public TaskFilter fingerprint(String fingerprint) {
+        return add("fingerprint", List.of(fingerprint));
+    }
+
+    /** Selects the tasks that were created between two times. Each can be null. */
+    public TaskFilter created(Instant after, Instant before) {
+        return between("created", after, before);
+    }
+
+    /** Selects the tasks that ended between two times. Each can be null. */
+    public TaskFilter finished(Instant after, Instant before) {
+        return between("finished", after, before);
+    }
+
+    Map<String, List<String>> parameters() {
+        var copy = new LinkedHashMap<String, List<String>>();
+        parameters.forEach((name, values) -> copy.put(name, List.copyOf(values)));
+        return copy;
+    }
+
+    private TaskFilter between(String event, Instant after, Instant before) {
+        Wire.object(event + "After", after, event + "Before", before).forEach((name, time) -> add(name, List.of(time)));
+        return this;
+    }
+
+    private TaskFilter add(String name, List<?> values) {
+        // Without values, the condition would select all tasks.
+        if (values.isEmpty() || values.contains("")) {
+            throw CodeqException.invalid("the filter has an empty value for " + name);
+        }
+        values.forEach(value -> parameters.computeIfAbsent(name, absent -> new ArrayList<>()).add(value.toString()));
+        return this;
+    }
+}

@@ -1,0 +1,76 @@
+package codeq;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.List;
+
+/**
+ * What a handler has decided about its task.
+ *
+ * @param outcome the report for the server, or null if the task returns to its queue
+ * @param delay the time until workers can claim a returned task
+ * @param error the reason for a failure, or null
+ */
+record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
+    static final Verdict RELEASE = new Verdict(null, Duration.ZERO, null);
+
+    /** The largest result that a server can be configured to accept. */
+    private static final int RESULT_BYTES = 3 << 20;
+    /** Shorter than any error text that a server refuses. */
+    private static final int ERROR_LENGTH = 16 << 10;
+    /** The number of causes in an error text. It also ends a cycle of causes. */
+    private static final int CAUSES = 5;
+
+    static Verdict returned(Job job, Object value) {
+        var task = job.task();
+        String text;
+        try {
+            text = task.codeq.write(value).text();
+        } catch (Exception failure) {
+            return failed(task, "cannot write the result as JSON: " + failure.getMessage(), false, null, failure);
+        }
+        // The server stores JSON objects.
+        var object = text.equals("null") ? "{}" : text.startsWith("{") ? text : "{\"value\":" + text + "}";
+        if (object.length() > RESULT_BYTES) {
+            // Servers refuse a request of this size before they read it.
+            var size = "the result has " + object.length() + " characters, the limit is " + RESULT_BYTES + " bytes";
+            return failed(task, "result_too_large: " + size, false, null, new CodeqException("result_too_large", size, true, null));
+        }
+        return new Verdict(new Reports.Outcome(task, "COMPLETED", new Json.Raw(object), null, false, null, job.artifacts()), null, null);
+    }
+
+    static Verdict thrown(Job job, Throwable failure) {
+        if (failure instanceof JobException choice) {
+            return choice.kind == JobException.Kind.RELEASE
+                    ? new Verdict(null, choice.delay, null)
+                    : failed(job.task(), describe(choice), choice.kind == JobException.Kind.RETRY, choice.delay, choice);
+        } else if (job.cancelReason() == Job.CancelReason.WORKER_STOPPING) {
+            return RELEASE;
+        }
+        return failed(job.task(), (job.isTimedOut() ? "the time for the attempt is over: " : "") + describe(failure), true, null, failure);
+    }
+
+    static Verdict failed(Task task, String reason, boolean isRetryable, Duration delay, Throwable error) {
+        // The server refuses a blank text, and JSON has no half surrogate pairs.
+        var text = reason.isBlank() ? "no reason given" : reason.substring(0, Math.min(reason.length(), ERROR_LENGTH));
+        text = new String(text.getBytes(StandardCharsets.UTF_8), StandardCharsets.UTF_8);
+        return new Verdict(new Reports.Outcome(task, "FAILED", null, text, isRetryable, NewTask.seconds(delay), List.of()), null, error);
+    }
+
+    /** Returns the text of an exception, with the causes that it does not mention. */
+    private static String describe(Throwable failure) {
+        try {
+            var first = failure instanceof JobException ? failure.getMessage() : failure.toString();
+            var text = new StringBuilder(first == null ? "" : first);
+            var cause = failure.getCause();
+            for (int count = 0; cause != null && count < CAUSES; count++, cause = cause.getCause()) {
+                if (cause.getMessage() == null || text.indexOf(cause.getMessage()) < 0) {
+                    text.append(text.isEmpty() ? "" : "; caused by ").append(cause);
+                }
+            }
+            return text.toString();
+        } catch (RuntimeException broken) {
+            return failure.getClass().getName();
+        }
+    }
+}

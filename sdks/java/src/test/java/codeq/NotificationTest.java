@@ -1,0 +1,51 @@
+package codeq;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import java.nio.charset.StandardCharsets;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** Webhooks and events. */
+@Timeout(60)
+class NotificationTest {
+    private static WebhookCall read(String secret, long ageSeconds) {
+        var body = "{\"taskId\":\"7\",\"eventType\":\"mail\",\"state\":\"DEAD\"}".getBytes(StandardCharsets.UTF_8);
+        var stamp = String.valueOf(Instant.now().getEpochSecond() - ageSeconds);
+        var signatures = "v1,other " + WebhookCall.signature("key", "call-1." + stamp + ".", body);
+        return WebhookCall.read(
+                Map.of("webhook-id", "call-1", "webhook-timestamp", stamp, "webhook-signature", signatures)::get, body, secret);
+    }
+
+    @Test
+    void checksWebhookCalls() {
+        // The server's tests have the same value.
+        assertEquals("v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=", WebhookCall.signature(
+                "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "msg_p5jXN8AQM9LWM0D4loKWxJek.1614265330.",
+                "{\"test\": 2432232314}".getBytes(StandardCharsets.UTF_8)));
+        assertEquals(new WebhookCall("call-1", "7", "mail", TaskState.DEAD, null, null, 0), read("key", 0));
+        assertEquals(WebhookCall.INVALID_SIGNATURE, assertThrows(CodeqException.class, () -> read("wrong", 0)).code());
+        assertEquals(WebhookCall.INVALID_SIGNATURE, assertThrows(CodeqException.class, () -> read("key", 3600)).code());
+    }
+
+    @Test
+    void continuesEventsAfterABrokenConnection() throws Exception {
+        try (var server = new MemoryHttp() {
+            @Override
+            Transport.Response treat(Transport.Request request, Transport.Response answer) {
+                return new Transport.Response(200, request.path().endsWith("?type=task.dead&after=1")
+                        ? "id: 2\nevent: task.dead\ndata: {\"taskId\":\"b\"}\n\n"
+                        : ": comment\n\nid: 1\nevent: task.dead\ndata: {\"taskId\":\"a\"}\n\nid: 2\nevent: task.dead\ndata: {\"tas", false);
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            var seen = new ArrayList<String>();
+            codeq.events().types("task.dead").read(event -> seen.add(event.id() + event.taskId()) && seen.size() < 2);
+            assertEquals(List.of("1a", "2b"), seen);
+        }
+    }
+}

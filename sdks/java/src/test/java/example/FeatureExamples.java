@@ -1,0 +1,34 @@
+package example;
+
+import codeq.Codeq;
+import codeq.NewBatch;
+import codeq.NewTask;
+import codeq.Schedules;
+import codeq.Worker;
+import java.time.ZoneId;
+
+/** The snippets of the README that need a server. {@code ReadmeTest} checks that they are here. */
+final class FeatureExamples {
+    private FeatureExamples() {}
+
+    static void schedule(Codeq codeq) {
+        codeq.schedules().set("daily", Schedules.Times.cron("0 8 * * *", ZoneId.of("Europe/Berlin")), NewTask.of("report", "sales"));
+    }
+
+    static void batch(Codeq codeq) {
+        codeq.batches().create(new NewBatch()
+                .task("transcode", NewTask.of("video", "intro.mp4"))
+                .task("publish", NewTask.of("web", "intro.mp4"), "transcode")
+                .whenSucceeded(NewTask.of("mail", "you@example.org")));
+    }
+
+    static Worker.Builder hooks(Codeq codeq) {
+        var worker = codeq.worker()
+                .use((job, next) -> {
+                    System.out.println("starting " + job.id());
+                    return next.call();
+                })
+                .onAttempt(attempt -> System.out.println(attempt.outcome() + " " + attempt.error()));
+        return worker;
+    }
+}
