@@ -238,7 +238,9 @@ impl Authenticator {
         }
         let worker = self.settings.worker.as_ref().and_then(|workers| workers.find(token).ok());
         match (worker.filter(|found| !found.event_types.is_empty()), &self.settings.producer) {
-            (Some(worker), _) => Ok(worker),
+            // A static token can be configured on both sides with different claims. An issued one has the same on both.
+            (Some(worker), Some(producers)) => Ok(worker.with_role_at_least(producers.static_role_of(token))),
+            (Some(worker), None) => Ok(worker),
             (None, Some(producers)) => producers.find(token).map_err(problem_of),
             (None, None) => Err(problem_of(Refusal::Unknown)),
         }
@@ -398,4 +400,48 @@ pub fn token_of(authorization: Option<&[u8]>) -> Result<Cow<'_, str>, Box<Proble
 /// Whether a browser sends this header automatically, so that pages of other sites can trigger authenticated requests.
 pub fn is_ambient(authorization: Option<&[u8]>) -> bool {
     authorization.is_some_and(|value| value.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::principal::Rules;
+
+    /// Whether a token that both providers know, each with these claims, has `access`.
+    fn allows(producer: &Value, worker: &Value, access: Access) -> bool {
+        let provider = |mut config: Value, claims: &Value| {
+            config["token"] = json!("a-token-of-both-sides");
+            config["subject"] = json!("acme");
+            config["raw"] = claims.clone();
+            Some(Provider::from_config("static", &config.to_string(), &Rules::default()).expect("it is valid"))
+        };
+        let settings = AuthSettings {
+            producer: provider(json!({}), producer),
+            worker: provider(json!({ "eventTypes": ["mail"], "scopes": ["codeq:claim"] }), worker),
+            ..AuthSettings::default()
+        };
+        let authorization = Some(&b"Bearer a-token-of-both-sides"[..]);
+        let credentials = Credentials { authorization, tenant: None, from: Ipv4Addr::LOCALHOST.into() };
+        Authenticator::new(settings).allows(access, &credentials).is_ok()
+    }
+
+    /// Goal: a token of both producers and workers has the stronger of its two cluster roles, and no more.
+    #[test]
+    fn a_token_of_both_sides_has_its_stronger_cluster_role() {
+        let none = json!({});
+        let [viewer, admin] = ["viewer", "admin"].map(|role| json!({ "clusterRole": role }));
+        for (producer, worker) in [(&admin, &none), (&none, &admin), (&admin, &viewer), (&viewer, &admin)] {
+            assert!(allows(producer, worker, Access::ClusterAdmin), "{producer} {worker}");
+            assert!(allows(producer, worker, Access::Worker("codeq:claim")), "{producer} {worker}");
+        }
+        assert!(allows(&viewer, &none, Access::Viewer));
+        assert!(!allows(&viewer, &none, Access::Operator));
+        assert!(!allows(&none, &none, Access::Viewer));
+        let bound = json!({ "codeq_binding": { "policy": "Subscribe", "topicId": "acme.mail" } });
+        assert!(!allows(&admin, &bound, Access::Operator));
+    }
 }

@@ -207,6 +207,15 @@ impl Principal {
         Principal { tenant: tenant.into(), is_admin: true, ..self.clone() }
     }
 
+    /// This principal with the stronger of its own cluster role and `role`. A token that is bound to a queue gets none.
+    pub(crate) fn with_role_at_least(self: Arc<Principal>, role: Option<ClusterRole>) -> Arc<Principal> {
+        if role <= self.cluster_role || self.binding.is_some() {
+            return self;
+        }
+        let is_admin = self.is_admin || role.is_some_and(ClusterRole::operates);
+        Arc::new(Principal { cluster_role: role, is_admin, ..Principal::clone(&self) })
+    }
+
     /// Whether it operates the cluster.
     pub fn operates(&self) -> bool {
         self.cluster_role.is_some_and(ClusterRole::operates)

@@ -7,6 +7,7 @@ use crate::access::Refusal;
 use crate::issuer::Issuer;
 use crate::jwt::InvalidToken;
 use crate::principal::{Accepted, Principal, Rules};
+use crate::roles::ClusterRole;
 use crate::static_tokens::StaticTokens;
 
 /// Allowed number of members in a `multi` provider.
@@ -88,6 +89,11 @@ impl Provider {
     /// The principal of a token.
     pub(crate) fn find(&self, token: &str) -> Result<Arc<Principal>, Refusal> {
         self.accept(token, |accepted| accepted.principal.clone())?
+    }
+
+    /// The cluster role of a token of the configuration. Issuers are not asked.
+    pub(crate) fn static_role_of(&self, token: &str) -> Option<ClusterRole> {
+        self.tokens.find(token)?.principal.as_ref().ok()?.cluster_role
     }
 
     /// The principal of a token, with worker rights on all queues.

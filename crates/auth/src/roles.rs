@@ -1,7 +1,8 @@
 //! Cluster roles.
 
-/// The rights of a token on the cluster. Independent of tenant administration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The rights of a token on the cluster. Independent of tenant administration. Ordered from the weakest to the
+/// strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClusterRole {
     /// Can read metrics.
     Metrics,
