@@ -33,7 +33,7 @@ pub(crate) fn report_refusal(response: &Response) -> ExitCode {
     let problem: serde_json::Value = serde_json::from_str(&response.body).unwrap_or_default();
     let [code, field] = ["code", "field"].map(|name| problem[name].as_str().unwrap_or_default());
     let text = [&problem["detail"], &problem["error"]].into_iter().find_map(|text| text.as_str());
-    let text = wording::with_flag_names(text.unwrap_or(response.body.trim()), code, field);
+    let text = wording::of_message(text.unwrap_or(response.body.trim()), code, field);
     output::note(&format!("error: {text} (status {})", response.status));
     if let Some(hint) = problem["hint"].as_str() {
         output::note(&format!("hint: {}", wording::with_flag_names(hint, code, "")));

@@ -102,12 +102,20 @@ pub(crate) fn of_problem(problem: &Problem) -> String {
         "filter" if code == Code::InvalidFilter.name() => {
             "add at least one task filter, for example --queue mail".into()
         }
-        _ => with_flag_names(message, code, field),
+        _ => of_message(message, code, field),
     };
     match flag(code, field) {
         Some((_, flag, _)) => format!("{text} ({code}, {flag})"),
         None => format!("{text} ({code})"),
     }
+}
+
+/// Translates the message of an error response.
+pub(crate) fn of_message(message: &str, code: &str, field: &str) -> String {
+    if code == Code::MissingCredentials.name() {
+        return "the server requires a token: set CODEQ_TOKEN or --token-file".into();
+    }
+    with_flag_names(message, code, field)
 }
 
 /// Replaces field names in `text` with their flags: all camelCase names, and `field` if it is the first word.
@@ -150,6 +158,12 @@ mod tests {
     /// values stay as they are.
     #[test]
     fn names_of_requests_become_flags() {
+        check(
+            "missing_credentials",
+            "",
+            "send the header Authorization: Bearer <token>",
+            "the server requires a token: set CODEQ_TOKEN or --token-file (missing_credentials)",
+        );
         check(
             "confirmation_required",
             "confirm",
