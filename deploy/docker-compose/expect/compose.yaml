@@ -14,29 +14,39 @@ x-node: &node
   mem_limit: ${CODEQ_MEMORY:-1g}
   pids_limit: 256
   stop_grace_period: 15s
-  environment:
-    CODEQ_HTTP_DIALECT: native
-    CODEQ_BOOTSTRAP_EXPECT: "3"
-    CODEQ_JOIN: codeq
   networks:
     peers:
       # This name resolves to all three nodes.
       aliases: [codeq]
 
+x-environment: &environment
+  CODEQ_HTTP_DIALECT: native
+  CODEQ_BOOTSTRAP_EXPECT: "3"
+  CODEQ_JOIN: codeq
+
 services:
   node-a:
     <<: *node
     hostname: node-a
+    environment:
+      <<: *environment
+      CODEQ_PUBLIC_URL: http://localhost:8280
     ports: ["8280:8080"]
     volumes: ["node-a-data:/var/lib/codeq"]
   node-b:
     <<: *node
     hostname: node-b
+    environment:
+      <<: *environment
+      CODEQ_PUBLIC_URL: http://localhost:8281
     ports: ["8281:8080"]
     volumes: ["node-b-data:/var/lib/codeq"]
   node-c:
     <<: *node
     hostname: node-c
+    environment:
+      <<: *environment
+      CODEQ_PUBLIC_URL: http://localhost:8282
     ports: ["8282:8080"]
     volumes: ["node-c-data:/var/lib/codeq"]
 

@@ -25,6 +25,7 @@ services:
       CODEQ_HTTP_DIALECT: native
       CODEQ_BOOTSTRAP: "true"
       CODEQ_RAFT_ADDR: :7000
+      CODEQ_PUBLIC_URL: http://localhost:8380
     ports: ["8380:8080"]
     volumes: ["node-a-data:/var/lib/codeq"]
   node-b:
@@ -35,6 +36,7 @@ services:
       CODEQ_HTTP_DIALECT: native
       CODEQ_JOIN: node-a
       CODEQ_RAFT_ADDR: :7000
+      CODEQ_PUBLIC_URL: http://localhost:8381
     ports: ["8381:8080"]
     volumes: ["node-b-data:/var/lib/codeq"]
   node-c:
@@ -45,6 +47,7 @@ services:
       CODEQ_HTTP_DIALECT: native
       CODEQ_JOIN: node-a
       CODEQ_RAFT_ADDR: :7000
+      CODEQ_PUBLIC_URL: http://localhost:8382
     ports: ["8382:8080"]
     volumes: ["node-c-data:/var/lib/codeq"]
 

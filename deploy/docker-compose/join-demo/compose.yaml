@@ -23,30 +23,41 @@ x-node: &node
     interval: 2s
     timeout: 2s
     start_period: 30s
-  environment:
-    CODEQ_HTTP_DIALECT: native
-    CODEQ_BOOTSTRAP_EXPECT: "3"
-    CODEQ_LOG_LEVEL: ${CODEQ_LOG_LEVEL:-debug}
-    CODEQ_LOG_FORMAT: text
   networks: [join]
+
+x-environment: &environment
+  CODEQ_HTTP_DIALECT: native
+  CODEQ_BOOTSTRAP_EXPECT: "3"
+  # Every vote, but no periodic health reports.
+  CODEQ_LOG_LEVEL: ${CODEQ_LOG_LEVEL:-debug,raft::health=info}
+  CODEQ_LOG_FORMAT: text
 
 services:
   node-a:
     <<: *node
     container_name: node-a
     hostname: node-a
+    environment:
+      <<: *environment
+      CODEQ_PUBLIC_URL: http://localhost:8180
     ports: ["8180:8080"]
     volumes: ["node-a-data:/var/lib/codeq"]
   node-b:
     <<: *node
     container_name: node-b
     hostname: node-b
+    environment:
+      <<: *environment
+      CODEQ_PUBLIC_URL: http://localhost:8181
     ports: ["8181:8080"]
     volumes: ["node-b-data:/var/lib/codeq"]
   node-c:
     <<: *node
     container_name: node-c
     hostname: node-c
+    environment:
+      <<: *environment
+      CODEQ_PUBLIC_URL: http://localhost:8182
     ports: ["8182:8080"]
     volumes: ["node-c-data:/var/lib/codeq"]
 

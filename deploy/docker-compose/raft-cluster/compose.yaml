@@ -33,6 +33,8 @@ x-environment: &environment
   PRODUCER_AUTH_CONFIG: '{"token":"dev-token","subject":"dev-producer","raw":{"tenantId":"dev-tenant","role":"ADMIN","clusterRole":"admin"}}'
   WORKER_AUTH_PROVIDER: static
   WORKER_AUTH_CONFIG: '{"token":"dev-token","subject":"dev-worker","scopes":["codeq:claim","codeq:heartbeat","codeq:abandon","codeq:nack","codeq:result","codeq:subscribe"],"eventTypes":["*"],"raw":{"tenantId":"dev-tenant"}}'
+  # For commands in the containers, such as `docker compose exec node-a codeq queue list`.
+  CODEQ_TOKEN: dev-token
 
 services:
   node-a:

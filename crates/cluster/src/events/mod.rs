@@ -402,9 +402,9 @@ pub fn role_name(role: Role) -> &'static str {
 /// `{:#}` is the members of a JSON object, each with a leading comma.
 fn log(event: &Event) {
     macro_rules! line {
-        ($macro:ident) => {
+        ($macro:ident, $target:literal) => {
             tracing::$macro!(
-                target: "raft",
+                target: $target,
                 event = &*event.name,
                 node = &*event.node,
                 nodeId = %Incarnation(event.node_id),
@@ -422,10 +422,12 @@ fn log(event: &Event) {
         };
     }
     match event.level {
-        Level::Debug => line!(debug),
-        Level::Info => line!(info),
-        Level::Warn => line!(warn),
-        Level::Error => line!(error),
+        // These lines never end, so a filter can hide them and keep the other debug lines.
+        Level::Debug if &*event.name == "cluster.health.report" => line!(debug, "raft::health"),
+        Level::Debug => line!(debug, "raft"),
+        Level::Info => line!(info, "raft"),
+        Level::Warn => line!(warn, "raft"),
+        Level::Error => line!(error, "raft"),
     }
 }
 
