@@ -86,7 +86,9 @@ def session(run: Run) -> None:
     subject.create(run.queue, {})
     keys = [key for call in proxy.calls for key in re.findall(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)", call.body)]
     expect_equal(len({name for name, _, _ in keys}), 1, "number of sessions")
-    expect_equal([(int(sequence), int(floor)) for _, sequence, floor in keys], [(1, 1), (2, 2), (3, 2), (4, 4)], "sequences and floors")
+    expect_equal(
+        [(int(sequence), int(floor)) for _, sequence, floor in keys], [(1, 1), (2, 2), (3, 2), (4, 4)], "sequences and floors"
+    )
 
 
 @scenario
@@ -303,7 +305,9 @@ def stop_busy(run: Run) -> None:
     subject = run.subject()
     for turn in range(200):
         work(subject, run.queue, slots=8, lease_ms=600_000)
-        run.server.post("/v1/codeq/tasks/batch", {"tasks": [{"command": run.queue, "payload": {"act": "nothing"}, "maxAttempts": 1}] * 20})
+        run.server.post(
+            "/v1/codeq/tasks/batch", {"tasks": [{"command": run.queue, "payload": {"act": "nothing"}, "maxAttempts": 1}] * 20}
+        )
         time.sleep(turn % 10 / 2000)
         subject.ask("stop", graceMs=30_000)
     until(lambda: not any(task["state"] == "LEASED" for task in run.server.tasks(run.queue)), "no task is leased", longest=10)
