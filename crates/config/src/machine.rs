@@ -6,19 +6,28 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::kinds::{KIB, MIB};
 
-/// The part of `RLIMIT_DATA` that the stacks of the threads take. That limit counts them in full, although they use
-/// little memory.
-const STACKS_BYTES: u64 = 48 * MIB;
+/// The part of `RLIMIT_DATA` that is mapped and hardly used: the stacks of threads, and the ends of the allocator's
+/// pages.
+const UNUSED_BYTES: u64 = 60 * MIB;
+
+/// The stack of the further thread that the server runs for each core.
+const STACK_BYTES: u64 = 2 * MIB;
 
 /// Returns the memory that this process can use, in bytes: the smallest of the limits of its control groups, its
 /// resource limits and the machine's memory. `None`: the operating system reports none of them.
 pub(crate) fn memory_limit() -> Option<u64> {
-    let data = getrlimit(Resource::Data).current.map(|limit| limit.saturating_sub(STACKS_BYTES).max(limit / 2));
+    let unused = || UNUSED_BYTES + STACK_BYTES * std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    let data = data_limit().map(|limit| limit.saturating_sub(unused()).max(limit / 4));
     // The allocators reserve much address space that they never use.
     let address_space = getrlimit(Resource::As).current.map(|limit| limit / 2);
     let machine = kib_field(&read("/proc/meminfo"), "MemTotal");
     let cgroup = cgroup_limit(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup"));
     [data, address_space, machine, cgroup].into_iter().flatten().min()
+}
+
+/// Returns the limit of `ulimit -d`, in bytes. It counts all writable mappings, used or not. `None`: unlimited.
+pub fn data_limit() -> Option<u64> {
+    getrlimit(Resource::Data).current
 }
 
 /// Returns the number of file descriptors that this process can open. `None`: unlimited.

@@ -21,14 +21,16 @@ impl PendingBodies {
 
     /// Returns an empty body.
     pub(crate) fn begin(&self) -> PendingBody<'_> {
-        PendingBody { all: self, received: Vec::new(), counted: 0 }
+        PendingBody { all: self, pieces: Vec::new(), length: 0, counted: 0 }
     }
 }
 
 /// A body that is being received. Only received bytes count, so a client cannot reserve memory with a header.
 pub(crate) struct PendingBody<'a> {
     all: &'a PendingBodies,
-    received: Vec<u8>,
+    pieces: Vec<Bytes>,
+    /// The total size of `pieces`.
+    length: usize,
     /// The part of [`PendingBodies::bytes`] that belongs to this body.
     counted: usize,
 }
@@ -36,8 +38,8 @@ pub(crate) struct PendingBody<'a> {
 impl PendingBody<'_> {
     /// Appends `piece`. Returns `None`, and frees the body, if all bodies together would exceed the limit. A single
     /// body may exceed it.
-    pub(crate) fn with(mut self, piece: &[u8]) -> Option<Self> {
-        let length = self.received.len() + piece.len();
+    pub(crate) fn with(mut self, piece: Bytes) -> Option<Self> {
+        let length = self.length + piece.len();
         if length > UNCOUNTED_MAX {
             let others = self.all.bytes.fetch_add(length - self.counted, Ordering::Relaxed) - self.counted;
             self.counted = length;
@@ -45,13 +47,14 @@ impl PendingBody<'_> {
                 return None;
             }
         }
-        self.received.extend_from_slice(piece);
+        self.pieces.push(piece);
+        self.length = length;
         Some(self)
     }
 
-    /// Returns the whole body. It counts until its last copy is dropped.
+    /// Returns the whole body, copied out of the connection's buffers. It counts until its last copy is dropped.
     pub(crate) fn finish(mut self) -> Bytes {
-        let received = std::mem::take(&mut self.received);
+        let received = self.pieces.concat();
         match std::mem::take(&mut self.counted) {
             0 => received.into(),
             _ => Bytes::from_owner(CountedBody { received, all: self.all.bytes.clone() }),
@@ -94,7 +97,8 @@ mod tests {
     #[test]
     fn large_bodies_share_the_limit() {
         let bodies = PendingBodies::new(100 << 10);
-        let receive = |kib: usize| (0..kib).try_fold(bodies.begin(), |body, _| body.with(&[7; 1 << 10]));
+        let receive =
+            |kib: usize| (0..kib).try_fold(bodies.begin(), |body, _| body.with(Bytes::from_static(&[7; 1 << 10])));
         let served = receive(60).unwrap().finish();
         assert_eq!(served, vec![7; 60 << 10]);
         assert!(receive(41).is_none());

@@ -94,8 +94,8 @@ pub(super) async fn read_body(
     }
 }
 
-/// Copies a body out of the connection's buffer. A body for which there is no room is still read to its end, so that
-/// the client receives the response.
+/// Receives a body. One for which there is no room is still read to its end, so that the client receives
+/// the response.
 async fn receive(settings: &Settings, bodies: &PendingBodies, body: Incoming) -> ApiResult<Bytes> {
     let mut body = Limited::new(body, settings.limits.body_bytes_max);
     let mut pending = Some(bodies.begin());
@@ -104,7 +104,7 @@ async fn receive(settings: &Settings, bodies: &PendingBodies, body: Incoming) ->
             true => body_too_large(settings),
             false => invalid_body("the body ended early"),
         })?;
-        if let Some(piece) = frame.data_ref() {
+        if let Ok(piece) = frame.into_data() {
             pending = pending.and_then(|pending| pending.with(piece));
         }
     }

@@ -21,7 +21,7 @@ use crate::local::flags::SettingFlags;
 use crate::local::logs::Log;
 use crate::local::serve::banner::{started, welcome};
 use crate::local::serve::exit::{FAILED, NOT_ADMITTED, RETIRED, status};
-use crate::local::serve::memory::release_memory_regularly;
+use crate::local::serve::memory::{release_memory_regularly, respect_data_limit};
 use crate::signals::{Signals, StopReason};
 
 /// Log filters of users name this target, so it does not follow the path of the module.
@@ -29,6 +29,7 @@ const LOG_TARGET: &str = "codeq::serve";
 
 /// Runs a server with the settings from all sources.
 pub(crate) fn serve(flags: SettingFlags) -> ExitCode {
+    respect_data_limit();
     let inputs = flags.with_environment();
     match inputs.read().configuration() {
         Ok(configuration) => {
