@@ -1,37 +1,60 @@
 /** One call with its retries, at the servers of a cluster. */
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Answer, type Endpoint, Missed } from "./connection.js";
-import { CodeqError, type Problem } from "./errors.js";
+import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
+import { CodeqError, describe, type Problem } from "./errors.js";
+import { parse } from "./json.js";
 import { isAboutAll, isDefinite, isRepeated, type Miss, pauseMs } from "./repeat.js";
+import { within } from "./time.js";
+import { checkToken, type Token } from "./token.js";
+import type { Warning } from "./warnings.js";
 
-export interface Call {
+export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "signal" | "withdrawal"> {
   method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-  path: string;
-  body?: string | undefined;
   /** Whether a repetition is harmless if the first attempt had an effect. */
   isIdempotent: boolean;
   /** Time that the request asks the server to wait, in addition to the answer timeout. */
   waitMs?: number;
   /** Time limit for all attempts. Default: that of the client. */
   retryMs?: number | undefined;
-  signal?: AbortSignal | undefined;
+  /**
+   * Whether the call belongs to a worker, which reports outages itself. The end of `retryMs` does not abort its attempt,
+   * because the answer would be lost, and it continues while something else than a server answers.
+   */
+  isPatient?: boolean;
+  /** Time limit for each answer, if it is shorter than that of the client. */
+  timeoutMs?: number;
+  /** Whether a successful answer is a file or a redirection, and not JSON. */
+  isDownload?: boolean;
 }
 
 /** The answer to a call. */
 export interface Called<Body> {
   body: Body;
+  answer: Answer;
   /** Whether an earlier call with the same idempotency key had the effect. */
   isReplayed: boolean;
   /** Whether an attempt before the last one may have had an effect. */
   isMaybeDone: boolean;
 }
 
-/** The token, or a function that returns the current one. */
-export type Token = string | (() => string | Promise<string>);
+export interface CallSettings {
+  token: Token | undefined;
+  timeoutMs: number;
+  retryMs: number;
+  hasBigints: boolean;
+  onWarning: (warning: Warning) => void;
+}
 
 /** How long a call is repeated before the client emits a warning. */
 const SILENT_MS = 1_000;
+/** Time that an answer gets even if the time of its call is over. */
+const ANSWER_MIN_MS = 1_000;
+
+/** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
+export function post(path: string, body: string): Call {
+  return { method: "POST", path: `${path}?redirect=false`, body, isIdempotent: true };
+}
 
 export class Calls {
   /** The place of the server that answered last. */
@@ -42,15 +65,17 @@ export class Calls {
 
   constructor(
     readonly endpoints: readonly Endpoint[],
-    readonly token: Token | undefined,
-    readonly timeoutMs: number,
-    readonly retryMs: number,
+    readonly settings: CallSettings,
   ) {}
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
 
   /** Sends the request and repeats it until a server answers, the error is final or the time is over. */
   async call<Body>(call: Call): Promise<Called<Body>> {
     const begun = performance.now();
-    const end = begun + (call.retryMs ?? this.retryMs);
+    const end = begun + (call.retryMs ?? this.settings.retryMs);
     const servers = this.endpoints.length;
     if (this.#isClosed) throw new CodeqError("unavailable", "the client is closed");
     let isMaybeDone = false;
@@ -58,12 +83,12 @@ export class Calls {
     let said: Problem | undefined;
     for (let tries = 1; ; tries += 1) {
       const place = this.#preferred;
-      const tried = await this.#attempt<Body>(this.endpoints[place]!, call);
-      if ("body" in tried) {
+      const tried = await this.#attempt<Body>(this.endpoints[place]!, call, this.#answerMs(call, end));
+      if ("answer" in tried) {
         this.#isOutage = false;
-        return { ...tried, isReplayed: tried.isReplayed && !isMaybeDone, isMaybeDone };
+        return { body: tried.body, answer: tried.answer, isReplayed: tried.answer.isReplayed && !isMaybeDone, isMaybeDone };
       }
-      const isAgain = isRepeated(tried, call.isIdempotent) && !this.#isClosed;
+      const isAgain = this.#isRepeated(tried, call, tries);
       if (tried.kind === "refused") {
         said = tried.problem;
         if (!isAgain) throw CodeqError.of(said, said.definite && !isMaybeDone);
@@ -75,22 +100,42 @@ export class Calls {
       const named = tried.kind === "refused" ? (tried.problem.retryAfterMs ?? 0) : 0;
       // Try the other servers before pausing.
       const wait = isElsewhere && tries < servers ? 0 : Math.max(named, pauseMs(Math.max(tries - servers, 0) + 1));
-      if (!isAgain || (wait > 0 && performance.now() + wait >= end)) {
+      const why = tried.kind === "refused" ? tried.problem.code : tried.why;
+      const isOver = performance.now() + wait >= end && (wait > 0 || (end > begun && !call.isPatient));
+      if (!isAgain || isOver) {
         if (said && (tried.kind === "refused" || !isMaybeDone)) throw CodeqError.of(said, !isMaybeDone);
-        const unknown = "the outcome is unknown, the request may have had an effect";
-        const why = tried.kind === "refused" ? tried.problem.code : tried.why;
-        throw new CodeqError("unavailable", `${isMaybeDone ? unknown : "no server answers"}: ${why}`, {
-          definite: !isMaybeDone,
-        });
+        const outcome = isMaybeDone ? "the outcome is unknown, the request may have had an effect" : "no server answers";
+        throw new CodeqError("unavailable", `${outcome}: ${why}`, { definite: !isMaybeDone });
       }
-      // Calls with a limit of their own belong to a worker, which reports outages itself.
       if (call.retryMs === undefined && !this.#isOutage && performance.now() - begun > SILENT_MS) {
         this.#isOutage = true;
-        const why = tried.kind === "refused" ? tried.problem.code : tried.why;
-        process.emitWarning(`a call failed and is repeated for ${Math.round((end - performance.now()) / 1000)} s: ${why}`, "CodeqWarning");
+        const left = Math.round((end - performance.now()) / 1000);
+        process.emitWarning(`a call failed and is repeated for ${left} s: ${why}`, "CodeqWarning");
       }
-      if (wait > 0) await sleep(wait, undefined, { signal: call.signal });
+      if (wait > 0) await sleep(wait, undefined, { signal: call.signal ?? call.withdrawal });
     }
+  }
+
+  /** Returns the current token. Throws if its source fails or takes longer than `longestMs`. */
+  async token(longestMs = this.settings.timeoutMs): Promise<string | undefined> {
+    const { token } = this.settings;
+    if (typeof token !== "function") return token;
+    const given = token();
+    const current = typeof given === "string" ? given : await within(given, longestMs);
+    if (current === undefined) throw new Error(`the function returned no token within ${Math.round(longestMs) / 1000} s`);
+    return current === "" ? undefined : checkToken(current.trim());
+  }
+
+  /** Parses the body of a successful answer, and passes on its warnings. */
+  read(text: string): unknown {
+    const body = parse(text, this.settings.hasBigints) as { warnings?: Warning[] } | null;
+    try {
+      // The worker chooses the length of an extension, and the end of each limited attempt shortens it.
+      for (const warning of body?.warnings ?? []) if (!warning.field.endsWith("extendSeconds")) this.settings.onWarning(warning);
+    } catch (error) {
+      console.error("codeq: the function onWarning failed:", error);
+    }
+    return body;
   }
 
   /** Closes the connections. Calls in progress fail. */
@@ -99,32 +144,69 @@ export class Calls {
     for (const endpoint of this.endpoints) endpoint.close();
   }
 
-  async #attempt<Body>(endpoint: Endpoint, call: Call): Promise<Miss | { body: Body; isReplayed: boolean }> {
-    const { method, path, body, signal } = call;
-    const token = typeof this.token === "function" ? await this.token() : this.token;
+  /** Returns the time limit of the next attempt. A call without time for repetitions has one whole attempt. */
+  #answerMs(call: Call, end: number): number {
+    const { waitMs = 0, timeoutMs = Infinity, retryMs = this.settings.retryMs } = call;
+    const whole = Math.min(timeoutMs, this.settings.timeoutMs) + waitMs;
+    if (call.isPatient || retryMs === 0) return whole;
+    const left = end - performance.now();
+    return Math.min(whole, Math.max(waitMs > 0 ? left + ANSWER_MIN_MS : left, ANSWER_MIN_MS));
+  }
+
+  #isRepeated(miss: Miss, call: Call, tries: number): boolean {
+    if (this.#isClosed || call.withdrawal?.aborted) return false;
+    if (miss.kind === "not-sent" && miss.isLasting && !call.isPatient) return tries < this.endpoints.length;
+    if (miss.kind === "refused" && miss.problem.status === 401 && typeof this.settings.token === "function") {
+      // The source may have a new token by now.
+      return miss.problem.code === "token_expired" || tries === 1 || call.isPatient === true;
+    }
+    return isRepeated(miss, call.isIdempotent);
+  }
+
+  async #attempt<Body>(endpoint: Endpoint, call: Call, timeoutMs: number): Promise<Miss | { body: Body; answer: Answer }> {
+    const { method, path, body, headers, signal, withdrawal } = call;
+    let token = this.settings.token;
+    try {
+      if (typeof token === "function") token = await this.token(timeoutMs);
+    } catch (error) {
+      return { kind: "not-sent", why: `there is no token: ${describe(error)}`, isLasting: true };
+    }
     let answer: Answer;
     try {
-      answer = await endpoint.exchange({ method, path, body, token, signal, timeoutMs: this.timeoutMs + (call.waitMs ?? 0) });
+      answer = await endpoint.exchange({ method, path, body, headers, token, signal, withdrawal, timeoutMs });
     } catch (error) {
       if (error instanceof Missed) return error.miss;
       throw error;
     }
-    const { status, isReplayed } = answer;
-    if (status === 204) return { body: undefined as Body, isReplayed };
-    const read = parse(answer.body);
-    if (status < 300 && read !== undefined) return { body: read as Body, isReplayed };
-    const problem = read as Partial<Problem> | null | undefined;
-    if (status >= 300 && typeof problem?.code === "string") {
-      return { kind: "refused", problem: { ...problem, code: problem.code, definite: problem.definite ?? false, status } };
+    if (answer.status === 204 || (call.isDownload && [200, 307].includes(answer.status))) return { body: undefined as Body, answer };
+    if (answer.status < 300) {
+      try {
+        return { body: this.read(answer.body.toString()) as Body, answer };
+      } catch {
+        // The answer is not JSON.
+      }
     }
-    return { kind: "lost", why: `${endpoint.url}: status ${status}, but the answer is not from a codeq server` };
+    return missOf(endpoint, answer);
   }
 }
 
-function parse(text: string): unknown {
+/** Converts an answer that is no success. It may come from a proxy. */
+export function missOf({ url }: Endpoint, { status, body }: Answer): Miss {
+  const problem = problemOf(body.toString());
+  if (status >= 300 && typeof problem?.code === "string") {
+    return { kind: "refused", problem: { ...problem, code: problem.code, definite: problem.definite ?? false, status } };
+  }
+  const why = `${url}: status ${status}, but the answer is not from a codeq server`;
+  if (status === 413) return { kind: "refused", problem: { status, code: "body_too_large", detail: why, definite: true } };
+  // With these statuses, a proxy has not passed on the request.
+  if (status >= 300 && status < 500) return { kind: "not-sent", why, isLasting: status !== 408 && status !== 429 };
+  return { kind: "lost", why };
+}
+
+function problemOf(text: string): Partial<Problem> | null {
   try {
-    return JSON.parse(text) as unknown;
+    return JSON.parse(text) as Partial<Problem> | null;
   } catch {
-    return undefined;
+    return null;
   }
 }

@@ -1,12 +1,39 @@
 /** The client: settings, producers and access to every route. */
-import { type Call, Calls, type Token } from "./calls.js";
-import { type Endpoint, HttpEndpoint, type Tls } from "./connection.js";
-import { checkNumber, type Draft, draft, post } from "./creation.js";
+import { Artifacts } from "./api/artifacts.js";
+import { Batches } from "./api/batches.js";
+import { DeadLetters, type RedriveOptions } from "./api/dead-letters.js";
+import { type EventOptions, events, type HistoryEntry, type StreamEvent } from "./api/events.js";
+import { CURRENT, filterQuery, type TaskFilter } from "./api/filter.js";
+import { type Operation, type OperationOptions, Operations } from "./api/operations.js";
+import { Queues } from "./api/queues.js";
+import { pathOf, Routes } from "./api/routes.js";
+import { Schedules } from "./api/schedules.js";
+import { Webhooks } from "./api/webhooks.js";
+import { Calls } from "./calls.js";
+import { checkNames, checkNumber, seconds } from "./checks.js";
+import { type Draft, draft, type NewTask, taskFields, withPayload } from "./creation.js";
 import { Creator } from "./creator.js";
-import { CodeqError, CreateManyError, TaskError } from "./errors.js";
+import type { Endpoint } from "./endpoint.js";
+import { CodeqError, CreateManyError } from "./errors.js";
 import type { Handler, Handlers, PayloadOf, ResultOf } from "./handlers.js";
-import { type CancelOptions, type CreateOptions, type ResultOptions, type State, Task, type TaskRecord } from "./task.js";
-import { Worker, type WorkerOptions } from "./worker.js";
+import { HttpEndpoint } from "./http/server.js";
+import type { Tls } from "./http/sockets.js";
+import { aroundCreate, type Middleware } from "./middleware.js";
+import { Results } from "./results.js";
+import {
+  type CancelOptions,
+  type CreateOptions,
+  type ResultOptions,
+  type State,
+  Task,
+  type TaskChanges,
+  taskPath,
+  type TaskRecord,
+} from "./task.js";
+import { type Token, tokenOf } from "./token.js";
+import { type Warning, warnOnce } from "./warnings.js";
+import type { WorkerOptions } from "./worker/options.js";
+import { Worker } from "./worker/worker.js";
 
 /** Options of the client. */
 export interface CodeqOptions {
@@ -14,21 +41,33 @@ export interface CodeqOptions {
   endpoints?: string | readonly string[];
   /** The token, or a function that returns the current one. Default: `CODEQ_TOKEN`. */
   token?: Token;
+  /** A file with the token. The client reads it again every second. Default: `CODEQ_TOKEN_FILE`. */
+  tokenFile?: string | URL;
+  /** The URL of an HTTP proxy, through which the client opens tunnels to the servers. */
+  proxy?: string | undefined;
   /** Certificates for `https://` endpoints. */
   tls?: Tls;
   /** Time limit for the answer to a request, in addition to the time that the request asks the server to wait. Default: 15 000. */
   timeoutMs?: number;
-  /** How long a call is repeated while no server accepts it. Default: 30 000. */
+  /** Time limit for all attempts of a call, while no server accepts it. With 0, each server is tried once. Default: 30 000. */
   retryMs?: number;
+  /** Sends a `bigint` as a JSON integer, and reads the integers that a `number` would round as `bigint`. Default: false. */
+  bigints?: boolean;
+  /** Receives what the server has changed or ignored in a request. Default: a warning of the process, once for each field. */
+  onWarning?: (warning: Warning) => void;
 }
 
-/** Longest time that a server waits for a result. */
-const RESULT_WAIT_MAX_MS = 60_000;
-
-interface Ended {
-  task: TaskRecord;
-  result: { status: string; result?: unknown; error?: string };
-}
+const OPTIONS: Record<keyof CodeqOptions, true> = {
+  endpoints: true,
+  token: true,
+  tokenFile: true,
+  proxy: true,
+  tls: true,
+  timeoutMs: true,
+  retryMs: true,
+  bigints: true,
+  onWarning: true,
+};
 
 /**
  * A client of a codeq cluster. `H` is the type of the handlers, for example `typeof handlers`. It gives `create` and `result` their types:
@@ -38,20 +77,48 @@ interface Ended {
  * ```
  */
 export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
+  readonly schedules: Schedules<H>;
+  readonly batches: Batches<H>;
+  readonly queues: Queues;
+  readonly deadLetters: DeadLetters;
+  readonly operations: Operations;
+  readonly webhooks: Webhooks;
+  readonly artifacts: Artifacts;
   readonly #calls: Calls;
+  readonly #routes: Routes;
+  readonly #results: Results;
+  readonly #middleware: Middleware[] = [];
   readonly #creator: Creator;
   readonly #workers = new Set<Worker>();
 
-  /** `servers` replaces the connections, for the test mode. */
+  constructor(options?: CodeqOptions);
+  /** @internal `servers` replaces the connections, for the test mode. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- The declarations omit this one, so they need no types of Node.js.
+  constructor(options: CodeqOptions, servers: readonly Endpoint[]);
   constructor(options: CodeqOptions = {}, servers?: readonly Endpoint[]) {
-    const { token = process.env.CODEQ_TOKEN?.trim(), timeoutMs = 15_000, retryMs = 30_000 } = options;
-    if (typeof token === "string" && /[^\x21-\x7e]/.test(token)) {
-      throw new CodeqError("invalid_field", "the token has a character that no header can contain", { field: "token" });
-    }
+    const { timeoutMs = 15_000, retryMs = 30_000, bigints: hasBigints = false, onWarning = warnOnce } = options;
+    checkNames(options, OPTIONS);
     checkNumber("timeoutMs", timeoutMs, 1);
     checkNumber("retryMs", retryMs, 0);
-    this.#calls = new Calls(servers ?? connect(options), token === "" ? undefined : token, timeoutMs, retryMs);
-    this.#creator = new Creator(this.#calls);
+    this.#calls = new Calls(servers ?? connect(options), { token: tokenOf(options), timeoutMs, retryMs, hasBigints, onWarning });
+    this.#routes = new Routes(this.#calls);
+    // In the test mode, a task exists as soon as `create` is called, even if the application does not await it.
+    this.#creator = new Creator(this.#calls, servers === undefined);
+    this.#results = new Results(this.#calls);
+    const taskOf = <Result>(record: TaskRecord): Task<Result> => new Task(this, record);
+    this.schedules = new Schedules(this.#routes, taskOf);
+    this.batches = new Batches(this.#routes, this.#middleware);
+    this.queues = new Queues(this.#routes);
+    this.deadLetters = new DeadLetters(this.#routes, taskOf);
+    this.operations = new Operations(this.#routes);
+    this.webhooks = new Webhooks(this.#routes);
+    this.artifacts = new Artifacts(this.#routes);
+  }
+
+  /** Adds middleware for the creations and the workers of this client. */
+  use(middleware: Middleware): this {
+    this.#middleware.push(middleware);
+    return this;
   }
 
   /** Creates a task. The payload can be any JSON value. `retryMs` replaces the setting of the client. */
@@ -60,9 +127,13 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     payload: PayloadOf<H[Queue]>,
     options: CreateOptions & { retryMs?: number } = {},
   ): Promise<Task<ResultOf<H[Queue]>>> {
-    const creation = await this.#creator.create(draft(queue, payload, options), options.retryMs);
-    if ("error" in creation) throw creation.error;
-    return new Task(this, creation.task, creation.isReplayed);
+    checkNumber("retryMs", options.retryMs, 0);
+    const task: NewTask = { queue, payload, options: { ...options } };
+    return aroundCreate(this.#middleware, [task], async () => {
+      const creation = await this.#creator.create(draft(task, this.#calls.settings.hasBigints), options.retryMs);
+      if ("error" in creation) throw creation.error;
+      return new Task(this, creation.task, creation.isReplayed);
+    });
   }
 
   /**
@@ -72,62 +143,64 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   async createMany<Queue extends keyof H & string>(
     queue: Queue,
     payloads: readonly PayloadOf<H[Queue]>[],
-    options: CreateOptions | ((payload: PayloadOf<H[Queue]>, index: number) => CreateOptions) = {},
+    options: (CreateOptions & { retryMs?: number }) | ((payload: PayloadOf<H[Queue]>, index: number) => CreateOptions) = {},
   ): Promise<Task<ResultOf<H[Queue]>>[]> {
-    const failures: (CodeqError | null)[] = payloads.map(() => null);
-    const tasks: (Task<ResultOf<H[Queue]>> | null)[] = payloads.map(() => null);
-    const bodies = new Map<number, Draft>();
-    for (const [place, payload] of payloads.entries()) {
-      try {
-        bodies.set(place, draft(queue, payload, typeof options === "function" ? options(payload, place) : options));
-      } catch (error) {
-        if (!(error instanceof CodeqError)) throw error;
-        failures[place] = error;
-      }
-    }
-    const creations = await this.#creator.createAll([...bodies.values()]);
-    for (const [index, place] of [...bodies.keys()].entries()) {
-      const creation = creations[index];
-      if (creation && "task" in creation) tasks[place] = new Task(this, creation.task, creation.isReplayed);
-      else if (creation) failures[place] = creation.error;
-    }
-    const created = tasks.filter((task) => task !== null);
-    if (created.length < tasks.length) throw new CreateManyError(tasks, failures);
-    return created;
+    const retryMs = typeof options === "function" ? undefined : options.retryMs;
+    checkNumber("retryMs", retryMs, 0);
+    const tasks = payloads.map((payload, place) => ({
+      queue,
+      payload,
+      options: { ...(typeof options === "function" ? options(payload, place) : options) },
+    }));
+    return aroundCreate(this.#middleware, tasks, () => this.#createAll(tasks, retryMs));
   }
 
   /** Returns the task `id`. Fails with the code `task_not_found` if it does not exist. */
   async task(id: string): Promise<Task> {
-    return new Task(this, await this.request<TaskRecord>("GET", `/v1/codeq/tasks/${encodeURIComponent(id)}`));
+    return new Task(this, await this.#routes.get(taskPath(id)));
   }
 
   /** Waits for the end of the task `id` and returns its result. Throws a `TaskError` if the task did not complete. */
-  async result(id: string, options: ResultOptions = {}): Promise<unknown> {
-    const { timeoutMs = Infinity, signal } = options;
-    checkNumber("timeoutMs", timeoutMs, 0);
-    const end = performance.now() + timeoutMs;
-    for (;;) {
-      const left = Math.max(end - performance.now(), 0);
-      const waitMs = Math.min(left, RESULT_WAIT_MAX_MS);
-      const path = `/v1/codeq/tasks/${encodeURIComponent(id)}/result?waitSeconds=${(waitMs / 1000).toFixed(3)}`;
-      try {
-        // An outage may begin at the end of the wait.
-        const retryMs = Math.min(left, waitMs + this.#calls.retryMs);
-        const { body } = await this.#calls.call<Ended>({ method: "GET", path, isIdempotent: true, waitMs, retryMs, signal });
-        if (body.result.status === "COMPLETED") return body.result.result;
-        throw new TaskError(id, body.task.state, body.result.error ?? body.task.error ?? "");
-      } catch (error) {
-        const isOpen = error instanceof CodeqError && error.code === "result_not_found";
-        if (!isOpen || performance.now() >= end) throw error;
-      }
-    }
+  result(id: string, options: ResultOptions = {}): Promise<unknown> {
+    return this.#results.wait(id, options);
+  }
+
+  /** Yields the tasks that `filter` selects, with their payloads, the newest first. */
+  async *list(filter: TaskFilter = {}): AsyncGenerator<Task, void> {
+    const query = { ...filterQuery(filter), ...CURRENT, include: "payload" };
+    for await (const record of this.#routes.pages<TaskRecord>(pathOf("tasks"), "tasks", query)) yield new Task(this, record);
+  }
+
+  /** Yields the changes of the task `id`, the oldest first. */
+  history(id: string): AsyncGenerator<HistoryEntry, void> {
+    return this.#routes.pages(`${taskPath(id)}/history`, "entries");
+  }
+
+  /** Yields the changes of tasks and queues as they happen. */
+  events(options: EventOptions = {}): AsyncGenerator<StreamEvent, void> {
+    return events(this.#calls, options);
+  }
+
+  /** Changes a task that waits or is dead. */
+  async edit(id: string, { payload, ...changes }: TaskChanges): Promise<Task> {
+    return new Task(this, await this.#routes.set("PATCH", taskPath(id), this.#changeJson(taskFields(changes), payload)));
+  }
+
+  /** Returns an ended task to its queue. */
+  async redrive(id: string, { payload, delayMs, ...options }: RedriveOptions & { payload?: unknown } = {}): Promise<Task> {
+    const body = this.#changeJson({ ...options, delaySeconds: seconds("delayMs", delayMs, 0) }, payload);
+    return new Task(this, await this.#routes.act(`${taskPath(id)}/redrive`, body));
   }
 
   /** Cancels the task `id` and returns its new state: `CANCELLED`, or `LEASED` while its worker is asked to stop. */
   async cancel(id: string, options: CancelOptions = {}): Promise<State> {
-    const body = JSON.stringify({ reason: options.reason, force: options.force });
-    const { body: task } = await this.#calls.call<TaskRecord>(post(`/v1/codeq/tasks/${encodeURIComponent(id)}/cancel`, body));
-    return task.state;
+    const { reason, force } = options;
+    return (await this.#routes.set<TaskRecord>("POST", `${taskPath(id)}/cancel`, { reason, force })).state;
+  }
+
+  /** Starts an operation that cancels the tasks that `filter` selects. */
+  async cancelMany(filter: TaskFilter, options: CancelOptions & OperationOptions = {}): Promise<Operation> {
+    return this.#routes.act(pathOf("tasks", "cancel"), { ...options, filter: filterQuery(filter) });
   }
 
   /**
@@ -137,11 +210,16 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
    * const worker = codeq.worker({ mail: async ({ to }: { to: string }) => ({ sent: to }) }, { concurrency: 20 });
    * ```
    */
-  worker(handlers: { [Queue in keyof H]?: H[Queue] }, options: WorkerOptions = {}): Worker {
-    const worker = new Worker(this.#calls, handlers as Handlers, options);
+  worker(handlers: { [Queue in keyof H]?: H[Queue] }, options?: WorkerOptions): Worker;
+  /** Starts a worker whose handlers are the methods `queues` of `service`. */
+  worker<Service extends Record<Queue, Handler>, Queue extends keyof H & string>(
+    service: Service,
+    options: Omit<WorkerOptions, "queues"> & { queues: readonly Queue[] },
+  ): Worker;
+  worker(handlers: object, options: WorkerOptions = {}): Worker {
+    const onStopped = (worker: Worker): unknown => this.#workers.delete(worker);
+    const worker = new Worker({ calls: this.#calls, middleware: this.#middleware, onStopped }, handlers, options);
     this.#workers.add(worker);
-    const forget = (): unknown => this.#workers.delete(worker);
-    worker.finished.then(forget, forget);
     return worker;
   }
 
@@ -149,7 +227,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
    * Calls a route that has no method here, and returns the JSON answer. `path` begins with a slash. The client repeats a `GET` request after
    * a lost answer, and other requests only if they certainly had no effect.
    */
-  async request<Body = unknown>(method: Call["method"], path: string, body?: unknown): Promise<Body> {
+  async request<Body = unknown>(method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE", path: string, body?: unknown): Promise<Body> {
     const text = body === undefined ? undefined : JSON.stringify(body);
     return (await this.#calls.call<Body>({ method, path, body: text, isIdempotent: method === "GET" })).body;
   }
@@ -164,13 +242,40 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
+
+  async #createAll<Result>(given: readonly NewTask[], retryMs: number | undefined): Promise<Task<Result>[]> {
+    const failures: (CodeqError | null)[] = given.map(() => null);
+    const tasks: (Task<Result> | null)[] = given.map(() => null);
+    const drafts = new Map<number, Draft>();
+    for (const [place, task] of given.entries()) {
+      try {
+        drafts.set(place, draft(task, this.#calls.settings.hasBigints));
+      } catch (error) {
+        if (!(error instanceof CodeqError)) throw error;
+        failures[place] = error;
+      }
+    }
+    const creations = await this.#creator.createAll([...drafts.values()], retryMs);
+    for (const [index, place] of [...drafts.keys()].entries()) {
+      const creation = creations[index]!;
+      if ("task" in creation) tasks[place] = new Task(this, creation.task, creation.isReplayed);
+      else failures[place] = creation.error;
+    }
+    const created = tasks.filter((task) => task !== null);
+    if (created.length < tasks.length) throw new CreateManyError(tasks, failures);
+    return created;
+  }
+
+  #changeJson(fields: object, payload: unknown): string {
+    return payload === undefined ? JSON.stringify(fields) : withPayload(fields, payload, this.#calls.settings.hasBigints);
+  }
 }
 
-function connect({ endpoints, tls }: CodeqOptions): readonly Endpoint[] {
+function connect({ endpoints, tls, proxy }: CodeqOptions): readonly Endpoint[] {
   const given = endpoints ?? process.env.CODEQ_ENDPOINTS ?? "http://localhost:8080";
   const urls = (typeof given === "string" ? given.split(",") : given).map((url) => url.trim()).filter((url) => url !== "");
   if (urls.length === 0) {
     throw new CodeqError("invalid_field", "there is no endpoint; pass at least one URL", { field: "endpoints" });
   }
-  return urls.map((url) => new HttpEndpoint(url, tls));
+  return urls.map((url) => new HttpEndpoint({ url, tls, proxy }));
 }

@@ -1,103 +1,162 @@
-/** Checks new tasks and writes their requests. */
+/** Checks new tasks and writes them as JSON. */
 import { randomUUID } from "node:crypto";
-import { inspect } from "node:util";
 
-import type { Call } from "./calls.js";
+import { checkDate, checkNames, checkNumber, seconds } from "./checks.js";
 import { CodeqError, describe } from "./errors.js";
-import type { CreateOptions } from "./task.js";
+import { stringify } from "./json.js";
+import type { Backoff, CreateOptions, Trace } from "./task.js";
 
-/** Default limit of tasks in a batch on the server. */
+/** Default limit of items in a request on the server. */
 const BATCH_MAX = 100;
-/** Limit for the bytes of a batch: a quarter of the server's limit for bodies. */
-export const BATCH_BYTES_MAX = 4 << 20;
+/** Limit for the bytes of a request with many items: a quarter of the server's limit for bodies. */
+const BATCH_BYTES_MAX = 4 << 20;
 /** The largest payload that a server can be configured to accept. A server may close the connection before it has read a larger one. */
 const PAYLOAD_BYTES_MAX = 3 << 20;
+
+const OPTIONS: Record<keyof CreateOptions | "retryMs", true> = {
+  priority: true,
+  delayMs: true,
+  runAt: true,
+  maxAttempts: true,
+  idempotencyKey: true,
+  idempotencyMode: true,
+  orderingKey: true,
+  fairnessKey: true,
+  backoff: true,
+  expiresInMs: true,
+  expiresAt: true,
+  attemptTimeoutMs: true,
+  labels: true,
+  webhook: true,
+  trace: true,
+  retryMs: true,
+};
+/** Options of other libraries and of the HTTP API, with what replaces them here. */
+const MISTAKES = {
+  delay: "delayMs",
+  delaySeconds: "delayMs",
+  attempts: "maxAttempts",
+  retries: "maxAttempts",
+  retry: "backoff",
+  jobId: "idempotencyKey",
+  deduplication: "idempotencyKey",
+  timeout: "attemptTimeoutMs",
+  attemptTimeoutSeconds: "attemptTimeoutMs",
+  expiresInSeconds: "expiresInMs",
+  repeat: "codeq.schedules",
+  cron: "codeq.schedules",
+  parent: "codeq.batches",
+  dependsOn: "codeq.batches",
+};
+const BACKOFF_OPTIONS: Record<keyof Backoff, true> = { policy: true, baseMs: true, maxMs: true };
+const BACKOFF_MISTAKES = { type: "policy", delay: "baseMs", baseSeconds: "baseMs", maxSeconds: "maxMs" };
+
+/** A task that is about to be created. */
+export interface NewTask {
+  queue: string;
+  payload: unknown;
+  options: CreateOptions;
+}
 
 /** A new task as a JSON object. */
 export interface Draft {
   readonly json: string;
   /** Whether it has an idempotency key. The others get one of the client's session. */
   readonly isKeyed: boolean;
+  readonly trace: Trace | undefined;
 }
 
-/** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
-export function post(path: string, body: string): Call {
-  return { method: "POST", path: `${path}?redirect=false`, body, isIdempotent: true };
-}
-
-/** Returns the request body of a new task. JSON would turn invalid numbers and dates into `null`, so they are checked here. */
-export function draft(queue: string, payload: unknown, options: CreateOptions): Draft {
-  const { priority, runAt, expiresAt, maxAttempts } = options;
-  const { idempotencyMode, orderingKey, fairnessKey, backoff, labels } = options;
-  // A mode binds the key to its task, which the keys of a session are not.
-  const idempotencyKey = options.idempotencyKey ?? (idempotencyMode === undefined ? undefined : randomUUID());
+export function draft({ queue, payload, options }: NewTask, hasBigints: boolean): Draft {
   if (typeof queue !== "string") {
     throw new CodeqError("invalid_command", "the name of the queue must be a string", { field: "command" });
   }
+  // A mode binds the key to its task, which the keys of a session are not.
+  const idempotencyKey = options.idempotencyKey ?? (options.idempotencyMode === undefined ? undefined : randomUUID());
+  const json = withPayload({ ...taskFields(options), command: queue, idempotencyKey }, payload, hasBigints);
+  return { json, isKeyed: idempotencyKey !== undefined, trace: checkTrace(options.trace) };
+}
+
+/** Converts the options of a task to the fields of a request. */
+export function taskFields(options: CreateOptions): object {
+  const { priority, runAt, expiresAt, maxAttempts, backoff } = options;
+  const { idempotencyKey, idempotencyMode, orderingKey, fairnessKey, labels, webhook } = options;
+  checkNames(options, OPTIONS, MISTAKES);
   checkNumber("priority", priority, 0, 9);
   checkNumber("maxAttempts", maxAttempts, 1);
   checkDate("runAt", runAt, "invalid_run_at");
   checkDate("expiresAt", expiresAt);
-  const times = {
+  return {
+    priority,
+    runAt,
+    expiresAt,
+    maxAttempts,
     delaySeconds: seconds("delayMs", options.delayMs, 0, "invalid_delay"),
     expiresInSeconds: seconds("expiresInMs", options.expiresInMs, 1),
     attemptTimeoutSeconds: seconds("attemptTimeoutMs", options.attemptTimeoutMs, 1_000),
+    idempotencyKey,
+    idempotencyMode,
+    orderingKey,
+    fairnessKey,
+    retry: backoff && retryFields(backoff),
+    labels,
+    webhook,
   };
-  const retry = backoff && {
+}
+
+function retryFields(backoff: Backoff): object {
+  if (typeof backoff !== "object") {
+    throw new CodeqError("invalid_field", "backoff must be an object with policy, baseMs and maxMs", { field: "backoff" });
+  }
+  checkNames(backoff, BACKOFF_OPTIONS, BACKOFF_MISTAKES, "backoff.");
+  return {
     policy: backoff.policy,
     baseSeconds: seconds("backoff.baseMs", backoff.baseMs, 0),
     maxSeconds: seconds("backoff.maxMs", backoff.maxMs, 0),
   };
-  const json = payloadJson(payload);
-  const bytes = Buffer.byteLength(json);
-  if (bytes > PAYLOAD_BYTES_MAX) {
-    throw new CodeqError("payload_too_large", `the payload has ${bytes} bytes, no server accepts more than ${PAYLOAD_BYTES_MAX}`, {
-      field: "payload",
-    });
-  }
-  const keys = { idempotencyKey, idempotencyMode, orderingKey, fairnessKey };
-  const rest = JSON.stringify({ command: queue, priority, runAt, expiresAt, maxAttempts, ...times, ...keys, retry, labels });
-  return { json: `${rest.slice(0, -1)},"payload":${json}}`, isKeyed: idempotencyKey !== undefined };
 }
 
-function payloadJson(payload: unknown): string {
-  let json: unknown;
+/** Returns the JSON object that has `fields` and the member `payload`. */
+export function withPayload(fields: object, payload: unknown, hasBigints: boolean): string {
+  const json = payloadJson(payload, hasBigints);
+  const bytes = Buffer.byteLength(json);
+  if (bytes > PAYLOAD_BYTES_MAX) {
+    const text = `the payload has ${bytes} bytes, no server accepts more than ${PAYLOAD_BYTES_MAX}`;
+    throw new CodeqError("payload_too_large", text, { field: "payload" });
+  }
+  const rest = JSON.stringify(fields);
+  return `${rest.slice(0, -1)}${rest === "{}" ? "" : ","}"payload":${json}}`;
+}
+
+function payloadJson(payload: unknown, hasBigints: boolean): string {
   let cause: unknown;
   try {
-    json = JSON.stringify(payload ?? null);
+    const json = stringify(payload ?? null, hasBigints);
+    if (json !== undefined) return json;
   } catch (error) {
     cause = error;
   }
-  if (typeof json === "string") return json;
   const why = cause === undefined ? `it is a ${typeof payload}` : describe(cause);
   throw new CodeqError("invalid_body", `JSON cannot represent the payload: ${why}`, { field: "payload", cause });
 }
 
-/** Refuses a number outside of a range. */
-export function checkNumber(field: string, value: unknown, min: number, max = Infinity, code = "invalid_field"): void {
-  if (value === undefined || (typeof value === "number" && value >= min && value <= max)) return;
-  const range = max === Infinity ? `a number of at least ${min}` : `a number from ${min} to ${max}`;
-  throw new CodeqError(code, `${field} must be ${range}, not ${inspect(value)}`, { field });
+export function checkTrace(trace: Trace | undefined): Trace | undefined {
+  if (trace === undefined || !/[^\x20-\x7e]/.test(trace.parent + (trace.state ?? ""))) return trace;
+  throw new CodeqError("invalid_field", "the trace has a character that no header can contain", { field: "trace" });
 }
 
-function checkDate(field: string, value: unknown, code = "invalid_field"): void {
-  if (value === undefined || (value instanceof Date && Number.isFinite(value.getTime()))) return;
-  throw new CodeqError(code, `${field} must be a valid Date`, { field });
+export function traceHeaders(trace: Trace | undefined): Record<string, string> | undefined {
+  return trace && { traceparent: trace.parent, ...(trace.state ? { tracestate: trace.state } : {}) };
 }
 
-/** Checks a duration and converts it to seconds, the unit of requests. */
-function seconds(field: string, ms: number | undefined, min: number, code?: string): number | undefined {
-  checkNumber(field, ms, min, Infinity, code);
-  return ms === undefined ? undefined : Math.round(ms) / 1000;
-}
-
-/** Returns the number of items from `start` on that fit into one request. */
-export function batchLength(items: readonly { json: string }[], start = 0): number {
+/** Returns the number of items from `start` on that fit into one request. The tasks of a request have one trace. */
+export function batchLength(items: readonly { json: string; trace?: Trace | undefined }[], start = 0): number {
+  const trace = items[start]?.trace;
   let bytes = 0;
   let length = 0;
   while (length < Math.min(items.length - start, BATCH_MAX)) {
-    bytes += Buffer.byteLength(items[start + length]!.json);
-    if (bytes > BATCH_BYTES_MAX) break;
+    const item = items[start + length]!;
+    bytes += Buffer.byteLength(item.json);
+    if (bytes > BATCH_BYTES_MAX || item.trace?.parent !== trace?.parent || item.trace?.state !== trace?.state) break;
     length += 1;
   }
   return Math.max(length, 1);

@@ -1,12 +1,14 @@
 /** Sends new tasks to the server, and repeats those that it could not accept. */
+import { setImmediate } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import type { Calls } from "./calls.js";
-import { batchLength, type Draft, post } from "./creation.js";
+import { type Calls, post } from "./calls.js";
+import { batchLength, type Draft, traceHeaders } from "./creation.js";
 import { CodeqError, type Problem } from "./errors.js";
 import { isFinal, pauseMs } from "./repeat.js";
 import { type SessionKey, Sessions } from "./session.js";
-import type { TaskRecord } from "./task.js";
+import type { TaskRecord, Trace } from "./task.js";
+import type { Warning } from "./warnings.js";
 
 /** The outcome for one task. */
 export type Creation = { task: TaskRecord; isReplayed: boolean } | { error: CodeqError };
@@ -14,9 +16,12 @@ export type Creation = { task: TaskRecord; isReplayed: boolean } | { error: Code
 /** A task whose first request is due or has been sent. */
 interface Pending {
   readonly json: string;
+  readonly trace: Trace | undefined;
   readonly key: SessionKey | undefined;
   /** Whether a request may have created the task. */
   isMaybeDone: boolean;
+  /** Whether a call of `create` shares its request with others. */
+  isShared?: boolean;
   readonly done: (creation: Creation) => void;
 }
 
@@ -26,26 +31,46 @@ interface Deferred {
   problem: Problem;
 }
 
+/** The call that creates one task. */
+interface Queued extends Draft {
+  readonly done: Pending["done"];
+}
+
 type Item = { task: TaskRecord; replayed?: boolean } | ({ task?: undefined } & Problem);
+
+/** The beginning of a field that belongs to one task of a request. */
+const ITEM_FIELD = /^tasks\[(\d+)\]\.?/;
 
 export class Creator {
   readonly #calls: Calls;
+  readonly #isSharing: boolean;
   readonly #sessions = new Sessions();
+  /** The tasks of this turn of the event loop. */
+  #queued: Queued[] = [];
 
-  constructor(calls: Calls) {
+  /** Without `isSharing`, each creation is sent at once. */
+  constructor(calls: Calls, isSharing: boolean) {
     this.#calls = calls;
+    this.#isSharing = isSharing;
   }
 
-  /** Creates one task. */
+  /** Creates one task. The tasks of one turn of the event loop share requests, unless they have a time limit of their own. */
   create(draft: Draft, retryMs?: number): Promise<Creation> {
-    return new Promise((resolve) => void this.#sendOne(this.#begin(draft, resolve), retryMs));
+    return new Promise((done) => {
+      if (retryMs !== undefined || !this.#isSharing) {
+        void this.#sendOne(this.#begin(draft, done), retryMs);
+        return;
+      }
+      this.#queued.push({ json: draft.json, isKeyed: draft.isKeyed, trace: draft.trace, done });
+      if (this.#queued.length === 1) setImmediate(this.#sendQueued);
+    });
   }
 
   /**
-   * Creates tasks in their order, and returns an outcome for each. Each request has the client's time for repetitions.
+   * Creates tasks in their order, and returns an outcome for each. Each request has `retryMs` for repetitions.
    * After a request has used up that time, the remaining tasks are not sent.
    */
-  async createAll(drafts: readonly Draft[]): Promise<Creation[]> {
+  async createAll(drafts: readonly Draft[], retryMs?: number): Promise<Creation[]> {
     const creations: Creation[] = [];
     let obstacle: CodeqError | undefined;
     let start = 0;
@@ -55,7 +80,7 @@ export class Creator {
         const place = start + index;
         return this.#begin(draft, (creation) => (creations[place] = creation));
       });
-      obstacle = await this.#sendAll(batch);
+      obstacle = await this.#sendAll(batch, retryMs);
       start += length;
     }
     if (obstacle) {
@@ -65,11 +90,22 @@ export class Creator {
     return creations;
   }
 
+  readonly #sendQueued = (): void => {
+    const queued = this.#queued;
+    this.#queued = [];
+    for (let start = 0; start < queued.length; ) {
+      const batch = queued.slice(start, start + batchLength(queued, start)).map((task) => this.#begin(task, task.done));
+      for (const pending of batch) pending.isShared = true;
+      void (batch.length === 1 ? this.#sendOne(batch[0]!) : this.#sendAll(batch));
+      start += batch.length;
+    }
+  };
+
   /** Gives a task its key. */
-  #begin({ json, isKeyed }: Draft, done: Pending["done"]): Pending {
-    if (isKeyed) return { json, key: undefined, isMaybeDone: false, done };
+  #begin({ json, isKeyed, trace }: Draft, done: Pending["done"]): Pending {
+    if (isKeyed) return { json, trace, key: undefined, isMaybeDone: false, done };
     const key = this.#sessions.key();
-    return { json: `{"idempotencyKey":"${key.text}",${json.slice(1)}`, key, isMaybeDone: false, done };
+    return { json: `{"idempotencyKey":"${key.text}",${json.slice(1)}`, trace, key, isMaybeDone: false, done };
   }
 
   #end({ key, done }: Pending, creation: Creation): void {
@@ -79,7 +115,8 @@ export class Creator {
 
   async #sendOne(pending: Pending, retryMs?: number): Promise<void> {
     try {
-      const { body, isReplayed } = await this.#calls.call<TaskRecord>({ ...post("/v1/codeq/tasks", pending.json), retryMs });
+      const call = { ...post("/v1/codeq/tasks", pending.json), headers: traceHeaders(pending.trace), retryMs };
+      const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
       this.#end(pending, { task: body, isReplayed });
     } catch (error) {
       this.#end(pending, { error: CodeqError.from(error) });
@@ -87,11 +124,11 @@ export class Creator {
   }
 
   /** Ends each task of `batch`. Returns the error that later requests would also get, if there is one. */
-  async #sendAll(batch: readonly Pending[]): Promise<CodeqError | undefined> {
-    const end = performance.now() + this.#calls.retryMs;
+  async #sendAll(batch: readonly Pending[], retryMs?: number): Promise<CodeqError | undefined> {
+    const end = performance.now() + (retryMs ?? this.#calls.settings.retryMs);
     for (let tries = 1, open = batch; ; tries += 1) {
       const deferred: Deferred[] = [];
-      const obstacle = await this.#request(open, end, deferred);
+      const obstacle = await this.#request(open, tries === 1 ? retryMs : Math.max(end - performance.now(), 1), deferred);
       if (deferred.length === 0) return obstacle;
       const wait = Math.max(pauseMs(tries), ...deferred.map(({ problem }) => problem.retryAfterMs ?? 0));
       if (obstacle || performance.now() + wait >= end) {
@@ -104,24 +141,25 @@ export class Creator {
   }
 
   /** Sends one request. Splits it if the server accepts only smaller ones, or refuses it because of one task. */
-  async #request(batch: readonly Pending[], end: number, deferred: Deferred[]): Promise<CodeqError | undefined> {
+  async #request(batch: readonly Pending[], retryMs: number | undefined, deferred: Deferred[]): Promise<CodeqError | undefined> {
     let items: readonly Item[];
     try {
       const body = `{"tasks":[${batch.map(({ json }) => json).join(",")}]}`;
-      const retryMs = Math.max(end - performance.now(), 0);
-      const called = await this.#calls.call<{ results: Item[] }>({ ...post("/v1/codeq/tasks/batch", body), retryMs });
+      const call = { ...post("/v1/codeq/tasks/batch", body), headers: traceHeaders(batch[0]?.trace), retryMs };
+      const called = await this.#calls.call<{ results: Item[]; warnings?: Warning[] }>(call);
       for (const pending of batch) pending.isMaybeDone ||= called.isMaybeDone;
       items = called.body.results;
+      for (const warning of called.body.warnings ?? []) addWarning(items, warning);
     } catch (thrown) {
       const error = CodeqError.from(thrown);
       for (const pending of batch) pending.isMaybeDone ||= !error.definite;
       const isAboutTasks = error.status === 400 || error.status === 413;
       if (isAboutTasks && batch.length > 1) {
         const half = Math.ceil(batch.length / 2);
-        const first = await this.#request(batch.slice(0, half), end, deferred);
-        return (await this.#request(batch.slice(half), end, deferred)) ?? first;
+        const first = await this.#request(batch.slice(0, half), retryMs, deferred);
+        return (await this.#request(batch.slice(half), retryMs, deferred)) ?? first;
       }
-      for (const pending of batch) this.#end(pending, { error: pending.isMaybeDone ? error.indefinite() : error });
+      for (const pending of batch) this.#end(pending, { error: CodeqError.of(error.toProblem(), !pending.isMaybeDone) });
       return isAboutTasks ? undefined : error;
     }
     for (const [place, pending] of batch.entries()) {
@@ -131,9 +169,19 @@ export class Creator {
         continue;
       }
       pending.isMaybeDone ||= !item.definite;
-      if (isFinal(item)) this.#end(pending, { error: CodeqError.of(item, !pending.isMaybeDone) });
-      else deferred.push({ pending, problem: item });
+      if (!isFinal(item)) deferred.push({ pending, problem: item });
+      // Only the refusal of a single task has all members of an error, such as `field`.
+      else if (pending.isShared && !pending.isMaybeDone) void this.#sendOne(pending);
+      else this.#end(pending, { error: CodeqError.of(item, !pending.isMaybeDone) });
     }
     return undefined;
+  }
+}
+
+/** Gives a warning of a request to the task that it concerns, or to all. */
+function addWarning(items: readonly Item[], { field, detail }: Warning): void {
+  const place = ITEM_FIELD.exec(field)?.[1];
+  for (const item of place === undefined ? items : [items[Number(place)]]) {
+    if (item?.task) (item.task.warnings ??= []).push({ field: field.replace(ITEM_FIELD, ""), detail });
   }
 }

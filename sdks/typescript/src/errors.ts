@@ -1,12 +1,13 @@
 /** Errors of calls and of tasks, and the errors that a handler throws to say what happens to its task. */
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 import type { Task } from "./task.js";
 
 /** The members of a server's error response that the client uses. */
 export interface Problem {
-  status: number;
+  /** Absent if no server answered. */
+  status?: number | undefined;
   code: string;
   detail?: string;
   error?: string;
@@ -20,6 +21,10 @@ export interface Problem {
 
 /** A failed call. */
 export class CodeqError extends Error {
+  static {
+    brand(this, "CodeqError");
+  }
+
   override readonly name: string = "CodeqError";
   /** The server's stable error code, or `unavailable` if no server answered. */
   readonly code: string;
@@ -47,7 +52,7 @@ export class CodeqError extends Error {
   /** Converts a server's error response. `definite` is false if an earlier attempt of the call may have had an effect. */
   static of(problem: Problem, definite = problem.definite): CodeqError {
     const hint = problem.hint ? `; ${problem.hint}` : "";
-    const text = problem.detail ?? problem.error ?? `status ${problem.status}`;
+    const text = problem.detail ?? problem.error ?? `status ${String(problem.status)}`;
     return new CodeqError(problem.code, text + hint, { ...problem, definite });
   }
 
@@ -56,16 +61,19 @@ export class CodeqError extends Error {
     return error instanceof CodeqError ? error : new CodeqError("unavailable", describe(error), { cause: error, definite: false });
   }
 
-  /** Returns this error for a call of which an earlier request may have had an effect. */
-  indefinite(): CodeqError {
-    const { code, status, field, taskId, requestId, cause } = this;
-    const text = this.message.slice(0, -` (${code})`.length);
-    return new CodeqError(code, text, { status, field, taskId, requestId, cause, definite: false });
+  /** Returns the members from which `CodeqError.of` makes an equal error. */
+  toProblem(): Problem {
+    const { code, status, field, taskId, requestId, definite } = this;
+    return { code, detail: this.message.slice(0, -` (${code})`.length), status, field, taskId, requestId, definite };
   }
 }
 
 /** Some tasks of `createMany` were not created. */
 export class CreateManyError extends AggregateError {
+  static {
+    brand(this, "CreateManyError");
+  }
+
   override readonly name = "CreateManyError";
   /** One created task or `null` per payload. */
   readonly tasks: readonly (Task | null)[];
@@ -82,6 +90,10 @@ export class CreateManyError extends AggregateError {
 
 /** A task ended without completing. */
 export class TaskError extends Error {
+  static {
+    brand(this, "TaskError");
+  }
+
   override readonly name = "TaskError";
 
   constructor(
@@ -97,11 +109,19 @@ export class TaskError extends Error {
 
 /** Thrown by a handler: the task fails and is not retried. */
 export class PermanentError extends Error {
+  static {
+    brand(this, "PermanentError");
+  }
+
   override readonly name = "PermanentError";
 }
 
 /** Thrown by a handler: the attempt fails, and the task is retried after `delayMs` while attempts are left. */
 export class RetryError extends Error {
+  static {
+    brand(this, "RetryError");
+  }
+
   override readonly name = "RetryError";
   /** The delay in milliseconds. Without it, the queue's backoff applies. */
   readonly delayMs: number | undefined;
@@ -114,6 +134,10 @@ export class RetryError extends Error {
 
 /** Thrown by a handler: another worker gets the task, and the attempt does not count. */
 export class ReleaseError extends Error {
+  static {
+    brand(this, "ReleaseError");
+  }
+
   override readonly name = "ReleaseError";
   /** The time in milliseconds until a worker can get the task again. */
   readonly delayMs: number;
@@ -129,23 +153,52 @@ export class ReleaseError extends Error {
  * - `lease_lost`: another worker may already have the task, and the server will most likely refuse the result.
  * - `cancelled`: a client cancelled the task.
  * - `stopping`: the worker stops and returns the task.
+ * - `timeout`: the attempt has reached its `attemptTimeoutMs` and has failed.
  */
-export type Interruption = "lease_lost" | "cancelled" | "stopping";
+export type Interruption = "lease_lost" | "cancelled" | "stopping" | "timeout";
 
 /** The reason of a handler's aborted signal. */
 export class InterruptedError extends Error {
+  static {
+    brand(this, "InterruptedError");
+  }
+
   override readonly name = "InterruptedError";
 
   constructor(readonly reason: Interruption) {
-    const texts = { lease_lost: "the lease is lost", cancelled: "the task is cancelled", stopping: "the worker stops" };
+    const texts = {
+      lease_lost: "the lease is lost",
+      cancelled: "the task is cancelled",
+      stopping: "the worker stops",
+      timeout: "the attempt has reached its time limit",
+    };
     super(texts[reason]);
   }
 }
 
-/** Returns the message of an error and of its causes. */
-export function describe(error: unknown): string {
-  if (!(error instanceof Error)) return typeof error === "string" ? error : inspect(error);
-  const kind = ["TypeError", "RangeError", "ReferenceError", "SyntaxError"].includes(error.name) ? `${error.name}: ` : "";
-  const own = kind + (error.message || error.name);
-  return error.cause === undefined ? own : `${own}: ${describe(error.cause)}`;
+/** Limit of the causes that the text of an error includes. A chain of causes can be a cycle. */
+const CAUSES_MAX = 8;
+
+/** Returns the message of an error and of its causes. Accepts any value, and never throws. */
+export function describe(error: unknown, causes = CAUSES_MAX): string {
+  try {
+    if (!(error instanceof Error || types.isNativeError(error))) return typeof error === "string" ? error : inspect(error);
+    const kind = ["TypeError", "RangeError", "ReferenceError", "SyntaxError"].includes(error.name) ? `${error.name}: ` : "";
+    const own = kind + (error.message || error.name);
+    return error.cause === undefined || causes === 0 ? own : `${own}: ${describe(error.cause, causes - 1)}`;
+  } catch {
+    return "an error whose message cannot be read";
+  }
+}
+
+/** Makes `instanceof` accept the errors of another copy of the package. A program can load both the CommonJS and the ESM build. */
+function brand(type: { prototype: object }, name: string): void {
+  const mark = Symbol.for(`codeq.${name}`);
+  Object.defineProperty(type.prototype, mark, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: object, value: unknown): boolean {
+      if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
+      return typeof value === "object" && value !== null && mark in value;
+    },
+  });
 }

@@ -1,5 +1,10 @@
 /** The types of handlers. The types of payloads and results follow from them. */
 import type { Interruption } from "./errors.js";
+import { type Json, stringify } from "./json.js";
+import type { Dependency, Trace } from "./task.js";
+
+/** A file of a result: its content, or the URL at which it is stored. */
+export type NewArtifact = { name: string; contentType?: string } & ({ content: string | Uint8Array } | { url: string });
 
 /** The task of a running handler. */
 export interface Job {
@@ -10,6 +15,14 @@ export interface Job {
   readonly maxAttempts: number;
   readonly createdAt: Date;
   readonly labels: Readonly<Record<string, string>>;
+  readonly batchId: string | undefined;
+  /** The tasks of the batch that had to complete first, with their results. */
+  readonly dependsOn: readonly Dependency[];
+  /** The name of the schedule that created the task, and the time for which it did. */
+  readonly scheduleId: string | undefined;
+  readonly scheduledFor: Date | undefined;
+  /** The trace of the creation. */
+  readonly trace: Trace | undefined;
   /**
    * Aborted when the handler should stop. Its reason is an `InterruptedError`. Pass the signal to `fetch`, timers and other calls: if the
    * handler fails because the worker stops, the task is returned and the attempt does not count.
@@ -19,6 +32,8 @@ export interface Job {
   readonly interruption: Interruption | undefined;
   /** Records the progress of the task, which clients see: 0 to 100 percent, and a remark. The handler can ignore an error. */
   progress(percent: number, text?: string): Promise<void>;
+  /** Adds a file to the result. The server stores it if the task completes. */
+  attach(artifact: NewArtifact): void;
 }
 
 /** Processes the tasks of a queue. What it returns becomes the result of the task; what it throws fails the attempt. */
@@ -29,23 +44,31 @@ export type Handler<Payload = any, Result = unknown> = (payload: Payload, job: J
 /** Handlers by queue. */
 export type Handlers = Record<string, Handler>;
 
-/** The payload that a handler accepts. */
-export type PayloadOf<H> = H extends (payload: infer Payload, job: Job) => unknown ? Payload : never;
+/** The payload that a handler accepts. A member that cannot arrive with its declared type, such as a `Date`, accepts no value. */
+export type PayloadOf<H> = H extends (payload: infer Payload, job: Job) => unknown ? Sendable<Payload> : never;
+
+type Sendable<Value> = unknown extends Value
+  ? Value
+  : Value extends string | number | boolean | bigint | null | undefined
+    ? Value
+    : Value extends { toJSON(): unknown } | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown>
+      ? never
+      : { [Key in keyof Value]: Sendable<Value[Key]> };
 
 /** The result of a handler as the server stores it: an object. Another value `v` becomes `{ value: v }`, and nothing becomes `{}`. */
-export type ResultOf<H> = H extends (...input: never[]) => infer Result ? Stored<Awaited<Result>> : never;
+export type ResultOf<H> = H extends (...input: never[]) => infer Result ? Stored<Json<Awaited<Result>>> : never;
 
 type Stored<Result> = unknown extends Result
   ? unknown
   : Result extends null | undefined
     ? Record<string, never>
-    : Result extends readonly unknown[] | string | number | boolean
+    : Result extends readonly unknown[] | string | number | boolean | bigint
       ? { value: Result }
       : Result;
 
 /** Converts a handler's return value to the JSON object that the server stores. Throws if JSON cannot represent it. */
-export function storedResult(value: unknown): string {
-  const json = JSON.stringify(value) as string | undefined;
+export function storedResult(value: unknown, hasBigints: boolean): string {
+  const json = stringify(value, hasBigints);
   if (json === undefined || json === "null") return "{}";
   return json.startsWith("{") ? json : `{"value":${json}}`;
 }

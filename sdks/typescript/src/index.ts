@@ -1,7 +1,15 @@
 /** Producers and workers for codeq. */
-export type { Token } from "./calls.js";
+export type { Artifact, Artifacts } from "./api/artifacts.js";
+export type { Batch, Batches, BatchMember, BatchOptions, BatchTask, CallbackTask } from "./api/batches.js";
+export type { DeadFilter, DeadGroup, DeadLetters, RedriveOptions } from "./api/dead-letters.js";
+export type { EventOptions, HistoryEntry, StreamEvent } from "./api/events.js";
+export type { TaskFilter } from "./api/filter.js";
+export type { Operation, OperationOptions, Operations } from "./api/operations.js";
+export type { PolicyChanges, QueuePolicy, Queues, QueueStats, WorkerInfo } from "./api/queues.js";
+export type { Schedule, ScheduleOptions, Schedules } from "./api/schedules.js";
+export { type Delivery, type VerifyOptions, verifyWebhook, type WebhookBody, type Webhooks } from "./api/webhooks.js";
 export { Codeq, type CodeqOptions } from "./client.js";
-export type { Tls } from "./connection.js";
+export type { NewTask } from "./creation.js";
 export {
   CodeqError,
   CreateManyError,
@@ -12,6 +20,14 @@ export {
   RetryError,
   TaskError,
 } from "./errors.js";
-export type { Handler, Handlers, Job, PayloadOf, ResultOf } from "./handlers.js";
-export type { Backoff, CancelOptions, CreateOptions, ResultOptions, State, Task } from "./task.js";
-export type { Worker, WorkerEvent, WorkerOptions, WorkerSummary } from "./worker.js";
+export type { Handler, Handlers, Job, NewArtifact, PayloadOf, ResultOf } from "./handlers.js";
+export type { Tls } from "./http/sockets.js";
+export { isolated, type IsolationOptions } from "./isolation/isolated.js";
+export type { Middleware } from "./middleware.js";
+export type { Backoff, CancelOptions, CreateOptions, Dependency, ResultOptions, State, Task, TaskChanges, Trace } from "./task.js";
+export type { Token } from "./token.js";
+export type { Warning } from "./warnings.js";
+export type { CompletedEvent, WorkerEvent } from "./worker/events.js";
+export { type Item, many, type ManyOptions } from "./worker/many.js";
+export type { WorkerOptions } from "./worker/options.js";
+export type { Worker, WorkerSummary } from "./worker/worker.js";

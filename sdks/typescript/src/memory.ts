@@ -1,10 +1,11 @@
 /** Answers the requests of the client from memory, with the rules of the server that tests of an application can notice. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 
-import { type Answer, type Endpoint, type Exchange, Missed } from "./connection.js";
+import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
 import type { Problem } from "./errors.js";
+import { parse, stringify } from "./json.js";
 import { SESSION_PREFIX } from "./session.js";
-import type { CreateOptions, TaskRecord } from "./task.js";
+import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
 
 /** Default limit of attempts on the server. */
 const ATTEMPTS_MAX = 5;
@@ -49,13 +50,14 @@ export class MemoryServer implements Endpoint {
   readonly #sessions = new Map<string, { floor: number; tasks: Map<number, Stored> }>();
   #grants = 0;
 
-  async exchange({ method, path, body, signal }: Exchange): Promise<Answer> {
+  async exchange({ method, path, body, headers, signal, withdrawal }: Exchange): Promise<Answer> {
     const url = new URL(path, "http://memory");
-    const input = body === undefined ? {} : (JSON.parse(body) as unknown);
-    const reply = await this.#route(`${method} ${url.pathname.replace("/v1/codeq/tasks", "")}`, input, url, signal);
-    const status = reply === undefined ? 204 : "code" in reply ? (reply).status : 200;
+    const input = body === undefined ? {} : (parse(body, true) as { tasks?: object[] });
+    for (const task of input.tasks ?? [input]) Object.assign(task, { traceParent: headers?.traceparent, traceState: headers?.tracestate });
+    const reply = await this.#route(`${method} ${url.pathname.replace("/v1/codeq/tasks", "")}`, input, url, signal ?? withdrawal);
+    const status = reply === undefined ? 204 : "code" in reply ? (reply.status ?? 500) : 200;
     const isReplayed = reply !== undefined && "isReplayed" in reply;
-    return { status, isReplayed, body: reply === undefined ? "" : JSON.stringify(reply) };
+    return { status, isReplayed, body: Buffer.from(stringify(reply, true) ?? "") };
   }
 
   close(): void {
@@ -73,6 +75,8 @@ export class MemoryServer implements Endpoint {
 
   async #route(route: string, input: unknown, url: URL, signal?: AbortSignal): Promise<Reply> {
     switch (route) {
+      case "GET ":
+        return this.#search(url.searchParams);
       case "POST ":
         return this.#create(input as Stored);
       case "POST /batch": {
@@ -88,7 +92,8 @@ export class MemoryServer implements Endpoint {
     }
     const [, id = "", action] = /^[A-Z]+ \/([^/]+)(?:\/(\w+))?$/.exec(route) ?? [];
     const task = this.#tasks.get(decodeURIComponent(id));
-    if (!task) return problem(404, "task_not_found", `the test mode has no task ${id} or no such route`);
+    if (id === "") return problem(404, "route_not_found", `the test mode does not have the route ${route}`);
+    if (!task) return problem(404, "task_not_found", `the test mode has no task ${id}`);
     if (route === `GET /${id}`) return task;
     if (route === `GET /${id}/result`) {
       await this.#until(() => isEnded(task), Number(url.searchParams.get("waitSeconds")) * 1000, signal);
@@ -104,6 +109,14 @@ export class MemoryServer implements Endpoint {
     return problem(404, "route_not_found", `the test mode does not have the route ${route}`);
   }
 
+  #search(query: URLSearchParams): Reply {
+    const members = { ids: "id", command: "command", state: "state" } as const;
+    const unknown = [...query.keys()].find((name) => !(name in members) && !["limit", "include", "consistency", "wait"].includes(name));
+    if (unknown) return problem(400, "invalid_field", `the test mode does not have the filter ${unknown}`);
+    const filters = Object.entries(members).filter(([name]) => query.has(name));
+    return { tasks: this.list().filter((task) => filters.every(([name, member]) => query.getAll(name).includes(task[member]))).reverse() };
+  }
+
   #create(input: Stored & Pick<CreateOptions, "idempotencyMode">): Stored | Problem {
     const { command, payload, idempotencyKey: key, idempotencyMode: mode = "window" } = input;
     if (!/^[A-Za-z0-9._:-]{1,128}$/.test(command)) {
@@ -113,7 +126,7 @@ export class MemoryServer implements Endpoint {
     const first = key === undefined ? undefined : [...this.#tasks.values()].findLast((task) => task.command === command && task.idempotencyKey === key);
     if (first && mode === "replace" && ["DELAYED", "READY"].includes(first.state)) this.#end(first, "CANCELLED", "REPLACED");
     if (first && (mode === "window" || !isEnded(first))) {
-      const isSame = mode !== "window" || JSON.stringify(first.payload) === JSON.stringify(payload);
+      const isSame = mode !== "window" || stringify(first.payload, true) === stringify(payload, true);
       return isSame ? Object.assign({ isReplayed: true }, first) : problem(409, "idempotency_conflict", "the key has another payload");
     }
     const task: Stored = {
@@ -126,6 +139,9 @@ export class MemoryServer implements Endpoint {
       maxAttempts: (input as Partial<Stored>).maxAttempts ?? ATTEMPTS_MAX,
       idempotencyKey: key,
       labels: input.labels,
+      attemptTimeoutSeconds: input.attemptTimeoutSeconds,
+      traceParent: input.traceParent,
+      traceState: input.traceState,
       createdAt: new Date().toISOString(),
     };
     this.#tasks.set(task.id, task);
@@ -252,13 +268,10 @@ export class MemoryServer implements Endpoint {
       const request = { look, fail };
       this.#waiting.add(request);
       signal?.addEventListener("abort", abort);
-      look();
+      if (signal?.aborted) abort();
+      else look();
     });
   }
-}
-
-function isEnded({ state }: Stored): boolean {
-  return !["DELAYED", "READY", "LEASED"].includes(state);
 }
 
 function problem(status: number, code: string, detail: string): Problem {

@@ -4,6 +4,7 @@
  * | result of the attempt | idempotent request | other request |
  * |---|---|---|
  * | not sent, no connection | repeat, at another server first | same |
+ * | not sent, a lasting obstacle | try the other servers, then fail | same |
  * | server cannot accept it (408, 429, 503, 507) | repeat after the time that the server named | same |
  * | sent, but no usable answer; 504 | repeat | fail, the outcome is unknown |
  * | refused | fail | same |
@@ -12,8 +13,8 @@ import type { Problem } from "./errors.js";
 
 /** Why an attempt failed. */
 export type Miss =
-  /** There was no connection. */
-  | { kind: "not-sent"; why: string }
+  /** No server got the request. A lasting obstacle, such as an untrusted certificate, needs a change of the settings. */
+  | { kind: "not-sent"; why: string; isLasting?: boolean }
   /** The request was sent, but no usable answer arrived. */
   | { kind: "lost"; why: string }
   /** A server answered with an error. */
@@ -29,7 +30,7 @@ export function isDefinite(miss: Miss): boolean {
 
 /** Whether the same request would be refused again, regardless of the server's current state. */
 export function isFinal(problem: Problem): boolean {
-  return problem.definite && ![408, 429, 503, 507].includes(problem.status);
+  return problem.definite && ![408, 429, 503, 507].includes(problem.status ?? 0);
 }
 
 /** Whether the client repeats the request. `isIdempotent` says whether a repetition is harmless if the first attempt had an effect. */
@@ -40,7 +41,7 @@ export function isRepeated(miss: Miss, isIdempotent: boolean): boolean {
 
 /** Whether every server of the cluster would give the same answer. */
 export function isAboutAll(miss: Miss): boolean {
-  return miss.kind === "refused" && (isFinal(miss.problem) || [429, 507].includes(miss.problem.status));
+  return miss.kind === "refused" && (isFinal(miss.problem) || [429, 507].includes(miss.problem.status ?? 0));
 }
 
 /**

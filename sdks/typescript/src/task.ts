@@ -1,5 +1,6 @@
 /** Tasks as the server returns them, and the handle that producers get. */
 import type { Codeq } from "./client.js";
+import type { Warning } from "./warnings.js";
 
 /** The state of a task. `COMPLETED`, `FAILED`, `DEAD` and `CANCELLED` are final. */
 export type State = "DELAYED" | "READY" | "LEASED" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
@@ -11,6 +12,22 @@ export interface Backoff {
   baseMs?: number;
   /** The maximum delay. */
   maxMs?: number;
+}
+
+/** A W3C trace context: the values of the headers `traceparent` and `tracestate`. */
+export interface Trace {
+  parent: string;
+  state?: string | undefined;
+}
+
+/** A task of the same batch that had to complete first. */
+export interface Dependency {
+  /** Its name in the batch. */
+  name: string;
+  taskId: string;
+  result?: unknown;
+  /** Whether the result is too large to be included. `codeq.result(taskId)` returns it. */
+  resultOmitted?: boolean;
 }
 
 /** Options of a new task. */
@@ -49,6 +66,16 @@ export interface CreateOptions {
   attemptTimeoutMs?: number;
   /** Up to 16 names with values, by which lists find the task. */
   labels?: Readonly<Record<string, string>>;
+  /** The URL that receives the result. */
+  webhook?: string;
+  /** The trace to which the task belongs. The middleware of `codeq/opentelemetry` sets it. */
+  trace?: Trace;
+}
+
+/** Changes of a task that waits or is dead. */
+export interface TaskChanges extends Pick<CreateOptions, "priority" | "delayMs" | "runAt" | "maxAttempts" | "webhook"> {
+  /** Any JSON value except `null`. */
+  payload?: unknown;
 }
 
 /** The members of a task that the client uses. */
@@ -71,6 +98,34 @@ export interface TaskRecord {
   progressText?: string;
   leaseToken?: string;
   leaseMs?: number;
+  attemptTimeoutSeconds?: number;
+  orderingKey?: string;
+  fairnessKey?: string;
+  webhook?: string;
+  workerId?: string;
+  batchId?: string;
+  dependsOn?: Dependency[];
+  scheduleId?: string;
+  scheduledFor?: string;
+  traceParent?: string;
+  traceState?: string;
+  warnings?: Warning[];
+}
+
+export function taskPath(id: string): string {
+  return `/v1/codeq/tasks/${encodeURIComponent(id)}`;
+}
+
+export function isEnded({ state }: { state: State }): boolean {
+  return state !== "DELAYED" && state !== "READY" && state !== "LEASED";
+}
+
+export function dateOf(text: string | undefined): Date | undefined {
+  return text === undefined ? undefined : new Date(text);
+}
+
+export function traceOf({ traceParent, traceState }: TaskRecord): Trace | undefined {
+  return traceParent === undefined ? undefined : { parent: traceParent, state: traceState };
 }
 
 /** Options of {@link Task.result}. */
@@ -110,6 +165,20 @@ export class Task<Result = unknown> {
   /** What a worker has reported last, in percent. */
   readonly progress: number | undefined;
   readonly progressText: string;
+  readonly orderingKey: string | undefined;
+  readonly fairnessKey: string | undefined;
+  readonly webhook: string | undefined;
+  /** The worker that holds the lease. */
+  readonly workerId: string | undefined;
+  readonly batchId: string | undefined;
+  /** The tasks of the batch on which this one depends. Empty in lists. */
+  readonly dependsOn: readonly Dependency[];
+  /** The name of the schedule that created the task, and the time for which it did. */
+  readonly scheduleId: string | undefined;
+  readonly scheduledFor: Date | undefined;
+  readonly trace: Trace | undefined;
+  /** What the server has changed or ignored in the request that returned the task. */
+  readonly warnings: readonly Warning[];
   /** Whether an earlier call with the same idempotency key created the task. */
   readonly isReplayed: boolean;
   readonly #codeq: Pick<Codeq, "result" | "cancel">;
@@ -125,13 +194,22 @@ export class Task<Result = unknown> {
     this.maxAttempts = record.maxAttempts;
     this.error = record.error ?? record.lastError ?? "";
     this.createdAt = new Date(record.createdAt);
-    const time = (text: string | undefined): Date | undefined => (text === undefined ? undefined : new Date(text));
-    this.runAt = time(record.runAt);
-    this.finishedAt = time(record.finishedAt);
-    this.expiresAt = time(record.expiresAt);
+    this.runAt = dateOf(record.runAt);
+    this.finishedAt = dateOf(record.finishedAt);
+    this.expiresAt = dateOf(record.expiresAt);
     this.labels = record.labels ?? {};
     this.progress = record.progress;
     this.progressText = record.progressText ?? "";
+    this.orderingKey = record.orderingKey;
+    this.fairnessKey = record.fairnessKey;
+    this.webhook = record.webhook;
+    this.workerId = record.workerId;
+    this.batchId = record.batchId;
+    this.dependsOn = record.dependsOn ?? [];
+    this.scheduleId = record.scheduleId;
+    this.scheduledFor = dateOf(record.scheduledFor);
+    this.trace = traceOf(record);
+    this.warnings = record.warnings ?? [];
     this.isReplayed = isReplayed;
     this.#codeq = codeq;
   }

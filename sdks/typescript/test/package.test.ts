@@ -35,23 +35,64 @@ after(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
+async function compile(project: string): Promise<void> {
+  const tsc = join(root, "node_modules/typescript/bin/tsc");
+  await run(process.execPath, [tsc, "--project", project], { cwd: folder }).catch((error: unknown) => {
+    assert.fail((error as { stdout: string }).stdout);
+  });
+}
+
 test("the snippets of the README compile and run", async () => {
   const readme = await readFile(join(root, "README.md"), "utf8");
   const snippets = [...readme.matchAll(/```ts\n(.*?)```/gs)].map(([, code = ""]) => code);
-  assert.equal(snippets.length, 4);
+  assert.equal(snippets.length, 6);
   const names = snippets.map((_, place) => `snippet-${place}.ts`);
   for (const [place, code] of snippets.entries()) await writeFile(join(folder, `snippet-${place}.ts`), code);
   const compilerOptions = { strict: true, target: "ES2022", module: "NodeNext", types: ["node"], typeRoots: [join(root, "node_modules/@types")] };
   await writeFile(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files: names }));
-  await run(process.execPath, [join(root, "node_modules/typescript/bin/tsc")], { cwd: folder }).catch((error: unknown) => {
-    assert.fail((error as { stdout: string }).stdout);
-  });
+  await compile("tsconfig.json");
   for (const [place, code] of snippets.entries()) {
     const { stdout } = await run(process.execPath, [`snippet-${place}.js`], { cwd: folder, env: environment, timeout: 60_000 });
     // A comment after `console.log` has the expected output.
     const expected = [...code.matchAll(/console\.log.*; \/\/ (.*)$/gm)].map(([, output]) => output);
     for (const output of expected) assert(output !== undefined && stdout.includes(output), `snippet ${place} printed ${stdout}`);
   }
+});
+
+test("a CommonJS program compiles without the types of Node.js, and runs handlers in a process", async () => {
+  const handlers = 'exports.fail = () => { throw new (require("codeq").PermanentError)("no"); };';
+  const program = `
+    import { Codeq, CodeqError, isolated } from "codeq";
+    import { TestCodeq } from "codeq/testing";
+    declare const __dirname: string;
+    export async function main(otherError: unknown): Promise<void> {
+      const codeq = new Codeq();
+      codeq.worker({ fail: isolated(__dirname + "/handlers.cjs", { name: "fail" }) }, { onEvent: () => undefined });
+      const state = await (await codeq.create("fail", {})).result().catch((error) => error.state);
+      console.log(state, otherError instanceof CodeqError, new TestCodeq() instanceof Codeq);
+      await codeq.close();
+    }`;
+  await writeFile(join(folder, "handlers.cjs"), handlers);
+  await writeFile(join(folder, "program.cts"), program);
+  const compilerOptions = { strict: true, target: "ES2022", module: "Node16", lib: ["ES2022", "ESNext.Disposable", "DOM"], types: [] };
+  await writeFile(join(folder, "commonjs.json"), JSON.stringify({ compilerOptions, files: ["program.cts"] }));
+  await compile("commonjs.json");
+  // The error comes from the other build.
+  const start = 'import("codeq").then(({ CodeqError }) => require("./program.cjs").main(new CodeqError("a", "b")))';
+  const { stdout, stderr } = await run(process.execPath, ["--eval", start], { cwd: folder, env: environment });
+  assert.deepEqual([stdout, stderr], ["FAILED true true\n", ""]);
+});
+
+test("a worker continues with a warning if a bundle lacks the file of its thread", async () => {
+  await cp(join(folder, "node_modules/codeq/dist/cjs"), join(folder, "bundle"), { recursive: true });
+  await rm(join(folder, "bundle/worker/thread-main.js"));
+  const program = `
+    const codeq = new (require("./bundle/index.js").Codeq)();
+    codeq.worker({ bundled: () => 1 });
+    codeq.create("bundled", {}).then((task) => task.result()).then(console.log).then(() => codeq.close());`;
+  const { stdout, stderr } = await run(process.execPath, ["--eval", program], { cwd: folder, env: environment });
+  assert.equal(stdout, "{ value: 1 }\n");
+  assert.match(stderr, /the thread that keeps leases has failed/);
 });
 
 test("the Express application creates reports and its worker writes them", async () => {

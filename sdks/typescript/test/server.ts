@@ -7,18 +7,23 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 
-/** Starts `codeq dev` on a free port. `CODEQ_PROGRAM` names the program. */
-export async function startServer(): Promise<{ url: string; stop: () => Promise<void> }> {
+/** Starts `codeq dev` on a free port. With `settings`, starts `codeq serve`. `CODEQ_PROGRAM` names the program. */
+export async function startServer(...settings: string[]): Promise<{ url: string; stop: () => Promise<void> }> {
   const folder = await mkdtemp(join(tmpdir(), "codeq-"));
   const program = process.env.CODEQ_PROGRAM ?? "codeq";
-  const server = spawn(program, ["dev", "--http-addr", "127.0.0.1:0", "--data-dir", folder], { stdio: ["ignore", "pipe", "inherit"] });
+  const isDev = settings.length === 0;
+  const command = isDev ? ["dev"] : ["serve", "--drain-delay", "0s", "--disk-low", "0", "--disk-critical", "0", ...settings];
+  const server = spawn(program, [...command, "--http-addr", "127.0.0.1:0", "--data-dir", folder], { stdio: ["ignore", "pipe", "pipe"] });
+  if (isDev) server.stderr.pipe(process.stderr);
   const ended = new Promise<void>((resolve) => server.once("close", () => { resolve(); }));
   const url = await new Promise<string>((resolve, reject) => {
     server.once("error", (cause) => { reject(new Error(`cannot start ${program}; set CODEQ_PROGRAM`, { cause })); });
-    createInterface({ input: server.stdout }).on("line", (line) => {
-      const found = /test server: (http:\/\/[^,]+)/.exec(line)?.[1];
-      if (found) resolve(found);
-    });
+    for (const input of [server.stdout, server.stderr]) {
+      createInterface({ input }).on("line", (line) => {
+        const found = /(?:test server:|listens on) (http:\/\/[^,]+)/.exec(line)?.[1];
+        if (found) resolve(found);
+      });
+    }
   });
   const stop = async (): Promise<void> => {
     server.kill();
@@ -44,4 +49,11 @@ export async function startFake(
       server.closeAllConnections();
     });
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, stop };
+}
+
+/** Returns all items of a list. */
+export async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
+  const list: Item[] = [];
+  for await (const item of items) list.push(item);
+  return list;
 }

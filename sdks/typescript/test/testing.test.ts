@@ -84,3 +84,11 @@ test("the worker extends the leases of long tasks, and sees cancellations", asyn
   assert.deepEqual(interruptions, [undefined, "cancelled"]);
   assert.equal(codeq.tasks()[1]?.state, "CANCELLED");
 });
+
+test("a task exists even if its creation is not awaited", async () => {
+  await using codeq = new TestCodeq();
+  codeq.worker({ a: () => 1 });
+  void codeq.create("a", {});
+  await codeq.idle();
+  assert.equal(codeq.tasks()[0]?.state, "COMPLETED");
+});

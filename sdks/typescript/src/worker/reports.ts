@@ -1,10 +1,14 @@
 /** Reports outcomes to the server. Outcomes that arrive during a request are sent together in the next one. */
+import { setImmediate } from "node:timers";
 import { isDeepStrictEqual } from "node:util";
 
-import type { Calls } from "./calls.js";
-import { batchLength, post } from "./creation.js";
-import { CodeqError, type Problem } from "./errors.js";
-import { isFinal, pauseMs } from "./repeat.js";
+import { type Calls, post } from "../calls.js";
+import { batchLength } from "../creation.js";
+import { CodeqError, type Problem } from "../errors.js";
+import { parse } from "../json.js";
+import { isFinal, pauseMs } from "../repeat.js";
+import { type TaskRecord, taskPath } from "../task.js";
+import { isLeaseLost } from "./leases.js";
 
 /** Limit of concurrent requests. */
 const CALLS_MAX = 4;
@@ -15,9 +19,9 @@ const ERROR_LENGTH_MAX = 16_000;
 
 /** The outcome of an attempt. */
 export type Outcome =
-  | { kind: "completed"; /** A JSON object. */ result: string }
-  | { kind: "failed"; error: string }
-  | { kind: "retry"; error: string; delayMs?: number | undefined };
+  /** `result` is a JSON object, and `artifacts` a JSON array. */
+  | { kind: "completed"; result: string; artifacts: string | undefined }
+  | { kind: "failed" | "retry"; error: string; delayMs?: number | undefined };
 
 /** What the server did with a task after an outcome. */
 export interface Settled {
@@ -51,14 +55,12 @@ export class Reports {
   }
 
   /** Reports an outcome and waits until the server accepts or refuses it. */
-  tell(task: string, leaseToken: string, outcome: Outcome): Promise<Settled> {
+  tell({ id: task, leaseToken = "" }: TaskRecord, outcome: Outcome): Promise<Settled> {
     return new Promise((resolve, reject) => {
       const json = reportJson(task, leaseToken, outcome);
       this.#waiting.push({ task, outcome, json, tries: 0, isMaybeDone: false, begun: performance.now(), resolve, reject });
       // Outcomes of the same turn of the event loop share a request.
-      setImmediate(() => {
-        this.#send();
-      });
+      if (this.#waiting.length === 1) setImmediate(() => { this.#send(); });
     });
   }
 
@@ -79,11 +81,12 @@ export class Reports {
     let failure: CodeqError | undefined;
     try {
       const body = `{"results":[${batch.map((report) => report.json).join(",")}]}`;
-      const called = await this.#calls.call<{ results: Item[] }>({ ...post("/v1/codeq/tasks/batch/results", body), retryMs: RETRY_MS });
+      const call = { ...post("/v1/codeq/tasks/batch/results", body), retryMs: RETRY_MS, isPatient: true };
+      const called = await this.#calls.call<{ results: Item[] }>(call);
       items = called.body.results;
       isMaybeDone = called.isMaybeDone;
     } catch (error) {
-      failure = error instanceof CodeqError ? error : new CodeqError("unavailable", String(error), { cause: error });
+      failure = CodeqError.from(error);
     }
     // One outcome must not fail the others. The server may also accept only smaller batches.
     if (batch.length > 1 && (failure?.status === 400 || failure?.status === 413)) {
@@ -116,11 +119,11 @@ export class Reports {
   /** Handles a refusal that may be caused by an earlier attempt to report the same outcome: checks what the task shows. */
   async #check({ task, outcome, resolve, reject }: Report, error: CodeqError): Promise<void> {
     try {
-      const call = { method: "GET", path: `/v1/codeq/tasks/${encodeURIComponent(task)}/result`, isIdempotent: true } as const;
+      const call = { method: "GET", path: `${taskPath(task)}/result`, isIdempotent: true } as const;
       const { result } = (await this.#calls.call<{ result: { status: string; result?: unknown; error?: string } }>(call)).body;
       const isOwn =
         outcome.kind === "completed"
-          ? result.status === "COMPLETED" && isDeepStrictEqual(result.result, JSON.parse(outcome.result))
+          ? result.status === "COMPLETED" && isDeepStrictEqual(result.result, parse(outcome.result, this.#calls.settings.hasBigints))
           : result.status === "FAILED" && result.error === outcome.error;
       if (isOwn) resolve({ status: result.status });
       else reject(error);
@@ -130,23 +133,18 @@ export class Reports {
   }
 }
 
-/** Whether the server refused a request because the lease has ended. */
-export function isLeaseLost(error: unknown): boolean {
-  const codes = ["lease_lost", "not_in_progress", "not_owner", "task_not_found"];
-  return error instanceof CodeqError && codes.includes(error.code);
-}
-
 function reportJson(taskId: string, leaseToken: string, outcome: Outcome): string {
   if (outcome.kind === "completed") {
-    return `${JSON.stringify({ taskId, leaseToken, status: "COMPLETED" }).slice(0, -1)},"result":${outcome.result}}`;
+    const artifacts = outcome.artifacts === undefined ? "" : `,"artifacts":${outcome.artifacts}`;
+    return `${JSON.stringify({ taskId, leaseToken, status: "COMPLETED" }).slice(0, -1)},"result":${outcome.result}${artifacts}}`;
   }
   const isRetry = outcome.kind === "retry";
   return JSON.stringify({
     taskId,
     leaseToken,
     status: "FAILED",
-    // The server refuses a blank reason.
-    error: outcome.error.trim() === "" ? "no reason given" : outcome.error.slice(0, ERROR_LENGTH_MAX),
+    // The server refuses a blank reason, and half of a surrogate pair.
+    error: outcome.error.trim() === "" ? "no reason given" : outcome.error.slice(0, ERROR_LENGTH_MAX).toWellFormed(),
     retryable: isRetry || undefined,
     delaySeconds: isRetry && outcome.delayMs !== undefined ? Math.round(outcome.delayMs) / 1000 : undefined,
   });

@@ -1,0 +1,18 @@
+/** Converts the ES modules that `tsc` has written to dist/src into the CommonJS build, dist/cjs. */
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import ts from "typescript";
+
+const FOLDER = "dist/cjs";
+const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2022 };
+
+rmSync(FOLDER, { recursive: true, force: true });
+// The declarations are the same in both builds, and so are the files whose extension names their kind.
+cpSync("dist/src", FOLDER, { recursive: true });
+writeFileSync(join(FOLDER, "package.json"), '{ "type": "commonjs", "sideEffects": false }\n');
+for (const name of readdirSync(FOLDER, { recursive: true })) {
+  if (!name.endsWith(".js")) continue;
+  const path = join(FOLDER, name);
+  writeFileSync(path, ts.transpileModule(readFileSync(path, "utf8"), { compilerOptions }).outputText);
+}

@@ -1,0 +1,61 @@
+/** Dead letters: the tasks whose last attempt has failed. */
+import { seconds } from "../checks.js";
+import type { Task, TaskRecord } from "../task.js";
+import { CURRENT, filterQuery, type TaskFilter } from "./filter.js";
+import type { Operation, OperationOptions } from "./operations.js";
+import { pathOf, type Routes } from "./routes.js";
+
+export type DeadFilter = Omit<TaskFilter, "state">;
+
+export interface RedriveOptions {
+  /** Whether the attempts count from 0 again. */
+  attempts?: "reset" | "keep";
+  delayMs?: number;
+  priority?: number;
+}
+
+/** Dead letters of one queue with similar errors. */
+export interface DeadGroup {
+  /** The name of the queue. */
+  command: string;
+  error: string;
+  /** The value of the filter `fingerprint` that selects the group. */
+  fingerprint: string;
+  count: number;
+  firstAt: string;
+  lastAt: string;
+  sampleIds: string[];
+}
+
+export class DeadLetters {
+  readonly #routes: Routes;
+  readonly #taskOf: (record: TaskRecord) => Task;
+
+  /** @internal */
+  constructor(routes: Routes, taskOf: (record: TaskRecord) => Task) {
+    this.#routes = routes;
+    this.#taskOf = taskOf;
+  }
+
+  /** Yields the dead letters with their payloads, the latest first. */
+  async *list(filter: DeadFilter = {}): AsyncGenerator<Task, void> {
+    const query = { ...filterQuery(filter), ...CURRENT, include: "payload" };
+    for await (const record of this.#routes.pages<TaskRecord>(pathOf("dlq"), "tasks", query)) yield this.#taskOf(record);
+  }
+
+  /** Returns the largest groups. `partial` is true if they count only a part of the dead letters. */
+  groups(filter: DeadFilter & { limit?: number } = {}): Promise<{ groups: DeadGroup[]; partial?: boolean }> {
+    return this.#routes.get(pathOf("dlq", "groups"), { ...filterQuery(filter), ...CURRENT });
+  }
+
+  /** Returns the selected dead letters to their queues. */
+  async redrive(filter: DeadFilter, { delayMs, ...options }: RedriveOptions & OperationOptions = {}): Promise<Operation> {
+    const delaySeconds = seconds("delayMs", delayMs, 0);
+    return this.#routes.act(pathOf("dlq", "redrive"), { ...options, delaySeconds, filter: filterQuery(filter) });
+  }
+
+  /** Deletes the selected dead letters. `{}` selects all. */
+  async purge(filter: DeadFilter, options: OperationOptions = {}): Promise<Operation> {
+    return this.#routes.act(pathOf("dlq", "purge"), { ...options, confirm: "purge", filter: filterQuery(filter) });
+  }
+}

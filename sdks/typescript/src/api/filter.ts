@@ -1,0 +1,44 @@
+/** The filter that selects tasks in lists and in operations on many tasks. */
+import { checkDate } from "../checks.js";
+import { CodeqError } from "../errors.js";
+import type { State } from "../task.js";
+import type { Query } from "./routes.js";
+
+/** A task must match all members. */
+export interface TaskFilter {
+  queue?: string | readonly string[];
+  state?: State | readonly State[];
+  ids?: readonly string[];
+  labels?: Readonly<Record<string, string>>;
+  workerId?: string;
+  scheduleId?: string;
+  idempotencyKey?: string;
+  /** A number, or a range such as `3-5`. */
+  priority?: number | `${number}-${number}`;
+  attempts?: number | `${number}-${number}`;
+  createdAfter?: Date;
+  createdBefore?: Date;
+  finishedAfter?: Date;
+  finishedBefore?: Date;
+  runAfter?: Date;
+  runBefore?: Date;
+  errorContains?: string;
+  /** The group of a dead letter. */
+  fingerprint?: string;
+  /** The label that the queue's policy gives its dead letters. */
+  topic?: string;
+}
+
+/** @internal The parameters with which a list includes all earlier changes. A busy server otherwise returns an older one. */
+export const CURRENT: Query = { consistency: "linearizable", wait: "10s" };
+
+/** @internal Converts a filter to parameters. The server refuses unknown ones. */
+export function filterQuery({ queue, labels = {}, ...rest }: TaskFilter): Query {
+  for (const [field, value] of Object.entries({ queue, ...rest })) {
+    if (value instanceof Date) checkDate(field, value);
+    // Without a parameter, the filter would select all tasks.
+    if (Array.isArray(value) && value.length === 0) throw new CodeqError("invalid_field", `${field} must not be empty`, { field });
+  }
+  const label = Object.entries(labels).map(([name, value]) => `${name}:${value}`);
+  return { command: queue, label: label.length > 0 ? label : undefined, ...rest };
+}

@@ -1,0 +1,168 @@
+/** One run of a handler: its job, its interruptions, and what its end means for the task. */
+import { type Calls, post } from "../calls.js";
+import { checkNumber } from "../checks.js";
+import { CodeqError, describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
+import { type Job, type NewArtifact, storedResult } from "../handlers.js";
+import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
+import { TIMER_MAX_MS } from "../time.js";
+import type { Outcome } from "./reports.js";
+
+/** How long a handler may continue after its lease was lost. Then the worker gives its slot to another task. */
+const AFTER_LOSS_MS = 5_000;
+/** An attempt fails this long before its time limit, so that the server gets the cause before the lease ends. */
+const BEFORE_LIMIT_MS = 100;
+/** The largest result that a server can be configured to accept. A server may close the connection before it has read a larger one. */
+const RESULT_BYTES_MAX = 3 << 20;
+/** The same for all artifacts of a result, in Base64: the server's limit for bodies, less the result. */
+const ARTIFACT_BYTES_MAX = 12 << 20;
+
+/** How an attempt ended. */
+export type Verdict =
+  /** `value` is what the handler returned or threw. */
+  | { kind: "outcome"; outcome: Outcome; value: unknown }
+  | { kind: "release"; delayMs: number }
+  | { kind: "lost"; error: unknown };
+
+export const RELEASE: Verdict = { kind: "release", delayMs: 0 };
+
+export class Attempt {
+  readonly task: TaskRecord;
+  readonly job: Job;
+  readonly #calls: Calls;
+  readonly #leaseMs: number;
+  /** Made on demand, because a signal costs more than the rest of an attempt. */
+  #controller: AbortController | undefined;
+  #interruption: Interruption | undefined;
+  #artifacts: object[] | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  /** Set while the handler runs. */
+  #resolve: ((verdict: Verdict) => void) | undefined;
+
+  constructor(calls: Calls, task: TaskRecord, leaseMs: number) {
+    this.task = task;
+    this.#calls = calls;
+    this.#leaseMs = leaseMs;
+    this.job = Attempt.#jobOf(this);
+  }
+
+  /** Runs the handler until it ends or the attempt is abandoned. */
+  run(handler: (payload: unknown, job: Job) => unknown): Promise<Verdict> {
+    return new Promise((resolve) => {
+      this.#resolve = resolve;
+      const limitMs = (this.task.attemptTimeoutSeconds ?? Infinity) * 1000 - BEFORE_LIMIT_MS;
+      if (limitMs <= TIMER_MAX_MS) this.#timer = setTimeout(() => { this.interrupt("timeout"); }, limitMs);
+      void this.#handle(handler);
+    });
+  }
+
+  /** Asks a running handler to stop. A lost lease and the time limit override other reasons. */
+  interrupt(reason: Interruption): void {
+    const isForced = reason === "lease_lost" || reason === "timeout";
+    if (!this.#resolve || this.#interruption === "lease_lost" || (this.#interruption && !isForced)) return;
+    this.#interruption = reason;
+    const error = new InterruptedError(reason);
+    (this.#controller ??= new AbortController()).abort(error);
+    if (reason === "timeout") this.end(failure("retry", error));
+    if (reason === "lease_lost") {
+      clearTimeout(this.#timer);
+      this.#timer = setTimeout(() => { this.end({ kind: "lost", error }); }, AFTER_LOSS_MS);
+    }
+  }
+
+  /** Ends the attempt unless it has ended. What its handler still does is ignored. */
+  end(verdict: Verdict): void {
+    clearTimeout(this.#timer);
+    this.#resolve?.(verdict);
+    this.#resolve = undefined;
+  }
+
+  async #handle(handler: (payload: unknown, job: Job) => unknown): Promise<void> {
+    try {
+      this.end(this.#returned(await handler(this.task.payload, this.job)));
+    } catch (error) {
+      this.end(this.#thrown(error));
+    }
+  }
+
+  #returned(value: unknown): Verdict {
+    let result: string;
+    try {
+      result = storedResult(value, this.#calls.settings.hasBigints);
+    } catch (cause) {
+      return failure("failed", new Error("JSON cannot represent the result", { cause }));
+    }
+    const artifacts = this.#artifacts && JSON.stringify(this.#artifacts);
+    const error = tooLarge("the result has", result, RESULT_BYTES_MAX) ?? tooLarge("the artifacts have", artifacts, ARTIFACT_BYTES_MAX);
+    return error ? failure("failed", error) : { kind: "outcome", outcome: { kind: "completed", result, artifacts }, value };
+  }
+
+  #thrown(error: unknown): Verdict {
+    try {
+      if (error instanceof ReleaseError) return { kind: "release", delayMs: error.delayMs > 0 ? error.delayMs : 0 };
+      if (error instanceof PermanentError) return failure("failed", error);
+      if (error instanceof RetryError) return failure("retry", error, error.delayMs);
+      if (this.#interruption === "lease_lost") return { kind: "lost", error: new InterruptedError("lease_lost") };
+      // Functions that received the signal throw its reason, or an AbortError.
+      const isInterrupted = error instanceof InterruptedError || (error as Partial<Error> | undefined)?.name === "AbortError";
+      if (this.#interruption === "stopping" && isInterrupted) return RELEASE;
+    } catch {
+      // The thrown value has a getter that throws.
+    }
+    return failure("retry", error ?? new Error(describe(error)));
+  }
+
+  async #progress(percent: number, text: string): Promise<void> {
+    checkNumber("percent", percent, 0, 100);
+    const lease = { leaseToken: this.task.leaseToken, extendSeconds: this.#leaseMs / 1000 };
+    const body = JSON.stringify({ ...lease, progress: Math.round(percent), progressText: text.toWellFormed() });
+    await this.#calls.call(post(`${taskPath(this.task.id)}/heartbeat`, body));
+  }
+
+  #attach({ name, contentType, ...source }: NewArtifact): void {
+    const content = "url" in source ? { url: source.url } : { contentBase64: Buffer.from(source.content).toString("base64") };
+    (this.#artifacts ??= []).push({ name, contentType, ...content });
+  }
+
+  /** The members are the object's own and need no `this`, so handlers can destructure and copy it. */
+  static #jobOf(attempt: Attempt): Job {
+    const { task } = attempt;
+    return {
+      id: task.id,
+      queue: task.command,
+      attempt: task.attempts ?? 1,
+      maxAttempts: task.maxAttempts,
+      createdAt: new Date(task.createdAt),
+      labels: task.labels ?? {},
+      batchId: task.batchId,
+      dependsOn: task.dependsOn ?? [],
+      scheduleId: task.scheduleId,
+      scheduledFor: dateOf(task.scheduledFor),
+      trace: traceOf(task),
+      progress: (percent, text = "") => {
+        const recorded = attempt.#progress(percent, text);
+        // Without this, a failure of a call that the handler does not await would end the process.
+        recorded.catch(() => undefined);
+        return recorded;
+      },
+      attach: (artifact) => {
+        attempt.#attach(artifact);
+      },
+      get signal() {
+        return (attempt.#controller ??= new AbortController()).signal;
+      },
+      get interruption() {
+        return attempt.#interruption;
+      },
+    };
+  }
+}
+
+function failure(kind: "failed" | "retry", error: unknown, delayMs?: number): Verdict {
+  return { kind: "outcome", outcome: { kind, error: describe(error), delayMs }, value: error };
+}
+
+function tooLarge(subject: string, json: string | undefined, bytesMax: number): CodeqError | undefined {
+  const bytes = json === undefined ? 0 : Buffer.byteLength(json);
+  if (bytes <= bytesMax) return undefined;
+  return new CodeqError("result_too_large", `${subject} ${bytes} bytes, no server accepts more than ${bytesMax}`);
+}

@@ -1,0 +1,68 @@
+/** Handlers that take many tasks at once. */
+import { checkNumber } from "../checks.js";
+import type { Handler, Job } from "../handlers.js";
+
+/** One of the tasks of a call. */
+export interface Item<Payload> {
+  payload: Payload;
+  job: Job;
+}
+
+export interface ManyOptions {
+  /** The largest number of tasks in a call. Each task takes a slot of the worker's `concurrency`. Default: 10. */
+  size?: number;
+  /** How long the first task waits for others. Default: 50. */
+  waitMs?: number;
+}
+
+/** One result or error for each task, or nothing if all have completed without a result. */
+// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- A function without `return` must fit.
+type Outcomes<Result> = readonly (Result | Error)[] | void;
+
+interface Waiting<Payload, Result> extends Item<Payload> {
+  resolve: (result: Result) => void;
+  reject: (error: unknown) => void;
+}
+
+/**
+ * Returns a handler that gathers tasks and passes them to `handle` together. An `Error` in the returned list counts as thrown
+ * for its task. An error that `handle` throws counts for all.
+ */
+export function many<Payload, Result = undefined>(
+  handle: (items: Item<Payload>[]) => Outcomes<Result> | Promise<Outcomes<Result>>,
+  { size = 10, waitMs = 50 }: ManyOptions = {},
+): Handler<Payload, Promise<Result>> {
+  checkNumber("size", size, 1);
+  checkNumber("waitMs", waitMs, 0, 86_400_000);
+  const gathered: Waiting<Payload, Result>[] = [];
+  let timer: NodeJS.Timeout | undefined;
+
+  async function run(): Promise<void> {
+    clearTimeout(timer);
+    const tasks = gathered.splice(0).filter(({ job, reject }) => {
+      if (job.interruption) reject(job.signal.reason);
+      return !job.interruption;
+    });
+    if (tasks.length === 0) return;
+    try {
+      const outcomes = await handle(tasks.map(({ payload, job }) => ({ payload, job })));
+      if (outcomes !== undefined && outcomes.length !== tasks.length) {
+        throw new Error(`the handler got ${tasks.length} tasks; it must return a list of as many results, or nothing`);
+      }
+      for (const [place, { resolve, reject }] of tasks.entries()) {
+        const outcome = outcomes?.[place];
+        if (outcome instanceof Error) reject(outcome);
+        else resolve(outcome as Result);
+      }
+    } catch (error) {
+      for (const { reject } of tasks) reject(error);
+    }
+  }
+
+  return (payload, job) =>
+    new Promise((resolve, reject) => {
+      gathered.push({ payload, job, resolve, reject });
+      if (gathered.length >= size) void run();
+      else if (gathered.length === 1) timer = setTimeout(() => void run(), waitMs);
+    });
+}

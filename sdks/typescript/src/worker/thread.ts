@@ -1,0 +1,158 @@
+/** The keeper that works in another thread, whose program is thread-main.ts. */
+import { join } from "node:path";
+import { setImmediate } from "node:timers";
+import { Worker as Thread } from "node:worker_threads";
+
+import type { Calls } from "../calls.js";
+import { CodeqError, describe, type Interruption, type Problem } from "../errors.js";
+import type { Address } from "../http/sockets.js";
+import location from "../location.cjs";
+import type { TaskRecord } from "../task.js";
+import { type Claim, type Keeper, type KeeperSettings, LocalKeeper } from "./keeper.js";
+import type { Interrupt } from "./leases.js";
+
+/** Time between two signs that the event loop runs. Each has the current token. */
+export const PULSE_MS = 1_000;
+
+export interface ThreadSettings extends KeeperSettings {
+  addresses: Address[];
+  timeoutMs: number;
+  blockedMs: number;
+  /** Whether a later message can have another token. */
+  isTokenRenewed: boolean;
+}
+
+/** A message to the thread. Each one also shows that the event loop runs. */
+export interface Order {
+  token: string | undefined;
+  forgotten: string[];
+  claim?: Claim & { number: number };
+  isWithdrawn?: boolean;
+}
+
+/** A message from the thread. */
+export type Notice =
+  | { type: "ready" }
+  | { type: "claimed"; number: number; text: string }
+  | { type: "failed"; number: number; problem: Problem }
+  | { type: "interrupted"; key: string; reason: Interruption };
+
+interface OpenClaim {
+  resolve: (text: string) => void;
+  reject: (error: CodeqError) => void;
+}
+
+/** If the thread cannot start or fails, for example in a bundle that lacks its file, a local keeper takes over. */
+export class ThreadKeeper implements Keeper {
+  readonly #calls: Calls;
+  readonly #interrupt: Interrupt;
+  readonly #local: LocalKeeper;
+  readonly #claims = new Map<number, OpenClaim>();
+  readonly #started: Promise<void>;
+  readonly #pulse: NodeJS.Timeout;
+  #thread: Thread | undefined;
+  #numbers = 0;
+  #token: string | undefined;
+  /** Leases that have ended since the last message. */
+  #forgotten: string[] = [];
+  #isWithdrawn = false;
+
+  constructor(calls: Calls, settings: ThreadSettings, interrupt: Interrupt) {
+    this.#calls = calls;
+    this.#interrupt = interrupt;
+    this.#local = new LocalKeeper(calls, settings, interrupt);
+    this.#started = this.#start(settings);
+    this.#pulse = setInterval(() => void this.#beat(), PULSE_MS);
+  }
+
+  async claim(claim: Claim): Promise<TaskRecord[]> {
+    await this.#started;
+    if (this.#thread) this.#token = await this.#calls.token();
+    if (this.#isWithdrawn) return [];
+    if (!this.#thread) return this.#local.claim(claim);
+    const text = await new Promise<string>((resolve, reject) => {
+      this.#numbers += 1;
+      this.#claims.set(this.#numbers, { resolve, reject });
+      this.#send({ ...claim, number: this.#numbers });
+    });
+    return text === "" ? [] : (this.#calls.read(text) as { tasks: TaskRecord[] }).tasks;
+  }
+
+  withdraw(): void {
+    this.#isWithdrawn = true;
+    this.#local.withdraw();
+    this.#send();
+  }
+
+  forget(key: string): void {
+    if (!this.#thread) this.#local.forget(key);
+    else if (this.#forgotten.push(key) === 1) setImmediate(this.#sendForgotten);
+  }
+
+  close(): void {
+    clearInterval(this.#pulse);
+    this.#local.close();
+    void this.#thread?.terminate();
+    this.#thread = undefined;
+  }
+
+  #start(workerData: ThreadSettings): Promise<void> {
+    return new Promise((resolve) => {
+      const fail = (error: unknown): void => {
+        this.#fail(error);
+        resolve();
+      };
+      try {
+        // The options of the process, such as `--input-type` and preloaded agents, are not for this thread.
+        const env = { ...process.env, NODE_OPTIONS: "" };
+        this.#thread = new Thread(join(location.folder, "worker/thread-main.js"), { workerData, execArgv: [], env });
+        this.#thread.on("error", fail);
+        this.#thread.on("message", (notice: Notice) => {
+          if (notice.type === "ready") resolve();
+          else this.#receive(notice);
+        });
+      } catch (error) {
+        fail(error);
+      }
+    });
+  }
+
+  #fail(error: unknown): void {
+    this.#thread = undefined;
+    const text = "the thread that keeps leases has failed, so a handler that blocks the event loop loses its lease";
+    process.emitWarning(`${text}; exclude codeq from your bundle, or set blockedMs to 0: ${describe(error)}`, "CodeqWarning");
+    for (const { reject } of this.#claims.values()) reject(CodeqError.from(error));
+    this.#claims.clear();
+  }
+
+  #receive(notice: Exclude<Notice, { type: "ready" }>): void {
+    if (notice.type === "interrupted") {
+      this.#interrupt(notice.key, notice.reason);
+      return;
+    }
+    const claim = this.#claims.get(notice.number);
+    this.#claims.delete(notice.number);
+    if (notice.type === "claimed") claim?.resolve(notice.text);
+    else claim?.reject(CodeqError.of(notice.problem));
+  }
+
+  async #beat(): Promise<void> {
+    if (!this.#thread) return;
+    this.#send();
+    try {
+      this.#token = await this.#calls.token();
+    } catch {
+      // The thread keeps the last token, and the next claim reports the error.
+    }
+  }
+
+  readonly #sendForgotten = (): void => {
+    if (this.#forgotten.length > 0) this.#send();
+  };
+
+  #send(claim?: Order["claim"]): void {
+    const order: Order = { token: this.#token, forgotten: this.#forgotten, claim, isWithdrawn: this.#isWithdrawn };
+    this.#forgotten = [];
+    this.#thread?.postMessage(order);
+  }
+}

@@ -1,0 +1,148 @@
+/** Connections, time limits and tokens. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { createServer as createSecureServer } from "node:https";
+import { type AddressInfo, connect, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { ResponseReader } from "../src/http/response.js";
+import { Codeq } from "../src/index.js";
+import { VERSION } from "../src/version.js";
+import { selfSigned } from "./certificate.js";
+import { startFake } from "./server.js";
+
+async function listen(server: Server): Promise<number> {
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return (server.address() as AddressInfo).port;
+}
+
+test("a response is read from pieces of any size", () => {
+  const responses: [string, number, string, boolean][] = [
+    ["HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nü!", 200, "ü!", true],
+    ["HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n", 204, "", true],
+    ["HTTP/1.1 200 OK\r\ncontent-length:0\r\nConnection: Close\r\n\r\n", 200, "", false],
+    ["HTTP/1.1 503\r\nTransfer-Encoding: chunked\r\n\r\n2;x=y\r\nab\r\nA\r\n\r\n34567890\r\n0\r\nA: b\r\n\r\n", 503, "ab\r\n34567890", true],
+    ["HTTP/1.0 200 OK\r\n\r\nuntil the end", 200, "until the end", false],
+  ];
+  for (const [text, ...expected] of responses) {
+    const bytes = Buffer.from(text);
+    for (let size = 1; size <= bytes.length; size += 1) {
+      const reader = new ResponseReader();
+      let answer;
+      for (let start = 0; start < bytes.length; start += size) {
+        assert.equal(answer, undefined);
+        answer = reader.push(bytes.subarray(start, start + size));
+      }
+      answer ??= reader.close();
+      assert.deepEqual([answer?.status, answer?.body.toString(), reader.isReusable], expected, text);
+    }
+  }
+});
+
+test("a response that is invalid, too large or cut off is no answer", () => {
+  const ok = "HTTP/1.1 200 OK\r\n";
+  const invalid = ["SSH-2.0\r\n\r\n", `${ok}content-length: -1\r\n\r\n`, `${ok}transfer-encoding: chunked\r\n\r\nxyz\r\n`, ok + "a".repeat(70_000)];
+  for (const text of invalid) assert.throws(() => new ResponseReader().push(Buffer.from(text)), /the answer/);
+  const cut = new ResponseReader();
+  assert.equal(cut.push(Buffer.from(`${ok}content-length: 3\r\n\r\n{}`)) ?? cut.close(), undefined);
+  const endless = new ResponseReader();
+  const piece = Buffer.alloc(1 << 20);
+  endless.push(Buffer.from(`${ok}\r\n`));
+  assert.throws(() => { for (let count = 0; count <= 256; count += 1) endless.push(piece); }, /too large/);
+});
+
+test("calls beyond the limit of connections wait, and connections are used again", async () => {
+  const ports = new Set<number | undefined>();
+  const fake = await startFake((request, response) => {
+    ports.add(request.socket.remotePort);
+    response.end(JSON.stringify({ id: request.url }));
+  });
+  await using codeq = new Codeq({ endpoints: `${fake.url}/prefix/`, timeoutMs: Infinity });
+  const tasks = await Promise.all(Array.from({ length: 600 }, (_, place) => codeq.task(String(place))));
+  assert(tasks.every(({ id }, place) => id === `/prefix/v1/codeq/tasks/${place}`));
+  assert(ports.size <= 256, `${ports.size} connections`);
+  assert.deepEqual(await codeq.request("GET", "/a b\r\nü"), { id: "/prefix/a%20b%0D%0A%C3%BC" });
+  await assert.rejects(codeq.batches.create([], { idempotencyKey: "a\r\nb: c" }), { code: "invalid_field" });
+  await fake.stop();
+});
+
+test("the time limit of a call holds while a server is silent", async () => {
+  const fake = await startFake(() => undefined);
+  await using codeq = new Codeq({ endpoints: fake.url, retryMs: 500, timeoutMs: 600_000 });
+  const calls = [codeq.create("a", 1), codeq.createMany("a", [1, 2]), codeq.result("a", { timeoutMs: 100 }), codeq.result("a", { timeoutMs: 0 })];
+  await Promise.all(calls.map((call) => assert.rejects(call, /no answer within 1/)));
+  await fake.stop();
+});
+
+test("a refusal by a proxy is definite and is not repeated", async () => {
+  let requests = 0;
+  const fake = await startFake((_, response, body) => {
+    requests += 1;
+    response.writeHead((JSON.parse(body) as { payload: number }).payload).end("<html>");
+  });
+  await using codeq = new Codeq({ endpoints: fake.url });
+  for (const status of [308, 401, 413]) await assert.rejects(codeq.create("a", status), { definite: true, message: new RegExp(`status ${status}`) });
+  assert.equal(requests, 3);
+  await fake.stop();
+});
+
+test("the client checks certificates, also through a proxy", async () => {
+  const { cert, key } = selfSigned("localhost");
+  const port = await listen(createSecureServer({ cert, key }, (_, response) => response.end('{"id":"secure"}')));
+  const tunnels: unknown[] = [];
+  const proxyPort = await listen(createServer().on("connect", (request, socket) => {
+    tunnels.push([request.url, request.headers["proxy-authorization"]]);
+    socket.write("HTTP/1.1 200 OK\r\n\r\n");
+    socket.on("error", () => undefined).pipe(connect(port, "127.0.0.1").on("error", () => undefined)).pipe(socket);
+  }));
+  const endpoints = `https://localhost:${port}`;
+  for (const proxy of [undefined, `http://a:b@127.0.0.1:${proxyPort}`]) {
+    await using trusting = new Codeq({ endpoints, proxy, tls: { ca: cert } });
+    assert.equal((await trusting.task("a")).id, "secure");
+    await using stranger = new Codeq({ endpoints, proxy, retryMs: Infinity });
+    await assert.rejects(stranger.task("a"), /self.signed certificate/);
+  }
+  assert.deepEqual(tunnels, Array(2).fill([`localhost:${port}`, "Basic YTpi"]));
+  await using misnamed = new Codeq({ endpoints: `https://127.0.0.1:${port}`, tls: { ca: cert }, retryMs: Infinity });
+  await assert.rejects(misnamed.task("a"), /does not match/);
+});
+
+test("a worker continues with the new token of its file after the old one has expired", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "codeq-token-"));
+  const tokenFile = join(folder, "token");
+  assert.throws(() => new Codeq({ tokenFile }), { field: "tokenFile" });
+  await writeFile(tokenFile, "old\n");
+  let renewed!: (authorization: unknown) => void;
+  const isRenewed = new Promise((resolve) => { renewed = resolve; });
+  let replaced: Promise<void> | undefined;
+  const fake = await startFake(({ headers }, response) => {
+    if (headers.authorization !== "Bearer old") {
+      renewed(headers.authorization);
+      return;
+    }
+    replaced ??= writeFile(tokenFile, "new\n");
+    response.writeHead(401).end('{"code":"token_expired","definite":true}');
+  });
+  const codeq = new Codeq({ endpoints: fake.url, tokenFile });
+  const worker = codeq.worker({ a: () => 1 }, { onEvent: () => undefined });
+  assert.equal(await Promise.race([isRenewed, worker.finished]), "Bearer new");
+  await codeq.close();
+  await fake.stop();
+  await rm(folder, { recursive: true });
+});
+
+test("a call without a token has no effect", async () => {
+  const fake = await startFake(() => assert.fail("the client sent a request"));
+  await using codeq = new Codeq({ endpoints: fake.url, token: () => Promise.reject(new Error("the issuer is down")) });
+  await assert.rejects(codeq.create("a", 1), { definite: true, message: /there is no token: the issuer is down/ });
+  await fake.stop();
+});
+
+test("the client names the version of its package", async () => {
+  const { version } = JSON.parse(await readFile(new URL("../../package.json", import.meta.url), "utf8")) as { version: string };
+  assert.equal(VERSION, version);
+});

@@ -1,0 +1,110 @@
+/** Workers keep every task that a server has granted them. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { Codeq, type Job } from "../src/index.js";
+import { block } from "./handlers.js";
+import { all, startFake, startServer } from "./server.js";
+
+let server: Awaited<ReturnType<typeof startServer>>;
+let codeq: Codeq;
+
+before(async () => {
+  server = await startServer();
+  codeq = new Codeq({ endpoints: server.url, onWarning: () => undefined });
+});
+after(async () => {
+  await codeq.close();
+  await server.stop();
+});
+
+test("200 stops of a busy worker strand no task and cost no attempt", async () => {
+  let created = 0;
+  let completed = 0;
+  for (let stops = 0; stops < 200; stops += 1) {
+    if (created - completed < 100) created += (await codeq.createMany("stops", Array(200).fill(0), { maxAttempts: 1 })).length;
+    let started!: () => void;
+    const busy = new Promise<void>((resolve) => { started = resolve; });
+    // A thread takes long to start. Both kinds of workers use the same code for their claims.
+    const worker = codeq.worker({ stops: started }, { concurrency: 20, blockedMs: stops % 10 === 0 ? undefined : 0 });
+    await busy;
+    await sleep(stops % 4);
+    completed += (await worker.stop()).completed;
+  }
+  const { inProgress, ready, completedTotal, dlq } = await codeq.queues.get("stops");
+  assert.deepEqual([inProgress, dlq, completedTotal, ready], [0, 0, completed, created - completed]);
+  assert.deepEqual(await all(codeq.list({ queue: "stops", state: "READY", attempts: 1 })), []);
+});
+
+test("a worker that stops returns the tasks of an answer that is under way", async () => {
+  const paths: string[] = [];
+  let claims = 0;
+  let stopped: Promise<unknown> | undefined;
+  let waiting!: () => void;
+  const isWaiting = new Promise<void>((resolve) => { waiting = resolve; });
+  const fake = await startFake((request, response) => {
+    if (!request.url?.includes("claim")) {
+      paths.push(request.url ?? "");
+      response.end('{"status":"requeued"}');
+    } else if ((claims += 1) === 1) {
+      response.writeHead(204).end();
+    } else {
+      stopped = worker.stop();
+      response.end('{"tasks":[{"id":"late","command":"a","leaseToken":"1"}]}');
+      waiting();
+    }
+  });
+  await using client = new Codeq({ endpoints: fake.url });
+  const worker = client.worker({ a: () => assert.fail("the worker has stopped") }, { blockedMs: 0 });
+  await isWaiting;
+  assert.deepEqual(await stopped, { completed: 0, failed: 0, retried: 0, released: 1, lost: 0 });
+  assert.deepEqual(paths, ["/v1/codeq/tasks/late/abandon?redirect=false"]);
+  await fake.stop();
+});
+
+test("a handler that blocks for longer than the lease loses no task, not even one that arrives meanwhile", async () => {
+  const create = `await fetch("${server.url}/v1/codeq/tasks", { method: "POST", headers: { "content-type": "application/json" },
+    body: '{"command":"blocks","payload":0,"maxAttempts":1}' })`;
+  const blocks = async (ms: number): Promise<void> => {
+    if (ms === 0) return;
+    // The next claim waits at the server, for long.
+    await sleep(1_500);
+    execFileSync(process.execPath, ["--input-type=module", "--eval", create]);
+    block(ms);
+  };
+  const worker = codeq.worker({ blocks }, { leaseMs: 2_000 });
+  await (await codeq.create("blocks", 4_000, { maxAttempts: 1 })).result();
+  const tasks = await all(codeq.list({ queue: "blocks" }));
+  assert.deepEqual(await Promise.all(tasks.map((task) => task.result())), [{}, {}]);
+  assert.equal((await worker.stop()).lost, 0);
+});
+
+test("a worker gives up its leases after it was blocked for blockedMs", async () => {
+  const stuck = (): void => { block(5_000); };
+  const worker = codeq.worker({ stuck }, { leaseMs: 1_000, blockedMs: 100, onEvent: () => undefined });
+  await assert.rejects((await codeq.create("stuck", 0, { maxAttempts: 1 })).result(), { state: "DEAD" });
+  assert.equal((await worker.stop()).lost, 1);
+});
+
+test("a worker extends a lease by the length that the queue grants", async () => {
+  await codeq.queues.updatePolicy("short", { lease: { maxSeconds: 2 } });
+  const worker = codeq.worker({ short: () => sleep(3_000) });
+  assert.deepEqual(await (await codeq.create("short", 0, { maxAttempts: 1 })).result(), {});
+  await worker.stop();
+});
+
+test("the time limit of an attempt interrupts its handler and frees its slot", async () => {
+  const jobs: Job[] = [];
+  const limited = (isHanging: boolean, job: Job): unknown => jobs.push(job) && isHanging && new Promise(() => undefined);
+  const errors: unknown[] = [];
+  const worker = codeq.worker({ limited }, { concurrency: 1, onEvent: (event) => "error" in event && errors.push(event.error) });
+  const [, next] = await codeq.createMany("limited", [true, false], { attemptTimeoutMs: 1_000, maxAttempts: 1 });
+  await next!.result();
+  await worker.stop();
+  assert.deepEqual([jobs[0]?.interruption, jobs[0]?.signal.aborted], ["timeout", true]);
+  // On a slow machine, the lease ends first, and the time limit is the cause of that error.
+  const [error] = errors as Error[];
+  assert.match(((error?.cause ?? error) as Error).message, /the attempt has reached its time limit/);
+});
