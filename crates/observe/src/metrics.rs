@@ -1,8 +1,10 @@
 //! Collects metrics and writes the response of `/metrics`. [`families`] defines the names, types, labels and
 //! descriptions.
 
+mod selection;
+
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -28,7 +30,7 @@ const LATENCY_BUCKETS: [f64; 14] =
 /// Task metrics by queue name.
 pub struct Metrics {
     commands: Mutex<BTreeMap<Queue, Counts>>,
-    /// Maximum number of queues. Further ones are counted as `other`.
+    /// Maximum number of queues. Further ones are counted as `other`. `selection` chooses them.
     commands_max: usize,
     by_tenant: bool,
     /// Number of schedules that cannot create a due task, in the shards that this node leads.
@@ -87,16 +89,25 @@ impl Metrics {
         }
     }
 
-    /// The values of a queue, or of all others if there are too many.
-    fn counts<'a, T: Default>(
+    fn labels(&self, tenant: &Arc<str>, command: &Arc<str>) -> Queue {
+        Queue { command: command.clone(), tenant: self.by_tenant.then(|| tenant.clone()) }
+    }
+
+    /// The labels of all queues without series of their own.
+    fn others(&self) -> Queue {
+        self.labels(&"other".into(), &"other".into())
+    }
+
+    /// The counters of a queue, or of all others if there are too many.
+    fn counts<'a>(
         &self,
-        queues: &'a mut BTreeMap<Queue, T>,
+        queues: &'a mut BTreeMap<Queue, Counts>,
         tenant: &Arc<str>,
         command: &Arc<str>,
-    ) -> &'a mut T {
-        let mut queue = Queue { command: command.clone(), tenant: self.by_tenant.then(|| tenant.clone()) };
+    ) -> &'a mut Counts {
+        let mut queue = self.labels(tenant, command);
         if queues.len() >= self.commands_max && !queues.contains_key(&queue) {
-            queue = Queue { command: "other".into(), tenant: queue.tenant.map(|_| "other".into()) };
+            queue = self.others();
         }
         queues.entry(queue).or_default()
     }
@@ -111,8 +122,9 @@ impl Metrics {
         backup: Option<Millis>,
     ) -> String {
         let mut out = String::with_capacity(16 << 10);
+        let selected = self.select(queues, crate::clock::now());
         self.render_commands(&mut out);
-        self.render_depths(&mut out, queues);
+        self.render_depths(&mut out, queues, &selected);
         one(&mut out, &families::SCHEDULES_BLOCKED, self.schedules_blocked.load(Relaxed) as f64);
         one(&mut out, &families::SETTINGS_OVERRIDDEN, self.settings_overridden.load(Relaxed) as f64);
         render_node(&mut out, node, waiting);
@@ -162,13 +174,14 @@ impl Metrics {
         }
     }
 
-    fn render_depths(&self, out: &mut String, queues: &[QueueStats]) {
+    fn render_depths(&self, out: &mut String, queues: &[QueueStats], selected: &BTreeSet<Queue>) {
         let now = crate::clock::now();
         // The number of tasks by state, and the age of the oldest ready one.
         let mut depths: BTreeMap<Queue, ([u64; 4], Option<u64>)> = BTreeMap::new();
         for queue in queues {
             let depth = &queue.depth;
-            let (sums, oldest) = self.counts(&mut depths, &queue.tenant, &queue.command);
+            let labels = Some(self.labels(&queue.tenant, &queue.command)).filter(|labels| selected.contains(labels));
+            let (sums, oldest) = depths.entry(labels.unwrap_or_else(|| self.others())).or_default();
             for (sum, count) in sums.iter_mut().zip([depth.ready_total(), depth.delayed, depth.leased, depth.dead]) {
                 *sum += count;
             }
@@ -291,6 +304,9 @@ fn render_node(out: &mut String, node: &Handle<QueueMachine>, waiting: usize) {
     one(out, &families::WAITERS, waiting as f64);
     head(out, &families::STORAGE);
     line(out, &families::STORAGE, &["log"], read(&counters.log_size));
+    if let Some(bytes) = node.inspect().measured.checkpoint_bytes {
+        line(out, &families::STORAGE, &["checkpoint"], bytes as f64);
+    }
     let seconds = |micros: u64| micros as f64 / 1e6;
     histogram(out, &families::CHECKPOINT, &counters.checkpoint_time, &seconds);
     let damage = node.damage_counters();
@@ -485,8 +501,6 @@ fn escaped(value: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use cluster::{Index, LeaseTime, Member, Members, Progress, ShardId, ShardStatus, Status, Term};
 
     use super::*;

@@ -12,7 +12,7 @@ use queue::batches::BatchOp;
 use queue::bulk::{BulkId, BulkState};
 use queue::op::{Amend, BulkStart, Claim, Create, Delete, Discard, Edit, LeaseRef, Redrive, SetPolicy};
 use queue::outcome::{Created, Grant};
-use queue::queue_policy::{PolicyView, TenantLimits};
+use queue::queue_policy::{PolicyView, Quota, TenantLimits};
 use queue::schedules::ScheduleOp;
 use queue::subscriptions::SubscriptionOp;
 use queue::version::Version;
@@ -336,6 +336,16 @@ pub fn set_policy(set: SetPolicy<'_>) -> Proposal<'_, PolicyChange> {
 /// Replaces the limits of a tenant.
 pub fn limit_tenant(tenant: &str, limits: TenantLimits) -> Proposal<'_, ()> {
     Proposal::new(Op::LimitTenant { tenant, limits }, done)
+}
+
+/// Replaces the quota of a tenant.
+pub fn set_quota(tenant: &str, quota: Quota) -> Proposal<'_, ()> {
+    Proposal::new(Op::SetQuota { tenant, quota }, done)
+}
+
+/// Deletes an empty queue.
+pub fn delete_queue<'a>(tenant: &'a str, command: &'a str, by: &'a str) -> Proposal<'a, ()> {
+    Proposal::new(Op::DeleteQueue { tenant, command, by }, done)
 }
 
 /// Records what happened to callbacks.

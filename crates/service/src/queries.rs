@@ -10,7 +10,7 @@ use queue::bulk::Operation;
 use queue::history::Terms;
 use queue::outbox::{Dispatch, Mark};
 use queue::outcome::{Holding, OwnedCredential, QueueStats, QueuesOf};
-use queue::queue_policy::TenantLimits;
+use queue::queue_policy::{QuotaView, TenantLimits};
 use queue::schedules::{DuePlace, SchedulePage, SchedulesOf};
 use queue::subscriptions::Subscription;
 use queue::webhooks::{CallbackPage, CallbacksOf};
@@ -112,6 +112,14 @@ pub fn all_queues() -> Question<Vec<QueueStats>> {
 pub fn tenant_limits(tenant: Arc<str>) -> Question<TenantLimits> {
     Question::new(Query::Limits(tenant), |answer| match answer {
         Answer::Limits(limits) => Some(limits),
+        _ => None,
+    })
+}
+
+/// Reads the quota of a tenant with its usage.
+pub fn quota(tenant: Arc<str>) -> Question<QuotaView> {
+    Question::new(Query::Quota(tenant), |answer| match answer {
+        Answer::Quota(quota) => Some(quota),
         _ => None,
     })
 }

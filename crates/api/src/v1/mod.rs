@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod dashboard;
 pub mod limits;
 mod misplaced;
+mod quota;
 pub mod report;
 mod requests;
 pub mod resources;
@@ -11,6 +12,7 @@ pub mod task;
 mod topic;
 
 pub use misplaced::Misplaced;
+pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardUsage, TenantQuota};
 pub use requests::{
     AddTasksBody, ArtifactBody, BatchBody, BatchTask, CallbackTask, CallbacksBody, CancelBody, ClaimBatchBody,
     ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody, CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody,

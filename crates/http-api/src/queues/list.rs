@@ -1,4 +1,4 @@
-//! Routes that read, pause and resume queues.
+//! Routes that read, pause, resume and delete queues.
 
 use api::ApiResult;
 use api::v1::resources::{Queue, QueuePage};
@@ -8,13 +8,13 @@ use hyper::Method;
 use observe::live::queues::{List, Order};
 use service::checks::no_unknown_field;
 use service::filter::{bad, unknown_parameter};
-use service::queues::{Include, PauseChange, Queues};
+use service::queues::{Include, QueueChange, Queues};
 
 use crate::call::Call;
 use crate::reads::{check_parameters, flag, list_id, next_page, own_parameters, page_request, read_options, reply};
 use crate::redirect::Redirects;
 use crate::reply::Reply;
-use crate::route::Route;
+use crate::route::{ResponseBody, Route};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -42,6 +42,11 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("getQueue", "Read a queue")
         .query(&["queueInclude", "read"])
         .returns::<Queue>(200),
+        Route::new(Method::DELETE, "/v1/codeq/queues/{command}", Access::Admin, |ctx, call, command| {
+            Box::pin(delete(&ctx.service.queues, &ctx.redirects, call, command))
+        })
+        .named("deleteQueue", "Delete an empty queue")
+        .responds(204, ResponseBody::Nothing),
     ]
 }
 
@@ -76,11 +81,18 @@ async fn resume(queues: &Queues, redirects: &Redirects, call: &Call, command: &s
     apply(queues, redirects, call, queues.check_resume(call.caller(), command)?).await
 }
 
-async fn apply(queues: &Queues, redirects: &Redirects, call: &Call, change: PauseChange<'_>) -> ApiResult<Reply> {
+async fn apply(queues: &Queues, redirects: &Redirects, call: &Call, change: QueueChange<'_>) -> ApiResult<Reply> {
     check_parameters(call)?;
     redirects.check(call, [change.shard])?;
     let (position, queue) = queues.change(call.caller(), change).await?;
     Ok(Reply::of(200, &queue).at(position))
+}
+
+async fn delete(queues: &Queues, redirects: &Redirects, call: &Call, command: &str) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    let deletion = queues.check_delete(call.caller(), command)?;
+    redirects.check(call, [deletion.shard])?;
+    Ok(Reply::empty(204).at(queues.delete(deletion).await?))
 }
 
 /// Reads a parameter that selects or sorts queues. Returns whether it is one.

@@ -1,10 +1,10 @@
-//! Routes of the limits of a tenant.
+//! Routes of the limits and the quota of a tenant.
 
 use api::ApiResult;
-use api::v1::TenantLimits;
+use api::v1::{QuotaUsage, TenantLimits, TenantQuota};
 use auth::Access;
 use hyper::Method;
-use service::queues::Tenants;
+use service::queues::{Quotas, Tenants};
 
 use crate::call::Call;
 use crate::reads::{check_parameters, only_read_options, reply};
@@ -26,6 +26,18 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("putTenantLimits", "Limit the running tasks of a tenant")
         .takes::<TenantLimits>()
         .returns::<TenantLimits>(200),
+        Route::new(Method::GET, "/v1/codeq/tenants/{tenant}/quota", Access::Viewer, |ctx, call, tenant| {
+            Box::pin(get_quota(&ctx.service.queues.quotas, call, tenant))
+        })
+        .named("getTenantQuota", "Read the quota of a tenant and its usage")
+        .query(&["read"])
+        .returns::<QuotaUsage>(200),
+        Route::new(Method::PUT, "/v1/codeq/tenants/{tenant}/quota", Access::Operator, |ctx, call, tenant| {
+            Box::pin(put_quota(&ctx.service.queues.quotas, &ctx.redirects, call, tenant))
+        })
+        .named("putTenantQuota", "Set the quota of a tenant, or with the name * the default for all")
+        .takes::<TenantQuota>()
+        .returns::<TenantQuota>(200),
     ]
 }
 
@@ -39,4 +51,16 @@ async fn put(tenants: &Tenants, redirects: &Redirects, call: &Call, tenant: &str
     redirects.check(call, change.shards.iter().copied())?;
     let (positions, limits) = tenants.set(change).await?;
     Ok(Reply::of(200, &limits).at_all(positions))
+}
+
+async fn get_quota(quotas: &Quotas, call: &Call, tenant: &str) -> ApiResult<Reply> {
+    Ok(reply(&quotas.read(tenant, &only_read_options(call)?).await?))
+}
+
+async fn put_quota(quotas: &Quotas, redirects: &Redirects, call: &Call, tenant: &str) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    let change = quotas.check(tenant, &call.body)?;
+    redirects.check(call, change.shards.iter().copied())?;
+    let (positions, quota) = quotas.set(change).await?;
+    Ok(Reply::of(200, &quota).at_all(positions))
 }

@@ -9,7 +9,7 @@ use queue::outcome::{QueueStats, Totals};
 
 use crate::live::alarms::{Alarm, AlarmState};
 
-/// Maximum number of queues in the copy. Empty queues that have not changed for some time leave it first.
+/// Maximum number of queues in the copy. Empty queues leave it to make room.
 const QUEUES_MAX: usize = 100_000;
 
 /// Time without a change after which an empty queue can leave the copy, and time between searches for such queues, in
@@ -302,6 +302,8 @@ pub struct Queues {
     len: usize,
     /// Shards with queues that did not fit into the copy.
     overfull: BTreeSet<ShardId>,
+    /// A queue with tasks did not fit since the last tick.
+    lacks_tasks: bool,
     /// The time at which idle queues left the copy to make room. From then on, an unknown queue is not necessarily new.
     dropped_at: Option<u64>,
     listings: BTreeMap<ShardId, u64>,
@@ -354,6 +356,7 @@ impl Queues {
             None if is_listing && self.dropped_at.is_some() && tasks == [0; 5] && stats.pause.is_none() => return,
             None if self.len >= QUEUES_MAX => {
                 self.overfull.insert(shard);
+                self.lacks_tasks |= tasks != [0; 5];
                 return;
             }
             None => {
@@ -402,12 +405,15 @@ impl Queues {
             self.drop_points(pointed - POINTED_MAX);
         }
         self.lists.retain(|_, (used, _)| *used + LIST_TICKS > tick);
-        let makes_room = !self.overfull.is_empty() && self.dropped_at.is_none_or(|at| now >= at + IDLE_MS);
+        // Empty queues do not keep one with tasks waiting.
+        let is_spare = |queue: &TrackedQueue| queue.is_empty() && queue.stats.pause.is_none();
+        let is_urgent = std::mem::take(&mut self.lacks_tasks)
+            && self.tenants.values().any(|tenant| tenant.queues.values().any(is_spare));
+        let is_due = !self.overfull.is_empty() && self.dropped_at.is_none_or(|at| now >= at + IDLE_MS);
+        let makes_room = is_urgent || is_due;
         if makes_room {
             self.dropped_at = Some(now);
-            self.retain(|queue| {
-                !queue.is_empty() || queue.stats.pause.is_some() || now.saturating_sub(queue.seen_at) < IDLE_MS
-            });
+            self.retain(|queue| !is_spare(queue) || (!is_urgent && now.saturating_sub(queue.seen_at) < IDLE_MS));
         }
         makes_room
     }
@@ -558,6 +564,19 @@ mod tests {
         assert!(queues.shared(&tenant, &List::default(), LISTS_MAX, 2).is_none());
         assert!(!queues.look(2 + LIST_TICKS, 0, false));
         assert!(queues.shared(&tenant, &List::default(), LISTS_MAX, 2).is_some());
+    }
+
+    /// Goal: a queue with tasks enters a copy that is full of recently used empty queues, with the next listing.
+    #[test]
+    fn empty_queues_make_room_for_one_with_tasks() {
+        let mut queues = Queues::default();
+        (0..QUEUES_MAX).for_each(|number| queues.take(SHARD, stats(&number.to_string(), 0, 1), false, 0));
+        queues.take(SHARD, stats("payments", 7, 7), false, 0);
+        assert!(queues.look(1, 0, false), "the shard must be listed again");
+        queues.begin_listing(SHARD);
+        queues.take(SHARD, stats("0", 0, 1), true, 0);
+        queues.take(SHARD, stats("payments", 7, 7), true, 0);
+        assert_eq!(names(&queues.listed("acme", &List::default(), None, 9)), ["payments"]);
     }
 
     /// Goal: points show what happened in 5 seconds, and a queue without events for 5 minutes has none.

@@ -32,6 +32,7 @@ mod metrics;
 mod operator;
 mod operators;
 mod questions;
+mod queues;
 mod rate_limits;
 mod refused_results;
 mod restart;

@@ -42,7 +42,7 @@ use Group::{
     Viewer,
 };
 
-const ROUTES: [(Group, &str); 121] = [
+const ROUTES: [(Group, &str); 124] = [
     (Producer, "POST /v1/codeq/tasks"),
     (Producer, "POST /v1/codeq/tasks/batch"),
     (Producer, "POST /v1/codeq/tasks/{id}/cancel"),
@@ -107,6 +107,7 @@ const ROUTES: [(Group, &str); 121] = [
     (Admin, "POST /v1/codeq/dlq/purge"),
     (Admin, "POST /v1/codeq/dlq/redrive"),
     (Admin, "POST /v1/codeq/queues/{command}/pause"),
+    (Admin, "DELETE /v1/codeq/queues/{command}"),
     (Admin, "POST /v1/codeq/queues/{command}/purge"),
     (Admin, "POST /v1/codeq/queues/{command}/resume"),
     (Any, "GET /"),
@@ -127,6 +128,8 @@ const ROUTES: [(Group, &str); 121] = [
     (Join, "POST /cluster/join"),
     (Viewer, "GET /v1/codeq/tenants/{tenant}"),
     (Operator, "PUT /v1/codeq/tenants/{tenant}"),
+    (Viewer, "GET /v1/codeq/tenants/{tenant}/quota"),
+    (Operator, "PUT /v1/codeq/tenants/{tenant}/quota"),
     (Operator, "GET /cluster/monitor"),
     (Operator, "GET /cluster/snapshot"),
     (Operator, "POST /cluster/snapshot/trigger"),

@@ -121,6 +121,8 @@ impl Admission<'_> {
             if let (_, true) = shards.read(shard, queries::is_full(), Freshness::STALE).await? {
                 return Err(refusal(&Rejection::TooManyTasks));
             }
+            let (_, quota) = shards.read(shard, queries::quota(self.caller.tenant().clone()), Freshness::STALE).await?;
+            quota.check_task().map_err(|rejection| refusal(&rejection))?;
             let question = queries::queue(self.caller.tenant().clone(), command.into());
             let (_, queue) = shards.read(shard, question, Freshness::STALE).await?;
             self.check_policy(&queue, &indexes)?;

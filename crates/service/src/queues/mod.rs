@@ -1,4 +1,4 @@
-//! Queues, their policies, the limits of tenants, and workers.
+//! Queues, their policies, the limits and quotas of tenants, and workers.
 
 pub(crate) mod backoff;
 mod depths;
@@ -6,6 +6,7 @@ mod figures;
 mod listing;
 mod policies;
 mod policy_fields;
+mod quotas;
 mod ranges;
 mod service;
 mod strict_json;
@@ -14,6 +15,7 @@ mod workers;
 
 pub use figures::Include;
 pub use policies::{Policies, PolicyPatch, PolicyWrite, Required, StoredPolicy};
-pub use service::{PauseChange, Queues};
+pub use quotas::{QuotaChange, Quotas};
+pub use service::{QueueChange, Queues};
 pub use tenants::{LimitsChange, Tenants};
 pub use workers::{WorkerFilter, WorkerList};

@@ -1,4 +1,4 @@
-//! Reads, pauses and resumes queues.
+//! Reads, pauses, resumes and deletes queues.
 
 use api::json::Seconds;
 use api::v1::PauseBody;
@@ -20,6 +20,7 @@ use crate::parts::Parts;
 use crate::queries;
 use crate::queues::figures::{Include, LiveFigures};
 use crate::queues::policies::Policies;
+use crate::queues::quotas::Quotas;
 use crate::queues::tenants::Tenants;
 use crate::queues::workers::WorkerList;
 use crate::queues::{depths, listing};
@@ -40,12 +41,14 @@ pub struct Queues {
     pub policies: Policies,
     /// The limits of their tenants.
     pub tenants: Tenants,
+    /// The quotas of their tenants.
+    pub quotas: Quotas,
     /// Their workers.
     pub workers: WorkerList,
 }
 
-/// A valid request to pause or resume a queue.
-pub struct PauseChange<'a> {
+/// A valid request to pause, resume or delete a queue.
+pub struct QueueChange<'a> {
     command: &'a str,
     proposal: Proposal<'a, ()>,
     /// The shard of the queue.
@@ -61,6 +64,7 @@ impl Queues {
             figures: LiveFigures { shards: shards.clone(), live: parts.live.clone(), waiting: parts.waiting.clone() },
             policies: Policies { shards: shards.clone(), settings: parts.settings.clone() },
             tenants: Tenants { shards: shards.clone() },
+            quotas: Quotas { shards: shards.clone() },
             workers: WorkerList { shards: shards.clone(), names, own: parts.workers.clone() },
         }
     }
@@ -147,7 +151,7 @@ impl Queues {
         caller: Caller<'a>,
         command: &'a str,
         body: &'a PauseBody<'_>,
-    ) -> ApiResult<PauseChange<'a>> {
+    ) -> ApiResult<QueueChange<'a>> {
         let command = self.names.check(command)?;
         let length = match body.duration {
             None => None,
@@ -163,9 +167,20 @@ impl Queues {
     }
 
     /// Checks a request to end a pause.
-    pub fn check_resume<'a>(&self, caller: Caller<'a>, command: &'a str) -> ApiResult<PauseChange<'a>> {
+    pub fn check_resume<'a>(&self, caller: Caller<'a>, command: &'a str) -> ApiResult<QueueChange<'a>> {
         let command = self.names.check(command)?;
         self.change_of(caller, command, operations::resume(caller.tenant(), command))
+    }
+
+    /// Checks a request to delete a queue.
+    pub fn check_delete<'a>(&self, caller: Caller<'a>, command: &'a str) -> ApiResult<QueueChange<'a>> {
+        let command = self.names.check(command)?;
+        self.change_of(caller, command, operations::delete_queue(caller.tenant(), command, &caller.principal.subject))
+    }
+
+    /// Deletes a queue.
+    pub async fn delete(&self, deletion: QueueChange<'_>) -> ApiResult<Position> {
+        Ok(apply(&self.shards, deletion.shard, &deletion.proposal).await?.0)
     }
 
     fn change_of<'a>(
@@ -173,13 +188,13 @@ impl Queues {
         caller: Caller<'a>,
         command: &'a str,
         proposal: Proposal<'a, ()>,
-    ) -> ApiResult<PauseChange<'a>> {
+    ) -> ApiResult<QueueChange<'a>> {
         self.shards.check_running()?;
-        Ok(PauseChange { command, proposal, shard: self.shards.of_queue(caller.tenant(), command) })
+        Ok(QueueChange { command, proposal, shard: self.shards.of_queue(caller.tenant(), command) })
     }
 
     /// Pauses or resumes a queue, and returns it.
-    pub async fn change(&self, caller: Caller<'_>, change: PauseChange<'_>) -> ApiResult<(Position, Queue)> {
+    pub async fn change(&self, caller: Caller<'_>, change: QueueChange<'_>) -> ApiResult<(Position, Queue)> {
         let (position, ()) = apply(&self.shards, change.shard, &change.proposal).await?;
         let question = queries::queue(caller.tenant().clone(), change.command.into());
         let read = self.shards.read(change.shard, question, after_write(&self.shards, position)).await;

@@ -76,7 +76,7 @@ pub(super) async fn read_limits_of(
     Ok(parts.map(|parts| limits_to_api(whole(&parts))))
 }
 
-fn check_tenant(tenant: &str) -> ApiResult<()> {
+pub(super) fn check_tenant(tenant: &str) -> ApiResult<()> {
     if is_tenant(tenant) {
         return Ok(());
     }
@@ -87,20 +87,29 @@ fn read_limits(limits: &v1::TenantLimits, shards: u16) -> ApiResult<TenantLimits
     let in_flight = ("maxInFlight", limits.max_in_flight);
     let rate = [("claimsPerMinute", limits.claims_per_minute), ("claimBurst", limits.claim_burst)];
     for (field, value) in [in_flight, rate[0], rate[1]] {
-        if value.is_some_and(|value| (1..i64::from(shards)).contains(&value)) {
-            let rule = format!("be at least {shards}, because each of the {shards} shards gets a part of the limit");
-            return Err(broken(field, &rule));
-        }
+        check_divisible(field, value, shards)?;
     }
     Ok(TenantLimits { in_flight: limit(in_flight.0, in_flight.1, LIMIT_MAX)?, rate: read_rate(rate)? })
 }
 
+/// Refuses a limit of which some shards would get nothing.
+pub(super) fn check_divisible(field: &str, limit: Option<i64>, shards: u16) -> ApiResult<()> {
+    if limit.is_some_and(|limit| (1..i64::from(shards)).contains(&limit)) {
+        let rule = format!("be at least {shards}, because each of the {shards} shards gets a part of the limit");
+        return Err(broken(field, &rule));
+    }
+    Ok(())
+}
+
+/// Returns the part of one limit that a shard enforces.
+pub(super) fn share(limit: u64, shard: u16, shards: u16) -> u64 {
+    let (least, rest) = (limit / u64::from(shards), limit % u64::from(shards));
+    least + u64::from(u64::from(shard) < rest)
+}
+
 /// Returns the part of the limits that a shard enforces.
 fn part(limits: TenantLimits, shard: u16, shards: u16) -> TenantLimits {
-    let part = |limit: u64| {
-        let (least, rest) = (limit / u64::from(shards), limit % u64::from(shards));
-        least + u64::from(u64::from(shard) < rest)
-    };
+    let part = |limit: u64| share(limit, shard, shards);
     let part_of_rate = |Rate { per_minute, burst }| Rate {
         per_minute: part(per_minute.into()) as u32,
         burst: part(burst.into()) as u32,

@@ -1,0 +1,62 @@
+//! The quotas of tenants.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::v1::topic::LIMIT_MAX;
+
+/// Maximum quota in bytes: 1 PiB.
+pub const QUOTA_BYTES_MAX: u64 = 1 << 50;
+
+/// How much the live tasks of a tenant may occupy. For an absent field, the default for all tenants applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default, expecting = "an object")]
+#[schemars(deny_unknown_fields)]
+pub struct TenantQuota {
+    /// Maximum number of delayed, ready and leased tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = LIMIT_MAX))]
+    pub max_tasks: Option<i64>,
+    /// Maximum size of their payloads together, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = QUOTA_BYTES_MAX))]
+    pub max_bytes: Option<i64>,
+}
+
+/// What the live tasks of a tenant occupy, and its quota.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct QuotaUsage {
+    /// The number of delayed, ready and leased tasks.
+    pub tasks: u64,
+    /// The quota of tasks in force: that of the tenant, or the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_tasks: Option<i64>,
+    /// The size of their payloads together, in bytes.
+    pub bytes: u64,
+    /// The quota of bytes in force: that of the tenant, or the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<i64>,
+    /// The quota that was set for this tenant.
+    pub own: TenantQuota,
+    /// The same figures for each shard. A shard refuses tasks when it has reached its part of the quota.
+    pub shards: Vec<ShardUsage>,
+}
+
+/// What the live tasks of a tenant occupy in one shard, and the shard's part of the quota.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ShardUsage {
+    /// The number of the shard.
+    pub shard: u16,
+    /// The number of delayed, ready and leased tasks.
+    pub tasks: u64,
+    /// The part of the quota of tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_tasks: Option<u64>,
+    /// The size of their payloads together, in bytes.
+    pub bytes: u64,
+    /// The part of the quota of bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+}
