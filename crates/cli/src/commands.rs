@@ -10,7 +10,7 @@ use crate::cluster::{
 };
 use crate::local::flags::SettingFlags;
 use crate::local::{certificates, config, dev, recover, serve, shell};
-use crate::tasks::{batch, dlq, events, operation, queue, schedule, task, tenant, top, topic, webhook, worker};
+use crate::tasks::{batch, dlq, events, moving, operation, queue, schedule, task, tenant, top, topic, webhook, worker};
 use crate::{bench, exit, output};
 
 const EXAMPLES: &str = "Examples:
@@ -61,13 +61,13 @@ pub(crate) enum Command {
     /// Create, inspect, claim and complete tasks.
     #[command(subcommand, after_help = "Example:\n  codeq task create greet '{\"name\":\"Ada\"}'")]
     Task(task::TaskCommand),
-    /// Inspect, pause and purge queues.
+    /// Inspect, pause, purge and delete queues.
     #[command(subcommand, after_help = "Example:\n  codeq queue stats greet")]
     Queue(queue::QueueCommand),
     /// Set the policies of queues: limits, retries, leases and retention.
     #[command(subcommand, after_help = "Example:\n  codeq topic set greet --max-in-flight 10")]
     Topic(topic::TopicCommand),
-    /// Limit the running tasks of a tenant.
+    /// Set the limits and the quota of a tenant.
     #[command(subcommand, after_help = "Example:\n  codeq tenant set acme --max-in-flight 100")]
     Tenant(tenant::TenantCommand),
     /// Create and inspect batches: tasks that belong together, or depend on each other.
@@ -88,6 +88,13 @@ pub(crate) enum Command {
     /// Manage background operations on many tasks.
     #[command(subcommand, after_help = "Example:\n  codeq operation list")]
     Operation(operation::OperationCommand),
+    /// Write the live tasks, schedules and queue policies of a tenant to a file, to move them to another cluster.
+    #[command(after_help = "Example:\n  codeq export tasks.jsonl")]
+    Export(moving::ExportArgs),
+    /// Create the tasks, schedules and queue policies in the file of an export. Repeat an interrupted import: it
+    /// creates no duplicates.
+    #[command(after_help = "Example:\n  codeq import tasks.jsonl")]
+    Import(moving::ImportArgs),
     /// Stream task and queue events.
     ///
     /// If the connection fails, the command reconnects and continues after the last event that it received.
@@ -183,6 +190,8 @@ pub(crate) fn run(command: Command) -> ExitCode {
         Command::Queue(command) => queue::run(&command),
         Command::Topic(command) => topic::run(&command),
         Command::Tenant(command) => tenant::run(&command),
+        Command::Export(args) => moving::export(&args),
+        Command::Import(args) => moving::import(&args),
         Command::Batch(command) => batch::run(&command),
         Command::Schedule(command) => schedule::run(&command),
         Command::Dlq(command) => dlq::run(&command),

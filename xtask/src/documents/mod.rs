@@ -97,6 +97,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/operate/cluster.md",
     "docs/operate/security.md",
     "docs/operate/backups.md",
+    "docs/operate/move.md",
     "docs/operate/failures.md",
     "docs/operate/observe.md",
     "docs/operate/elections.md",

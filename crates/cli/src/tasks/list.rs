@@ -26,7 +26,7 @@ pub(crate) struct PageArgs {
 const PAGE_MAX: u32 = 500;
 
 /// Time for a server to index recent changes, in addition to `--timeout`. Thousands of new tasks take a while.
-const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(super) const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Requests a list that includes the effects of all earlier commands. If no server can guarantee that, returns the
 /// possibly outdated list of one server and sets `is_latest` to false, so that the remaining pages are requested in the

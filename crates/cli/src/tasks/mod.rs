@@ -8,8 +8,9 @@
 //! | `input` | reads JSON from an argument or from standard input |
 //! | `options` | the options of new tasks |
 //! | `filter`, `list` | select tasks, and print a list page by page |
+//! | `pages` | reads a whole list |
 //!
-//! `operation` also starts the bulk operations of `task`, `queue` and `dlq`.
+//! `operation` also starts the bulk operations of `task`, `queue` and `dlq`. `moving` has `export` and `import`.
 
 pub(crate) mod batch;
 mod call;
@@ -18,8 +19,10 @@ pub(crate) mod events;
 pub(crate) mod filter;
 mod input;
 mod list;
+pub(crate) mod moving;
 pub(crate) mod operation;
 mod options;
+mod pages;
 pub(crate) mod queue;
 pub(crate) mod schedule;
 pub(crate) mod task;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use client::{AnyRequest, Client, Repeat, path_segment};
+use client::{Answer, AnyRequest, Client, Repeat, path_segment};
 use serde_json::{Map, Value};
 
 use crate::output;
@@ -64,7 +64,7 @@ pub(crate) struct BulkArgs {
     /// Count the matching tasks and show examples, without changing anything.
     #[arg(long, help_heading = HEADING)]
     dry_run: bool,
-    /// Tasks per second. Default: 100.
+    /// Tasks per second. Default: 100, and the server's maximum for purges.
     #[arg(long, help_heading = HEADING, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: Option<u32>,
     /// Start the operation in the background and print it, without waiting for its end.
@@ -133,36 +133,49 @@ pub(crate) fn run_bulk(
     })
 }
 
-/// Prints an operation. With `to_end`, waits for its end and shows the progress on a terminal.
+/// Starts a bulk operation and waits for its end, without printing it.
+pub(crate) async fn run_to_end(client: &Client, path: &str, body: &Value) -> Result<(), CommandError> {
+    let begun: Value = client.send(AnyRequest::post(path, body.to_string(), Repeat::IfDefinite)).await?.json()?;
+    check_state(&wait_for_end(client, &path_of(&cell(&begun, "operationId"))).await?.json()?, true)
+}
+
+/// Prints an operation. With `to_end`, waits for its end first.
 async fn follow(client: &Client, path: &str, args: &CallArgs, to_end: bool) -> Result<(), CommandError> {
+    let answer = if to_end { wait_for_end(client, path).await? } else { client.send(AnyRequest::get(path)).await? };
+    args.print(&answer);
+    check_state(&answer.json()?, to_end)
+}
+
+/// Returns an operation when it no longer runs. Shows the progress on a terminal.
+async fn wait_for_end(client: &Client, path: &str) -> Result<Answer, CommandError> {
     let is_terminal = std::io::stderr().is_terminal();
     let mut is_shown = false;
     loop {
         let answer = client.send(AnyRequest::get(path)).await?;
         let operation: Value = answer.json()?;
-        let state = cell(&operation, "state");
-        if to_end && state == "RUNNING" {
-            if is_terminal {
-                output::progress(&progress(&operation));
-                is_shown = true;
+        if cell(&operation, "state") != "RUNNING" {
+            if is_shown {
+                output::progress("");
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
-            continue;
+            return Ok(answer);
         }
-        if is_shown {
-            output::progress("");
+        if is_terminal {
+            output::progress(&progress(&operation));
+            is_shown = true;
         }
-        args.print(&answer);
-        if state == "FAILED" {
-            return Err(anyhow::anyhow!("the operation failed: {}", cell(&operation, "error")).into());
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns an error if the operation has failed, or if it was stopped although it should run `to_end`.
+fn check_state(operation: &Value, to_end: bool) -> Result<(), CommandError> {
+    match cell(operation, "state").as_str() {
+        "FAILED" => Err(anyhow::anyhow!("the operation failed: {}", cell(operation, "error")).into()),
+        "STOPPED" if to_end => {
+            let id = cell(operation, "operationId");
+            Err(anyhow::anyhow!("the operation was stopped; to resume it, run codeq operation resume {id}").into())
         }
-        if to_end && state == "STOPPED" {
-            let id = cell(&operation, "operationId");
-            return Err(
-                anyhow::anyhow!("the operation was stopped; to resume it, run codeq operation resume {id}").into()
-            );
-        }
-        return Ok(());
+        _ => Ok(()),
     }
 }
 

@@ -1,18 +1,19 @@
-//! `codeq queue`: inspects, pauses and purges queues.
+//! `codeq queue`: inspects, pauses, purges and deletes queues.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use client::{AnyRequest, Repeat, path_segment};
+use client::{AnyRequest, Client, Repeat, path_segment};
 use serde_json::{Value, json};
 
 use crate::duration::seconds;
 use crate::output::table::cell;
-use crate::tasks::call::{CallArgs, call};
+use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::FilterArgs;
 use crate::tasks::list::{List, PageArgs};
-use crate::tasks::operation::{BulkArgs, run_bulk};
+use crate::tasks::operation::{BulkArgs, run_bulk, run_to_end};
+use crate::tasks::pages::Pages;
 
 #[derive(Subcommand)]
 pub(crate) enum QueueCommand {
@@ -32,6 +33,10 @@ pub(crate) enum QueueCommand {
     /// Delete the ready and delayed tasks of a queue permanently. Leased tasks are not deleted.
     #[command(after_help = "Example:\n  codeq queue purge mail --yes")]
     Purge(Box<PurgeArgs>),
+    /// Delete a queue with its policy, pause and counters. The queue must have no live tasks, dead letters or
+    /// schedules.
+    #[command(after_help = "Examples:\n  codeq queue delete mail\n  codeq queue delete mail --purge --yes")]
+    Delete(DeleteArgs),
 }
 
 #[derive(Args)]
@@ -89,6 +94,18 @@ pub(crate) struct PurgeArgs {
     bulk: BulkArgs,
 }
 
+#[derive(Args)]
+pub(crate) struct DeleteArgs {
+    /// First delete the schedules, the ready and delayed tasks and the dead letters of the queue. Requires --yes.
+    #[arg(long, requires = "yes")]
+    purge: bool,
+    /// Confirm the deletion of tasks, which cannot be undone.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    target: QueueArgs,
+}
+
 /// The fields that count the tasks in a state, with the names that other commands give these states.
 const STATE_NAMES: [(&str, &str); 2] = [("inProgress", "leased"), ("dlq", "dead")];
 
@@ -113,7 +130,31 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
             let path = format!("/v1/codeq/queues/{}/purge", path_segment(&args.command));
             run_bulk(&path, &args.bulk, &args.filter.pairs(), &[("confirm", confirm), ("states", states)])
         }
+        QueueCommand::Delete(DeleteArgs { purge, target, .. }) => call(&target.call.endpoint, |client| async move {
+            if *purge {
+                purge_all(&client, target).await?;
+            }
+            client.send(AnyRequest::delete(&target.path(""), Repeat::Always)).await?;
+            Ok(())
+        }),
     }
+}
+
+/// Deletes everything that prevents the deletion of a queue. Deletes nothing while workers hold tasks of it.
+async fn purge_all(client: &Client, queue: &QueueArgs) -> Result<(), CommandError> {
+    let command = &queue.command;
+    let stats: Value = client.send(AnyRequest::get(&queue.path(""))).await?.json()?;
+    if let Some(leased @ 1..) = stats["inProgress"].as_u64() {
+        let advice = "pause the queue, then wait for them or cancel them";
+        return Err(anyhow::anyhow!("workers hold {leased} of the tasks of {command}; {advice}").into());
+    }
+    let schedules = Pages::new("/v1/codeq/schedules", "schedules", vec![("command", command.clone())]);
+    for schedule in schedules.all::<Value>(client).await? {
+        client.delete_schedule(command, schedule["name"].as_str().unwrap_or_default()).await?;
+    }
+    run_to_end(client, &queue.path("/purge"), &json!({"confirm": command})).await?;
+    let dead = json!({"confirm": "purge", "filter": {"command": command}});
+    run_to_end(client, "/v1/codeq/dlq/purge", &dead).await
 }
 
 fn list(args: &ListArgs) -> ExitCode {

@@ -1,12 +1,14 @@
-//! `codeq tenant`: the limits of all queues of a tenant together.
+//! `codeq tenant`: the limits and the quota of all queues of a tenant together.
 
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use client::TenantLimits;
+use client::{AnyRequest, Client, TenantLimits, path_segment};
+use serde_json::{Value, json};
 
 use crate::output;
 use crate::output::record::{Format, render};
+use crate::output::table::{cell, columns};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::topic::{Limit, limit};
 
@@ -20,6 +22,13 @@ pub(crate) enum TenantCommand {
     /// Show the limits of a tenant.
     #[command(after_help = "Example:\n  codeq tenant get acme")]
     Get(TenantArgs),
+    /// Show or set how many live tasks and bytes a tenant may have, and show its usage. The tenant `*` stands for the
+    /// default. Options that you omit keep their values, and `none` removes a value.
+    #[command(after_help = "Examples:\n  \
+        codeq tenant quota acme\n  \
+        codeq tenant quota acme --max-tasks 100000 --max-bytes 1000000000\n  \
+        codeq tenant quota '*' --max-tasks 10000")]
+    Quota(QuotaArgs),
 }
 
 #[derive(Args)]
@@ -45,6 +54,18 @@ pub(crate) struct SetArgs {
     target: TenantArgs,
 }
 
+#[derive(Args)]
+pub(crate) struct QuotaArgs {
+    /// Maximum number of delayed, ready and leased tasks, in all queues together.
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_tasks: Option<Limit>,
+    /// Maximum size of their payloads together, in bytes.
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_bytes: Option<Limit>,
+    #[command(flatten)]
+    target: TenantArgs,
+}
+
 pub(crate) fn run(command: &TenantCommand) -> ExitCode {
     match command {
         TenantCommand::Set(SetArgs { max_in_flight, claims_per_minute, claim_burst, target }) => {
@@ -61,7 +82,41 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
         TenantCommand::Get(target) => call(&target.call.endpoint, |client| async move {
             print(&client.tenant_limits(&target.tenant).await?, target.call.format())
         }),
+        TenantCommand::Quota(args) => call(&args.target.call.endpoint, |client| quota(client, args)),
     }
+}
+
+async fn quota(client: Client, args: &QuotaArgs) -> Result<(), CommandError> {
+    let path = format!("/v1/codeq/tenants/{}/quota", path_segment(&args.target.tenant));
+    if args.max_tasks.is_some() || args.max_bytes.is_some() {
+        let known: Value = client.send(AnyRequest::get(&path)).await?.json()?;
+        let own = |name: &str| known["own"][name].as_i64();
+        let quota = json!({
+            "maxTasks": args.max_tasks.unwrap_or(own("maxTasks")),
+            "maxBytes": args.max_bytes.unwrap_or(own("maxBytes")),
+        });
+        client.send(AnyRequest::put(&path).body(quota.to_string())).await?;
+    }
+    let answer = client.send(AnyRequest::get(&path)).await?;
+    if args.target.call.format() == Format::Table {
+        output::data(&columns(&usage_rows(&answer.json()?)).join("\n"));
+    } else {
+        args.target.call.print(&answer);
+    }
+    Ok(())
+}
+
+/// The usage in all shards together, and in each one if there are several.
+fn usage_rows(usage: &Value) -> Vec<Vec<String>> {
+    let row = |shard: String, figures: &Value| {
+        let cells = ["tasks", "maxTasks", "bytes", "maxBytes"].map(|name| cell(figures, name));
+        [shard].into_iter().chain(cells).collect()
+    };
+    let header = ["SHARD", "TASKS", "MAX TASKS", "BYTES", "MAX BYTES"].map(str::to_owned).into();
+    let mut rows = vec![header, row("all".into(), usage)];
+    let shards = usage["shards"].as_array().filter(|shards| shards.len() > 1);
+    rows.extend(shards.into_iter().flatten().map(|shard| row(cell(shard, "shard"), shard)));
+    rows
 }
 
 fn print(limits: &TenantLimits, format: Format<'_>) -> Result<(), CommandError> {

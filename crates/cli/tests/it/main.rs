@@ -17,6 +17,7 @@ mod followers;
 mod forming;
 mod leaving;
 mod many;
+mod moving;
 mod operate;
 mod other_names;
 mod output;

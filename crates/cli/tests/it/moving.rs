@@ -1,0 +1,175 @@
+//! Export and import between two servers, and the commands that delete queues and set quotas.
+
+use serde_json::{Value, json};
+
+use crate::process::request;
+use crate::task::MemoryServer;
+
+/// Runs a command that must succeed, and returns its output.
+#[track_caller]
+fn run(server: &MemoryServer, args: &[&str]) -> String {
+    let end = server.run(args);
+    assert_eq!(end.status, Some(0), "{end:?}");
+    end.output
+}
+
+/// Runs a command that must fail with this text.
+#[track_caller]
+fn fails(server: &MemoryServer, args: &[&str], text: &str) {
+    let end = server.run(args);
+    assert!(end.status != Some(0) && format!("{end:?}").contains(text), "{end:?}");
+}
+
+fn post(server: &MemoryServer, path: &str, body: &str) -> Value {
+    let addr = server.url().trim_start_matches("http://");
+    let answer = request(addr, &format!("/v1/codeq{path}"), None, Some(body)).expect("the server answers");
+    assert!(answer.status < 300, "{}", answer.json());
+    answer.json()
+}
+
+/// Claims a task, and ends its attempt with this command.
+fn attempt(server: &MemoryServer, queue: &str, command: &[&str]) -> Value {
+    let task = server.json(&["task", "claim", queue]);
+    let [id, token] = ["id", "leaseToken"].map(|name| task[name].as_str().expect("the claim has it"));
+    run(server, &[&["task", command[0], id, "--lease-token", token], &command[1..]].concat());
+    task
+}
+
+/// Returns the tasks of a queue, oldest first.
+fn tasks(server: &MemoryServer, queue: &str) -> Vec<Value> {
+    let path =
+        format!("/v1/codeq/tasks?command={queue}&order=created&include=payload&consistency=linearizable&wait=10s");
+    let page = request(server.url().trim_start_matches("http://"), &path, None, None).expect("the server answers");
+    page.json()["tasks"].as_array().expect("it is a page").clone()
+}
+
+/// Goal: options, due times, remaining attempts, policies, pauses and schedules arrive in a cluster with other shards.
+#[test]
+fn tasks_keep_their_options() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&["--shards", "3"]));
+    let options = json!({
+        "command": "full", "priority": 7, "maxAttempts": 9, "webhook": "https://example.com/done",
+        "delaySeconds": 3_600, "expiresInSeconds": 300_000_000, "attemptTimeoutSeconds": 1.5,
+        "retry": {"policy": "fixed", "baseSeconds": 2}, "labels": {"a": "b"}, "orderingKey": "o", "fairnessKey": "f",
+        "idempotencyKey": "k", "idempotencyMode": "untilEnded",
+    });
+    post(&source, "/tasks", &options.to_string().replacen('{', "{\"payload\": {\"n\":\n1.50},", 1));
+    for payload in ["1", "2"] {
+        source.create("retried", payload, &["--ordering-key", "o", "--max-attempts", "3"]);
+    }
+    attempt(&source, "retried", &["nack", "--delay", "10m"]);
+    run(&source, &["topic", "set", "full", "--max-attempts", "2", "--priority-tiers", "1", "--max-in-flight", "4"]);
+    run(&source, &["queue", "pause", "full", "--reason", "moving"]);
+    run(&source, &["schedule", "set", "report", "daily", "[1]", "--cron", "0 7 * * *", "--time-zone", "Europe/Berlin"]);
+    run(&source, &["schedule", "pause", "report", "daily"]);
+
+    assert!(run(&source, &["export", &file]).contains("exported: tasks 3, policies 1, schedules 1"));
+    assert!(run(&target, &["import", &file]).contains("imported: tasks 3, policies 1, schedules 1"));
+    let without = |mut object: Value, names: &[&str]| {
+        object.as_object_mut().expect("it is an object").retain(|name, _| !names.contains(&name.as_str()));
+        object
+    };
+    let same = |read: &dyn Fn(&MemoryServer) -> Value| {
+        let [before, after] = [&source, &target].map(|server| without(read(server), &["id", "createdAt", "updatedAt"]));
+        assert_eq!(before, after);
+    };
+    same(&|server| tasks(server, "full").remove(0));
+    same(&|server| server.json(&["topic", "get", "full"]));
+    same(&|server| server.json(&["schedule", "show", "report", "daily"]));
+    assert_eq!(target.json(&["queue", "stats", "full"])["pauseReason"], "moving");
+    let due = &tasks(&source, "retried")[0]["runAt"];
+    let retried = tasks(&target, "retried");
+    let found: Vec<_> =
+        retried.iter().map(|task| json!([task["payload"], task["maxAttempts"], task["runAt"]])).collect();
+    assert_eq!(found, [json!([1, 2, due]), json!([2, 3, due])], "the retry still holds up its key");
+    let id = tasks(&target, "full")[0]["id"].as_str().expect("it has an id").to_owned();
+    assert!(run(&target, &["task", "get", &id, "-o", "json"]).contains("1.50"), "the payload keeps its text");
+    source.stop();
+    target.stop();
+}
+
+/// Goal: after an interrupted and repeated import, workers get each task once, in the same order as from the source.
+#[test]
+fn a_repeated_import_keeps_the_order() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&[]));
+    source.create("mail", "1", &[]);
+    source.create("mail", "2", &["--ordering-key", "o"]);
+    source.create("mail", "3", &["--idempotency-key", "k", "--idempotency-mode", "replace"]);
+    source.create("mail", "4", &["--ordering-key", "o", "--priority", "9"]);
+    attempt(&source, "mail", &["abandon"]);
+    source.create("mail", "5", &["--priority", "5"]);
+    assert!(source.with_input(&["task", "create", "many", "--lines"], "1\n".repeat(450)).status.success());
+    run(&source, &["export", &file]);
+
+    run(&target, &["tenant", "quota", "*", "--max-tasks", "3"]);
+    fails(&target, &["import", &file], "quota_exceeded");
+    assert_eq!(target.json(&["tenant", "quota", "default"])["tasks"], 3);
+    run(&target, &["tenant", "quota", "*", "--max-tasks", "none"]);
+    assert!(run(&target, &["import", &file]).contains("tasks 452, policies 0, schedules 0; tasks that existed: 3"));
+    assert!(run(&target, &["import", &file]).contains("tasks that existed: 455"));
+    for server in [source, target] {
+        let order = [(); 5].map(|()| attempt(&server, "mail", &["complete"])["payload"].clone());
+        assert_eq!(order, [5, 2, 4, 3, 1]);
+        assert_eq!(server.run(&["task", "claim", "mail"]).status, Some(10));
+        server.stop();
+    }
+}
+
+/// Goal: what cannot move stops the export or is reported, and an import refuses an incomplete file as a whole.
+#[test]
+fn nothing_is_dropped_in_silence() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let path = folder.path().join("tasks.jsonl");
+    let file = path.display().to_string();
+    let (source, target) = (MemoryServer::start(&[]), MemoryServer::start(&[]));
+    source.create("mail", "1", &["--max-attempts", "2"]);
+    source.json(&["task", "claim", "mail"]);
+    post(&source, "/batches", r#"{"tasks": [{"command": "part", "payload": 1}]}"#);
+    fails(&source, &["export", &file], "is leased");
+    fails(&source, &["export", &file, "--queue", "part"], "belongs to a batch");
+    fails(&source, &["export", &file, "--queue", "typo"], "no queue typo");
+    assert!(!path.exists());
+    let forced = format!("{:?}", source.run(&["export", &file, "--force"]));
+    assert!(forced.contains("can run twice") && forced.contains("without the batch"), "{forced}");
+    fails(&source, &["export", &file, "--force"], "cannot create");
+
+    let whole = std::fs::read_to_string(&path).expect("the file exists");
+    let write = |text: &str| std::fs::write(&path, text).expect("the file can be written");
+    write(whole.trim_end().rsplit_once('\n').expect("it has several lines").0);
+    fails(&target, &["import", &file], "incomplete");
+    write(&whole.replace(r#""payload":"1""#, r#""payload":"{""#));
+    fails(&target, &["import", &file], "line 2");
+    assert!(tasks(&target, "mail").is_empty());
+    write(&whole.replace(r#""maxAttempts":5"#, r#""expiresAt":"2020-01-01T00:00:00Z""#));
+    assert!(run(&target, &["import", &file]).contains("expired: 1"));
+    let moved = tasks(&target, "mail").remove(0);
+    assert_eq!((&moved["state"], &moved["maxAttempts"]), (&json!("READY"), &json!(2)));
+    source.stop();
+    target.stop();
+}
+
+/// Goal: `--purge` removes what prevents the deletion of a queue, in this queue only, and not while a task is leased.
+#[test]
+fn a_queue_is_purged_and_deleted() {
+    let server = MemoryServer::start(&[]);
+    for queue in ["mail", "other"] {
+        server.create(queue, "1", &["--max-attempts", "1"]);
+        attempt(&server, queue, &["nack"]);
+        server.create(queue, "2", &["--delay", "1h"]);
+        run(&server, &["schedule", "set", queue, "rare", "1", "--cron", "0 0 29 2 *"]);
+    }
+    let leased = server.create("mail", "3", &[]);
+    server.json(&["task", "claim", "mail"]);
+    fails(&server, &["queue", "delete", "mail"], "has schedules");
+    fails(&server, &["queue", "delete", "mail", "--purge"], "--yes");
+    fails(&server, &["queue", "delete", "mail", "--purge", "--yes"], "workers hold 1");
+    run(&server, &["task", "cancel", &leased, "--force"]);
+    run(&server, &["queue", "delete", "mail", "--purge", "--yes"]);
+    assert_eq!(run(&server, &["queue", "list", "--field", "command,delayed,dlq"]).trim(), "other\t1\t1");
+    assert_eq!(run(&server, &["schedule", "list", "--field", "command"]).trim(), "other");
+    server.stop();
+}
