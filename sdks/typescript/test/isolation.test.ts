@@ -57,7 +57,8 @@ test("a process is replaced after a crash, its time limit and too much memory", 
 
 test("a worker that stops returns the tasks of processes, also of one that hangs", async () => {
   await using codeq = connect();
-  const worker = codeq.worker({ stopped: handler({ killMs: 500 }) });
+  // With a free slot, a claim that is under way could get a returned task, which the worker would return again.
+  const worker = codeq.worker({ stopped: handler({ killMs: 500 }) }, { concurrency: 2 });
   const tasks = await codeq.createMany("stopped", ["sleep", "hang"]);
   for (const { id } of tasks) while ((await codeq.task(id)).progress !== 50) await sleep(50);
   assert.equal((await worker.stop({ graceMs: 0 })).released, 2);

@@ -61,6 +61,7 @@ const FILES: Ban = Ban {
         ("crates/cli/*/codeq_profile.rs", "commands read and write codeQ's profiles"),
         ("crates/cli/*/compat/", "codeQ's commands read certificates and the body of a login from files"),
         ("crates/cli/*/dev_cluster.rs", "codeq dev announces the addresses of its nodes to other commands"),
+        ("crates/cli/*/moving/", "tasks are exported to a file, and imported from it"),
         ("crates/cli/*/shell.rs", "manual pages are written to a folder of the user's choice"),
         ("crates/cli/*/certificates.rs", "certificates and keys are created for other machines"),
         ("crates/cli/*/worker/", "a worker looks up the program that it runs, and process information"),

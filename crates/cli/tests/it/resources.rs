@@ -53,8 +53,7 @@ fn assert_within_budget(server: &Codeq, addr: &str) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.id())).expect("it runs");
     let field = |name| config::machine::kib_field(&status, name).expect("Linux reports it");
     let (peak, budget) = (field("VmHWM") - field("RssFile"), metric(addr, "codeq_memory_budget_bytes"));
-    println!("{} MiB now, {} MiB at the peak, of {} MiB", field("RssAnon") / MIB, peak / MIB, budget / MIB);
-    assert!(peak <= budget);
+    assert!(peak <= budget, "{} MiB at the peak, of {} MiB", peak / MIB, budget / MIB);
 }
 
 /// Goal: a node that is flooded with large, small and keyed tasks warns, refuses in time, starts again after a crash,
@@ -86,7 +85,6 @@ fn a_flooded_node_refuses_in_time_and_recovers() {
     let batch = format!("{TASKS}/batch");
     let accepted = (0..).take_while(|request| refusal(&addr, &batch, &small_tasks(*request)).is_none()).count();
     let created = created.into_inner() + 100 * accepted as u64;
-    println!("{created} tasks are accepted");
     server.wait_for("alarm memory-low raised");
     server.wait_for("alarm memory-critical raised");
     assert_eq!(complete(&addr, &claim(&addr, "flood")).status, 200);
@@ -100,7 +98,7 @@ fn a_flooded_node_refuses_in_time_and_recovers() {
 
     // A start frees memory. Fill it again, so that only the purge can end the refusal.
     let again = (accepted as u64..).find(|request| refusal(&addr, &batch, &small_tasks(*request)).is_some());
-    println!("refused again at request {again:?}");
+    assert!(again.is_some());
     let purge = ask(&addr, "/v1/codeq/queues/flood/purge", Some(r#"{"confirm":"flood","ratePerSecond":50000}"#));
     assert!(purge.status < 300, "{purge:?}");
     let depth = || ask(&addr, "/v1/codeq/queues/flood", None).json()["ready"].as_u64().expect("it is a number");
