@@ -1599,6 +1599,7 @@ export interface components {
        * @example not_in_progress
        * @example lease_lost
        * @example idempotency_conflict
+       * @example sequence_settled
        * @example already_finished
        * @example already_leased
        * @example operation_conflict
@@ -1607,6 +1608,7 @@ export interface components {
        * @example version_mismatch
        * @example batch_sealed
        * @example too_many_schedules
+       * @example queue_not_empty
        * @example body_too_large
        * @example payload_too_large
        * @example result_too_large
@@ -1627,6 +1629,7 @@ export interface components {
        * @example wrong_cluster
        * @example too_many_waiters
        * @example queue_full
+       * @example quota_exceeded
        * @example too_many_streams
        * @example too_many_views
        * @example rate_limited
@@ -1694,7 +1697,7 @@ export interface components {
       filter?: {
         [key: string]: unknown;
       } | null;
-      /** @description The maximum number of tasks per second. The default is 100. */
+      /** @description The maximum number of tasks per second. The default is the server's `operations.maxRate`. */
       ratePerSecond?: number | null;
     };
     /** @description The deletion of the waiting tasks of a queue. */
@@ -1707,7 +1710,7 @@ export interface components {
       filter?: {
         [key: string]: unknown;
       } | null;
-      /** @description The maximum number of tasks per second. The default is 100. */
+      /** @description The maximum number of tasks per second. The default is the server's `operations.maxRate`. */
       ratePerSecond?: number | null;
       /** @description `READY`, `DELAYED` or both. The default is both. */
       states?: ("READY" | "DELAYED")[] | null;
@@ -1885,6 +1888,23 @@ export interface components {
       needed: number;
       /** @description The number of voters. */
       voters: number;
+    };
+    /** @description What the live tasks of a tenant occupy, and its quota. */
+    QuotaUsage: {
+      /** @description The size of their payloads together, in bytes. */
+      bytes: number;
+      /** @description The quota of bytes in force: that of the tenant, or the default. */
+      maxBytes?: number;
+      /** @description The quota of tasks in force: that of the tenant, or the default. */
+      maxTasks?: number;
+      /** @description The quota that was set for this tenant. */
+      own: components["schemas"]["TenantQuota"];
+      /** @description The same figures for each shard. A shard refuses tasks when it has reached its part of the quota. */
+      shards: components["schemas"]["ShardUsage"][];
+      /** @description The number of delayed, ready and leased tasks. */
+      tasks: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
     };
     /** @description A shard, as this node sees it. */
     RaftGroup: {
@@ -2228,6 +2248,19 @@ export interface components {
       appliedIndex: number;
       /** @description The shard. */
       group: number;
+    };
+    /** @description What the live tasks of a tenant occupy in one shard, and the shard's part of the quota. */
+    ShardUsage: {
+      /** @description The size of their payloads together, in bytes. */
+      bytes: number;
+      /** @description The part of the quota of bytes. */
+      maxBytes?: number;
+      /** @description The part of the quota of tasks. */
+      maxTasks?: number;
+      /** @description The number of the shard. */
+      shard: number;
+      /** @description The number of delayed, ready and leased tasks. */
+      tasks: number;
     };
     /** @description A sign-in to the dashboard. */
     SignIn: {
@@ -2623,6 +2656,15 @@ export interface components {
       claimsPerMinute?: number | null;
       /** @description Maximum number of leased tasks at one time. */
       maxInFlight?: number | null;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description How much the live tasks of a tenant may occupy. For an absent field, the default for all tenants applies. */
+    TenantQuota: {
+      /** @description Maximum size of their payloads together, in bytes. */
+      maxBytes?: number | null;
+      /** @description Maximum number of delayed, ready and leased tasks. */
+      maxTasks?: number | null;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -3038,6 +3080,7 @@ export type QueueSeries = components["schemas"]["QueueSeries"];
 export type Quorum = components["schemas"]["Quorum"];
 export type QuorumCheck = components["schemas"]["QuorumCheck"];
 export type QuorumNumbers = components["schemas"]["QuorumNumbers"];
+export type QuotaUsage = components["schemas"]["QuotaUsage"];
 export type RaftGroup = components["schemas"]["RaftGroup"];
 export type RaftPeer = components["schemas"]["RaftPeer"];
 export type RaftQuorum = components["schemas"]["RaftQuorum"];
@@ -3062,6 +3105,7 @@ export type ScheduledTask = components["schemas"]["ScheduledTask"];
 export type Setting = components["schemas"]["Setting"];
 export type Settings = components["schemas"]["Settings"];
 export type ShardCheckpoint = components["schemas"]["ShardCheckpoint"];
+export type ShardUsage = components["schemas"]["ShardUsage"];
 export type SignIn = components["schemas"]["SignIn"];
 export type SkippedRuns = components["schemas"]["SkippedRuns"];
 export type StatusOfAll = components["schemas"]["StatusOfAll"];
@@ -3084,6 +3128,7 @@ export type TaskEnd = components["schemas"]["TaskEnd"];
 export type TaskEvent = components["schemas"]["TaskEvent"];
 export type TaskPage = components["schemas"]["TaskPage"];
 export type TenantLimits = components["schemas"]["TenantLimits"];
+export type TenantQuota = components["schemas"]["TenantQuota"];
 export type TenantTasks = components["schemas"]["TenantTasks"];
 export type Timeline = components["schemas"]["Timeline"];
 export type Topic = components["schemas"]["Topic"];
