@@ -103,6 +103,7 @@ fn methods(path: &str) -> &'static str {
         (true, false) if takes(Method::PUT) => "GET, HEAD, PUT",
         (true, true) => "GET, HEAD, POST",
         (true, false) if takes(Method::PATCH) => "GET, HEAD, PATCH",
+        (true, false) if takes(Method::DELETE) => "GET, HEAD, DELETE",
         (true, false) => "GET, HEAD",
         (false, false) if takes(Method::DELETE) => "DELETE",
         (false, false) => "",

@@ -512,7 +512,7 @@ async fn unknown_paths_and_methods_are_refused() {
         ("/v1/codeq/dlq".into(), "GET, HEAD"),
         ("/v1/codeq/dlq/groups".into(), "GET, HEAD"),
         ("/v1/codeq/queues".into(), "GET, HEAD"),
-        ("/v1/codeq/queues/mail".into(), "GET, HEAD"),
+        ("/v1/codeq/queues/mail".into(), "GET, HEAD, DELETE"),
         ("/v1/codeq/queues/mail/pause".into(), "POST"),
         ("/v1/codeq/queues/mail/resume".into(), "POST"),
         ("/v1/codeq/queues/mail/purge".into(), "POST"),
