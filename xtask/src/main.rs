@@ -12,6 +12,7 @@ mod dist;
 mod docker;
 mod documents;
 mod faults;
+mod features;
 mod fuzz;
 mod image;
 mod judge;

@@ -23,7 +23,10 @@ pub(super) const SECRET: [(&str, &str); 5] = [
     ("WORKER_AUTH_PROVIDER", "static"),
     (
         "WORKER_AUTH_CONFIG",
-        r#"{"token":"a-token-of-workers","subject":"w","eventTypes":["mail"],"scopes":["codeq:claim"],"raw":{"tid":"acme"}}"#,
+        concat!(
+            r#"{"token":"a-token-of-workers","subject":"w","eventTypes":["mail"],"#,
+            r#""scopes":["codeq:claim"],"raw":{"tid":"acme"}}"#,
+        ),
     ),
 ];
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
+use crate::features::client::Retrying;
 use crate::soak::nodes::{CappedCluster, MEASURED};
-use crate::upgrade::client::Retrying;
 
 /// A quantity that must not grow with time.
 struct Curve {

@@ -8,7 +8,7 @@ use harness::eventually;
 use serde_json::{Value, json};
 
 use crate::faults::cluster::DEADLINE;
-use crate::upgrade::client::Retrying;
+use crate::features::client::Retrying;
 
 const QUEUE: &str = "flood";
 

@@ -19,15 +19,15 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::faults::cluster::NODES;
+use crate::features::batches::{Plan, StartedBatch};
+use crate::features::client::Retrying;
+use crate::features::{Clients, tasks};
 use crate::programs::{Folder, Program};
 use crate::sdks;
 use crate::soak::curves::Curves;
 use crate::soak::flood::Flood;
 use crate::soak::nodes::{CappedCluster, KILLED};
 use crate::soak::traffic::Traffic;
-use crate::upgrade::batches::{Plan, StartedBatch};
-use crate::upgrade::client::Retrying;
-use crate::upgrade::features::{self, Clients};
 
 #[derive(Args)]
 pub(crate) struct SoakArgs {
@@ -96,7 +96,7 @@ fn use_features(nodes: &CappedCluster, name: &str, length: Duration) -> Result<(
     let begun = Instant::now();
     for turn in 0.. {
         let clients = Clients::new(&nodes.cluster.addrs(), turn % NODES, format!("{name}-{turn}"));
-        features::check_all(&clients)?;
+        tasks::check_all(&clients)?;
         for plan in [Plan::Finish, Plan::Extend, Plan::Cancel] {
             StartedBatch::new(&clients, "soak", plan)?.end(&clients)?;
         }

@@ -4,14 +4,13 @@
 //! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, that writes
 //! pause for less than [`PAUSE_MAX`], and that the replicas agree at the end.
 //!
-//! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `client`, then `features` and
-//! `batches` (what must keep working).
+//! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `requests` (what must keep
+//! working), `pause`.
 
-pub(crate) mod batches;
-pub(crate) mod client;
-pub(crate) mod features;
 mod nodes;
+mod pause;
 mod releases;
+mod requests;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,11 +20,11 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::features::Clients;
+use crate::features::batches::{Plan, StartedBatch};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
 use crate::programs::Program;
-use crate::upgrade::batches::{Plan, StartedBatch};
-use crate::upgrade::features::Clients;
 use crate::upgrade::nodes::{Nodes, Programs, Version};
 pub(crate) use crate::upgrade::releases::RELEASES;
 use crate::upgrade::releases::Release;
@@ -110,7 +109,7 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
     let shared = Shared::new(COMMANDS, &servers).in_own_queues();
     let (pause, ledger) = load::run(&shared, 1, CONNECTIONS, || {
         let mut usage = Usage { release: programs.release, servers: servers.clone(), states: 0, open: Vec::new() };
-        let pause = client::longest_pause(&servers, || match scenario {
+        let pause = pause::longest_pause(&servers, || match scenario {
             Scenario::OldLeader => rolling(&mut nodes, &mut usage, NODES - 1),
             Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
             Scenario::Behind => behind(&mut nodes),
@@ -144,7 +143,7 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
         nodes.check_versions()?;
         usage.check().with_context(|| format!("after the upgrade of {name}"))?;
         if place < NODES - 1 {
-            features::check_warnings(usage.release, usage.servers[place], &format!("warnings-{name}"))?;
+            requests::check_warnings(usage.release, usage.servers[place], &format!("warnings-{name}"))?;
         }
     }
     Ok(())
@@ -201,12 +200,12 @@ impl Usage {
         let begun = Instant::now();
         for (first, plan) in [Plan::Finish, Plan::Extend, Plan::Cancel].into_iter().enumerate() {
             let clients = Clients::new(&self.servers, first, format!("{}-{first}", self.states));
-            features::check(self.release, &clients)?;
+            requests::check(self.release, &clients)?;
             if self.release.has_task_features {
                 StartedBatch::new(&clients, "short", Plan::Finish)?.end(&clients)?;
                 self.open.push(StartedBatch::new(&clients, "long", plan)?);
             } else {
-                features::free_form_annotations(&clients)?;
+                requests::free_form_annotations(&clients)?;
             }
         }
         println!("state {}: the release's features work ({:.1} s)", self.states, begun.elapsed().as_secs_f64());

@@ -1,4 +1,4 @@
-//! Requests that a release accepts. They must keep working in every state of an upgrade, through every node.
+//! Each feature of single tasks, used once and checked.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,25 +9,8 @@ use harness::eventually;
 use serde_json::{Value, json};
 
 use crate::faults::cluster::DEADLINE;
-use crate::upgrade::client::{Retrying, path_of};
-use crate::upgrade::releases::Release;
-
-/// Clients at three different nodes, and a name that no other use of a feature has.
-pub(crate) struct Clients {
-    pub(super) producer: Retrying,
-    pub(super) worker: Retrying,
-    pub(super) reader: Retrying,
-    pub(super) name: String,
-}
-
-impl Clients {
-    /// Returns the clients whose producer uses the node `first`. Each stays with its node, so that a node which refuses
-    /// a feature is noticed.
-    pub(crate) fn new(servers: &[SocketAddr], first: usize, name: String) -> Clients {
-        let at = |further: usize| Retrying(vec![servers[(first + further) % servers.len()]]);
-        Clients { producer: at(0), worker: at(1), reader: at(2), name }
-    }
-}
+use crate::features::client::path_of;
+use crate::features::{Clients, expect};
 
 /// Uses a feature in the queue with the given name.
 type Feature = fn(&Clients, &str) -> Result<()>;
@@ -42,12 +25,12 @@ const TASK_FEATURES: [(&str, Feature); 5] = [
     ("artifacts", artifacts),
 ];
 
-/// Uses each feature of `release` once.
+/// Uses each feature that all releases have once.
 ///
 /// # Errors
 /// Fails if a feature is refused or has no effect.
-pub(super) fn check(release: Release, clients: &Clients) -> Result<()> {
-    if release.has_task_features { check_all(clients) } else { check_each(&OF_EVERY_RELEASE, clients) }
+pub(crate) fn check_basic(clients: &Clients) -> Result<()> {
+    check_each(&OF_EVERY_RELEASE, clients)
 }
 
 /// Uses each feature of the latest release once.
@@ -55,7 +38,7 @@ pub(super) fn check(release: Release, clients: &Clients) -> Result<()> {
 /// # Errors
 /// Fails if a feature is refused or has no effect.
 pub(crate) fn check_all(clients: &Clients) -> Result<()> {
-    check_each(&OF_EVERY_RELEASE, clients)?;
+    check_basic(clients)?;
     check_each(&TASK_FEATURES, clients)
 }
 
@@ -66,13 +49,8 @@ fn check_each(features: &[(&str, Feature)], clients: &Clients) -> Result<()> {
     })
 }
 
-/// Checks a part of a response. `pointer` is a JSON pointer.
-pub(super) fn expect(found: &Value, pointer: &str, expected: &Value) -> Result<()> {
-    ensure!(found.pointer(pointer) == Some(expected), "expected {expected} at {pointer} of {found}");
-    Ok(())
-}
-
-fn artifact() -> Value {
+/// An artifact as a result carries it.
+pub(crate) fn artifact() -> Value {
     json!({ "name": "page.txt", "contentBase64": "aGVsbG8=", "contentType": "text/plain" })
 }
 
@@ -84,35 +62,6 @@ fn annotations(clients: &Clients, queue: &str) -> Result<()> {
     let result = json!({ "status": "COMPLETED", "result": { "pages": 1 }, "artifacts": [artifact()] });
     clients.worker.report(&task, "result", result)?;
     expect(&clients.reader.get(&format!("{}/result", path_of(&task)?))?, "/result/result/pages", &json!(1))
-}
-
-/// Label names and progress that version 0.1.0 accepts and version 0.3.0 refuses.
-pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
-    let queue = format!("free-form-{}", clients.name);
-    let labels = json!({ "app.kubernetes.io/name": "shop" });
-    clients.producer.create(&queue, json!({ "command": queue, "payload": 1, "labels": labels }))?;
-    let task = clients.worker.claim(&queue)?;
-    clients.worker.report(&task, "heartbeat", json!({ "progress": 0.5 }))?;
-    clients.worker.complete(&task, &json!({}))
-}
-
-/// What `upgraded` says while a member runs `release`: it warns of each part of a request that has no effect, and names
-/// the member when it refuses a new feature.
-pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str) -> Result<()> {
-    let client = Retrying(vec![upgraded]);
-    let created = client.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
-    let task = client.claim(queue)?;
-    if release.has_task_features {
-        let returned = client.report(&task, "nack", json!({ "delaySeconds": 3_600 }))?;
-        return expect(&returned, "/warnings/0/field", &json!("delaySeconds"));
-    }
-    expect(&created, "/warnings/0/field", &json!("labels"))?;
-    let result = json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] });
-    expect(&client.report(&task, "result", result)?, "/warnings/0/field", &json!("artifacts"))?;
-    let refused = harness::ask(upgraded, "PATCH", &format!("/v1/codeq/admin/topics/{queue}"), None, "{}")?;
-    let names_it = refused.text().contains(&format!("runs version {}", release.version));
-    ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
-    Ok(())
 }
 
 /// What an operator does: cancel a task, list tasks, and ask all members for their status and events.

@@ -1,11 +1,11 @@
-//! Batches that begin in one state of an upgrade and end in the same or a later one.
+//! Batches that begin before an event, such as the upgrade of a node, and end before or after it.
 
 use anyhow::{Context, Result};
 use harness::eventually;
 use serde_json::{Value, json};
 
 use crate::faults::cluster::DEADLINE;
-use crate::upgrade::features::{Clients, expect};
+use crate::features::{Clients, expect};
 
 /// What happens to a batch after its first task has completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

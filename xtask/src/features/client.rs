@@ -1,10 +1,9 @@
-//! A client that retries as the SDKs do, and a producer that measures how long writes pause.
+//! A client that retries as the SDKs do.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::eventually;
 use serde_json::{Value, json};
 
@@ -12,9 +11,6 @@ use crate::faults::cluster::DEADLINE;
 
 /// Time after which a request has failed. A refusal that lasts as long as the versions differ exceeds it.
 const RETRIES_MAX: Duration = Duration::from_secs(20);
-
-/// Queues of the producer: enough to reach every shard.
-const QUEUES: usize = 12;
 
 /// Sends requests to the first of its servers, and repeats them at the next ones.
 #[derive(Clone)]
@@ -79,43 +75,6 @@ impl Retrying {
 }
 
 /// The path of a task.
-pub(super) fn path_of(task: &Value) -> Result<String> {
+pub(crate) fn path_of(task: &Value) -> Result<String> {
     Ok(format!("/v1/codeq/tasks/{}", task["id"].as_str().with_context(|| format!("{task} has no id"))?))
-}
-
-/// Creates tasks one after another, through all servers and in all shards, while `meanwhile` runs. Returns the longest
-/// time that one creation took with its retries.
-///
-/// # Errors
-/// Fails if `meanwhile` or a creation fails, or if the queues do not have each task once.
-pub(super) fn longest_pause(servers: &[SocketAddr], meanwhile: impl FnOnce() -> Result<()>) -> Result<Duration> {
-    let is_over = AtomicBool::new(false);
-    let produce = || -> Result<(usize, Duration)> {
-        let mut client = Retrying(servers.to_vec());
-        let mut count = 0;
-        let mut longest = Duration::ZERO;
-        while !is_over.load(Ordering::Relaxed) {
-            let begun = Instant::now();
-            let task = json!({ "command": format!("steady-{}", count % QUEUES), "payload": count });
-            client.create(&format!("steady-{count}"), task)?;
-            longest = longest.max(begun.elapsed());
-            count += 1;
-            if count % QUEUES == 0 {
-                client.0.rotate_left(1);
-            }
-        }
-        Ok((count, longest))
-    };
-    let (count, longest) = std::thread::scope(|scope| {
-        let producer = scope.spawn(produce);
-        let result = meanwhile();
-        is_over.store(true, Ordering::Relaxed);
-        result.and(producer.join().map_err(|_| anyhow!("the producer panicked"))?)
-    })?;
-    let client = Retrying(servers.to_vec());
-    let ready =
-        |queue| Ok(client.get(&format!("/v1/codeq/admin/queues/steady-{queue}"))?["ready"].as_u64().unwrap_or(0));
-    let stored = (0..QUEUES).map(ready).sum::<Result<u64>>()?;
-    ensure!(stored == count as u64, "the producer created {count} tasks, but its queues have {stored}");
-    Ok(longest)
 }

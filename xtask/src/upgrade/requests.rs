@@ -1,0 +1,48 @@
+//! Requests that a release accepts. They must keep working in every state of an upgrade, through every node.
+
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::features::client::Retrying;
+use crate::features::tasks::{artifact, check_all, check_basic};
+use crate::features::{Clients, expect};
+use crate::upgrade::releases::Release;
+
+/// Uses each feature of `release` once.
+///
+/// # Errors
+/// Fails if a feature is refused or has no effect.
+pub(super) fn check(release: Release, clients: &Clients) -> Result<()> {
+    if release.has_task_features { check_all(clients) } else { check_basic(clients) }
+}
+
+/// Label names and progress that version 0.1.0 accepts and version 0.3.0 refuses.
+pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
+    let queue = format!("free-form-{}", clients.name);
+    let labels = json!({ "app.kubernetes.io/name": "shop" });
+    clients.producer.create(&queue, json!({ "command": queue, "payload": 1, "labels": labels }))?;
+    let task = clients.worker.claim(&queue)?;
+    clients.worker.report(&task, "heartbeat", json!({ "progress": 0.5 }))?;
+    clients.worker.complete(&task, &json!({}))
+}
+
+/// What `upgraded` says while a member runs `release`: it warns of each part of a request that has no effect, and names
+/// the member when it refuses a new feature.
+pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str) -> Result<()> {
+    let client = Retrying(vec![upgraded]);
+    let created = client.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
+    let task = client.claim(queue)?;
+    if release.has_task_features {
+        let returned = client.report(&task, "nack", json!({ "delaySeconds": 3_600 }))?;
+        return expect(&returned, "/warnings/0/field", &json!("delaySeconds"));
+    }
+    expect(&created, "/warnings/0/field", &json!("labels"))?;
+    let result = json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] });
+    expect(&client.report(&task, "result", result)?, "/warnings/0/field", &json!("artifacts"))?;
+    let refused = harness::ask(upgraded, "PATCH", &format!("/v1/codeq/admin/topics/{queue}"), None, "{}")?;
+    let names_it = refused.text().contains(&format!("runs version {}", release.version));
+    ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
+    Ok(())
+}
