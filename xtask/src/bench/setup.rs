@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use harness::Server;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::bench::load::median;
 use crate::load::fill;
@@ -40,10 +40,14 @@ impl Bench {
         programs::start(&self.codeq, &self.folder.within(name), options)
     }
 
-    /// Creates waiting tasks with payloads of `WAITING_PAYLOAD_BYTES` in the queue that the load generator also uses.
+    /// Returns a task with a payload of `WAITING_PAYLOAD_BYTES` for the queue that the load generator also uses.
+    pub(super) fn waiting_task() -> Value {
+        json!({ "command": "bench-0", "payload": "x".repeat(WAITING_PAYLOAD_BYTES - 2) })
+    }
+
+    /// Creates waiting tasks.
     pub(super) fn fill(server: &Server, tasks: u64) -> Result<()> {
-        let payload = "x".repeat(WAITING_PAYLOAD_BYTES - 2);
-        fill(server.addr(), &json!({ "command": "bench-0", "payload": payload }), tasks)
+        fill(server.addr(), &Bench::waiting_task(), tasks)
     }
 
     /// Measures in several rounds; one in a quick run. A measurement is a ratio and the cells of a table. Returns the

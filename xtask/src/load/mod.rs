@@ -8,7 +8,7 @@ pub(crate) mod ledger;
 pub(crate) mod verdict;
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -557,15 +557,25 @@ const BATCH: u64 = 100;
 /// # Errors
 /// Fails if a creation is not acknowledged.
 pub(crate) fn fill(addr: SocketAddr, task: &Value, count: u64) -> Result<()> {
-    let left = AtomicI64::new(count as i64);
+    fill_with(addr, |_| task.clone(), count)
+}
+
+/// Creates the tasks with the numbers from 0 to `count` over several connections.
+///
+/// # Errors
+/// Fails if a creation is not acknowledged.
+pub(crate) fn fill_with(addr: SocketAddr, task: impl Fn(u64) -> Value + Sync, count: u64) -> Result<()> {
+    let next = AtomicU64::new(0);
     let create = || -> Result<()> {
         let mut client = Client::connect(addr)?;
         loop {
-            let size = left.fetch_sub(BATCH as i64, Ordering::Relaxed).clamp(0, BATCH as i64) as usize;
+            let first = next.fetch_add(BATCH, Ordering::Relaxed);
+            let tasks: Vec<Value> = (first..count).take(BATCH as usize).map(&task).collect();
+            let size = tasks.len();
             if size == 0 {
                 return Ok(());
             }
-            let answer = client.post("/v1/codeq/tasks/batch", &json!({ "tasks": vec![task; size] }).to_string())?;
+            let answer = client.post("/v1/codeq/tasks/batch", &json!({ "tasks": tasks }).to_string())?;
             let results = answer.json()?["results"].as_array().cloned().unwrap_or_default();
             let created = results.iter().filter(|result| result["task"].is_object()).count();
             ensure!(created == size, "a batch of {size} creations returned {answer}");
