@@ -178,7 +178,7 @@ impl Report {
             error: self.error.as_deref().unwrap_or_default(),
             retryable: self.retryable.unwrap_or_default(),
             delay_ms: self.delay_seconds.map(|seconds| (seconds * 1000.0).round() as u64),
-            artifacts: Vec::new(),
+            ..wire::Result::default()
         }
     }
 }
