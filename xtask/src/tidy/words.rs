@@ -54,6 +54,7 @@ const FILES: Ban = Ban {
         ("crates/*/build.rs", "the build compresses the dashboard, which the server embeds"),
         ("crates/*config/", "settings and tokens can be in files, which the server reads at start"),
         ("crates/*/artifacts/files.rs", "artifacts can be files in a directory that clients share"),
+        ("crates/client/src/credentials.rs", "a client can read its token from a file"),
         ("crates/observe/src/process.rs", "/proc has the memory and the descriptors of the process"),
         ("crates/*/reload.rs", "the server reloads certificates and tokens when their files change"),
         ("crates/cli/*/endpoint.rs", "a command reads its token from a file"),
