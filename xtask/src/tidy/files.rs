@@ -66,14 +66,18 @@ const EMPTY_NAMES: &[&str] =
 /// Files that name the current version, each with the text before it.
 const VERSIONED: &[(&str, &str)] = &[
     ("deploy/helm/codeq/Chart.yaml", "appVersion: \""),
+    ("sdks/go/identity.go", "const Version = \""),
     ("sdks/java/README.md", "<version>"),
     ("sdks/java/README.md", "/codeq-"),
     ("sdks/java/examples/spring-boot/pom.xml", "<artifactId>codeq</artifactId>\n      <version>"),
     ("sdks/java/pom.xml", "<artifactId>codeq</artifactId>\n  <version>"),
+    ("sdks/java/src/main/java/codeq/Identity.java", "VERSION = \""),
     ("sdks/python/pyproject.toml", "\nversion = \""),
+    ("sdks/python/src/codeq/version.py", "\nVERSION = \""),
     ("sdks/typescript/README.md", "/codeq-"),
     ("sdks/typescript/examples/express/package.json", "/codeq-"),
     ("sdks/typescript/package.json", "\"version\": \""),
+    ("sdks/typescript/src/version.ts", "VERSION = \""),
 ];
 
 fn file_heads(repository: &Repository) -> Vec<Violation> {
@@ -296,8 +300,13 @@ mod tests {
             ("Cargo.toml", "[workspace.package]\nversion = \"0.3.0\""),
             ("sdks/python/pyproject.toml", "[project]\nversion = \"0.2.0\""),
             ("sdks/typescript/package.json", "{\"version\": \"0.3.0\"}"),
+            ("sdks/typescript/src/version.ts", "export const VERSION = \"0.2.0\";"),
         ]);
-        check("one-version", &files, &["sdks/python/pyproject.toml: does not name the version 0.3.0"]);
+        let expected = [
+            "sdks/python/pyproject.toml: does not name the version 0.3.0",
+            "sdks/typescript/src/version.ts: does not name the version 0.3.0",
+        ];
+        check("one-version", &files, &expected);
     }
 
     #[test]
