@@ -26,6 +26,8 @@ from typing import Any
 LOOPBACK = "127.0.0.1"
 LONGEST = 60.0
 """Time limit in seconds for each step of a scenario. It is long because the machine may be busy."""
+STOPS = 10
+"""Default number of times that a scenario stops a busy worker."""
 
 Json = dict[str, Any]
 
@@ -131,6 +133,10 @@ class Server:
         """Returns a task."""
         return self.get(f"/v1/codeq/tasks/{task}")
 
+    def result(self, task: str) -> Json:
+        """Returns the stored outcome of a task that has ended."""
+        return dict(self.get(f"/v1/codeq/tasks/{task}/result")["result"])
+
     def wait_state(self, task: str, state: str) -> Json:
         """Waits until a task has `state`, and returns the task."""
 
@@ -216,7 +222,7 @@ class Subject:
         with self._changed:
             self._next += 1
             number = self._next
-        line = json.dumps({"id": number, "command": command, **members}) + "\n"
+        line = json.dumps({"id": number, "command": command, **members}, ensure_ascii=False) + "\n"
         assert self._process.stdin
         try:
             self._process.stdin.write(line.encode())
@@ -230,7 +236,7 @@ class Subject:
         with self._changed:
             self._changed.wait_for(lambda: number in self._replies or not self._is_open, longest)
             expect(number in self._replies or self._is_open, "the subject has ended")
-            expect(number in self._replies, f"no reply to command {number} within {longest:g} s")
+            expect(number in self._replies, f"no reply to command {number} within {longest:.0f} s")
             return self._replies[number]
 
     def ask(self, command: str, **members: object) -> Json:
@@ -283,6 +289,7 @@ class Call:
     method: str
     path: str
     body: bytes
+    authorization: str = ""
     at: float = field(default_factory=time.monotonic)
 
     def is_create(self) -> bool:
@@ -296,30 +303,45 @@ class Call:
 
 
 @dataclass(frozen=True)
+class Answer:
+    """An answer that the proxy makes up."""
+
+    status: int
+    headers: dict[str, str]
+    body: bytes
+
+
+@dataclass(frozen=True)
 class Treatment:
     """What the proxy does with a request: waits, forwards it, and returns the answer unless it is lost.
 
-    With `problem`, the proxy does not forward the request, and answers with this error.
+    With `answer`, the proxy does not forward the request. `before_answer` gets the body of the server's answer, and can delay it.
     """
 
     delay: float = 0
     is_answer_lost: bool = False
-    problem: Json | None = None
+    answer: Answer | None = None
+    before_answer: Callable[[bytes], None] | None = None
 
 
 PASS = Treatment()
 
 
-def problem(status: int, code: str, retry_after: int) -> Treatment:
-    """Answers with an error of the server that has had no effect."""
+def problem(status: int, code: str, retry_after: int = 0) -> Treatment:
+    """Answers with an error of the server that has had no effect. `retry_after` is in seconds."""
     text = {"code": code, "status": status, "error": code, "detail": f"{code} (from the proxy)", "definite": True}
-    return Treatment(problem={**text, "retryAfterMs": retry_after * 1000, "retryAfterSeconds": retry_after})
+    headers = {"Content-Type": "application/problem+json"}
+    if retry_after:
+        text |= {"retryAfterMs": retry_after * 1000, "retryAfterSeconds": retry_after}
+        headers["Retry-After"] = str(retry_after)
+    return Treatment(answer=Answer(status, headers, json.dumps(text).encode()))
 
 
 class Proxy(ThreadingHTTPServer):
     """Stands between subject and server, and treats each request as `treat` says."""
 
     daemon_threads = True
+    request_queue_size = 128
 
     def __init__(self, server: Server, treat: Callable[[Call], Treatment]) -> None:
         """Listens on a free port."""
@@ -329,7 +351,7 @@ class Proxy(ThreadingHTTPServer):
         self.calls: list[Call] = []
         self._treat = treat
         self._lock = threading.Lock()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=[0.1], daemon=True).start()
 
     def treatment(self, call: Call) -> Treatment:
         """Records a request and decides what happens to it. Requests are decided one after the other."""
@@ -357,12 +379,11 @@ class ProxyHandler(BaseHTTPRequestHandler):
 
     def _forward(self) -> None:
         body = self._body()
-        call = Call(self.command, self.path, body)
+        call = Call(self.command, self.path, body, self.headers.get("Authorization", ""))
         treatment = self.server.treatment(call)
         time.sleep(treatment.delay)
-        if treatment.problem is not None:
-            headers = {"Content-Type": "application/problem+json", "Retry-After": str(treatment.problem["retryAfterSeconds"])}
-            return self._answer(int(treatment.problem["status"]), headers, json.dumps(treatment.problem).encode())
+        if treatment.answer:
+            return self._answer(treatment.answer.status, treatment.answer.headers, treatment.answer.body)
         connection = http.client.HTTPConnection(self.server.target, timeout=LONGEST)
         try:
             skipped = {"host", "transfer-encoding", "content-length", "connection"}
@@ -375,6 +396,8 @@ class ProxyHandler(BaseHTTPRequestHandler):
             return None
         finally:
             connection.close()
+        if treatment.before_answer:
+            treatment.before_answer(text)
         if treatment.is_answer_lost:
             self.close_connection = True
             return None
@@ -439,8 +462,9 @@ class Cluster:
 class Run:
     """All processes and folders of a run."""
 
-    def __init__(self, program: str, subject: list[str]) -> None:
+    def __init__(self, program: str, subject: list[str], stops: int = STOPS) -> None:
         """`program` is the path of the `codeq` binary, `subject` the command that starts the subject."""
+        self.stops = stops
         self._program = program
         self._subject = subject
         self._stack = ExitStack()
@@ -458,6 +482,7 @@ class Run:
 
     def __exit__(self, *_: object) -> None:
         """Ends all processes and deletes the folders."""
+        self._scene.close()
         self._stack.close()
 
     @contextmanager
@@ -493,11 +518,17 @@ class Run:
         server.wait_ready()
         return server
 
-    def file(self, name: str, members: Json) -> str:
-        """Writes a JSON file and returns its path."""
+    def file(self, name: str, content: Json | str) -> str:
+        """Writes a file with a JSON object or a text, and returns its path."""
         path = self._folder / name
-        path.write_text(json.dumps(members))
+        path.write_text(content if isinstance(content, str) else json.dumps(content))
         return str(path)
+
+    def closed_port(self) -> int:
+        """Returns a port that refuses connections. No other process can take it until the scenario ends."""
+        held = self._scene.enter_context(socket.socket())
+        held.bind((LOOPBACK, 0))
+        return int(held.getsockname()[1])
 
     def cluster(self) -> Cluster:
         """Starts a cluster of three nodes for this scenario alone."""
@@ -517,7 +548,7 @@ class Run:
         self._scene.callback(proxy.end)
         return proxy
 
-    def subject(self, endpoints: str = "", token: str = "") -> Subject:
+    def subject(self, endpoints: str = "", token: str = "", token_file: str = "") -> Subject:
         """Starts a subject for these endpoints; without any, for the shared server."""
         self._count += 1
         log = self._folder / f"subject-{self._count}.log"
@@ -526,6 +557,8 @@ class Run:
         environment["CODEQ_ENDPOINTS"] = endpoints or self.server.url
         if token:
             environment["CODEQ_TOKEN"] = token
+        if token_file:
+            environment["CODEQ_TOKEN_FILE"] = token_file
         subject = Subject(self._subject, log, environment)
         self._scene.callback(subject.end)
         return subject
@@ -537,5 +570,5 @@ class Run:
 
 
 def tail(log: Path) -> str:
-    """Returns the last 20 lines of a file."""
-    return "\n".join(log.read_text(errors="replace").splitlines()[-20:])
+    """Returns the beginnings of the last 20 lines of a file."""
+    return "\n".join(line[:500] for line in log.read_text(errors="replace").splitlines()[-20:])

@@ -3,7 +3,7 @@
 The runner starts the servers itself, on free ports and in temporary folders, and ends only the processes that it started. It needs
 Python 3.10 and no packages. It prints one line per scenario and exits with 1 if a scenario failed.
 
-Reading order: `scenarios.py` (what is tested), `harness.py` (servers, subjects and the proxy).
+Reading order: `scenarios/` (what is tested), `harness.py` (servers, subjects and the proxy).
 """
 
 from __future__ import annotations
@@ -13,14 +13,16 @@ import shlex
 import shutil
 import signal
 import sys
+import threading
 import time
 import traceback
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import FrameType
 
-from harness import Failure, Run
+from harness import STOPS, Failure, Run
 from measurement import measure
-from scenarios import SCENARIOS
+from scenarios import SCENARIOS, TIMED
 
 
 def main() -> int:
@@ -29,6 +31,9 @@ def main() -> int:
     parser.add_argument("--subject", help="command that starts the subject, for example 'python3 subject.py'")
     parser.add_argument("--program", default="codeq", help="path of the codeq binary (default: the one on the PATH)")
     parser.add_argument("--only", action="append", default=[], metavar="NAME", help="run this scenario; may be repeated")
+    parser.add_argument("--quick", action="store_true", help="leave out the scenarios that can fail on a busy machine")
+    parser.add_argument("--jobs", type=int, default=1, help="number of scenarios that run side by side (default: 1)")
+    parser.add_argument("--stops", type=int, default=STOPS, help=f"number of stops in the scenario stop_busy (default: {STOPS})")
     parser.add_argument("--list", action="store_true", help="list the scenarios and exit")
     parser.add_argument("--measure", type=float, metavar="SECONDS", help="print the tasks per second of the worker")
     options = parser.parse_args()
@@ -38,6 +43,8 @@ def main() -> int:
         return 0
     if not options.subject:
         parser.error("the option --subject is required")
+    if options.jobs < 1 or options.stops < 1:
+        parser.error("--jobs and --stops must be at least 1")
     program = shutil.which(options.program)
     if program is None:
         parser.error(f"cannot find the program {options.program!r}; pass its path with --program")
@@ -46,17 +53,42 @@ def main() -> int:
         parser.error(f"unknown scenario {unknown[0]!r}; --list shows the names")
 
     signal.signal(signal.SIGTERM, end)
-    failed = 0
-    with Run(str(Path(program).resolve()), shlex.split(options.subject)) as run:
+    with ExitStack() as stack:
+
+        def new_run() -> Run:
+            return stack.enter_context(Run(str(Path(program).resolve()), shlex.split(options.subject), options.stops))
+
         if options.measure:
+            run = new_run()
             with run.scene("measure"):
                 print(round(measure(run, options.measure)))
             return 0
-        for name in options.only or SCENARIOS:
-            failed += not play(run, name)
-    total = len(options.only or SCENARIOS)
-    print(f"{total - failed} of {total} scenarios passed")
-    return 1 if failed else 0
+        names = options.only or [name for name in SCENARIOS if not (options.quick and name in TIMED)]
+        passed = play_all([new_run() for _ in range(options.jobs)], names)
+    print(f"{passed} of {len(names)} scenarios passed")
+    return 0 if passed == len(names) else 1
+
+
+def play_all(runs: list[Run], names: list[str]) -> int:
+    """Plays the scenarios, one at a time in each run, and returns how many passed."""
+    waiting = list(names)
+    passed: list[bool] = []
+
+    def job(run: Run) -> None:
+        with suppress(IndexError):
+            while True:
+                passed.append(play(run, waiting.pop(0)))
+
+    # Daemons, so that a signal ends the runner without waiting for the scenarios.
+    threads = [threading.Thread(target=job, args=[run], daemon=True) for run in runs]
+    try:
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+    finally:
+        waiting.clear()
+    return sum(passed)
 
 
 def play(run: Run, name: str) -> bool:
@@ -74,7 +106,9 @@ def play(run: Run, name: str) -> bool:
         if why is not None:
             why += run.diagnostics()
     seconds = time.monotonic() - begun
-    print(f"{'ok' if why is None else 'FAILED':6} {name:18} {seconds:5.1f} s  {why or summary(scenario.__doc__)}", flush=True)
+    line = f"{'ok' if why is None else 'FAILED':6} {name:18} {seconds:5.1f} s  {why or summary(scenario.__doc__)}\n"
+    # One write, so that the lines of scenarios that run side by side do not mix.
+    print(line, end="", flush=True)
     return why is None
 
 

@@ -1,0 +1,9 @@
+"""The conformance scenarios, by subject matter.
+
+Each scenario is a function. The first line of its docstring says what the SDK does; the runner prints it.
+"""
+
+from . import access, handlers, leases, outages, outcomes, producers, stops
+from .catalog import SCENARIOS, TIMED
+
+__all__ = ["SCENARIOS", "TIMED", "access", "handlers", "leases", "outages", "outcomes", "producers", "stops"]

@@ -1,0 +1,228 @@
+"""Servers and networks that misbehave."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections import Counter
+
+from harness import (
+    LOOPBACK,
+    PASS,
+    Answer,
+    Call,
+    Event,
+    Failure,
+    Run,
+    Server,
+    Treatment,
+    expect,
+    expect_equal,
+    problem,
+)
+
+from .catalog import scenario, timed_scenario
+from .steps import returns, sleeps, work
+
+
+@scenario
+def create_repeated(run: Run) -> None:
+    """Makes one task of a create whose first answer was lost."""
+    lost = Counter[str]()
+
+    def treat(call: Call) -> Treatment:
+        path = call.path.partition("?")[0]
+        lost[path] += call.is_create()
+        return Treatment(is_answer_lost=call.is_create() and lost[path] == 1)
+
+    subject = run.subject(run.proxy(run.server, treat).url)
+    tasks = [subject.create(run.queue, {})]
+    tasks += subject.ask("createMany", queue=run.queue, payloads=[{}, {}, {}])["tasks"]
+    expect_equal({task["id"] for task in run.server.tasks(run.queue)}, set(tasks), "tasks")
+    expect(max(lost.values()) > 1, "the subject did not create tasks through the proxy")
+
+
+@scenario
+def create_many_outage(run: Run) -> None:
+    """Makes each of many tasks once across an outage, and fails if no server answers."""
+    outage = iter([PASS, Treatment(is_answer_lost=True), problem(503, "no_leader"), Treatment(answer=Answer(502, {}, b""))])
+    proxy = run.proxy(run.server, lambda call: next(outage, PASS) if call.is_create() else PASS)
+    subject = run.subject(proxy.url)
+    tasks = subject.ask("createMany", queue=run.queue, payloads=list(range(350)))["tasks"]
+    expect_equal(list(outage), [], "parts of the outage that no request has met")
+    expect_equal(sorted(map(str, tasks)), sorted(task["id"] for task in run.server.tasks(run.queue)), "tasks")
+    lonely = run.subject(f"http://{LOOPBACK}:{run.closed_port()}")
+    reply = lonely.reply(lonely.send("createMany", queue=run.queue, payloads=[{}, {}], timeoutMs=1_000))
+    expect_equal((reply.get("code"), reply.get("definite")), ("unavailable", True), f"reply without a server, {reply}")
+
+
+@timed_scenario
+def result_repeated(run: Run) -> None:
+    """Works a task once if the answer to its result was lost."""
+    lost: list[Call] = []
+
+    def treat(call: Call) -> Treatment:
+        if call.is_report() and not lost:
+            lost.append(call)
+            return Treatment(is_answer_lost=True)
+        return PASS
+
+    subject = run.subject(run.proxy(run.server, treat).url)
+    work(subject, run.queue, lease_ms=1_000)
+    task = subject.create(run.queue, returns({"once": True}))
+    expect_equal(subject.result(task).get("result"), {"once": True}, "result")
+    expect(lost, "the subject did not report a result through the proxy")
+    subject.ask("stop", graceMs=10_000)
+    expect_equal(len(subject.events("started", task)), 1, "attempts")
+
+
+@timed_scenario
+def slow_server(run: Run) -> None:
+    """Creates and works tasks while every answer takes a second."""
+    proxy = run.proxy(run.server, lambda call: Treatment(delay=1))
+    subject = run.subject(proxy.url)
+    work(subject, run.queue, lease_ms=5_000)
+    numbers = [subject.send("create", queue=run.queue, payload=returns({"number": number})) for number in range(5)]
+    for number, sent in enumerate(numbers):
+        reply = subject.reply(sent)
+        expect("task" in reply, f"create failed: {reply}")
+        expect_equal(subject.result(reply["task"]).get("result"), {"number": number}, "result")
+    expect_equal(len(subject.events("started")), 5, "attempts")
+
+
+@scenario
+def frozen_server(run: Run) -> None:
+    """Keeps the time limits of calls while the server accepts connections and does not answer."""
+    server = run.own_server()
+    subject = run.subject(server.url)
+    task = subject.create(run.queue, {})
+    with server.paused():
+        creates = [
+            subject.send("create", queue=run.queue, payload={}, timeoutMs=1_000),
+            subject.send("createMany", queue=run.queue, payloads=[{}, {}], timeoutMs=1_000),
+        ]
+        waiting = subject.send("await", task=task, timeoutMs=1_000)
+        # This leaves time for a busy machine, and is less than the 15 s that an SDK otherwise waits for an answer.
+        end = time.monotonic() + 12
+        for sent in creates:
+            reply = subject.reply(sent, end - time.monotonic())
+            expect("code" in reply, f"expected an error, found {reply}")
+        expect_equal(subject.reply(waiting, end - time.monotonic()).get("state"), None, "state")
+    subject.create(run.queue, {})
+
+
+@timed_scenario
+def no_space(run: Run) -> None:
+    """Waits while the server has no space, and reports that if it takes too long."""
+    seen: list[Call] = []
+
+    def treat(call: Call) -> Treatment:
+        if not call.is_create() or (b"later" in call.body and len(seen) >= 2):
+            return PASS
+        seen.append(call)
+        return problem(507, "no_space", retry_after=1)
+
+    proxy = run.proxy(run.server, treat)
+    subject = run.subject(proxy.url)
+    begun = time.monotonic()
+    subject.create(run.queue, {"later": 1})
+    expect(time.monotonic() - begun > 1.8, "the subject did not wait for the time that the server named")
+    reply = subject.reply(subject.send("create", queue=run.queue, payload={}, timeoutMs=1_500))
+    expect_equal((reply.get("code"), reply.get("definite")), ("no_space", True), "reply after the timeout")
+
+
+@scenario
+def overloaded(run: Run) -> None:
+    """Repeats requests after the time that a busy server names."""
+    refused = Counter[str]()
+
+    def treat(call: Call) -> Treatment:
+        path = call.path.partition("?")[0]
+        refused[path] += 1
+        return problem(503, "overloaded", retry_after=1) if refused[path] <= 2 else PASS
+
+    proxy = run.proxy(run.server, treat)
+    subject = run.subject(proxy.url)
+    work(subject, run.queue)
+    task = subject.create(run.queue, returns({"patient": True}))
+    expect_equal(subject.result(task).get("result"), {"patient": True}, "result")
+    creates = [call.at for call in proxy.calls if call.is_create()]
+    gaps = [later - earlier for earlier, later in itertools.pairwise(creates)]
+    expect(len(gaps) == 2 and min(gaps) > 0.9, f"expected pauses of a second between creates, found {gaps}")
+
+
+@timed_scenario
+def endpoints(run: Run) -> None:
+    """Uses another server if one does not answer, and says `unavailable` if none does."""
+    dead = [f"http://{LOOPBACK}:{run.closed_port()}" for _ in range(2)]
+    subject = run.subject(",".join([*dead, run.server.url]))
+    work(subject, run.queue)
+    begun = time.monotonic()
+    task = subject.create(run.queue, returns({"found": True}))
+    expect(time.monotonic() - begun < 5, "the subject found the running server late")
+    expect_equal(subject.result(task).get("result"), {"found": True}, "result")
+    lonely = run.subject(dead[0])
+    reply = lonely.reply(lonely.send("create", queue=run.queue, payload={}, timeoutMs=1_000))
+    expect_equal((reply.get("code"), reply.get("definite")), ("unavailable", True), "reply without a server")
+
+
+@timed_scenario
+def restart(run: Run) -> None:
+    """Continues after a restart of the server."""
+    server = run.own_server()
+    subject = run.subject(server.url)
+    work(subject, run.queue, lease_ms=10_000)
+    running = subject.create(run.queue, sleeps(3_000, {"kept": True}))
+    subject.event("started", running)
+    server.kill()
+    sent = subject.send("create", queue=run.queue, payload=returns({"new": True}))
+    time.sleep(0.5)
+    server.start()
+    created = subject.reply(sent)
+    expect("task" in created, f"create failed: {created}")
+    expect_equal(subject.result(running).get("result"), {"kept": True}, "result of the running task")
+    expect_equal(len(subject.events("started", running)), 1, "attempts of the running task")
+    expect_equal(subject.result(created["task"]).get("result"), {"new": True}, "result of the new task")
+
+
+@timed_scenario
+def leader_killed(run: Run) -> None:
+    """Loses no task and repeats none when the leader of a cluster is killed."""
+    cluster = run.cluster()
+    producer, worker = run.subject(cluster.urls), run.subject(cluster.urls)
+    work(worker, run.queue, slots=8, lease_ms=10_000)
+    sent: list[int] = []
+
+    def produce(count: int) -> None:
+        for _ in range(count):
+            sent.append(producer.send("create", queue=run.queue, payload=sleeps(20, {"number": len(sent)})))
+            time.sleep(0.005)
+
+    produce(150)
+    leader = cluster.leader()
+    leader.kill()
+    produce(150)
+    leader.start()
+    replies = [producer.reply(number) for number in sent]
+    tasks = [reply["task"] for reply in replies if "task" in reply]
+    expect_equal([reply for reply in replies if "task" not in reply], [], "failed creates")
+    expect_equal(len(set(tasks)), len(sent), "number of different tasks")
+    waiting = [producer.send("await", task=task, timeoutMs=50_000) for task in tasks]
+    for number, task in enumerate(tasks):
+        reply = producer.reply(waiting[number])
+        expect_equal((reply.get("state"), reply.get("result")), ("COMPLETED", {"number": number}), f"task {task}")
+    other = next(node for node in cluster.nodes if node is not leader)
+    expect_equal({task["id"] for task in other.tasks(run.queue)}, set(tasks), "tasks of the queue")
+    repeated_only_after_expiry(other, worker.events("started"))
+
+
+def repeated_only_after_expiry(server: Server, started: list[Event]) -> None:
+    """Expects that each attempt started once, and that another one followed only after the lease had expired."""
+    attempts = Counter((event.task, event.members.get("attempt")) for event in started)
+    expect_equal([attempt for attempt, count in attempts.items() if count > 1], [], "attempts that started twice")
+    for task, count in Counter(task for task, _ in attempts).items():
+        if count > 1:
+            entries = server.get(f"/v1/codeq/tasks/{task}/history")["entries"]
+            kinds = [entry["type"] for entry in entries]
+            if kinds.count("expired") + kinds.count("retry") < count - 1:
+                raise Failure(f"task {task} started {count} times without an expired lease: {kinds}")

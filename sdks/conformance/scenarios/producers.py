@@ -1,0 +1,133 @@
+"""Creating tasks and waiting for their results."""
+
+from __future__ import annotations
+
+import re
+import time
+
+from harness import (
+    PASS,
+    Json,
+    Run,
+    Treatment,
+    expect,
+    expect_equal,
+    until,
+)
+
+from .catalog import scenario
+from .steps import returns, work
+
+SESSION_KEY = re.compile(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)")
+"""The session, the sequence and the floor in a key that an SDK has made."""
+
+
+@scenario
+def create(run: Run) -> None:
+    """Creates a task with all options, and one task per idempotency key."""
+    subject = run.subject()
+    payload = {"text": "grüße ✓ \u0000", "number": 1.5, "list": [None, True, {"deep": []}]}
+    task = subject.create(run.queue, payload, priority=7, delayMs=600_000, maxAttempts=3, key="one")
+    expect_equal(subject.create(run.queue, payload, priority=7, delayMs=600_000, maxAttempts=3, key="one"), task, "repeated key")
+    found = run.server.task(task)
+    expect_equal(found["payload"], payload, "payload")
+    expect_equal([found[name] for name in ("command", "priority", "maxAttempts", "state")], [run.queue, 7, 3, "DELAYED"], "task")
+    other = subject.create(run.queue, payload)
+    expect(other != subject.create(run.queue, payload), "two creates without a key returned the same task")
+
+
+@scenario
+def session(run: Run) -> None:
+    """Numbers tasks without a key in one session, and tells the server which ones it may forget."""
+    proxy = run.proxy(run.server, lambda _: PASS)
+    subject = run.subject(proxy.url)
+    subject.create(run.queue, {})
+    subject.ask("createMany", queue=run.queue, payloads=[{}, {}])
+    subject.create(run.queue, {})
+    keys = [key for call in proxy.calls for key in SESSION_KEY.findall(call.body)]
+    expect_equal(len({name for name, _, _ in keys}), 1, "number of sessions")
+    expect_equal(
+        [(int(sequence), int(floor)) for _, sequence, floor in keys], [(1, 1), (2, 2), (3, 2), (4, 4)], "sequences and floors"
+    )
+
+
+@scenario
+def session_abandoned(run: Run) -> None:
+    """Starts a new session after a create whose outcome stays unknown."""
+    proxy = run.proxy(run.server, lambda call: Treatment(is_answer_lost=b"lost" in call.body))
+    subject = run.subject(proxy.url)
+
+    def send(payload: str) -> Json:
+        return subject.reply(subject.send("create", queue=run.queue, payload=payload, timeoutMs=2_000))
+
+    def sessions(payload: bytes) -> list[bytes]:
+        return [name for call in proxy.calls if payload in call.body for name, _, _ in SESSION_KEY.findall(call.body)]
+
+    # On a busy machine, a create with this time limit may fail by itself.
+    until(lambda: "task" in send("before"), "a create succeeds")
+    expect_equal(send("lost").get("definite"), False, "`definite` of a create without an answer")
+    until(lambda: "task" in send("after"), "a create succeeds")
+    expect_equal(set(sessions(b"lost")), {sessions(b"before")[-1]}, "sessions of the create without an answer")
+    expect(sessions(b"after")[0] not in sessions(b"lost"), "a later create continues the session")
+
+
+@scenario
+def create_many(run: Run) -> None:
+    """Creates more tasks than fit in one request, and reports the one that the server refuses."""
+    subject = run.subject()
+    payloads: list[object] = [returns({"number": number}) for number in range(250)]
+    payloads[120] = "x" * (2 << 20)
+    tasks = subject.ask("createMany", queue=run.queue, payloads=payloads)["tasks"]
+    expect_equal([place for place, task in enumerate(tasks) if task is None], [120], "refused payloads")
+    expect_equal(len(set(tasks)), 250, "number of different ids")
+    found = {task["id"]: task for task in run.server.tasks(run.queue)}
+    expect_equal(len(found), 249, "number of tasks")
+    for number in (0, 119, 121, 249):
+        expect_equal(run.server.task(tasks[number])["payload"], payloads[number], f"payload {number}")
+
+
+@scenario
+def wait(run: Run) -> None:
+    """Waits for a result, and gives up after the timeout."""
+    subject = run.subject()
+    task = subject.create(run.queue, returns({"sum": 3}))
+    begun = time.monotonic()
+    expect_equal(subject.result(task, 500).get("state"), None, "state after the timeout")
+    expect(0.3 < time.monotonic() - begun < 10, "the timeout of 500 ms was not respected")
+    waiting = subject.send("await", task=task, timeoutMs=50_000)
+    work(subject, run.queue)
+    reply = subject.reply(waiting)
+    expect_equal((reply.get("state"), reply.get("result")), ("COMPLETED", {"sum": 3}), "result")
+
+
+@scenario
+def many_waits(run: Run) -> None:
+    """Creates and works tasks while 400 calls wait for results."""
+    subject = run.subject()
+    tasks = subject.ask("createMany", queue=run.queue, payloads=[returns({"number": number}) for number in range(400)])["tasks"]
+    waiting = [subject.send("await", task=task, timeoutMs=600_000) for task in tasks]
+    # The waits occupy their connections by the time this one is over.
+    expect_equal(subject.result(tasks[0], 500).get("state"), None, "state without a worker")
+    subject.create(run.queue, returns({}))
+    work(subject, run.queue, slots=8)
+    for number, sent in enumerate(waiting):
+        reply = subject.reply(sent)
+        expect_equal(reply.get("result"), {"number": number}, f"result in {reply}")
+
+
+@scenario
+def refusals(run: Run) -> None:
+    """Reports the server's stable code for bad input, and that it had no effect."""
+    subject = run.subject()
+    commands: list[tuple[str, dict[str, object], str]] = [
+        ("create", {"queue": "no spaces", "payload": {}}, "invalid_command"),
+        ("create", {"queue": run.queue, "payload": "x" * (2 << 20)}, "payload_too_large"),
+        ("await", {"task": "unknown", "timeoutMs": 50_000}, "task_not_found"),
+        ("cancel", {"task": "unknown"}, "task_not_found"),
+    ]
+    for command, members, code in commands:
+        reply = subject.reply(subject.send(command, **members))
+        expect_equal((reply.get("code"), reply.get("definite")), (code, True), f"{command} {str(members)[:60]}")
+    subject.create(run.queue, {}, key="used")
+    reply = subject.reply(subject.send("create", queue=run.queue, payload={"other": 1}, key="used"))
+    expect_equal(reply.get("code"), "idempotency_conflict", "another payload under the same key")
