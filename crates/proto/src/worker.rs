@@ -81,6 +81,8 @@ messages! { "workerpb":
         101 retryable: bool,
         102 delay_ms: Option<u64>,
         103 artifacts: Vec<Artifact<'a>>,
+        104 error_type: &'a str,
+        105 error_stack: &'a str,
     }
     Artifact<'a> {
         1 name: &'a str,
@@ -97,6 +99,8 @@ messages! { "workerpb":
         3 reason: &'a str,
         100 lease_token: &'a str,
         101 delay_ms: Option<u64>,
+        102 error_type: &'a str,
+        103 error_stack: &'a str,
     }
     Heartbeat<'a> {
         1 task_id: &'a str,
@@ -146,6 +150,8 @@ messages! { "workerpb":
         104 trace_parent: &'a str,
         105 trace_state: &'a str,
         106 last_error: &'a str,
+        107 error_type: &'a str,
+        108 error_stack: &'a str,
         110 schedule_id: &'a str,
         111 scheduled_for_ms: u64,
         112 ordering_key: &'a str,

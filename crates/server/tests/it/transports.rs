@@ -309,6 +309,8 @@ async fn report_over_grpc(stream: &mut Call, route: &str, task_id: &str, case: &
             error: text(case, "error"),
             retryable: case["retryable"] == true,
             artifacts: list(case, "artifacts").iter().map(artifact).collect(),
+            error_type: text(case, "errorType"),
+            error_stack: text(case, "errorStack"),
         }),
         "heartbeat" => WorkerEvent::Heartbeat(Heartbeat {
             task_id,
@@ -320,7 +322,9 @@ async fn report_over_grpc(stream: &mut Call, route: &str, task_id: &str, case: &
         }),
         "nack" => {
             let reason = text(case, "reason");
-            WorkerEvent::Nack(Nack { task_id, lease_token, delay_ms, reason, delay_seconds: None })
+            let (error_type, error_stack) = (text(case, "errorType"), text(case, "errorStack"));
+            let nack = Nack { task_id, lease_token, delay_ms, reason, error_type, error_stack, delay_seconds: None };
+            WorkerEvent::Nack(nack)
         }
         _ => WorkerEvent::Abandon(Abandon { task_id, lease_token, delay_ms }),
     });
