@@ -1,0 +1,203 @@
+"""Compares the SDKs of codeq with the task queue libraries of their languages. ../README.md describes the method."""
+
+from __future__ import annotations
+
+import argparse
+import ctypes
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from libraries import BUILDS, LIBRARIES, Library
+from servers import Failure, Server, start_server
+
+HERE = Path(__file__).resolve().parent
+CHECKOUT = HERE.parents[2]
+CREATES = 2_000
+"""Number of measured creates."""
+WARM_UP_CREATES_MAX = 10_000
+DRAIN_SECONDS_MAX = 3.0
+WARM_UP_SECONDS_MAX = 120.0
+QUICK_DIVISOR = 5
+
+
+@dataclass(frozen=True)
+class Figures:
+    """The outcome of one round for one library. Processor times are in microseconds."""
+
+    tasks_per_second: float
+    per_task: float
+    per_create: float
+
+
+Rounds = dict[str, list[Figures]]
+"""The figures of each round, by the name of the library."""
+
+
+def main() -> None:
+    """Builds the programs, runs the rounds and prints the table."""
+    options = parse_options()
+    folder = options.folder.resolve()
+    for language in options.languages:
+        (folder / language).mkdir(parents=True, exist_ok=True)
+        if not options.no_build:
+            note(f"building {language}")
+            environment = {**os.environ, "CHECKOUT": str(CHECKOUT), "PROGRAMS": str(HERE / language)}
+            subprocess.run(["bash", "-ec", BUILDS[language]], cwd=folder / language, env=environment, stdout=sys.stderr, check=True)
+    if options.build_only:
+        return
+
+    divisor = QUICK_DIVISOR if options.quick else 1
+    libraries = [
+        replace(each, warm_up=each.warm_up // divisor, backlog=each.backlog // divisor)
+        for each in LIBRARIES
+        if each.language in options.languages
+    ]
+    rounds: Rounds = {library.name: [] for library in libraries}
+    for number in range(options.rounds or (1 if options.quick else 3)):
+        # Every second round runs backwards, so that a drift of the machine's speed favours no library.
+        for library in libraries[:: -1 if number % 2 else 1]:
+            with tempfile.TemporaryDirectory(dir=folder) as data, start_server(library, options.codeq, Path(data)) as server:
+                figures = measure(library, server, folder / library.language, CREATES // divisor)
+            note(f"round {number + 1}, {library.name}: {' | '.join(cells(figures))}")
+            rounds[library.name].append(figures)
+    print(tables(libraries, rounds))
+
+
+def parse_options() -> argparse.Namespace:
+    """Reads the command line."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("languages", nargs="*", metavar="LANGUAGE", help=f"{', '.join(BUILDS)} (default: all); name go too for Java's ratio")
+    add("--codeq", type=Path, default=CHECKOUT / "target/release/codeq", help="the server (default: target/release/codeq)")
+    add("--folder", type=Path, default=CHECKOUT / "target/peers", help="folder for programs and data (default: target/peers)")
+    add("--rounds", type=int, help="number of rounds (default: 3)")
+    add("--quick", action="store_true", help="run one round with a fifth of the tasks; Java does not get warm")
+    building = parser.add_mutually_exclusive_group()
+    building.add_argument("--build-only", action="store_true", help="install and build the programs, and measure nothing")
+    building.add_argument("--no-build", action="store_true", help="use the programs of an earlier run")
+    options = parser.parse_args()
+    options.languages = options.languages or list(BUILDS)
+    if unknown := set(options.languages) - set(BUILDS):
+        parser.error(f"unknown language {unknown.pop()}; choose from {', '.join(BUILDS)}")
+    if options.rounds is not None and options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    if not options.build_only and not options.codeq.is_file():
+        parser.error(f"{options.codeq} does not exist; run `cargo build --release`, or name the server with --codeq")
+    return options
+
+
+def measure(library: Library, server: Server, folder: Path, creates: int) -> Figures:
+    """Measures the producer, fills the queue, and measures the worker."""
+    with start_program(library, "create", server, folder) as producer:
+
+        def create(count: int) -> None:
+            assert producer.stdin and producer.stdout
+            print(count, file=producer.stdin, flush=True)
+            if not producer.stdout.readline():
+                raise Failure(f"the producer of {library.name} has ended")
+
+        create(min(library.warm_up, WARM_UP_CREATES_MAX))
+        before = processor_time(producer.pid)
+        create(creates)
+        per_create = (processor_time(producer.pid) - before) / creates
+
+        # The measurement ends before the last tenth, so that the worker never finds the queue empty.
+        reserve = library.backlog // 10
+        total = max(library.warm_up + library.backlog + reserve, server.unfinished())
+        server.fill(total - server.unfinished(), create)
+        if server.unfinished() != total:
+            raise Failure(f"{library.name} has {server.unfinished()} tasks instead of {total}")
+
+    with start_program(library, "work", server, folder) as worker:
+
+        def work_until(left: int, seconds: float) -> tuple[int, float, float]:
+            end = time.monotonic() + seconds
+            while (found := server.unfinished()) > left and time.monotonic() < end:
+                if worker.poll() is not None:
+                    raise Failure(f"the worker of {library.name} has ended")
+                time.sleep(0.02)
+            return found, time.monotonic(), processor_time(worker.pid)
+
+        first, begun, before = work_until(total - library.warm_up, WARM_UP_SECONDS_MAX)
+        last, ended, after = work_until(reserve, DRAIN_SECONDS_MAX)
+    if first > total - library.warm_up or first == last:
+        raise Failure(f"the worker of {library.name} went from {total} to {first} to {last} tasks, which gives no rate")
+    return Figures((first - last) / (ended - begun), (after - before) / (first - last), per_create)
+
+
+@contextmanager
+def start_program(library: Library, mode: str, server: Server, folder: Path) -> Iterator[subprocess.Popen[str]]:
+    """Runs the program of a library, and ends it and its children after the block."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("CODEQ_")}
+    environment |= {**server.environment, "PYTHONPATH": str(CHECKOUT / "sdks/python/src")}
+    command = [*library.command.split(), mode]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(
+        command, cwd=folder, env=environment, stdin=pipe, stdout=pipe, text=True, start_new_session=True
+    ) as process:
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+def processor_time(pid: int) -> float:
+    """Returns the microseconds that a process and its living descendants have used, in user and kernel mode."""
+    # The times in /proc have steps of 10 ms, which is a tenth of what the cheapest producer uses.
+    clock = ctypes.c_int()
+    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) != 0:
+        raise Failure(f"process {pid} has ended")
+    children = []
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # The thread has ended meanwhile.
+            children += (thread / "children").read_text().split()
+    return time.clock_gettime(clock.value) * 1e6 + sum(processor_time(int(child)) for child in children)
+
+
+def tables(libraries: list[Library], rounds: Rounds) -> str:
+    """Returns the medians of the figures, and the medians of each round's ratios, as Markdown."""
+    lines = ["| library | tasks/s | worker CPU per task, µs | CPU per create, µs |", "|---|--:|--:|--:|"]
+    for name, figures in rounds.items():
+        columns = zip(*(vars(each).values() for each in figures), strict=True)
+        lines.append(f"| {name} | {' | '.join(cells(Figures(*map(statistics.median, columns))))} |")
+
+    def ratio(first: str, second: str, figure: Callable[[Figures], float]) -> str:
+        ratios = [figure(one) / figure(other) for one, other in zip(rounds[first], rounds[second], strict=True)]
+        return f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
+
+    lines += ["", "| ratio: median (range) | tasks/s | CPU per create |", "|---|--:|--:|"]
+    for library in libraries:
+        for rival in filter(rounds.__contains__, library.rivals):
+            speed = ratio(library.name, rival, lambda figures: figures.tasks_per_second)
+            cost = ratio(library.name, rival, lambda figures: figures.per_create)
+            lines.append(f"| {library.name} ÷ {rival} | {speed} | {cost} |")
+    return "\n".join(lines)
+
+
+def cells(figures: Figures) -> list[str]:
+    """Formats the figures for a row of a table."""
+    return [f"{figure:,.0f}" for figure in vars(figures).values()]
+
+
+def note(text: str) -> None:
+    """Reports progress on the standard error."""
+    print(text, file=sys.stderr, flush=True)
+
+
+if __name__ == "__main__":
+    # As an exception, SIGTERM ends the servers and programs too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        main()
+    except (Failure, subprocess.CalledProcessError, FileNotFoundError) as error:
+        sys.exit(f"compare.py: {error}")
