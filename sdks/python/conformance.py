@@ -6,19 +6,48 @@ It uses the blocking API. With `--async`, it uses the asyncio API and an asynchr
 from __future__ import annotations
 
 import asyncio
+import functools
 import json
 import sys
 import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any, cast
 
-from codeq import Codeq, Error, Fail, Interruption, Release, Retry, Task, TaskOptions, current_job
+from codeq import Codeq, Creation, Error, Fail, Interruption, Middleware, NewTask, Release, Retry, Task, TaskOptions, current_job
 from codeq.worker import Worker
 
 IS_ASYNC = "--async" in sys.argv
 OUTPUT = threading.Lock()
+DESCRIBE = {"act": "describe"}
+"""What a handler does if the payload is `null`."""
+TRACE_PARENT: ContextVar[str | None] = ContextVar("trace_parent", default=None)
 
-app = Codeq()
+
+class Tracing(Middleware):
+    """Sends the trace context of the current command."""
+
+    @contextmanager
+    def around_create(self, creation: Creation) -> Iterator[None]:
+        """Adds the header."""
+        if parent := TRACE_PARENT.get():
+            creation.headers["traceparent"] = parent
+        yield
+
+
+@functools.cache
+def client_for(timeout_ms: int | None) -> Codeq:
+    """Returns the one client for a time limit."""
+    client = Codeq() if timeout_ms is None else Codeq(retry_for=timeout_ms / 1000)
+    client.use(Tracing())
+    return client
+
+
+app = client_for(None)
 worker: Worker | None = None
+working: threading.Thread | None = None
 
 
 def write(**members: object) -> None:
@@ -39,6 +68,20 @@ def outcome(payload: dict[str, Any]) -> dict[str, Any]:
             raise RuntimeError(error)
         case "release":
             raise Release
+        case "large":
+            return {"text": "x" * payload["bytes"]}
+        case "garble":
+            if payload.get("inResult"):
+                return {"text": "before \udcff after"}
+            raise RuntimeError("before \udcff after")
+        case "describe":
+            task = current_job().task
+            return {
+                "dependsOn": {name: each.result for name, each in task.depends_on.items()},
+                "batchId": task.batch_id,
+                "scheduledForMs": task.scheduled_for and round(task.scheduled_for.timestamp() * 1000),
+                "traceParent": task.trace_parent,
+            }
         case _:
             return cast("dict[str, Any]", payload.get("value"))
 
@@ -49,13 +92,15 @@ def interrupted(reason: Interruption) -> None:
     raise Release if reason is Interruption.STOPPING else Retry("interrupted")
 
 
-def act(payload: dict[str, Any]) -> dict[str, Any]:
+def act(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
     """Processes a task in a thread."""
     if payload["act"] == "nothing":
         return {}
     job = current_job()
     write(event="started", task=job.id, attempt=job.attempt)
     try:
+        if payload["act"] == "hang":
+            time.sleep(payload["ms"] / 1000)
         if payload["act"] == "sleep" and (reason := job.wait(payload["ms"] / 1000)):
             interrupted(reason)
         return outcome(payload)
@@ -63,18 +108,34 @@ def act(payload: dict[str, Any]) -> dict[str, Any]:
         write(event="finished", task=job.id)
 
 
-async def aact(payload: dict[str, Any]) -> dict[str, Any]:
+async def aact(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
     """Processes a task in the event loop."""
     if payload["act"] == "nothing":
         return {}
     job = current_job()
     write(event="started", task=job.id, attempt=job.attempt)
     try:
+        if payload["act"] == "hang":
+            await asyncio.sleep(payload["ms"] / 1000)
         if payload["act"] == "sleep" and (reason := await job.await_interruption(payload["ms"] / 1000)):
             interrupted(reason)
         return outcome(payload)
     finally:
         write(event="finished", task=job.id)
+
+
+def act_on_many(payloads: list[dict[str, Any]]) -> list[dict[str, Any] | Exception]:
+    """Processes several tasks in one call."""
+    write(event="called", tasks=[job.id for job in current_job().group])
+    return [Fail(each["error"]) if each["act"] == "fail" else outcome(each) for each in payloads]
+
+
+def work(running: Worker) -> None:
+    """Runs a worker, and reports it if the worker ends by itself."""
+    try:
+        running.run()
+    except Error as error:
+        write(event="ended", code=error.code)
 
 
 def options(members: dict[str, Any]) -> TaskOptions:
@@ -88,40 +149,50 @@ def options(members: dict[str, Any]) -> TaskOptions:
         found["max_attempts"] = members["maxAttempts"]
     if "key" in members:
         found["key"] = members["key"]
+    if "attemptTimeoutMs" in members:
+        found["attempt_timeout"] = members["attemptTimeoutMs"] / 1000
     return found
 
 
 def run(members: dict[str, Any]) -> dict[str, object]:
     """Runs a command and returns the members of its reply."""
-    global worker  # noqa: PLW0603 - the subject has one worker
+    global worker, working  # noqa: PLW0603 - the subject has one worker
     match members["command"]:
         case "create":
-            client = Codeq(retry_for=members["timeoutMs"] / 1000) if "timeoutMs" in members else app
+            client = client_for(members.get("timeoutMs"))
+            TRACE_PARENT.set(members.get("traceParent"))
             if IS_ASYNC:
                 return {"task": asyncio.run(client.acreate(members["queue"], members["payload"], **options(members))).id}
             return {"task": client.create(members["queue"], members["payload"], **options(members)).id}
         case "createMany":
-            created = app.create_many(members["queue"], members["payloads"])
+            created = client_for(members.get("timeoutMs")).create_many(members["queue"], members["payloads"])
             return {"tasks": [task.id if isinstance(task, Task) else None for task in created]}
         case "await":
             try:
                 task = app.wait(members["task"], members["timeoutMs"] / 1000)
             except TimeoutError:
                 return {"state": None}
-            return {"state": task.state, "result": task.result, "error": task.error}
+            error = {"error": task.error, "errorType": task.error_type, "errorStack": task.error_stack}
+            return {"state": task.state, "result": task.result, **error}
         case "cancel":
             return {"state": app.cancel(members["task"]).state}
+        case "schedule":
+            app.schedules.set(members["name"], NewTask(members["queue"], members["payload"]), every=members["intervalMs"] / 1000)
+            return {"ok": True}
         case "work":
-            for queue in members["queues"]:
-                if queue not in app.tasks:
+            for queue in set(members["queues"]) - set(app.tasks):
+                if "many" in members:
+                    app.task_many(queue, size=members["many"], linger=1)(act_on_many)
+                else:
                     app.task(queue)(aact if IS_ASYNC else act)
             worker = app.worker(members["queues"], slots=members["slots"], lease=members["leaseMs"] / 1000, stop=2)
-            worker.__enter__()
+            working = threading.Thread(target=work, args=[worker], daemon=True)
+            working.start()
             return {"ok": True}
         case "stop":
-            assert worker
+            assert worker and working
             worker.stop(drain=members["graceMs"] / 1000)
-            worker.join()
+            working.join()
             return {"ok": True}
         case other:
             return {"code": "unknown_command", "definite": True, "error": other}

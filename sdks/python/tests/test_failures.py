@@ -184,7 +184,7 @@ def test_workers_with_one_token_are_different_consumers(app: Codeq) -> None:
             task.create()
         until(lambda: app.queues.get(task.queue).consumers == 2, "the server counts two consumers")
         end.set()
-    assert Settings().instance_name().endswith(f"-{os.getpid()}")
+    assert Settings().instance_name().endswith(f":{os.getpid()}")
 
 
 def test_a_failing_hook_does_not_disturb_the_worker(app: Codeq, caplog: pytest.LogCaptureFixture) -> None:

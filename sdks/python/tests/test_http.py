@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 import trustme
-from harness import Run, Server, free_ports
+from harness import Run, Server, free_ports, until
 
 from codeq import Codeq, Error, OutcomeUnknown, Refused, Unavailable
 from codeq.calls import LONG_POLLS_MAX
@@ -182,6 +182,16 @@ def test_a_token_is_renewed_when_the_server_refuses_it(tmp_path: Path) -> None:
             Codeq(url, token_file=tmp_path / "none", retry_for=0).request("POST", "/")
         with pytest.raises(Refused, match="token_expired"):
             Codeq(url, "one").request("POST", "/")
+
+
+def test_a_changed_token_file_is_read_without_a_refusal(tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    file.write_text("one")
+    with mock(lambda request: response(200, request.headers["Authorization"])) as url:
+        app = Codeq(url, token_file=file)
+        assert app.request("POST", "/") == "Bearer one"
+        file.write_text("two")
+        until(lambda: app.request("POST", "/") == "Bearer two", "the new token is sent", 20)
 
 
 def test_a_wrong_token_of_a_function_is_refused(servers: Run) -> None:

@@ -112,6 +112,16 @@ def test_a_crash_a_hang_and_a_block_harm_no_other_task(start: Start) -> None:
     assert worker.process.returncode == 0
 
 
+def test_failures_in_processes_have_their_type_and_stack(start: Start) -> None:
+    worker = start("--processes", "1")
+    raised, crashed = worker.ended(worker.create("fail")), worker.ended(worker.create("crash"))
+    assert raised.error_type == "KeyError"
+    assert 'in act\n    raise KeyError("customer")' in (raised.error_stack or "")
+    assert (crashed.error_type, crashed.error_stack) == ("codeq.worker.processes.ProcessDied", None)
+    [instance] = [each for listed in worker.app.workers(worker.queue) for each in listed.instances if worker.queue in each.queues]
+    assert instance.name.endswith(f":{worker.process.pid}")
+
+
 def test_processes_are_replaced_by_memory_by_tasks_and_after_their_death(start: Start) -> None:
     worker = start("--processes", "1", "--max-memory-mib", "100", "--max-tasks", "3")
     first = worker.run("nothing")

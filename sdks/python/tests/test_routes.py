@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 from harness import Run, free_ports, until
 
-from codeq import Codeq, Fail, Limits, NewTask, Operation, Policy, Refused, Task, TaskFailed, current_job
+from codeq import Codeq, Error, Fail, Limits, NewTask, Operation, Policy, Quota, Refused, Task, TaskFailed, current_job
 
 
 def finished(app: Codeq, operation: Operation) -> Operation:
@@ -188,3 +188,27 @@ def test_a_function_that_takes_many_tasks(app: Codeq) -> None:
     assert sizes == [24, 5]
     with app.testing():
         assert halve.call(6) == 3
+
+
+def test_an_empty_queue_is_deleted(app: Codeq) -> None:
+    task = app.create("python.deleted", 1)
+    with pytest.raises(Refused, match="queue_not_empty"):
+        app.queues.delete("python.deleted")
+    task.cancel()
+    app.queues.delete("python.deleted")
+    until(lambda: not list(app.queues.list("python.deleted")), "the queue has left the list")
+
+
+def test_a_quota_limits_the_live_tasks(servers: Run) -> None:
+    with servers.scene("quota"):
+        app = Codeq(servers.own_server().url, retry_for=0)
+        assert app.quotas.set("*", Quota(max_bytes=1000)) == Quota(max_bytes=1000)
+        assert app.quotas.set("default", Quota(max_tasks=1)) == Quota(max_tasks=1)
+        app.create("python.quota", "abc")
+        with pytest.raises(Error, match="quota_exceeded"):
+            app.create("python.quota", "abc")
+        usage = app.quotas.get("default")
+        assert (usage.tasks, usage.bytes, usage.max_tasks, usage.max_bytes, usage.own) == (1, 5, 1, 1000, Quota(max_tasks=1))
+        assert [(each.shard, each.tasks) for each in usage.shards] == [(0, 1)]
+        app.quotas.set("default", Quota())
+        app.create("python.quota", "abc")

@@ -32,6 +32,11 @@ class Call:
     to: str
 
 
+@dataclass
+class Order:
+    notify: list[Mail | Call]
+
+
 class Point(NamedTuple):
     x: int
     at: Path
@@ -81,11 +86,12 @@ def echo(app: Codeq, hint: Any) -> TaskFunction[..., Any, Any]:
         (Point, Point(1, Path("a/b"))),
         (timedelta, timedelta(days=1, microseconds=1)),
         (bytes, b"\xff\0"),
-        (Any, {"value": 3}),
-        (Any, {}),
+        (dict, {"value": 3}),
+        (dict, {}),
         (Any, None),
         (Any, 3),
-        (dict[str, int] | None, {}),
+        (dict[str, int] | None, {"value": 3}),
+        (dict[str, int] | None, None),
     ],
 )
 def test_values_arrive_and_come_back(hint: Any, value: object) -> None:
@@ -100,6 +106,7 @@ def test_values_arrive_and_come_back(hint: Any, value: object) -> None:
     [
         (int, "7", Mismatch, "payload.value must be an integer"),
         (Mail | Call, Call("ada"), Mismatch, "is a Call, but would arrive as a Mail"),
+        (Order, Order([Call("ada")]), Mismatch, "is a Call, but would arrive as a Mail"),
         (Outer, Outer(inner=Aliased(user_id=7)), Mismatch, "payload.value.inner.user_id would not arrive"),
         (Login, Login(password=SecretStr("x")), TypeError, "would arrive as asterisks"),
         ("Unknown", 1, TypeError, "must exist at run time"),
@@ -110,6 +117,27 @@ def test_the_producer_refuses_what_would_not_arrive(hint: Any, value: object, er
     with app.testing() as server, pytest.raises(error, match=message):
         echo(app, hint).create(value)
     assert server.tasks() == []
+
+
+def test_a_record_of_another_class_arrives_as_the_one_that_the_hint_names() -> None:
+    app = Codeq()
+    with app.testing():
+        assert echo(app, Mail).call(Call("ada")) == Mail("ada")
+
+
+@pytest.mark.parametrize(("hint", "value", "read"), [(Any, {"value": 3}, 3), (Any, {}, None), (dict[str, int] | None, {}, None)])
+def test_an_ambiguous_result_is_stored_unchanged_with_one_warning(
+    hint: Any, value: object, read: object, caplog: pytest.LogCaptureFixture
+) -> None:
+    app = Codeq()
+    function = echo(app, hint)
+    with app.testing() as server:
+        assert function.call(None) is None
+        assert not caplog.records
+        assert [function.call(value), function.call(value)] == [read, read]
+    assert server.tasks()[-1].result == value
+    [warning] = caplog.messages
+    assert "a return hint such as dict" in warning
 
 
 def test_defaults_stand_for_a_missing_payload() -> None:

@@ -29,8 +29,9 @@ from .routes.events import Change
 from .routes.filter import Filter
 from .routes.operations import Operation
 from .routes.queues import LeaseLengths, Limits, Policy, Queue, QueueBackoff, Retention, StoredPolicy
+from .routes.quotas import Quota, QuotaUsage, ShardUsage
 from .routes.schedules import Schedule
-from .routes.tasks import HistoryEntry, WorkerInfo
+from .routes.tasks import HistoryEntry, WorkerInfo, WorkerInstance
 from .routes.webhooks import Delivery
 from .task import Artifact, Dependency, ServerWarning, Task
 
@@ -66,12 +67,15 @@ __all__ = [
     "Problem",
     "Queue",
     "QueueBackoff",
+    "Quota",
+    "QuotaUsage",
     "Refused",
     "Release",
     "Retention",
     "Retry",
     "Schedule",
     "ServerWarning",
+    "ShardUsage",
     "StoredPolicy",
     "Task",
     "TaskFailed",
@@ -81,6 +85,7 @@ __all__ = [
     "Unavailable",
     "WorkerFailed",
     "WorkerInfo",
+    "WorkerInstance",
     "WorkerOptions",
     "current_job",
 ]

@@ -24,6 +24,7 @@ from .routes.dead_letters import DeadLetters
 from .routes.events import Changes
 from .routes.operations import Operations
 from .routes.queues import Queues
+from .routes.quotas import Quotas
 from .routes.schedules import Schedules
 from .routes.tasks import Tasks
 from .routes.webhooks import Webhooks
@@ -59,7 +60,7 @@ class WorkerOptions(TypedDict, total=False):
     max_tasks: int
     """With `processes`: a process is replaced after this number of tasks."""
     instance: str
-    """The name of the worker at the server. Default: the name of the host and the id of the process."""
+    """The name of the worker at the server. Default: `HOST:PID`."""
 
 
 class Codeq(Tasks):
@@ -85,8 +86,9 @@ class Codeq(Tasks):
         `CODEQ_ENDPOINTS`, or `http://localhost:8080`. `timeout` limits one answer and `retry_for` all attempts of a call, in
         seconds. `proxy` is the URL of an HTTP proxy.
 
-        `token` is a text or a function that returns one; `token_file` contains one. The function is called, and the file is
-        read, once a minute and when the server refuses the token. Default: `CODEQ_TOKEN`, or else `CODEQ_TOKEN_FILE`.
+        `token` is a text or a function that returns one; `token_file` contains one. The function is called once a minute,
+        the file is read once a second, and both when the server refuses the token.
+        Default: `CODEQ_TOKEN`, or else `CODEQ_TOKEN_FILE`.
         """
         super().__init__(self)
         endpoints = endpoints or os.environ.get("CODEQ_ENDPOINTS") or "http://localhost:8080"
@@ -101,6 +103,7 @@ class Codeq(Tasks):
         self.schedules = Schedules(self)
         self.batches = Batches(self)
         self.queues = Queues(self)
+        self.quotas = Quotas(self)
         self.dead_letters = DeadLetters(self)
         self.operations = Operations(self)
         self.webhooks = Webhooks(self)

@@ -68,6 +68,8 @@ class Report:
         self.error: str | None = None
         self.is_retry = retry
         self.delay = delay
+        self.cause: dict[str, str] = {}
+        """The members that describe the exception of a failed attempt."""
         self._result = result
         members: dict[str, object] = {"taskId": task.id, "leaseToken": task.lease_token}
         if artifacts:
@@ -83,6 +85,11 @@ class Report:
         if delay is not None:
             members["delaySeconds"] = delay
         self.text = dump(members)
+
+    def add_cause(self, members: dict[str, str]) -> None:
+        """Adds the type and the stack of the exception that has ended the attempt."""
+        self.cause = members
+        self.text = b"%b,%b" % (self.text[:-1], dump(members)[1:])
 
     @property
     def result(self) -> Any:

@@ -13,14 +13,17 @@ import enum
 import functools
 import inspect
 import json
+import logging
 import types
 import typing
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import PurePath
 from typing import Any
+
+log = logging.getLogger("codeq")
 
 
 class Mismatch(ValueError):
@@ -257,23 +260,37 @@ def is_record(hint: Any) -> bool:
     )
 
 
-def check_arrival(sent: Any, arrived: Any, place: str) -> None:
-    """Raises `Mismatch` if a record in `sent` has become another class in `arrived`, or has lost a field."""
+def check_arrival(sent: Any, arrived: Any, place: str, hints: Iterable[Any]) -> None:
+    """Raises `Mismatch` if a record in `sent` has lost a field in `arrived`, or has lost a class that `hints` allow."""
     if isinstance(arrived, dict) and isinstance(sent, collections.abc.Mapping):
         for name, each in arrived.items():
-            check_arrival(sent.get(name), each, f"{place}.{name}")
+            check_arrival(sent.get(name), each, f"{place}.{name}", hints)
     elif isinstance(arrived, (list, tuple)) and isinstance(sent, (list, tuple)):
         for index, (one, other) in enumerate(zip(sent, arrived, strict=False)):
-            check_arrival(one, other, f"{place}[{index}]")
+            check_arrival(one, other, f"{place}[{index}]", hints)
     elif _is_instance(arrived) and _is_instance(sent):
         # The classes may be two copies of one, if its module is also the main program.
-        if type(arrived).__name__ not in (kind.__name__ for kind in type(sent).__mro__):
+        names = {kind.__name__ for kind in type(sent).__mro__}
+        if type(arrived).__name__ not in names and any(kind.__name__ in names for kind in _alternatives(hints, set())):
             raise Mismatch(f"{place} is a {type(sent).__name__}, but would arrive as a {type(arrived).__name__}")
         for name, field in getattr(type(arrived), "model_fields", {}).items():
-            if name in sent.model_fields_set and name not in arrived.model_fields_set and not field.exclude:
+            if name in getattr(sent, "model_fields_set", ()) and name not in arrived.model_fields_set and not field.exclude:
                 raise Mismatch(f"{place}.{name} would not arrive, because the model reads it under another name")
         for name, each in getattr(arrived, "__dict__", {}).items():
-            check_arrival(getattr(sent, name, None), each, f"{place}.{name}")
+            check_arrival(getattr(sent, name, None), each, f"{place}.{name}", hints)
+
+
+def _alternatives(hints: Iterable[Any], seen: set[type]) -> Iterator[type]:
+    """Yields the record classes in the unions of `hints` and of their fields."""
+    for hint in hints:
+        arguments = typing.get_args(hint)
+        if typing.get_origin(hint) in (typing.Union, types.UnionType):
+            yield from (typing.get_origin(each) or each for each in arguments if is_record(each))
+        yield from _alternatives(arguments, seen)
+        if not arguments and is_record(hint) and hint not in seen:
+            seen.add(hint)
+            fields = getattr(hint, "model_fields", None)
+            yield from _alternatives([each.annotation for each in fields.values()] if fields else _hints(hint).values(), seen)
 
 
 def _is_instance(value: Any) -> bool:
@@ -296,6 +313,7 @@ class Parameters:
                 raise TypeError(f"the parameter {name!r} of {function.__qualname__} must be usable by its name")
         named = [each for each in self._signature.parameters.values() if each.kind is not each.VAR_KEYWORD]
         self._required = {each.name for each in named if each.default is each.empty}
+        self._has_warned = False
 
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:
@@ -343,32 +361,41 @@ class Parameters:
     def check(self, payload: Any) -> None:
         """Raises `Mismatch` unless a worker would get the arguments from which `payload` was made."""
         arrived = self.arguments(json.loads(dump(payload)))
-        check_arrival(payload, arrived.get(self._whole) if self._whole else arrived, "payload")
+        check_arrival(payload, arrived.get(self._whole) if self._whole else arrived, "payload", self._hints.values())
 
     @functools.cached_property
     def _result_hint(self) -> Any:
         return self._hints.get("return", Any)
 
     def result_text(self, value: object) -> bytes:
-        """Returns the JSON text of a result. Marks an object that `result` would take for the wrapper of another value."""
-        if value is not None and not is_record(self._result_hint):
-            text = dump(value)
-            if text == b"{}" or (text.startswith(b'{"value":') and len(json.loads(text)) == 1):
-                return dump({**json.loads(text), IS_OBJECT: True})
-            return _wrapped(text)
-        return as_result(value)
+        """Returns the JSON text of a result. Warns once of an object that `result` would take for another value."""
+        text = as_result(value)
+        is_doubtful = value is not None and not self._has_warned and (text == b"{}" or text.startswith(b'{"value":'))
+        if (
+            is_doubtful
+            and (_is_instance(value) or isinstance(value, collections.abc.Mapping))
+            and self._is_wrapper(json.loads(text))
+        ):
+            self._has_warned = True
+            log.warning(
+                '%s has returned {} or {"value": v}, which result() reads as None or v; a return hint such as dict prevents that',
+                self._function.__qualname__,
+            )
+        return text
 
     def result(self, value: Any) -> Any:
         """Converts the result of a task to the return type of the function."""
         hint = self._result_hint
         if hint is None or hint is type(None):
             return None
-        if isinstance(value, dict) and value.keys() <= {"value", IS_OBJECT}:
-            if IS_OBJECT in value:
-                value = {name: each for name, each in value.items() if name != IS_OBJECT}
-            elif not is_record(hint):
-                value = value.get("value")
-        return load(hint, value, "result")
+        return load(hint, value.get("value") if self._is_wrapper(value) else value, "result")
+
+    def _is_wrapper(self, stored: Any) -> bool:
+        """Whether a stored result stands for another value. The server keeps objects: `{"value": v}`, or `{}` for `None`."""
+        hint = self._result_hint
+        if is_record(hint) or not (isinstance(stored, dict) and stored.keys() <= {"value"}):
+            return False
+        return _fits(hint, stored.get("value")) or not _fits(hint, stored)
 
 
 class ItemParameters(Parameters):
@@ -407,16 +434,17 @@ def _item(hint: Any) -> Any:
     return typing.Union[tuple(kept or [None])]  # noqa: UP007 - the number of members varies
 
 
-IS_OBJECT = "$object"
-"""The member that marks `{}` and `{"value": …}` as the result itself."""
+def _fits(hint: Any, value: Any) -> bool:
+    try:
+        load(hint, value)
+    except Mismatch:
+        return False
+    return True
 
 
 def as_result(value: object) -> bytes:
     """Returns the JSON text of a result. The server keeps results as objects, so another value `v` becomes `{"value": v}`."""
-    return b"{}" if value is None else _wrapped(dump(value))
-
-
-def _wrapped(text: bytes) -> bytes:
+    text = b"null" if value is None else dump(value)
     if text.startswith(b"{"):
         return text
     return b"{}" if text == b"null" else b'{"value":' + text + b"}"

@@ -65,6 +65,10 @@ class TaskFailed(Exception):
         what = f"task {task.id} is {task.state}" if task.id else "no task was created"
         super().__init__(f"{what}: {task.error or 'no reason given'}")
         self.task = task
+        self.error_type = task.error_type
+        """The class of the exception that ended the last attempt, if one did."""
+        self.error_stack = task.error_stack
+        """Its stack trace, from the worker."""
 
 
 class WorkerFailed(Exception):

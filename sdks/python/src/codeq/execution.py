@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from .attempts import Report
+from .causes import describe
 from .convert import Mismatch
 from .hooks import Middleware
 from .job import Fail, Job, Release, Retry
@@ -149,6 +150,10 @@ def _failed(job: Job, error: BaseException) -> Outcome:
 def failure(task: Task, error: BaseException, report: Report | None = None) -> Outcome:
     """Logs a failed attempt and returns its outcome. The default report names the exception and asks for a retry."""
     report = report or Report(task, error=f"{type(error).__name__}: {_text(error)}", retry=True)
+    # A deliberate outcome has a type and a stack only if it names its cause: `raise Fail("no such user") from error`.
+    cause = error.__cause__ if isinstance(error, (Fail, Retry, Release)) else error
+    if cause is not None:
+        report.add_cause(describe(error, cause))
     is_expected = isinstance(error, Retry) and task.attempts < task.max_attempts
     log.log(
         logging.WARNING if is_expected else logging.ERROR,

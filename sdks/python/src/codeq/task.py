@@ -97,6 +97,10 @@ class Task:
     """The files of the result, if the task was read with it."""
     warnings: tuple[ServerWarning, ...] = ()
     """What the server changed or ignored in the request that returned this task."""
+    error_type: str | None = None
+    """The class of the exception that `error` describes, in the language of the worker."""
+    error_stack: str | None = None
+    """Its stack trace."""
 
     @staticmethod
     def parse(members: dict[str, Any], record: dict[str, Any] | None = None) -> Task:
@@ -136,6 +140,8 @@ class Task:
             trace_state=members.get("traceState"),
             artifacts=tuple(map(_artifact, record.get("artifacts", ()))),
             warnings=tuple(map(_warning, members.get("warnings", ()))),
+            error_type=members.get("errorType") or record.get("errorType"),
+            error_stack=members.get("errorStack") or record.get("errorStack"),
         )
 
     @property

@@ -91,9 +91,9 @@ class TestServer(Transport):
                 self._end(task, "COMPLETED", result=report.result, artifacts=self._store(job))
                 kind = "completed"
             elif not report.is_retry:
-                self._end(task, "FAILED", error=report.error)
+                self._end(task, "FAILED", error=report.error, **report.cause)
             elif task["attempts"] >= task["maxAttempts"]:
-                self._end(task, "DEAD", error=report.error)
+                self._end(task, "DEAD", error=report.error, **report.cause)
             else:
                 task["lastError"], kind = report.error, "retried"
             emit(self._app.hooks, Event(kind, job.task, outcome.error))

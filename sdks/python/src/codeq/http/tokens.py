@@ -9,7 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 KEPT = 60.0
-"""Time in seconds after which a function or a file is asked again, although the server still accepts its token."""
+"""Time in seconds after which a function is called again, although the server still accepts its token."""
+FILE_KEPT = 1.0
+"""The same for a file, which is cheap to read."""
 
 
 class Tokens:
@@ -23,6 +25,7 @@ class Tokens:
             token = os.environ.get("CODEQ_TOKEN")
             file = None if token else os.environ.get("CODEQ_TOKEN_FILE")
         self._source = Path(file).read_text if file else token if callable(token) else None
+        self._kept = FILE_KEPT if file else KEPT
         self.current = _checked(token) if isinstance(token, str) else ""
         self._due_at = -math.inf if self._source else math.inf
 
@@ -43,7 +46,7 @@ class Tokens:
         token = self._source().strip()
         if not token:
             raise ValueError("the token is empty")
-        self.current, self._due_at = _checked(token), time.monotonic() + KEPT
+        self.current, self._due_at = _checked(token), time.monotonic() + self._kept
 
 
 def _checked(token: str) -> str:

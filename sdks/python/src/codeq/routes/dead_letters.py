@@ -30,6 +30,7 @@ class DeadGroup:
     first_at: datetime
     last_at: datetime
     sample_ids: tuple[str, ...]
+    error_type: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -136,6 +136,13 @@ class Queues(Routes):
         """Starts to delete the waiting tasks of a queue, `rate` tasks per second."""
         return start(self, path("queues", queue, "purge"), {"confirm": queue}, rate, dry_run)
 
+    def _delete(self, queue: str) -> Flow[None]:
+        """Deletes a queue with its policy, pause and counters. Needs version 0.4 of the server.
+
+        Raises `Refused` with the code `queue_not_empty` while the queue has live tasks, dead letters or schedules.
+        """
+        yield from self._send("DELETE", path("queues", queue))
+
     def _policy(self, queue: str) -> Flow[StoredPolicy]:
         """Reads the policy of a queue."""
         return read(StoredPolicy, (yield from self._send("GET", path("admin", "topics", queue))))
@@ -156,6 +163,7 @@ class Queues(Routes):
     pause, apause = both(_pause)
     resume, aresume = both(_resume)
     purge, apurge = both(_purge)
+    delete, adelete = both(_delete)
     policy, apolicy = both(_policy)
     set_policy, aset_policy = both(_set_policy)
     change_policy, achange_policy = both(_change_policy)

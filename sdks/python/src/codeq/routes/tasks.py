@@ -38,8 +38,23 @@ class HistoryEntry:
     from_state: str | None = named("from", default=None)
     to_state: str | None = named("to", default=None)
     reason: str | None = None
+    error_type: str | None = None
+    error_stack: str | None = None
+    """The stack trace of a failed attempt, shortened."""
     count: int = 1
     """The number of changes for which the entry stands."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkerInstance:
+    """A process of a worker."""
+
+    name: str = named("instance")
+    """By default `HOST:PID`."""
+    queues: tuple[str, ...] = named("commands")
+    waiting: int
+    last_claim_at: datetime
+    agent: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,6 +68,7 @@ class WorkerInfo:
     """The number of its claims that wait for a task."""
     agent: str | None = None
     last_claim_at: datetime | None = None
+    instances: tuple[WorkerInstance, ...] = ()
 
 
 class Tasks(Routes):

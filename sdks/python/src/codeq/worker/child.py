@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from ..causes import stack_of
 from ..execution import Execution, Outcome
 from ..job import Job, context_of
 from . import django, signals
@@ -133,7 +134,7 @@ def _failure(error: BaseException | None) -> Failure | None:
         pickled = pickle.dumps(error)
     except Exception:
         pickled = None
-    return Failure(pickled, "".join(traceback.format_exception_only(error)).strip(), "".join(traceback.format_exception(error)))
+    return Failure(pickled, "".join(traceback.format_exception_only(error)).strip(), stack_of(error))
 
 
 def _memory() -> float:

@@ -47,7 +47,7 @@ class Settings:
         """Returns `instance`, or a name for this process."""
         if self.instance is not None:
             return self.instance
-        process = f"-{os.getpid()}"
+        process = f":{os.getpid()}"
         host = re.sub("[^A-Za-z0-9._-]", "-", socket.gethostname())
         # The end of a long name tells the pods of a deployment apart.
         return host.partition(".")[0][len(process) - INSTANCE_MAX :] + process
