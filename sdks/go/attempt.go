@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// timeToReport is the part of an attempt's time limit that is left for reporting its failure, at most a tenth.
-const timeToReport = time.Second
-
 // A running attempt is what the context of a handler knows about it.
 type running struct {
 	task      *Task
@@ -28,6 +25,10 @@ type verdict struct {
 	err     error
 }
 
+func failedVerdict(task *Task, err error, isRetryable bool) verdict {
+	return verdict{outcome: failedOutcome(task, err.Error(), isRetryable), err: err}
+}
+
 // process runs the handler of a task, reports the outcome and frees the slot.
 func (w *Worker) process(base context.Context, task *Task, received time.Time) {
 	current := &running{task: task, client: w.client}
@@ -37,15 +38,19 @@ func (w *Worker) process(base context.Context, task *Task, received time.Time) {
 	}
 	ctx, cancel := context.WithCancelCause(values)
 	defer cancel(nil)
-	if limit := duration(task.AttemptTimeoutSeconds); limit > 0 {
+	deadline, overdue := timeLimits(duration(task.AttemptTimeoutSeconds))
+	if deadline > 0 {
 		var stop context.CancelFunc
-		ctx, stop = context.WithDeadlineCause(ctx, received.Add(limit-min(limit/10, timeToReport)), ErrTimeout)
+		ctx, stop = context.WithDeadlineCause(ctx, received.Add(deadline), ErrTimeout)
 		defer stop()
 	}
 	handle := w.handlers[task.Queue]
 	// A claim can be answered while the worker stops.
 	isWanted := handle != nil && w.stopping.Err() == nil
 	held := w.leases.hold(ctx, task, received, cancel, isWanted)
+	if overdue > 0 && isWanted {
+		defer time.AfterFunc(time.Until(received.Add(overdue)), func() { w.giveUp(held, ErrTimeout) }).Stop()
+	}
 	var found verdict
 	guard(func() {
 		if isWanted {
@@ -54,15 +59,22 @@ func (w *Worker) process(base context.Context, task *Task, received time.Time) {
 		}
 	}, func(crash *PanicError) {
 		if crash != nil {
-			found = verdict{outcome: failedOutcome(task, crash.Error(), true), err: crash}
+			found = failedVerdict(task, crash, true)
+			found.outcome.cause = crash.cause()
 		}
-		w.conclude(values, held, found, time.Since(received))
+		if !w.leases.finish(held) {
+			// The worker has ended the attempt without its handler.
+			w.freeKeptSlots()
+			return
+		}
+		defer w.giveBack(1)
+		w.conclude(values, held, found)
 	})
 }
 
-// verdictOf interprets the return values of a handler. cause is the reason for which its context has ended. It calls
+// verdictOf interprets the return values of a handler. ended is the reason for which its context has ended. It calls
 // methods of the values, which can panic.
-func verdictOf(current *running, value any, err, cause error) verdict {
+func verdictOf(current *running, value any, err, ended error) verdict {
 	task := current.task
 	if err == nil {
 		return completion(current, value)
@@ -74,13 +86,15 @@ func verdictOf(current *running, value any, err, cause error) verdict {
 	isExplicit := errors.As(err, &failure)
 	if later := new(release); errors.As(err, &later) {
 		return verdict{delay: later.delay}
-	} else if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(cause, ErrStopping) {
+	} else if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(ended, ErrStopping) {
 		return verdict{}
 	}
-	if cause == ErrTimeout && !errors.Is(err, ErrTimeout) {
+	cause := causeOf(err)
+	if ended == ErrTimeout && !errors.Is(err, ErrTimeout) {
 		err = fmt.Errorf("%w: %w", ErrTimeout, err)
 	}
 	outcome := failedOutcome(task, err.Error(), !isExplicit || !failure.isPermanent)
+	outcome.cause = cause
 	if isExplicit && outcome.Retryable {
 		delay := seconds(failure.delay)
 		outcome.Delay = &delay
@@ -91,8 +105,10 @@ func verdictOf(current *running, value any, err, cause error) verdict {
 func completion(current *running, value any) verdict {
 	task := current.task
 	result, err := wrapResult(value)
+	var cause cause
 	switch {
 	case err != nil:
+		cause = causeOf(err)
 		err = fmt.Errorf("cannot write the result as JSON: %w", err)
 	case len(result) > resultBytes:
 		// Servers refuse a request of this size before they read it.
@@ -102,16 +118,14 @@ func completion(current *running, value any) verdict {
 			TaskID: task.ID, LeaseToken: task.LeaseToken, Status: "COMPLETED", Result: result, Artifacts: current.artifacts.all(),
 		}}
 	}
-	return verdict{outcome: failedOutcome(task, err.Error(), false), err: err}
+	found := failedVerdict(task, err, false)
+	found.outcome.cause = cause
+	return found
 }
 
-// conclude reports a verdict and frees the slot.
-func (w *Worker) conclude(ctx context.Context, held *lease, found verdict, length time.Duration) {
-	if !w.leases.finish(held) {
-		// Run has released the task already, and freed its slot.
-		return
-	}
-	defer w.giveBack(1)
+// conclude reports a verdict.
+func (w *Worker) conclude(ctx context.Context, held *lease, found verdict) {
+	length := time.Since(held.received)
 	var attempt Attempt
 	if found.outcome != nil {
 		w.releases.Store(0)

@@ -31,6 +31,8 @@ const (
 	NoSpace             Code = "no_space"
 	Overloaded          Code = "overloaded"
 	PayloadTooLarge     Code = "payload_too_large"
+	QueueNotEmpty       Code = "queue_not_empty"
+	QuotaExceeded       Code = "quota_exceeded"
 	TaskNotFound        Code = "task_not_found"
 
 	batchTooLarge  Code = "batch_too_large"
@@ -147,7 +149,7 @@ func readProblem(status int, body []byte) *Error {
 
 // A TaskError reports that a task ended without a result: it failed, used up its attempts, or was cancelled.
 type TaskError struct {
-	// Task is the task that ended.
+	// Task is the task that ended, with [Task.ErrorType] and [Task.ErrorStack].
 	Task *Task
 }
 

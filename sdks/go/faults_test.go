@@ -90,16 +90,62 @@ func TestHandlerThatHangs(t *testing.T) {
 		return nil
 	}))
 	go func() { done <- worker.Run(context.Background()) }()
-	task := mustCreate(t, client, "a", nil, codeq.AttemptTimeout(time.Second))
+	task := mustCreate(t, client, "a", nil)
 	<-started
-	expect(t, "log", <-log.errors, "a handler ignores the end of its context and keeps its slot")
+	must(client.Cancel(context.Background(), task.ID))
+	expect(t, "log", <-log.errors, "a handler ignores the end of its context")
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
 	begun := time.Now()
 	worker.Shutdown(over)
 	expect(t, "Shutdown returns before the usual time for handlers", time.Since(begun) < 5*time.Second, true)
 	expect(t, "Run fails", <-done != nil, true)
-	expect(t, "state", must(client.Task(context.Background(), task.ID)).State, codeq.Ready)
+	expect(t, "state", must(client.Task(context.Background(), task.ID)).State, codeq.Cancelled)
+}
+
+func TestOverdueHandlersFreeTheirSlots(t *testing.T) {
+	t.Parallel()
+	ctx, server, log := context.Background(), codeqtest.NewServer(), &logRecorder{make(chan string, 10)}
+	client, end := server.Client(), make(chan struct{})
+	worker := server.Start(t, codeq.Slots(1), codeq.MaxOverdue(1), codeq.Logger(slog.New(log)),
+		codeq.Handle("mail", send), codeq.Consume("hang", func(context.Context, any) error {
+			<-end
+			return nil
+		}))
+	hang := func() {
+		task := must(client.Wait(ctx, mustCreate(t, client, "hang", nil, codeq.AttemptTimeout(time.Second), codeq.MaxAttempts(1)).ID))
+		expect(t, task.Error, strings.Contains(task.Error, "the time for the attempt is over"), true)
+		expect(t, "log", <-log.errors, "an attempt failed")
+	}
+	hang()
+	expect(t, "the next task", must(client.Wait(ctx, mustCreate(t, client, "mail", Mail{To: "a"}).ID)).State, codeq.Completed)
+	hang()
+	waiting := mustCreate(t, client, "mail", Mail{To: "b"})
+	expect(t, "log", <-log.errors, "the worker claims no tasks, because overdue handlers keep all slots")
+	expect(t, "overdue", worker.Overdue(), 2)
+	expect(t, "beyond the limit", must(client.Task(ctx, waiting.ID)).State, codeq.Ready)
+	close(end)
+	expect(t, "after their return", must(client.Wait(ctx, waiting.ID)).State, codeq.Completed)
+	expect(t, "late results are discarded", worker.Summary().Lost, 0)
+}
+
+// TestHandlerThatIgnoresALostLease covers the policy maxRunSeconds, of which a worker learns only by the lost lease.
+func TestHandlerThatIgnoresALostLease(t *testing.T) {
+	t.Parallel()
+	ctx, server, started, end := context.Background(), codeqtest.NewServer(), make(chan struct{}), make(chan struct{})
+	defer close(end)
+	client := server.Client()
+	worker := server.Start(t, codeq.Slots(1), codeq.Lease(3*time.Second), codeq.Logger(slog.New(new(logRecorder))),
+		codeq.Handle("mail", send), codeq.Consume("hang", func(context.Context, any) error {
+			close(started)
+			<-end
+			return nil
+		}))
+	task := mustCreate(t, client, "hang", nil)
+	<-started
+	must(client.Cancel(ctx, task.ID, codeq.Force()))
+	expect(t, "the next task", must(client.Wait(ctx, mustCreate(t, client, "mail", Mail{To: "a"}).ID)).State, codeq.Completed)
+	expect(t, "overdue and lost", [2]int{worker.Overdue(), worker.Summary().Lost}, [2]int{1, 1})
 }
 
 // TestStopDuringAClaim checks that the worker returns the tasks of an answer that is under way when it stops.
@@ -138,7 +184,7 @@ func TestManyQueuesAndIdentity(t *testing.T) {
 	start(t, client, options...)
 	for _, number := range []int{0, 200, 99} {
 		task := mustCreate(t, client, fmt.Sprint("queue-", number), nil)
-		expect(t, "result", must(codeq.Await[any](context.Background(), client, task.ID)), any(float64(number)))
+		expect(t, "result", must(codeq.Await[int](context.Background(), client, task.ID)), number)
 	}
 }
 

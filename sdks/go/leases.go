@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -30,25 +31,29 @@ type leases struct {
 	// interval is the time between two checks. shortened receives a value when a lease needs a shorter one.
 	interval  time.Duration
 	shortened chan struct{}
+	// overdue is the number of handlers that still run after their time limit.
+	overdue atomic.Int64
 }
 
 type lease struct {
 	task     *Task
+	received time.Time
 	length   time.Duration
 	since    time.Time
 	isAsking bool
-	// isFinished says that no handler runs for the task.
+	// isFinished says that the worker waits for no handler of the task.
 	isFinished bool
+	isOverdue  bool
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
-	// endedAt is the time at which a check found ctx ended, and isLogged says that the handler has ignored that.
-	endedAt  time.Time
-	isLogged bool
+	// endedAt is the time at which a check found ctx ended, and isIgnored says that the handler runs long after that.
+	endedAt   time.Time
+	isIgnored bool
 }
 
 func (l *leases) hold(ctx context.Context, task *Task, received time.Time, cancel context.CancelCauseFunc, isRunning bool) *lease {
 	held := &lease{
-		task: task, length: time.Duration(task.LeaseMs) * time.Millisecond, since: received,
+		task: task, length: time.Duration(task.LeaseMs) * time.Millisecond, received: received, since: received,
 		ctx: ctx, cancel: cancel, isFinished: !isRunning,
 	}
 	l.mutex.Lock()
@@ -77,13 +82,29 @@ func (l *leases) watch(held *lease) {
 	}
 }
 
-// finish records that the handler has returned. It returns false if the task was abandoned before.
+// finish records that the handler has returned. It returns false if the worker has ended the attempt before.
 func (l *leases) finish(held *lease) bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
+	if held.isOverdue {
+		l.overdue.Add(-1)
+		return false
+	}
 	held.isFinished = true
 	_, isHeld := l.held[held]
 	return isHeld
+}
+
+// markOverdue records that the time for the handler is over. It returns false if the attempt has ended before.
+func (l *leases) markOverdue(held *lease) bool {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if _, isHeld := l.held[held]; !isHeld || held.isFinished {
+		return false
+	}
+	held.isFinished, held.isOverdue = true, true
+	l.overdue.Add(1)
+	return true
 }
 
 func (l *leases) forget(held *lease) {
@@ -123,21 +144,24 @@ func (l *leases) check(now time.Time, longest time.Duration) (due []*lease, igno
 	defer l.mutex.Unlock()
 	l.interval = longest
 	for held := range l.held {
-		if age := now.Sub(held.since); age >= held.length*9/10 {
+		age := now.Sub(held.since)
+		isExpired := age >= held.length*9/10
+		if isExpired {
 			held.cancel(ErrLeaseLost)
 		} else {
 			l.interval = min(l.interval, checkInterval(held.length))
-			if age >= held.length/3 && !held.isAsking {
-				held.isAsking = true
-				due = append(due, held)
-			}
+		}
+		// The worker gives up a handler that ignores an expired lease only if the server confirms the loss.
+		if age >= held.length/3 && !held.isAsking && (!isExpired || held.isIgnored && !held.isFinished) {
+			held.isAsking = true
+			due = append(due, held)
 		}
 		switch {
-		case held.isFinished || held.isLogged || held.ctx.Err() == nil:
+		case held.isFinished || held.isIgnored || held.ctx.Err() == nil:
 		case held.endedAt.IsZero():
 			held.endedAt = now
 		case now.Sub(held.endedAt) >= ignoredTime:
-			held.isLogged = true
+			held.isIgnored = true
 			ignoring = append(ignoring, held.task)
 		}
 	}
@@ -154,7 +178,7 @@ func (w *Worker) keepLeases(ctx context.Context) {
 			go w.extend(ctx, batch)
 		}
 		for _, task := range ignoring {
-			w.log.Error("a handler ignores the end of its context and keeps its slot",
+			w.log.Error("a handler ignores the end of its context",
 				"task", task.ID, "queue", task.Queue, "slots", w.slots)
 		}
 		timer := time.NewTimer(next)
@@ -211,6 +235,9 @@ func (w *Worker) extend(ctx context.Context, batch []*lease) {
 			}
 		case isLost(item.Code):
 			held.cancel(ErrLeaseLost)
+			if held.isIgnored {
+				go w.giveUp(held, ErrLeaseLost)
+			}
 		}
 	}
 }

@@ -38,6 +38,7 @@ func (c *Client) Wait(ctx context.Context, id string) (*Task, error) {
 				Result    json.RawMessage `json:"result"`
 				Error     string          `json:"error"`
 				Artifacts []Artifact      `json:"artifacts"`
+				cause
 			} `json:"result"`
 		}
 		call := get(fmt.Sprintf("%s?waitSeconds=%.3f", taskPath(id, "/result"), wait.Seconds()))
@@ -48,6 +49,9 @@ func (c *Client) Wait(ctx context.Context, id string) (*Task, error) {
 			found.Task.Result, found.Task.Artifacts = found.Result.Result, found.Result.Artifacts
 			if found.Task.Error == "" {
 				found.Task.Error = found.Result.Error
+			}
+			if found.Result.cause != (cause{}) {
+				found.Task.ErrorType, found.Task.ErrorStack = found.Result.Type, found.Result.Stack
 			}
 			return found.Task, nil
 		case ctx.Err() != nil:

@@ -2,6 +2,7 @@ package codeq
 
 import (
 	"context"
+	"net/http"
 	"net/url"
 	"time"
 )
@@ -55,4 +56,10 @@ func (c *Client) ResumeQueue(ctx context.Context, name string) (*Queue, error) {
 // PurgeQueue starts an operation that deletes the ready and delayed tasks of a queue.
 func (c *Client) PurgeQueue(ctx context.Context, name string, bulk Bulk) (*Operation, error) {
 	return c.startOperation(ctx, queuePath(name)+"/purge", bulk, name)
+}
+
+// DeleteQueue deletes a queue. The error is [QueueNotEmpty] if it has live tasks, dead letters or schedules.
+func (c *Client) DeleteQueue(ctx context.Context, name string) error {
+	_, err := c.do(ctx, write(http.MethodDelete, queuePath(name), nil), nil)
+	return err
 }

@@ -12,7 +12,7 @@ import (
 // TestReadme checks that each Go snippet of the README is part of a file that is compiled. `cargo xtask sdks` runs the whole program.
 func TestReadme(t *testing.T) {
 	var compiled string
-	for _, pattern := range []string{"*_test.go", "examples/*/*.go"} {
+	for _, pattern := range []string{"*_test.go", "codeqotel/*_test.go", "examples/*/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

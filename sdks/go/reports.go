@@ -31,10 +31,11 @@ type outcome struct {
 	Retryable  bool            `json:"retryable,omitempty"`
 	Delay      *float64        `json:"delaySeconds,omitempty"`
 	Artifacts  []NewArtifact   `json:"artifacts,omitempty"`
+	cause
 }
 
 func (o *outcome) bytes() int {
-	length := 200 + len(o.Result) + len(o.Error)
+	length := 200 + len(o.Result) + len(o.Error) + len(o.Type) + len(o.Stack)
 	for _, artifact := range o.Artifacts {
 		length += 200 + len(artifact.Content)*4/3
 	}

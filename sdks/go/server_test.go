@@ -187,7 +187,10 @@ func TestDeadLettersAndLists(t *testing.T) {
 	expect(t, "pause", must(client.PauseQueue(ctx, queue, "repair", time.Hour)).PauseReason, "repair")
 	expect(t, "paused", must(client.ResumeQueue(ctx, queue)).Paused, false)
 	expect(t, "ready", must(client.Queues(ctx, queue, codeq.Paging{})).Items[0].Ready, 1)
+	expect(t, "a queue with a task stays", errors.Is(client.DeleteQueue(ctx, queue), codeq.QueueNotEmpty), true)
 	expect(t, "purged tasks", finished(client, must(client.PurgeQueue(ctx, queue, codeq.Bulk{}))).Changed, 1)
+	expect(t, "deletion", client.DeleteQueue(ctx, queue), nil)
+	expect(t, "queues", len(must(client.Queues(ctx, queue, codeq.Paging{})).Items), 0)
 	_, err := client.PurgeDeadLetters(ctx, codeq.Bulk{Filter: codeq.Filter{Queues: []string{""}}})
 	expect(t, "empty queue name is refused", errors.Is(err, codeq.InvalidArgument), true)
 }
@@ -202,4 +205,15 @@ func TestArtifactsAndTrace(t *testing.T) {
 	task := must(client.Wait(ctx, must(client.Create(ctx, queue, nil)).ID))
 	content := must(client.Artifact(ctx, task.ID, task.Artifacts[0].Name))
 	expect(t, "the handler has the trace", strings.Contains(string(content), traceID), true)
+}
+
+func TestQuota(t *testing.T) {
+	client, _ := realServer(t)
+	ctx, tenant, quota := context.Background(), fmt.Sprint("go-", rand.Uint32()), codeq.Quota{MaxTasks: 1000, MaxBytes: 1 << 40}
+	expect(t, "error", client.SetQuota(ctx, tenant, quota), nil)
+	usage := must(client.Quota(ctx, tenant))
+	expect(t, "quotas", [2]codeq.Quota{usage.Quota, usage.Own}, [2]codeq.Quota{quota, quota})
+	expect(t, "the first shard has a part", usage.Shards[0].MaxTasks > 0, true)
+	expect(t, "error", client.SetQuota(ctx, tenant, codeq.Quota{}), nil)
+	expect(t, "removed", must(client.Quota(ctx, tenant)).Own, codeq.Quota{})
 }

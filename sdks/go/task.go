@@ -43,8 +43,13 @@ type Task struct {
 	Error string `json:"error"`
 	// LastError is the error of the last failed attempt of a live task.
 	LastError string `json:"lastError"`
-	Key       string `json:"idempotencyKey"`
-	WorkerID  string `json:"workerId"`
+	// ErrorType and ErrorStack describe Error or LastError, if the worker has sent them: for example "*fs.PathError",
+	// and the stack of a panic.
+	ErrorType  string `json:"errorType,omitempty"`
+	ErrorStack string `json:"errorStack,omitempty"`
+
+	Key      string `json:"idempotencyKey"`
+	WorkerID string `json:"workerId"`
 	// CancelRequested reports whether the worker is asked to stop.
 	CancelRequested bool      `json:"cancelRequested"`
 	CreatedAt       time.Time `json:"createdAt"`
@@ -112,8 +117,21 @@ func (d *Dependency) DecodeResult(target any) error {
 // DecodeResult parses the result of a completed task into the value to which target points.
 //
 // The server stores results as JSON objects. The SDK stores another value v as {"value": v}, and DecodeResult unwraps it if target does not
-// match the object or points to an empty interface.
+// match the object. An empty interface matches every object; see [Task.ResultValue].
 func (t *Task) DecodeResult(target any) error { return decodeResult(t.ID, t.Result, target) }
+
+// ResultValue returns the result of a completed task without a type: v for {"value": v}, nil for {}, and otherwise the
+// object as a map.
+func (t *Task) ResultValue() (any, error) {
+	var object map[string]any
+	if err := t.DecodeResult(&object); err != nil || object == nil {
+		return nil, err
+	}
+	if value, isWrapped := object["value"]; isWrapped && len(object) == 1 {
+		return value, nil
+	}
+	return object, nil
+}
 
 func decodeResult(id string, result json.RawMessage, target any) error {
 	text := bytes.TrimSpace(result)
@@ -123,9 +141,6 @@ func decodeResult(id string, result json.RawMessage, target any) error {
 	unwrap := func() bool {
 		var wrapped map[string]json.RawMessage
 		return json.Unmarshal(text, &wrapped) == nil && len(wrapped) == 1 && json.Unmarshal(wrapped["value"], target) == nil
-	}
-	if _, isUntyped := target.(*any); isUntyped && unwrap() {
-		return nil
 	}
 	if err := json.Unmarshal(text, target); err != nil && !unwrap() {
 		return fmt.Errorf("codeq: the result of task %s does not match %T: %w", id, target, err)

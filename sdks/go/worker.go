@@ -32,6 +32,7 @@ type Worker struct {
 	// hasSlots says that the program has set slots. largestGroup is the most tasks that a handler takes at once.
 	hasSlots     bool
 	largestGroup int
+	maxOverdue   int
 	lease        time.Duration
 	grace        time.Duration
 	instance     string
@@ -52,6 +53,8 @@ type Worker struct {
 
 	mutex   sync.Mutex
 	summary Summary
+	// keptSlots is the number of slots that overdue handlers occupy.
+	keptSlots int
 }
 
 // A Summary is the number of tasks that a worker processed, by outcome.
@@ -111,7 +114,7 @@ func Logger(logger *slog.Logger) WorkerOption { return func(w *Worker) { w.log =
 func (c *Client) Worker(options ...WorkerOption) *Worker {
 	worker := &Worker{
 		client: c, handlers: map[string]Handler{}, lease: 30 * time.Second, grace: 25 * time.Second,
-		instance: defaultInstance(), log: slog.Default(), done: make(chan struct{}),
+		maxOverdue: defaultMaxOverdue, instance: defaultInstance(), log: slog.Default(), done: make(chan struct{}),
 		leases: leases{held: map[*lease]struct{}{}, shortened: make(chan struct{}, 1)},
 	}
 	worker.stopping, worker.stop = context.WithCancel(context.Background())
@@ -151,6 +154,8 @@ func (w *Worker) check() error {
 		return invalid("the worker has no handler; add one with codeq.Handle")
 	case w.slots < max(w.largestGroup, 1):
 		return invalid("invalid number of slots %d: expected at least %d", w.slots, max(w.largestGroup, 1))
+	case w.maxOverdue < 0:
+		return invalid("invalid limit of overdue handlers %d: expected 0 or more", w.maxOverdue)
 	case w.lease <= 0:
 		return invalid("invalid lease %v: expected a positive length", w.lease)
 	}
@@ -184,6 +189,7 @@ func (w *Worker) run(ctx context.Context) error {
 	case err = <-refused:
 	}
 	w.stop()
+	w.freeKeptSlots()
 	if unfinished := w.drain(base, claimsEnded); unfinished != nil {
 		return errors.Join(err, unfinished)
 	}

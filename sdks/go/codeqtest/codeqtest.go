@@ -61,12 +61,19 @@ func NewServer() *Server {
 	server := &Server{tasks: map[string]*task{}, keys: map[string]*task{}, worked: map[string]bool{}, changed: make(chan struct{})}
 	server.sessions = map[string]*session{}
 	server.routes = server.mux()
-	server.client = codeq.New(codeq.Endpoints("http://memory"), codeq.Token(""), codeq.Transport(transport{server}))
+	server.client = server.NewClient()
 	return server
 }
 
 // Client returns the client of this server.
 func (s *Server) Client() *codeq.Client { return s.client }
+
+// NewClient returns another client of this server, for example one with middleware.
+func (s *Server) NewClient(options ...codeq.ClientOption) *codeq.Client {
+	return codeq.New(slices.Concat(options, []codeq.ClientOption{
+		codeq.Endpoints("http://memory"), codeq.Token(""), codeq.Transport(transport{s}),
+	})...)
+}
 
 // Start starts a worker, which runs until the test ends. The test fails if the worker cannot start or does not stop.
 func (s *Server) Start(t testing.TB, options ...codeq.WorkerOption) *codeq.Worker {
@@ -105,6 +112,7 @@ func (s *Server) Tasks(queue string) []*codeq.Task {
 				MaxAttempts: kept.MaxAttempts, Result: kept.result, Error: kept.Error, LastError: kept.LastError, Key: kept.Key,
 				CancelRequested: kept.CancelRequested, CreatedAt: kept.CreatedAt, Labels: kept.Labels, Progress: kept.Progress,
 				ProgressText: kept.ProgressText, TraceParent: kept.TraceParent, TraceState: kept.TraceState,
+				ErrorType: kept.ErrorType, ErrorStack: kept.ErrorStack,
 			})
 		}
 	}
@@ -140,6 +148,8 @@ type task struct {
 	Key             string          `json:"idempotencyKey,omitempty"`
 	Error           string          `json:"error,omitempty"`
 	LastError       string          `json:"lastError,omitempty"`
+	ErrorType       string          `json:"errorType,omitempty"`
+	ErrorStack      string          `json:"errorStack,omitempty"`
 	CancelRequested bool            `json:"cancelRequested,omitempty"`
 	CreatedAt       time.Time       `json:"createdAt"`
 	LeaseToken      string          `json:"leaseToken,omitempty"`
@@ -198,7 +208,8 @@ func (s *Server) mux() http.Handler {
 	route("GET "+tasks+"/{id}", s.find)
 	route("GET "+tasks+"/{id}/result", s.wait)
 	route("/", func(request *http.Request) (int, any) {
-		return refuse(404, "route_not_found", "the server in memory has no route "+request.URL.Path)
+		return refuse(404, "route_not_found", "the server in memory only creates, reads, cancels and delivers tasks; "+
+			request.Method+" "+request.URL.Path+" needs a real server, such as `codeq dev`")
 	})
 	return mux
 }
@@ -401,6 +412,7 @@ func (s *Server) settle(request *http.Request) (int, any) {
 	for _, outcome := range read[struct {
 		Results []struct {
 			TaskID, LeaseToken, Status, Error string
+			ErrorType, ErrorStack             string
 			Result                            json.RawMessage
 			Retryable                         bool
 		}
@@ -411,7 +423,7 @@ func (s *Server) settle(request *http.Request) (int, any) {
 			continue
 		}
 		status := outcome.Status
-		found.Error = outcome.Error
+		found.Error, found.ErrorType, found.ErrorStack = outcome.Error, outcome.ErrorType, outcome.ErrorStack
 		switch {
 		case outcome.Status == string(codeq.Completed):
 			found.State, found.result = codeq.Completed, outcome.Result
@@ -472,7 +484,7 @@ func (s *Server) cancel(request *http.Request) (int, any) {
 
 // end cancels a task at once.
 func (s *Server) end(t *task, reason string) {
-	t.State, t.Error = codeq.Cancelled, reason
+	t.State, t.Error, t.ErrorType, t.ErrorStack = codeq.Cancelled, reason, "", ""
 	s.ready = slices.DeleteFunc(s.ready, func(other *task) bool { return other == t })
 }
 

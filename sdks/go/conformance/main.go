@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -30,23 +31,34 @@ type command struct {
 	Slots       int               `json:"slots"`
 	LeaseMs     int               `json:"leaseMs"`
 	GraceMs     int               `json:"graceMs"`
+
+	AttemptTimeoutMs int    `json:"attemptTimeoutMs"`
+	TraceParent      string `json:"traceParent"`
+	Name             string `json:"name"`
+	IntervalMs       int    `json:"intervalMs"`
+	Many             int    `json:"many"`
 }
 
 // An act is the payload of a task.
 type act struct {
-	Act     string          `json:"act"`
-	Value   json.RawMessage `json:"value"`
-	Error   string          `json:"error"`
-	AfterMs *int            `json:"afterMs"`
-	Ms      int             `json:"ms"`
+	Act      string          `json:"act"`
+	Value    json.RawMessage `json:"value"`
+	Error    string          `json:"error"`
+	AfterMs  *int            `json:"afterMs"`
+	Ms       int             `json:"ms"`
+	Bytes    int             `json:"bytes"`
+	InResult bool            `json:"inResult"`
 }
 
 type members = map[string]any
 
 var (
-	client = codeq.New()
-	worker *codeq.Worker
-	output sync.Mutex
+	client  = codeq.New()
+	worker  *codeq.Worker
+	output  sync.Mutex
+	reasons = map[error]string{
+		codeq.ErrLeaseLost: "lease_lost", codeq.ErrTimeout: "lease_lost", codeq.ErrCancelled: "cancelled", codeq.ErrStopping: "stopping",
+	}
 )
 
 func main() {
@@ -82,14 +94,19 @@ func write(message members) {
 func answer(command *command) members {
 	reply, err := run(command)
 	if err != nil {
-		reply = members{"code": "unexpected", "definite": false, "error": err.Error()}
-		var failure *codeq.Error
-		if errors.As(err, &failure) {
-			reply["code"], reply["definite"] = failure.Code, failure.Definite
-		}
+		reply = describeError(err)
 	}
 	reply["id"] = command.ID
 	return reply
+}
+
+func describeError(err error) members {
+	found := members{"code": "unexpected", "definite": false, "error": err.Error()}
+	var failure *codeq.Error
+	if errors.As(err, &failure) {
+		found["code"], found["definite"] = failure.Code, failure.Definite
+	}
+	return found
 }
 
 func run(command *command) (members, error) {
@@ -101,8 +118,10 @@ func run(command *command) (members, error) {
 	}
 	switch command.Command {
 	case "create":
+		ctx = codeq.WithTrace(ctx, codeq.Trace{Parent: command.TraceParent})
 		task, err := client.Create(ctx, command.Queue, command.Payload, codeq.Priority(command.Priority),
-			codeq.Delay(milliseconds(command.DelayMs)), codeq.MaxAttempts(command.MaxAttempts), codeq.Key(command.Key))
+			codeq.Delay(milliseconds(command.DelayMs)), codeq.MaxAttempts(command.MaxAttempts), codeq.Key(command.Key),
+			codeq.AttemptTimeout(milliseconds(command.AttemptTimeoutMs)))
 		if err != nil {
 			return nil, err
 		}
@@ -116,22 +135,35 @@ func run(command *command) (members, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		return members{"state": task.State, "result": task.Result, "error": task.Error}, nil
+		return members{
+			"state": task.State, "result": task.Result, "error": task.Error, "errorType": task.ErrorType, "errorStack": task.ErrorStack,
+		}, nil
 	case "cancel":
 		task, err := client.Cancel(ctx, command.Task)
 		if err != nil {
 			return nil, err
 		}
 		return members{"state": task.State}, nil
+	case "schedule":
+		_, err := client.SetSchedule(ctx, codeq.NewSchedule{
+			Name: command.Name, Interval: milliseconds(command.IntervalMs), Task: codeq.NewTask{Queue: command.Queue, Payload: command.Payload},
+		})
+		return members{"ok": true}, err
 	case "work":
 		options := []codeq.WorkerOption{codeq.Slots(command.Slots), codeq.Lease(milliseconds(command.LeaseMs)), codeq.Grace(time.Hour)}
 		for _, queue := range command.Queues {
-			options = append(options, codeq.Handle(queue, handle))
+			if command.Many > 0 {
+				options = append(options, codeq.HandleMany(queue, command.Many, time.Second, handleMany))
+			} else {
+				options = append(options, codeq.Handle(queue, handle))
+			}
 		}
 		worker = client.Worker(options...)
 		go func(worker *codeq.Worker) {
 			if err := worker.Run(context.Background()); err != nil {
-				panic(err)
+				event := describeError(err)
+				event["event"] = "ended"
+				write(event)
 			}
 		}(worker)
 		return members{"ok": true}, nil
@@ -154,6 +186,9 @@ func createMany(ctx context.Context, command *command) (members, error) {
 	if err != nil && !errors.As(err, &refused) {
 		return nil, err
 	}
+	if errors.Is(refused[0], codeq.Unavailable) || errors.Is(refused[0], codeq.OutcomeUnknown) {
+		return nil, refused[0]
+	}
 	ids := make([]any, len(created))
 	for place, task := range created {
 		if task != nil {
@@ -164,7 +199,7 @@ func createMany(ctx context.Context, command *command) (members, error) {
 }
 
 // handle processes a task as its payload says, and reports events.
-func handle(ctx context.Context, act act) (json.RawMessage, error) {
+func handle(ctx context.Context, act act) (any, error) {
 	if act.Act == "nothing" {
 		return nil, nil
 	}
@@ -183,16 +218,51 @@ func handle(ctx context.Context, act act) (json.RawMessage, error) {
 		panic(act.Error)
 	case "release":
 		return nil, codeq.ErrRelease
+	case "hang":
+		time.Sleep(milliseconds(act.Ms))
+	case "large":
+		return members{"text": strings.Repeat("x", act.Bytes)}, nil
+	case "garble":
+		const text = "before \xff after"
+		if act.InResult {
+			return members{"text": text}, nil
+		}
+		panic(text)
+	case "describe", "":
+		return describeTask(task), nil
 	case "sleep":
 		select {
 		case <-time.After(milliseconds(act.Ms)):
 		case <-ctx.Done():
-			reasons := map[error]string{codeq.ErrLeaseLost: "lease_lost", codeq.ErrCancelled: "cancelled", codeq.ErrStopping: "stopping"}
 			write(members{"event": "interrupted", "task": task.ID, "reason": reasons[context.Cause(ctx)]})
 			return nil, context.Cause(ctx)
 		}
 	}
 	return act.Value, nil
+}
+
+func describeTask(task *codeq.Task) members {
+	results := members{}
+	for _, earlier := range task.DependsOn {
+		results[earlier.Name] = earlier.Result
+	}
+	known := members{"dependsOn": results, "batchId": task.BatchID, "traceParent": task.TraceParent}
+	if !task.ScheduledFor.IsZero() {
+		known["scheduledForMs"] = task.ScheduledFor.UnixMilli()
+	}
+	return known
+}
+
+func handleMany(_ context.Context, items []*codeq.Item[act]) error {
+	var ids []string
+	for _, item := range items {
+		ids = append(ids, item.Task.ID)
+		if item.Result = item.Payload.Value; item.Payload.Act == "fail" {
+			item.Err = codeq.Fail(errors.New(item.Payload.Error))
+		}
+	}
+	write(members{"event": "called", "tasks": ids})
+	return nil
 }
 
 func milliseconds(count int) time.Duration { return time.Duration(count) * time.Millisecond }
