@@ -41,7 +41,7 @@ final class Attempts {
 
     /** Hands a claimed task to the executor. */
     void begin(Task task) {
-        var held = leases.hold(new Job(task, slots));
+        var held = leases.hold(new Job(task, slots), this::giveUp);
         try {
             executor.execute(() -> finish(held, run(held.job)));
         } catch (RuntimeException | Error refusal) {
@@ -65,6 +65,17 @@ final class Attempts {
             }, "codeq-release").start();
         }
         return !jobs.isEmpty();
+    }
+
+    /** Ends the attempt of an overdue handler. */
+    private void giveUp(Leases.Lease held) {
+        boolean isLost = held.job.cancelReason() == Job.CancelReason.LEASE_LOST && !held.job.isTimedOut();
+        var reason = isLost ? "the lease is lost" : Verdict.TIME_IS_OVER;
+        try {
+            conclude(held, Verdict.unfinished(held.job, reason + "; the handler has not returned"));
+        } finally {
+            leases.overdue.freeSlot();
+        }
     }
 
     long count(Outcome outcome) {
@@ -99,16 +110,10 @@ final class Attempts {
 
     private void finish(Leases.Lease held, Verdict verdict) {
         if (!leases.finish(held)) {
-            return; // The stopping worker has ended the attempt, and freed its slot.
+            return; // The worker has ended the attempt without its handler.
         }
         try {
-            JobAttempt attempt;
-            try {
-                attempt = report(held.job, verdict);
-            } finally {
-                leases.forget(held);
-            }
-            record(attempt);
+            conclude(held, verdict);
             if (verdict.outcome() != null) {
                 releases.set(0);
             } else if (verdict.delay().isZero()) {
@@ -118,6 +123,16 @@ final class Attempts {
         } finally {
             slots.giveBack(1);
         }
+    }
+
+    private void conclude(Leases.Lease held, Verdict verdict) {
+        JobAttempt attempt;
+        try {
+            attempt = report(held.job, verdict);
+        } finally {
+            leases.forget(held);
+        }
+        record(attempt);
     }
 
     /**
@@ -136,7 +151,7 @@ final class Attempts {
         if (refusal != null && refusal.isFinal() && refusal.status() != 401 && !refusal.isLeaseLost()) {
             error = error == null ? refusal : error;
             boolean isRetryable = verdict.outcome().isRetryable() || refusal.status() >= 500;
-            answer = reports.tell(Verdict.failed(task, refusal.getMessage(), isRetryable, null, error).outcome());
+            answer = reports.tell(Verdict.failed(task, refusal.getMessage(), isRetryable, null, error, Cause.NONE).outcome());
             if (answer.failure() != null && answer.failure().isLeaseLost()) {
                 // The server has failed the task itself.
                 return new JobAttempt(task, Outcome.FAILED, error, duration);
@@ -178,7 +193,12 @@ final class Attempts {
         counts.incrementAndGet(attempt.outcome().ordinal());
         if (attempt.error() != null) {
             var text = attempt.task().attemptName() + " failed; outcome: " + attempt.outcome().name().toLowerCase(Locale.ROOT);
-            Worker.LOG.log(attempt.outcome() == Outcome.CANCELLED ? Level.INFO : Level.ERROR, text, attempt.error());
+            var level = attempt.outcome() == Outcome.CANCELLED ? Level.INFO : Level.ERROR;
+            try {
+                Worker.LOG.log(level, text, attempt.error());
+            } catch (RuntimeException | Error unprintable) {
+                Worker.LOG.log(level, text + "; " + attempt.error().getClass().getName() + " cannot be printed");
+            }
         }
         for (var hook : handlers.hooks()) {
             try {

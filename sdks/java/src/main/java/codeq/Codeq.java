@@ -298,6 +298,11 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         return new Queues(this);
     }
 
+    /** Returns the calls for the quotas of tenants. */
+    public Quotas quotas() {
+        return new Quotas(this);
+    }
+
     /** Returns the calls for dead letters. */
     public DeadLetters deadLetters() {
         return new DeadLetters(this);

@@ -25,6 +25,10 @@ public class CodeqException extends RuntimeException {
     public static final String NO_SPACE = "no_space";
     /** The payload is larger than the server allows. */
     public static final String PAYLOAD_TOO_LARGE = "payload_too_large";
+    /** The queue has live tasks, dead letters or schedules, so it cannot be deleted. */
+    public static final String QUEUE_NOT_EMPTY = "queue_not_empty";
+    /** The tenant has as many live tasks as its quota allows. */
+    public static final String QUOTA_EXCEEDED = "quota_exceeded";
     /** There is no task with this id. */
     public static final String TASK_NOT_FOUND = "task_not_found";
 

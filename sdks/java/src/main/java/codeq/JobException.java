@@ -22,6 +22,11 @@ public final class JobException extends RuntimeException {
         this.delay = delay;
     }
 
+    /** Returns whether this exception returns the task to its queue, which is no failure. */
+    public boolean isRelease() {
+        return kind == Kind.RELEASE;
+    }
+
     /** Fails the task without a retry. */
     public static JobException fail(String message) {
         return fail(message, null);

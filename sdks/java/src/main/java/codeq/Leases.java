@@ -10,6 +10,7 @@ import java.util.Set;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 
 /**
@@ -25,9 +26,13 @@ final class Leases {
     private static final long LONGEST_CHECK = TimeUnit.SECONDS.toNanos(5);
     /** The time after its interruption from which the worker logs a handler that still runs. */
     private static final long IGNORED_TIME = TimeUnit.SECONDS.toNanos(5);
-    /** The part of an attempt's time limit that is left for reporting its failure, at most a tenth. */
-    private static final long TIME_TO_REPORT = TimeUnit.SECONDS.toNanos(1);
+    /**
+     * The end of an attempt's time limit, at most a tenth of it. The handler has the first half to return, and the
+     * worker the second half to report the failure.
+     */
+    private static final long TIME_TO_STOP = TimeUnit.SECONDS.toNanos(1);
 
+    final Overdue overdue;
     private final Client client;
     private final Duration length;
     private final Set<Lease> held = new HashSet<>();
@@ -43,22 +48,32 @@ final class Leases {
         private long length;
         private long since = System.nanoTime();
         private boolean isAsking;
+        /** Whether the worker waits for no handler of the task. */
         private boolean isFinished;
+        private boolean isOverdue;
+        private final Consumer<Lease> giveUp;
         /** The time at which the handler must stop because of the attempt's time limit. */
         private final long deadline;
+        /** The time at which the attempt ends without its handler. */
+        private long overdueAt;
         /** The time at which a check found the job cancelled, or null. */
         private Long cancelledAt;
-        private boolean isLogged;
+        /** Whether the handler runs long after its interruption. */
+        private boolean isIgnored;
 
-        private Lease(Job job) {
+        private Lease(Job job, Consumer<Lease> giveUp) {
+            this.giveUp = giveUp;
             this.job = job;
             length = TimeUnit.MILLISECONDS.toNanos(job.task().data.leaseMs());
             long limit = (long) (job.task().data.attemptTimeoutSeconds() * 1e9);
-            deadline = since + (limit == 0 ? Client.FOREVER : limit - Math.min(limit / 10, TIME_TO_REPORT));
+            long margin = Math.min(limit / 10, TIME_TO_STOP);
+            deadline = since + (limit == 0 ? Client.FOREVER : limit - margin);
+            overdueAt = deadline + margin / 2;
         }
     }
 
-    Leases(Client client, Duration length) {
+    Leases(Client client, Duration length, Overdue overdue) {
+        this.overdue = overdue;
         this.client = client;
         this.length = length;
     }
@@ -72,8 +87,9 @@ final class Leases {
         calls.shutdownNow();
     }
 
-    synchronized Lease hold(Job job) {
-        var lease = new Lease(job);
+    /** {@code giveUp} ends the attempt if its handler becomes overdue. */
+    synchronized Lease hold(Job job, Consumer<Lease> giveUp) {
+        var lease = new Lease(job, giveUp);
         held.add(lease);
         watch(lease);
         if (isStopping) {
@@ -82,8 +98,12 @@ final class Leases {
         return lease;
     }
 
-    /** Records that the handler has returned. Returns false if the task was abandoned before. */
+    /** Records that the handler has returned. Returns false if the worker has ended the attempt before. */
     synchronized boolean finish(Lease lease) {
+        if (lease.isOverdue) {
+            overdue.remove();
+            return false;
+        }
         lease.isFinished = true;
         return held.contains(lease);
     }
@@ -110,8 +130,10 @@ final class Leases {
         try {
             while (true) {
                 var due = awaitCheck();
+                takeOverdue().forEach(lease -> begin(() -> lease.giveUp.accept(lease)));
                 for (int from = 0; from < due.size(); from += Call.ITEMS) {
-                    begin(due.subList(from, Math.min(from + Call.ITEMS, due.size())));
+                    var batch = due.subList(from, Math.min(from + Call.ITEMS, due.size()));
+                    begin(() -> extend(batch));
                 }
             }
         } catch (InterruptedException closing) {
@@ -119,13 +141,26 @@ final class Leases {
         }
     }
 
-    private void begin(List<Lease> batch) {
+    private void begin(Runnable call) {
         try {
-            calls.execute(() -> extend(batch));
+            calls.execute(call);
         } catch (RuntimeException | Error refusal) {
             // The system may have no thread left.
-            extend(batch);
+            call.run();
         }
+    }
+
+    /** Returns the leases whose handlers have become overdue since the last call. */
+    private synchronized List<Lease> takeOverdue() {
+        long now = System.nanoTime();
+        var found = held.stream().filter(lease -> !lease.isFinished && now - lease.overdueAt >= 0).toList();
+        for (var lease : found) {
+            lease.job.timeOut();
+            lease.isFinished = true;
+            lease.isOverdue = true;
+            overdue.add();
+        }
+        return found;
     }
 
     /**
@@ -143,14 +178,16 @@ final class Leases {
                 lease.job.timeOut();
             }
             long age = now - lease.since;
-            if (age >= lease.length / 10 * 9) {
+            boolean isExpired = age >= lease.length / 10 * 9;
+            if (isExpired) {
                 lease.job.cancel(Job.CancelReason.LEASE_LOST);
             } else {
                 watch(lease);
-                if (age >= lease.length / 3 && !lease.isAsking) {
-                    lease.isAsking = true;
-                    due.add(lease);
-                }
+            }
+            // The worker gives up a handler that ignores an expired lease only if the server confirms the loss.
+            if (age >= lease.length / 3 && !lease.isAsking && (!isExpired || lease.isIgnored && !lease.isFinished)) {
+                lease.isAsking = true;
+                due.add(lease);
             }
             noteIgnoring(lease, now);
         }
@@ -162,10 +199,11 @@ final class Leases {
         return Math.min(Math.max(length / (3 * CHECKS), SHORTEST_CHECK), LONGEST_CHECK);
     }
 
-    /** Makes the next check early enough for the length that the server has granted, and for the deadline. */
+    /** Makes the next check early enough for the length that the server has granted, and for the time limit. */
     private void watch(Lease lease) {
         long now = System.nanoTime();
-        long needed = now + (lease.deadline - now > 0 ? Math.min(interval(lease.length), lease.deadline - now) : interval(lease.length));
+        long left = lease.job.isCancelled() ? lease.overdueAt - now : lease.deadline - now;
+        long needed = now + (lease.isFinished ? interval(lease.length) : Math.min(interval(lease.length), left));
         if (needed - nextCheck < 0) {
             nextCheck = needed;
             notifyAll();
@@ -174,13 +212,13 @@ final class Leases {
 
     /** Logs once that a handler still runs long after its interruption. */
     private static void noteIgnoring(Lease lease, long now) {
-        if (lease.isFinished || lease.isLogged || !lease.job.isCancelled()) {
+        if (lease.isFinished || lease.isIgnored || !lease.job.isCancelled()) {
             return;
         } else if (lease.cancelledAt == null) {
             lease.cancelledAt = now;
         } else if (now - lease.cancelledAt >= IGNORED_TIME) {
-            lease.isLogged = true;
-            var text = "the handler of " + lease.job.task().attemptName() + " ignores its interruption and keeps its slot";
+            lease.isIgnored = true;
+            var text = "the handler of " + lease.job.task().attemptName() + " ignores its interruption";
             Worker.LOG.log(Level.ERROR, text, lease.job.where("the handler is still here"));
         }
     }
@@ -215,6 +253,10 @@ final class Leases {
                 }
             } else if (answer.code() != null && answer.failure().isLeaseLost()) {
                 lease.job.cancel(Job.CancelReason.LEASE_LOST);
+                if (lease.isIgnored) {
+                    lease.overdueAt = sent;
+                    watch(lease);
+                }
             }
         }
     }

@@ -45,6 +45,7 @@ final class MemoryServer implements Transport {
         boolean isCancelRequested;
         String error;
         String lastError;
+        Cause cause = Cause.NONE;
         Integer progress;
         String progressText;
         Json.Raw result;
@@ -56,6 +57,7 @@ final class MemoryServer implements Transport {
                     "id", id, "command", body.command(), "payload", body.payload(), "priority", body.priority(), "state", state,
                     "attempts", attempts, "maxAttempts", maxAttempts(), "idempotencyKey", key, "leaseToken", leaseToken,
                     "leaseMs", leaseMs, "cancelRequested", isCancelRequested, "error", error, "lastError", lastError,
+                    "errorType", cause.type(), "errorStack", cause.stack(),
                     "createdAt", createdAt, "finishedAt", finishedAt, "labels", body.labels(), "progress", progress,
                     "progressText", progressText, "attemptTimeoutSeconds", body.attemptTimeoutSeconds(),
                     "traceParent", headers.get("traceparent"), "traceState", headers.get("tracestate"));
@@ -91,7 +93,9 @@ final class MemoryServer implements Transport {
 
     private record LeasesBody(List<LeaseBody> heartbeats) {}
 
-    private record OutcomeBody(String taskId, String leaseToken, String status, String error, Json.Raw result, boolean retryable) {}
+    private record OutcomeBody(
+            String taskId, String leaseToken, String status, String error, String errorType, String errorStack, Json.Raw result,
+            boolean retryable) {}
 
     private record OutcomesBody(List<OutcomeBody> results) {}
 
@@ -171,7 +175,8 @@ final class MemoryServer implements Transport {
     }
 
     private static Reply noRoute(String path) {
-        return refuse(404, "route_not_found", "the server in memory has no route " + path);
+        var text = "the server in memory only creates, reads, cancels and delivers tasks; ";
+        return refuse(404, "route_not_found", text + path + " needs a real server, such as `codeq dev`");
     }
 
     private static Reply refuse(int status, String code, String text) {
@@ -287,6 +292,7 @@ final class MemoryServer implements Transport {
             return leaseLost();
         }
         var status = outcome.status();
+        task.cause = new Cause(outcome.errorType(), outcome.errorStack());
         if (status.equals("COMPLETED")) {
             task.result = outcome.result();
             task.end(TaskState.COMPLETED);
@@ -334,6 +340,7 @@ final class MemoryServer implements Transport {
     private void cancel(StoredTask task, String reason) {
         ready.remove(task);
         task.error = reason;
+        task.cause = Cause.NONE;
         task.end(TaskState.CANCELLED);
     }
 

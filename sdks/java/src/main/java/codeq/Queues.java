@@ -65,6 +65,16 @@ public final class Queues {
         return new BulkOperation.Plan(codeq, PATH + Call.segment(name) + "/purge", filter, name);
     }
 
+    /**
+     * Deletes a queue.
+     *
+     * @throws CodeqException with the code {@link CodeqException#QUEUE_NOT_EMPTY} if it has live tasks, dead letters or
+     *     schedules
+     */
+    public void delete(String name) {
+        codeq.send(Call.write("DELETE", PATH + Call.segment(name), null), Json.Raw.class);
+    }
+
     /** Returns the policy of a queue. */
     public QueuePolicy policy(String name) {
         return policy(Call.get(POLICIES + Call.segment(name)));

@@ -27,18 +27,23 @@ final class Reports {
      * @param delaySeconds the delay before the next attempt, or null for the backoff of the server
      */
     record Outcome(
-            Task task, String status, Json.Raw result, String error, boolean isRetryable, Double delaySeconds,
+            Task task, String status, Json.Raw result, String error, Cause cause, boolean isRetryable, Double delaySeconds,
             List<Map<String, Object>> artifacts) {
         Map<String, Object> wire() {
             return Wire.object(
                     "taskId", task.id(), "leaseToken", task.data.leaseToken(), "status", status, "result", result, "error", error,
+                    "errorType", cause.type(), "errorStack", cause.stack(),
                     "retryable", isRetryable ? true : null, "delaySeconds", delaySeconds,
                     "artifacts", artifacts.isEmpty() ? null : artifacts);
         }
 
         int bytes() {
             int files = artifacts.stream().mapToInt(file -> 200 + file.getOrDefault("contentBase64", "").toString().length()).sum();
-            return 200 + files + (result == null ? 0 : result.text().length()) + (error == null ? 0 : error.length());
+            return 200 + files + (result == null ? 0 : result.text().length()) + length(error) + length(cause.stack());
+        }
+
+        private static int length(String text) {
+            return text == null ? 0 : text.length();
         }
     }
 

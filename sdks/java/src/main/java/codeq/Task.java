@@ -134,6 +134,16 @@ public final class Task {
         return data.error() != null ? data.error() : data.lastError();
     }
 
+    /** Returns the class of the exception behind {@link #error}, such as {@code java.io.IOException}, or null. */
+    public String errorType() {
+        return data.errorType();
+    }
+
+    /** Returns the stack trace behind {@link #error}, or null. */
+    public String errorStack() {
+        return data.errorStack();
+    }
+
     /** Returns the time of the creation. */
     public Instant createdAt() {
         return data.createdAt();
@@ -223,7 +233,8 @@ public final class Task {
      * Parses the result of a completed task. {@link #await()} returns a task with its result.
      *
      * <p>The server stores results as JSON objects. The SDK stores another value {@code v} as <code>{"value": v}</code> and unwraps it here
-     * if the type does not match the object or is {@code Object}. Returns null if there is no result.
+     * if the type does not match the object. {@code Object} matches every object; see {@link #resultValue}. Returns null
+     * if there is no result.
      */
     public <T> T result(Class<T> type) {
         return values().result(result, type);
@@ -232,6 +243,14 @@ public final class Task {
     /** Parses the result of a completed task into a generic type. */
     public <T> T result(JsonType<T> type) {
         return values().result(result, type.type);
+    }
+
+    /**
+     * Returns the result of a completed task without a type: {@code v} for <code>{"value": v}</code>, null for
+     * <code>{}</code>, and otherwise the object as the converter reads it.
+     */
+    public Object resultValue() {
+        return values().value(result);
     }
 
     Values values() {

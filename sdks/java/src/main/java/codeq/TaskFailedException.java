@@ -14,7 +14,7 @@ public final class TaskFailedException extends RuntimeException {
         this.task = task;
     }
 
-    /** Returns the task. */
+    /** Returns the task, with {@link Task#errorType} and {@link Task#errorStack}. */
     public Task task() {
         return task;
     }

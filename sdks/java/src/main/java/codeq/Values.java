@@ -16,19 +16,28 @@ record Values(Codeq codeq, String taskId) {
     <T> T result(Json.Raw text, Type type) {
         if (text == null) {
             return null;
-        } else if (type == Object.class && members(text).equals(Set.of("value"))) {
-            return unwrap(text, type);
         }
         try {
             return read(text, type, "result");
         } catch (CodeqException mismatch) {
             if (members(text).equals(Set.of("value"))) {
                 return unwrap(text, type);
-            } else if (text.text().replaceAll("\\s", "").equals("{}")) {
+            } else if (isEmpty(text)) {
                 return null;
             }
             throw mismatch;
         }
+    }
+
+    Object value(Json.Raw text) {
+        if (text == null || isEmpty(text)) {
+            return null;
+        }
+        return members(text).equals(Set.of("value")) ? unwrap(text, Object.class) : read(text, Object.class, "result");
+    }
+
+    private static boolean isEmpty(Json.Raw text) {
+        return text.text().replaceAll("\\s", "").equals("{}");
     }
 
     private static Set<?> members(Json.Raw text) {

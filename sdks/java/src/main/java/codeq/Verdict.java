@@ -13,6 +13,7 @@ import java.util.List;
  */
 record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
     static final Verdict RELEASE = new Verdict(null, Duration.ZERO, null);
+    static final String TIME_IS_OVER = "the time for the attempt is over";
 
     /** The largest result that a server can be configured to accept. */
     private static final int RESULT_BYTES = 3 << 20;
@@ -27,34 +28,43 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
         try {
             text = task.codeq.write(value).text();
         } catch (Exception failure) {
-            return failed(task, "cannot write the result as JSON: " + failure.getMessage(), false, null, failure);
+            return failed(task, "cannot write the result as JSON: " + failure.getMessage(), false, null, failure, Cause.of(failure));
         }
         // The server stores JSON objects.
         var object = text.equals("null") ? "{}" : text.startsWith("{") ? text : "{\"value\":" + text + "}";
         if (object.length() > RESULT_BYTES) {
             // Servers refuse a request of this size before they read it.
             var size = "the result has " + object.length() + " characters, the limit is " + RESULT_BYTES + " bytes";
-            return failed(task, "result_too_large: " + size, false, null, new CodeqException("result_too_large", size, true, null));
+            var error = new CodeqException("result_too_large", size, true, null);
+            return failed(task, "result_too_large: " + size, false, null, error, Cause.NONE);
         }
-        return new Verdict(new Reports.Outcome(task, "COMPLETED", new Json.Raw(object), null, false, null, job.artifacts()), null, null);
+        var outcome = new Reports.Outcome(task, "COMPLETED", new Json.Raw(object), null, Cause.NONE, false, null, job.artifacts());
+        return new Verdict(outcome, null, null);
     }
 
     static Verdict thrown(Job job, Throwable failure) {
         if (failure instanceof JobException choice) {
             return choice.kind == JobException.Kind.RELEASE
                     ? new Verdict(null, choice.delay, null)
-                    : failed(job.task(), describe(choice), choice.kind == JobException.Kind.RETRY, choice.delay, choice);
+                    : failed(job.task(), describe(choice), choice.kind == JobException.Kind.RETRY, choice.delay, choice, Cause.of(choice));
         } else if (job.cancelReason() == Job.CancelReason.WORKER_STOPPING) {
             return RELEASE;
         }
-        return failed(job.task(), (job.isTimedOut() ? "the time for the attempt is over: " : "") + describe(failure), true, null, failure);
+        return failed(job.task(), (job.isTimedOut() ? TIME_IS_OVER + ": " : "") + describe(failure), true, null, failure, Cause.of(failure));
     }
 
-    static Verdict failed(Task task, String reason, boolean isRetryable, Duration delay, Throwable error) {
+    /** Fails the attempt of a handler that has not returned, with the place where it is. */
+    static Verdict unfinished(Job job, String reason) {
+        var place = job.where(reason);
+        return failed(job.task(), reason, true, null, place, Cause.at(place));
+    }
+
+    static Verdict failed(Task task, String reason, boolean isRetryable, Duration delay, Throwable error, Cause cause) {
         // The server refuses a blank text, and JSON has no half surrogate pairs.
         var text = reason.isBlank() ? "no reason given" : reason.substring(0, Math.min(reason.length(), ERROR_LENGTH));
         text = new String(text.getBytes(StandardCharsets.UTF_8), StandardCharsets.UTF_8);
-        return new Verdict(new Reports.Outcome(task, "FAILED", null, text, isRetryable, NewTask.seconds(delay), List.of()), null, error);
+        var outcome = new Reports.Outcome(task, "FAILED", null, text, cause, isRetryable, NewTask.seconds(delay), List.of());
+        return new Verdict(outcome, null, error);
     }
 
     /** Returns the text of an exception, with the causes that it does not mention. */
@@ -69,7 +79,7 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
                 }
             }
             return text.toString();
-        } catch (RuntimeException broken) {
+        } catch (RuntimeException | Error broken) {
             return failure.getClass().getName();
         }
     }

@@ -31,6 +31,7 @@ import java.util.function.Function;
 public final class Worker implements AutoCloseable {
     static final System.Logger LOG = System.getLogger("codeq");
     private static final int DEFAULT_SLOTS = 8;
+    private static final int DEFAULT_MAX_OVERDUE = 100;
     /** The most slots for which handlers get threads of the system. Virtual threads that compute delay each other. */
     private static final int PLATFORM_THREADS = 256;
     /** The time for handlers to return after their interruption. */
@@ -122,6 +123,8 @@ public final class Worker implements AutoCloseable {
         private final List<java.util.function.Consumer<JobAttempt>> hooks = new ArrayList<>();
         /** Null for the default. */
         private Integer slots;
+        /** Null for the default. */
+        private Integer maxOverdue;
         /** The most tasks that a handler takes at once. */
         private int largestGroup = 1;
         private String instance;
@@ -197,6 +200,21 @@ public final class Worker implements AutoCloseable {
         /** Sets the number of tasks that the worker processes at the same time. Default: 8. */
         public Builder slots(int slots) {
             this.slots = slots;
+            return this;
+        }
+
+        /**
+         * Limits the handlers that run without a slot. A handler is overdue if it still runs at the end of its
+         * {@link NewTask#attemptTimeout}, or 5 s after its lease has ended. Java cannot end a thread, so the worker
+         * fails the attempt, frees the slot and discards what the handler returns later. Beyond the limit, overdue
+         * handlers keep their slots until they return. Default: 100, or 0 with an {@link #executor}, which may have no
+         * more threads than slots.
+         */
+        public Builder maxOverdue(int limit) {
+            if (limit < 0) {
+                throw CodeqException.invalid("invalid limit of overdue handlers " + limit + ": expected 0 or more");
+            }
+            maxOverdue = limit;
             return this;
         }
 
@@ -281,7 +299,8 @@ public final class Worker implements AutoCloseable {
         slots = new Slots(count);
         var instance = options.instance == null ? Identity.instance() : options.instance;
         claims = new Claims(options.client, slots, options.handlers.keySet(), options.lease, instance);
-        leases = new Leases(options.client, options.lease);
+        int maxOverdue = Objects.requireNonNullElse(options.maxOverdue, ownExecutor == null ? 0 : DEFAULT_MAX_OVERDUE);
+        leases = new Leases(options.client, options.lease, new Overdue(slots, maxOverdue));
         reports = new Reports(options.client);
         var handlers = new Attempts.Handlers(Map.copyOf(options.handlers), List.copyOf(options.middleware), List.copyOf(options.hooks));
         attempts = new Attempts(options.client, handlers, ownExecutor == null ? options.executor : ownExecutor, slots, leases, reports);
@@ -367,8 +386,7 @@ public final class Worker implements AutoCloseable {
 
     private void closeAtExit() {
         // The attempt counts, or the task would end one worker after the other for ever.
-        var text = "the handler called System.exit";
-        stop(grace, () -> attempts.abandon(Job::isExiting, job -> Verdict.failed(job.task(), text, true, null, job.where(text))));
+        stop(grace, () -> attempts.abandon(Job::isExiting, job -> Verdict.unfinished(job, "the handler called System.exit")));
     }
 
     /**
@@ -412,6 +430,7 @@ public final class Worker implements AutoCloseable {
     private boolean drain(Duration grace) {
         long begun = System.nanoTime();
         claims.hurry();
+        leases.overdue.freeKeptSlots();
         if (!slots.awaitIdle(grace)) {
             leases.interrupt();
             slots.awaitIdle(STOP_TIME);
@@ -444,6 +463,11 @@ public final class Worker implements AutoCloseable {
             LOG.log(Level.DEBUG, "the program is ending");
         }
         stopped.countDown();
+    }
+
+    /** Returns the number of overdue handlers, for example for a liveness probe; see {@link Builder#maxOverdue}. */
+    public int overdue() {
+        return leases.overdue.count();
     }
 
     /** Returns the number of tasks that the worker has processed so far. */

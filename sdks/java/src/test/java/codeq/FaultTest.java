@@ -15,9 +15,11 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -40,7 +42,7 @@ class FaultTest {
                 new Thread(task).start();
             }).start();
             var task = codeq.create("a", 7).await();
-            assertEquals(List.of(7L, 1), List.of(task.result(Object.class), task.attempts()));
+            assertEquals(List.of(7L, 1), List.of(task.resultValue(), task.attempts()));
         }
     }
 
@@ -54,6 +56,54 @@ class FaultTest {
                     codeq.create(NewTask.of("cause", 1).maxAttempts(1)).await().error());
             var late = codeq.create(NewTask.of("sleep", 600_000).maxAttempts(1).attemptTimeout(Duration.ofSeconds(1))).await();
             assertTrue(late.error().startsWith("the time for the attempt is over"), late.error());
+        }
+    }
+
+    @Test
+    void freesTheSlotsOfOverdueHandlersUpToALimit() throws Exception {
+        var end = new CompletableFuture<Void>();
+        var hanging = NewTask.of("hang", 1).maxAttempts(1).attemptTimeout(Duration.ofSeconds(1));
+        var errors = new LinkedBlockingQueue<String>();
+        var log = Logger.getLogger("codeq");
+        log.setFilter(entry -> errors.add(entry.getMessage()));
+        try (var codeq = Codeq.inMemory()) {
+            var worker = codeq.worker().slots(1).maxOverdue(1)
+                    .consume("hang", int.class, number -> end.join()).handle("a", int.class, number -> number).start();
+            var overdue = codeq.create(hanging).await();
+            assertEquals("the time for the attempt is over; the handler has not returned", overdue.error());
+            assertTrue(overdue.errorStack().contains("CompletableFuture.join"), overdue.errorStack());
+            assertEquals(7, codeq.create("a", 7).await(int.class));
+            codeq.create(hanging).await();
+            var waiting = codeq.create("a", 8);
+            while (!errors.take().startsWith("the worker claims no tasks")) {
+                assertEquals(TaskState.READY, waiting.refresh().state());
+            }
+            assertEquals(List.of(2, TaskState.READY), List.of(worker.overdue(), waiting.refresh().state()));
+            end.complete(null);
+            assertEquals(8, waiting.await(int.class));
+            assertEquals(0, worker.summary().lost());
+        } finally {
+            log.setFilter(null);
+        }
+    }
+
+    /** A worker learns of the policy {@code maxRunSeconds} only by the lost lease. */
+    @Test
+    void freesTheSlotOfAHandlerThatIgnoresALostLease() throws Exception {
+        var started = new CountDownLatch(1);
+        var end = new CompletableFuture<Void>();
+        try (var codeq = Codeq.inMemory()) {
+            var worker = codeq.worker().slots(1).lease(Duration.ofSeconds(3)).consume("hang", int.class, number -> {
+                started.countDown();
+                end.join();
+            }).handle("a", int.class, number -> number).start();
+            var task = codeq.create("hang", 1);
+            started.await();
+            task.cancel("too slow", true);
+            assertEquals(7, codeq.create("a", 7).await(int.class));
+            assertEquals(List.of(1, 1L), List.of(worker.overdue(), worker.summary().lost()));
+        } finally {
+            end.complete(null);
         }
     }
 

@@ -143,8 +143,23 @@ class ServerTest {
         assertEquals("repair", codeq.queues().pause(queue, "repair", Duration.ofHours(1)).pauseReason());
         assertFalse(codeq.queues().resume(queue).paused());
         assertEquals(1, codeq.queues().list(queue).items().get(0).ready());
+        assertEquals(CodeqException.QUEUE_NOT_EMPTY, assertThrows(CodeqException.class, () -> codeq.queues().delete(queue)).code());
         assertEquals(1, changed(codeq.queues().purge(queue, TaskFilter.all())));
+        codeq.queues().delete(queue);
+        assertEquals(List.of(), codeq.queues().list(queue).items());
         assertThrows(CodeqException.class, TaskFilter::queues);
+    }
+
+    @Test
+    void setsAQuota() {
+        var tenant = queue.substring(0, 13);
+        var quota = new Quotas.Quota(1000L, 1L << 40);
+        codeq.quotas().set(tenant, quota);
+        var usage = codeq.quotas().get(tenant);
+        assertEquals(List.of(quota, 1000L), List.of(usage.own(), usage.maxTasks()));
+        assertTrue(usage.shards().get(0).maxTasks() > 0);
+        codeq.quotas().set(tenant, new Quotas.Quota(null, null));
+        assertNull(codeq.quotas().get(tenant).own().maxTasks());
     }
 
     @Test

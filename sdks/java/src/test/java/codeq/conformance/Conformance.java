@@ -5,9 +5,12 @@ import codeq.Codeq;
 import codeq.CodeqException;
 import codeq.Job;
 import codeq.JobException;
+import codeq.JobItem;
 import codeq.Json;
 import codeq.NewTask;
+import codeq.Schedules;
 import codeq.Task;
+import codeq.TraceContext;
 import codeq.Worker;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
@@ -18,7 +21,9 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
 
 /** The subject of the conformance scenarios. The protocol is described in {@code sdks/conformance/README.md}. */
 public final class Conformance {
@@ -29,10 +34,11 @@ public final class Conformance {
     /** One line of the runner. */
     private record Command(
             int id, String command, String queue, List<String> queues, Json.Raw payload, List<Json.Raw> payloads, int priority, int delayMs,
-            int maxAttempts, String key, int timeoutMs, String task, int slots, int leaseMs, int graceMs) {}
+            int maxAttempts, String key, int timeoutMs, String task, int slots, int leaseMs, int graceMs, int attemptTimeoutMs,
+            String traceParent, String name, int intervalMs, int many) {}
 
     /** The payload of a task. */
-    private record Act(String act, Json.Raw value, String error, Integer afterMs, int ms) {}
+    private record Act(String act, Json.Raw value, String error, Integer afterMs, int ms, int bytes, boolean inResult) {}
 
     /** Runs commands until the standard input ends. */
     public static void main(String[] arguments) throws Exception {
@@ -79,21 +85,26 @@ public final class Conformance {
         var limited = timeout.isZero() ? codeq : codeq.within(timeout);
         switch (command.command()) {
             case "create":
-                return Map.of("task", limited.create(NewTask.of(command.queue(), command.payload())
+                var trace = command.traceParent() == null ? null : new TraceContext(command.traceParent(), null);
+                return Map.of("task", limited.inTrace(trace).create(NewTask.of(command.queue(), command.payload())
                         .priority(command.priority())
                         .delay(Duration.ofMillis(command.delayMs()))
                         .maxAttempts(command.maxAttempts())
+                        .attemptTimeout(command.attemptTimeoutMs() == 0 ? null : Duration.ofMillis(command.attemptTimeoutMs()))
                         .key(command.key())).id());
             case "createMany":
-                return Map.of("tasks", createMany(command).stream().map(task -> task == null ? new Json.Raw("null") : task.id()).toList());
+                var created = createMany(limited, command);
+                return Map.of("tasks", created.stream().map(task -> task == null ? new Json.Raw("null") : task.id()).toList());
             case "await":
                 return await(codeq.task(command.task()), timeout);
             case "cancel":
                 return Map.of("state", codeq.task(command.task()).cancel().state());
+            case "schedule":
+                var times = Schedules.Times.every(Duration.ofMillis(command.intervalMs()));
+                codeq.schedules().set(command.name(), times, NewTask.of(command.queue(), command.payload()));
+                return Map.of("ok", true);
             case "work":
-                var options = codeq.worker().slots(command.slots()).lease(Duration.ofMillis(command.leaseMs()));
-                command.queues().forEach(queue -> options.handle(queue, Act.class, this::handle));
-                worker = options.start();
+                worker = work(command);
                 return Map.of("ok", true);
             case "stop":
                 worker.stop(Duration.ofMillis(command.graceMs()));
@@ -103,10 +114,36 @@ public final class Conformance {
         }
     }
 
-    private List<Task> createMany(Command command) {
+    private Worker work(Command command) {
+        var options = codeq.worker().slots(command.slots()).lease(Duration.ofMillis(command.leaseMs()));
+        for (var queue : command.queues()) {
+            if (command.many() > 0) {
+                options.handleMany(queue, Act.class, command.many(), Duration.ofSeconds(1), this::handleMany);
+            } else {
+                options.handle(queue, Act.class, this::handle);
+            }
+        }
+        var started = options.start();
+        new Thread(() -> {
+            try {
+                started.join();
+            } catch (CodeqException failure) {
+                write(Map.of("event", "ended", "code", failure.code()));
+            } catch (InterruptedException interruption) {
+                Thread.currentThread().interrupt();
+            }
+        }).start();
+        return started;
+    }
+
+    private static List<Task> createMany(Codeq codeq, Command command) {
         try {
             return codeq.createMany(command.payloads().stream().map(payload -> NewTask.of(command.queue(), payload)).toList());
         } catch (BatchException refused) {
+            var first = refused.errors().get(0);
+            if (first != null && List.of(CodeqException.UNAVAILABLE, CodeqException.OUTCOME_UNKNOWN).contains(first.code())) {
+                throw first;
+            }
             return refused.tasks();
         }
     }
@@ -117,6 +154,8 @@ public final class Conformance {
             var reply = new HashMap<String, Object>(Map.of("state", ended.state()));
             reply.put("result", ended.result(Json.Raw.class));
             reply.put("error", ended.error());
+            reply.put("errorType", ended.errorType());
+            reply.put("errorStack", ended.errorStack());
             return reply;
         } catch (CodeqException failure) {
             if (failure.code().equals(CodeqException.TIMEOUT)) {
@@ -126,14 +165,35 @@ public final class Conformance {
         }
     }
 
+    private void handleMany(List<JobItem<Act>> items) {
+        write(Map.of("event", "called", "tasks", items.stream().map(item -> item.job().id()).toList()));
+        for (var item : items) {
+            item.result(item.payload().value());
+            if (item.payload().act().equals("fail")) {
+                item.fail(JobException.fail(item.payload().error()));
+            }
+        }
+    }
+
+    private static Map<String, Object> describe(Task task) {
+        var results = new HashMap<String, Object>();
+        task.dependsOn().forEach(earlier -> results.put(earlier.name(), earlier.result(Json.Raw.class)));
+        var known = new HashMap<String, Object>(Map.of("dependsOn", results));
+        known.put("batchId", task.batchId());
+        known.put("scheduledForMs", task.scheduledFor() == null ? null : task.scheduledFor().toEpochMilli());
+        known.put("traceParent", task.trace() == null ? null : task.trace().parent());
+        return known;
+    }
+
     /** Processes a task as its payload says, and reports events. */
     private Object handle(Act act, Job job) throws Exception {
-        if (act.act().equals("nothing")) {
+        var name = act == null ? "describe" : act.act();
+        if (name.equals("nothing")) {
             return null;
         }
         write(Map.of("event", "started", "task", job.id(), "attempt", job.attempt()));
         try {
-            switch (act.act()) {
+            switch (name) {
                 case "fail":
                     throw JobException.fail(act.error());
                 case "retry":
@@ -143,6 +203,20 @@ public final class Conformance {
                     throw new IllegalStateException(act.error());
                 case "release":
                     throw JobException.release();
+                case "hang":
+                    // `join` ignores interruptions.
+                    new CompletableFuture<>().completeOnTimeout(null, act.ms(), TimeUnit.MILLISECONDS).join();
+                    return act.value();
+                case "large":
+                    return Map.of("text", "x".repeat(act.bytes()));
+                case "garble":
+                    var text = "before \uD800 after";
+                    if (act.inResult()) {
+                        return Map.of("text", text);
+                    }
+                    throw new IllegalStateException(text);
+                case "describe":
+                    return describe(job.task());
                 case "sleep":
                     Thread.sleep(act.ms());
                     return act.value();

@@ -1,0 +1,98 @@
+package codeq;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.Executable;
+
+/** What a producer learns of results and errors. */
+@Timeout(60)
+class OutcomeTest {
+    private static Task failWith(Exception exception) {
+        try (var codeq = Codeq.inMemory()) {
+            codeq.worker().consume("a", int.class, number -> {
+                throw exception;
+            }).start();
+            var task = codeq.create(NewTask.of("a", 1).maxAttempts(1));
+            return assertThrows(TaskFailedException.class, () -> task.await(Object.class)).task();
+        }
+    }
+
+    @Test
+    void carriesTheTypeAndTheStackWithItsCauses() {
+        var task = failWith(new IllegalStateException("cannot print", new IOException("no paper")));
+        assertEquals("java.lang.IllegalStateException", task.errorType());
+        assertTrue(task.errorStack().contains("OutcomeTest.carriesTheType"), task.errorStack());
+        assertTrue(task.errorStack().contains("Caused by: java.io.IOException: no paper"), task.errorStack());
+    }
+
+    @Test
+    void describesADeliberateFailureByItsCause() {
+        assertEquals("java.io.IOException", failWith(JobException.fail("no", new IOException())).errorType());
+        var plain = failWith(JobException.fail("no"));
+        assertNull(plain.errorType());
+        assertNull(plain.errorStack());
+    }
+
+    @Test
+    void cutsTheMiddleOfALongStack() {
+        var exception = new IOException("€".repeat(40_000) + "end");
+        exception.setStackTrace(new StackTraceElement[0]);
+        var stack = Cause.of(exception).stack();
+        var lines = stack.lines().toList();
+        int missing = bytes(exception.toString()) - bytes(lines.get(0)) - bytes(lines.get(2));
+        assertEquals("... " + missing + " bytes are missing ...", lines.get(1));
+        assertTrue(bytes(stack) <= 32 << 10 && !stack.contains("\uFFFD") && lines.get(2).endsWith("€end"));
+    }
+
+    private static int bytes(String text) {
+        return text.getBytes(StandardCharsets.UTF_8).length;
+    }
+
+    @Test
+    void reportsAnExceptionThatCannotBePrinted() {
+        var task = failWith(new IOException() {
+            private static final long serialVersionUID = 1;
+
+            @Override
+            public String getMessage() {
+                throw new StackOverflowError();
+            }
+        });
+        assertEquals(task.errorType(), task.error());
+    }
+
+    @Test
+    void unwrapsAResultWithoutATypeOnlyOnRequest() {
+        try (var codeq = Codeq.inMemory()) {
+            codeq.worker().handle("a", Object.class, value -> value).start();
+            var task = codeq.create("a", Map.of("value", 7)).await();
+            assertEquals(List.of(Map.of("value", 7L), 7L), List.of(task.result(Object.class), task.resultValue()));
+            assertEquals(Map.of("a", 1L), codeq.create("a", Map.of("a", 1)).await().resultValue());
+            assertNull(codeq.create("a", null).await().resultValue());
+        }
+    }
+
+    @Test
+    void refusesSchedulesAndBatchesInMemory() {
+        try (var codeq = Codeq.inMemory()) {
+            var task = NewTask.of("a", 1);
+            List<Executable> calls = List.of(
+                    () -> codeq.schedules().set("often", Schedules.Times.every(Duration.ofSeconds(1)), task),
+                    () -> codeq.batches().create(new NewBatch().task("first", task)));
+            for (var call : calls) {
+                var refusal = assertThrows(CodeqException.class, call);
+                assertTrue(refusal.code().equals("route_not_found") && refusal.getMessage().contains("codeq dev"), refusal.toString());
+            }
+        }
+    }
+}
