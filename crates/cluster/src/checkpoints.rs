@@ -1,18 +1,19 @@
-//! The thread that writes checkpoints, creates log files, drops old data and returns disk space: slow work that no
-//! request waits for.
+//! The thread that writes checkpoints, loads snapshots, creates log files, drops old data and returns disk space: slow
+//! work that the loop must not wait for.
 
 mod reclaiming;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use base::ShardId;
 use base::machine::StateMachine;
 use parking_lot::Mutex;
 use replica::node::JOBS_MAX;
-use replica::{Job, Jobs, NodeControl};
+use replica::{Job, Jobs, NodeControl, transfer};
 use storage::StorageError;
 use storage::checkpoint::{Checkpoint, Snapshots};
 use storage::disk::Disk;
@@ -27,7 +28,9 @@ pub(crate) use reclaiming::Reclaimer;
 
 /// The queue of jobs from the loop.
 pub(crate) struct Background<D: Disk> {
-    sender: SyncSender<Job<D>>,
+    sender: Sender<Job<D>>,
+    /// Number of jobs in the queue.
+    waiting: Arc<AtomicUsize>,
 }
 
 impl<D: Disk> Background<D> {
@@ -38,32 +41,38 @@ impl<D: Disk> Background<D> {
         damage: Arc<Damage>,
         reclaimer: Reclaimer,
     ) -> std::io::Result<(Background<D>, std::thread::JoinHandle<()>)> {
-        let (sender, receiver) = sync_channel(JOBS_MAX);
+        let (sender, receiver) = channel();
+        let waiting = Arc::new(AtomicUsize::new(0));
+        let counted = waiting.clone();
         let thread = std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
-            if let Err(failure) = run(checkpoints, &receiver, &inbox, &damage, reclaimer) {
+            if let Err(failure) = run(checkpoints, &receiver, &counted, &inbox, &damage, reclaimer) {
                 inbox.control(Control::Failed(failure));
             }
         })?;
-        Ok((Background { sender }, thread))
+        Ok((Background { sender, waiting }, thread))
+    }
+
+    fn send(&self, job: Job<D>) -> Result<(), Job<D>> {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        self.sender.send(job).map_err(|SendError(job)| job)
     }
 }
 
 impl<D: Disk> Jobs<D> for Background<D> {
     fn try_queue(&mut self, job: Job<D>) -> Result<(), Job<D>> {
-        self.sender.try_send(job).map_err(|refused| match refused {
-            TrySendError::Full(job) | TrySendError::Disconnected(job) => job,
-        })
+        if self.waiting.load(Ordering::SeqCst) < JOBS_MAX { self.send(job) } else { Err(job) }
     }
 
     fn queue(&mut self, job: Job<D>) {
         // The thread has ended: the job is dropped, and the reason is on its way to the loop.
-        let _ = self.sender.send(job);
+        let _ = self.send(job);
     }
 }
 
 fn run<S: StateMachine, D: Disk>(
     mut checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
     jobs: &Receiver<Job<D>>,
+    waiting: &AtomicUsize,
     inbox: &Inbox<S>,
     damage: &Damage,
     mut reclaimer: Reclaimer,
@@ -78,6 +87,7 @@ fn run<S: StateMachine, D: Disk>(
             }
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         };
+        waiting.fetch_sub(1, Ordering::SeqCst);
         let start = Instant::now();
         match job {
             Job::Write(shard, changes) => {
@@ -104,17 +114,21 @@ fn run<S: StateMachine, D: Disk>(
                 let took = std::mem::take(&mut spent) + start.elapsed();
                 inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
             }
-            Job::Install(shard, staged) => {
+            Job::Install(info, mut staged) => {
+                // A snapshot that cannot be loaded stops the node with its own checkpoint.
+                let machine = Box::new(transfer::load(info, &mut staged)?);
+                let shard = info.shard;
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
                 damage.keep_aside(shard);
                 checkpoint.install(*staged)?;
-                inbox.control(Control::Installed(shard, readers(&**checkpoint)?));
+                inbox.control(Control::Installed(shard, machine, readers(&**checkpoint)?));
             }
             Job::Restore(path, swap) => {
                 let checkpoint = checkpoints.get_mut(&swap.shard).expect("every shard has a checkpoint");
                 damage.keep_aside(swap.shard);
-                let members = staging::install::<S>(&mut **checkpoint, &path, &swap)?;
-                inbox.control(Control::Restored(swap.shard, Box::new(members), readers(&**checkpoint)?));
+                let (machine, members) = staging::install::<S>(&mut **checkpoint, &path, &swap)?;
+                let readers = readers(&**checkpoint)?;
+                inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
             }
             Job::Drop(garbage) => drop(garbage),
             Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job.run()?)),

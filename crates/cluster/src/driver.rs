@@ -22,8 +22,7 @@ use replica::leadership::{Promotion, RECORDS};
 use replica::node::Done;
 use replica::recall::Recall;
 use replica::{
-    Event, Halt, Installed, Job, Jobs, Members, Message, Node, NodeControl, Now, RestoreStep, Role, RunnerConfig,
-    Transition,
+    Event, Halt, Installed, Members, Message, Node, NodeControl, Now, RestoreStep, Role, RunnerConfig, Transition,
 };
 use storage::checkpoint::RowReader;
 use storage::disk::Disk;
@@ -244,7 +243,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
             };
             let begun = Instant::now();
             let applied_before = self.node.runner.replica.applied_entries();
-            let begun_turn = self.node.runner.begin(now, seeds, &self.prepare, &mut self.background);
+            let begun_turn = self.node.runner.begin(now, seeds, &mut self.background);
             begun_turn.map_err(|halt| match halt {
                 Halt::Fault(fault) => NodeError::Fault(fault),
                 Halt::Lost(shard, lost) => lost_log(self.folder.as_deref(), shard, lost),
@@ -296,6 +295,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         self.node.leadership.bar(is_full || is_damaged);
         self.node.runner.replica.set_full(&full_disks(&self.state));
         self.node.runner.replica.step_back(is_full && steps_back(&self.state));
+        self.node.runner.replica.trim_logs(self.state.is_short_of_memory.load(Ordering::Relaxed));
         self.node.tick(now, self.state.is_up());
         self.abort_silent_restore(now);
         self.log_status(now);
@@ -336,11 +336,9 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
     fn forget_staged(&mut self) {
         let first = *self.node.runner.replica.members(RECORDS).restores();
         let needs = |id, shard| first.needs(id, self.node.runner.replica.members(shard).restores());
-        match self.state.staging.forget(needs) {
-            Ok(states) if states.is_empty() => {}
-            Ok(states) => self.background.queue(Job::Drop(Box::new(states))),
+        if let Err(error) = self.state.staging.forget(needs) {
             // The next start tries again.
-            Err(error) => tracing::warn!(event = "restore.leftover", %error, "cannot remove a staged backup"),
+            tracing::warn!(event = "restore.leftover", %error, "cannot remove a staged backup");
         }
     }
 
@@ -380,13 +378,15 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
                     self.asked_over.insert(shard);
                     self.node.runner.on_event(now, Event::Transfer { shard, to });
                 }
-                Control::Installed(shard, readers) => self.on_installed(now, shard, readers)?,
+                Control::Installed(shard, machine, readers) => self.on_installed(now, shard, machine, readers)?,
                 Control::StillRestoring(id) => {
                     if self.node.runner.replica.members(RECORDS).restores().last == Some(id) {
                         self.restore_heard = now.mono;
                     }
                 }
-                Control::Restored(shard, members, readers) => self.on_restored(now, shard, members, readers)?,
+                Control::Restored(shard, machine, members, readers) => {
+                    self.on_restored(now, shard, machine, members, readers)?;
+                }
                 Control::Stop if !self.stopping => {
                     self.stopping = true;
                     self.take(now, NodeControl::Drain)?;
@@ -543,7 +543,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         for swap in std::mem::take(&mut self.node.runner.effects.swaps) {
             let shard = swap.shard;
             match self.state.staging.claim(swap.id, shard) {
-                Some((path, machine)) => self.node.runner.swap(swap, path, machine, &mut self.background),
+                Some(path) => self.node.runner.swap(swap, path, &mut self.background),
                 None => {
                     tracing::warn!(
                         target: "raft",
@@ -561,6 +561,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         &mut self,
         now: Now,
         shard: ShardId,
+        machine: Box<S>,
         members: Box<Members>,
         readers: [Box<dyn RowReader>; READERS],
     ) -> Result<(), NodeError> {
@@ -568,7 +569,9 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
             rows.replace(shard, readers);
         }
         self.on_replaced(shard);
-        let Some(Done::Restored(index)) = self.take(now, NodeControl::Restored(shard, members))? else { return Ok(()) };
+        let Some(Done::Restored(index)) = self.take(now, NodeControl::Restored(shard, machine, members))? else {
+            return Ok(());
+        };
         self.note_shown(shard);
         let (term, role) = self.term_and_role(shard);
         let text = format!("shard {shard} was restored from a backup, at entry {index}");
@@ -602,13 +605,15 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         &mut self,
         now: Now,
         shard: ShardId,
+        machine: Box<S>,
         readers: [Box<dyn RowReader>; READERS],
     ) -> Result<(), NodeError> {
         if let Some(rows) = &*self.state.rows.lock() {
             rows.replace(shard, readers);
         }
         self.on_replaced(shard);
-        let Some(Done::Installed(Installed { index, term, took })) = self.take(now, NodeControl::Installed(shard))?
+        let Some(Done::Installed(Installed { index, term, took })) =
+            self.take(now, NodeControl::Installed(shard, machine))?
         else {
             return Ok(());
         };

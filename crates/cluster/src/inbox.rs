@@ -32,10 +32,10 @@ pub(crate) struct Saved {
 pub(crate) enum Control<S: StateMachine> {
     /// An event for the replica.
     Node(NodeControl<S, ReplyTo<S>>),
-    /// A snapshot is the shard's checkpoint now.
-    Installed(ShardId, [Box<dyn RowReader>; READERS]),
-    /// A staged part of a backup is the shard's checkpoint now, with these members.
-    Restored(ShardId, Box<Members>, [Box<dyn RowReader>; READERS]),
+    /// A snapshot is the shard's checkpoint now, with this state.
+    Installed(ShardId, Box<S>, [Box<dyn RowReader>; READERS]),
+    /// A staged part of a backup is the shard's checkpoint now, with this state and these members.
+    Restored(ShardId, Box<S>, Box<Members>, [Box<dyn RowReader>; READERS]),
     /// A checkpoint is durable, or shown.
     Saved(Saved),
     /// Writing a checkpoint or a file has failed, or data on disk is damaged.

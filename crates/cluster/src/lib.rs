@@ -71,6 +71,7 @@ mod staging;
 mod state;
 mod status;
 mod tokens;
+mod trial;
 mod versions;
 
 pub use actions::{Actor, AdminAction, Done, HOLD, Refused, Retired, Right, TRANSFER_MAX, Target};

@@ -1,4 +1,4 @@
-//! Restores a backup into a running cluster. Every voter stages its parts next to its data and loads them. Then an
+//! Restores a backup into a running cluster. Every voter stages its parts next to its data and checks them. Then an
 //! entry in each group's log replaces the group's data with them. See [`replica::restores`] for the rules.
 //!
 //! The node that received the backup runs the restore: it asks the leader to begin, sends the parts to the other
@@ -241,7 +241,7 @@ impl<S: StateMachine> Handle<S> {
         let groups = manifest.groups.clone();
         let source = file.clone();
         let own = tokio::task::spawn_blocking(move || {
-            groups.iter().try_for_each(|group| state.staging.copy(id, &source, group))
+            groups.iter().try_for_each(|group| state.staging.copy::<S>(id, &source, group, &state.alarms))
         });
         let sending: Vec<_> = self
             .state

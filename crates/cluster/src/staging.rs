@@ -17,23 +17,25 @@ use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint, verify_file};
 use storage::staging::{StagedPart, staged};
 use tokio::sync::Semaphore;
 
+use crate::alarms::Alarms;
 use crate::http::manifest::SavedGroup;
+use crate::trial::try_loading;
 
 /// Restores that one node runs at the same time.
 const RESTORES_MAX: usize = 1;
 
 /// The staged parts of this node.
-pub(crate) struct Staging<S> {
+pub(crate) struct Staging {
     /// The directory for the parts; `None`: this node keeps its data in memory.
     pub(crate) directory: Option<PathBuf>,
-    parts: Mutex<Parts<S>>,
+    parts: Mutex<Parts>,
     /// Limits the restores that this node runs.
     pub(crate) permits: Semaphore,
 }
 
-struct Parts<S> {
+struct Parts {
     arriving: BTreeMap<ShardId, Arriving>,
-    ready: BTreeMap<ShardId, (StagedPart, S)>,
+    ready: BTreeMap<ShardId, StagedPart>,
 }
 
 /// A part that this node is receiving.
@@ -66,8 +68,8 @@ pub(crate) enum Progress {
     Refused(String),
 }
 
-impl<S: StateMachine> Staging<S> {
-    pub(crate) fn new(directory: Option<&Path>) -> Staging<S> {
+impl Staging {
+    pub(crate) fn new(directory: Option<&Path>) -> Staging {
         let parts = Mutex::new(Parts { arriving: BTreeMap::new(), ready: BTreeMap::new() });
         Staging { directory: directory.map(Path::to_owned), parts, permits: Semaphore::new(RESTORES_MAX) }
     }
@@ -76,15 +78,14 @@ impl<S: StateMachine> Staging<S> {
         Some(StagedPart::new(self.directory.as_deref()?, id.begun, id.incarnation, shard))
     }
 
-    /// Loads the parts that an earlier process has staged and that may still be needed, and removes the others.
+    /// Finds the parts that an earlier process has staged and that may still be needed, and removes the others.
     pub(crate) fn load(&self, members: &BTreeMap<ShardId, Members>) -> Result<(), StorageError> {
         let Some(directory) = &self.directory else { return Ok(()) };
         let first = members.get(&RECORDS).map(|members| *members.restores()).unwrap_or_default();
         for part in staged(directory)? {
             let own = members.get(&part.shard).map(|members| *members.restores()).unwrap_or_default();
             if first.needs(id_of(&part), &own) {
-                let machine = read(&part)?;
-                self.parts.lock().ready.insert(part.shard, (part, machine));
+                self.parts.lock().ready.insert(part.shard, part);
             } else {
                 storage::aside::discard(&part.path)?;
             }
@@ -93,12 +94,12 @@ impl<S: StateMachine> Staging<S> {
     }
 
     /// Writes a piece. After the last piece, stages the part, which takes time in proportion to its size.
-    pub(crate) fn take(&self, piece: &Piece<'_>) -> Result<Progress, StorageError> {
+    pub(crate) fn take<S: StateMachine>(&self, piece: &Piece<'_>, alarms: &Alarms) -> Result<Progress, StorageError> {
         let Some(part) = self.part(piece.id, piece.shard) else {
             return Ok(Progress::Refused("the member keeps its data in memory".into()));
         };
         let mut parts = self.parts.lock();
-        if parts.ready.get(&piece.shard).is_some_and(|(ready, _)| *ready == part) {
+        if parts.ready.get(&piece.shard) == Some(&part) {
             return Ok(Progress::Staged);
         }
         let mut arriving = match parts.arriving.remove(&piece.shard) {
@@ -130,45 +131,51 @@ impl<S: StateMachine> Staging<S> {
         if hash.finalize()[..] != piece.sha256 {
             return Ok(Progress::Refused("the SHA-256 of the part does not match".into()));
         }
-        self.stage(part, file)?;
+        self.stage::<S>(part, file, alarms)?;
         Ok(Progress::Staged)
     }
 
     /// Stages a group from a backup file on this node's disk.
-    pub(crate) fn copy(&self, id: RestoreId, file: &BackupFile, group: &SavedGroup) -> Result<(), StorageError> {
+    pub(crate) fn copy<S: StateMachine>(
+        &self,
+        id: RestoreId,
+        file: &BackupFile,
+        group: &SavedGroup,
+        alarms: &Alarms,
+    ) -> Result<(), StorageError> {
         let part = file.part(&group.file).ok_or_else(|| file.refused(format!("{} is missing", group.file)))?;
         let Some(staged) = self.part(id, ShardId(group.group)) else { return Ok(()) };
         let mut to = NewFile::create(&staged.path)?;
         file.copy(part, &mut to)?;
-        self.stage(staged, to)
+        self.stage::<S>(staged, to, alarms)
     }
 
     /// Prepares a complete part to replace a checkpoint.
-    fn stage(&self, part: StagedPart, file: NewFile) -> Result<(), StorageError> {
+    fn stage<S: StateMachine>(&self, part: StagedPart, file: NewFile, alarms: &Alarms) -> Result<(), StorageError> {
         verify_file(file.partial())?;
         renew::<S>(file.partial(), &Members::default(), part.incarnation)?;
+        let info = ShardInfo { shard: part.shard, incarnation: part.incarnation };
+        let tried = try_loading::<S>(info, &mut SqliteCheckpoint::staged(file.partial(), S::schema())?, alarms);
+        tried.map_err(|Unreadable(what)| damaged(&part.path, &what))?;
         file.finish()?;
-        let machine = read(&part)?;
-        self.parts.lock().ready.insert(part.shard, (part, machine));
+        self.parts.lock().ready.insert(part.shard, part);
         Ok(())
     }
 
-    /// Takes the staged state of a shard, with the path of its file. The file remains until it is installed.
-    pub(crate) fn claim(&self, id: RestoreId, shard: ShardId) -> Option<(PathBuf, S)> {
+    /// Takes the staged part of a shard, and returns its path. The file remains until it is installed.
+    pub(crate) fn claim(&self, id: RestoreId, shard: ShardId) -> Option<PathBuf> {
         let mut parts = self.parts.lock();
-        let is_it = parts.ready.get(&shard).is_some_and(|(part, _)| id_of(part) == id);
-        let (part, machine) = if is_it { parts.ready.remove(&shard)? } else { return None };
-        Some((part.path, machine))
+        let is_it = parts.ready.get(&shard).is_some_and(|part| id_of(part) == id);
+        if is_it { parts.ready.remove(&shard).map(|part| part.path) } else { None }
     }
 
-    /// Deletes the parts that are no longer needed. Returns their states, because dropping them takes time.
-    pub(crate) fn forget(&self, needs: impl Fn(RestoreId, ShardId) -> bool) -> Result<Vec<S>, StorageError> {
+    /// Deletes the parts that are no longer needed.
+    pub(crate) fn forget(&self, needs: impl Fn(RestoreId, ShardId) -> bool) -> Result<(), StorageError> {
         let mut parts = self.parts.lock();
         parts.arriving.retain(|shard, arriving| needs(id_of(&arriving.part), *shard));
-        let gone: Vec<(StagedPart, S)> =
-            parts.ready.extract_if(.., |shard, (part, _)| !needs(id_of(part), *shard)).map(|(_, gone)| gone).collect();
+        let gone: Vec<_> = parts.ready.extract_if(.., |shard, part| !needs(id_of(part), *shard)).collect();
         drop(parts);
-        gone.into_iter().map(|(part, machine)| storage::aside::discard(&part.path).map(|()| machine)).collect()
+        gone.into_iter().try_for_each(|(_, part)| storage::aside::discard(&part.path))
     }
 }
 
@@ -176,27 +183,21 @@ fn id_of(part: &StagedPart) -> RestoreId {
     RestoreId { begun: part.begun, incarnation: part.incarnation }
 }
 
-/// Loads the state of a staged part.
-fn read<S: StateMachine>(part: &StagedPart) -> Result<S, StorageError> {
-    let mut file = SqliteCheckpoint::open(&part.path, S::schema())?;
-    let info = ShardInfo { shard: part.shard, incarnation: part.incarnation };
-    let machine = S::restore(info, &mut *file.rows()).map_err(|Unreadable(what)| damaged(&part.path, &what))?;
-    file.close()?;
-    Ok(machine)
-}
-
 /// Replaces a checkpoint with a staged part, at the log entry in `swap`. Repeating it after a crash has no further
-/// effect. Returns the members in the new checkpoint.
+/// effect. Returns the state and the members in the new checkpoint.
 pub(crate) fn install<S: StateMachine>(
     checkpoint: &mut dyn Checkpoint,
     path: &Path,
     swap: &replica::Swap,
-) -> Result<Members, StorageError> {
+) -> Result<(S, Members), StorageError> {
     let mut file = SqliteCheckpoint::open(path, S::schema())?;
     let members = restores::settle(&mut file, &path.display().to_string(), swap)?;
     file.close()?;
-    checkpoint.install(SqliteCheckpoint::staged(path, S::schema())?)?;
-    Ok(members)
+    let mut staged = SqliteCheckpoint::staged(path, S::schema())?;
+    let info = ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation };
+    let machine = S::restore(info, &mut staged).map_err(|Unreadable(what)| damaged(path, &what))?;
+    checkpoint.install(staged)?;
+    Ok((machine, members))
 }
 
 /// Changes a checkpoint to a new incarnation of its cluster, with these members, and closes it.

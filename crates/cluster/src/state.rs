@@ -88,12 +88,14 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) lacks_room: AtomicBool,
     /// A member may be short of memory. Changes only while `reports` is locked.
     may_lack_memory: AtomicBool,
+    /// This node must free memory, although the cluster refuses new tasks already.
+    pub(crate) is_short_of_memory: AtomicBool,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
     /// Other measurements of the disk at the last check.
     pub(crate) measured: Mutex<Measured>,
     /// Staged parts of a backup that is being restored.
-    pub(crate) staging: Staging<S>,
+    pub(crate) staging: Staging,
     pub(crate) copies: Copies,
     pub(crate) damage: Arc<Damage>,
     pub(crate) inbox: Arc<Inbox<S>>,
@@ -163,6 +165,7 @@ impl<S: StateMachine> State<S> {
             alarms: Alarms::default(),
             lacks_room: AtomicBool::new(false),
             may_lack_memory: AtomicBool::new(false),
+            is_short_of_memory: AtomicBool::new(false),
             space: Mutex::default(),
             measured: Mutex::default(),
             staging: Staging::new(directory),

@@ -642,11 +642,28 @@ impl Group {
         let index = checkpoint.index.0;
         assert!(index <= self.node.raft.raft_log.applied, "only applied entries are dropped");
         self.node.mut_store().saved(checkpoint);
+        self.compact(|group, member| {
+            let is_sent = member.active && !group.spared.contains(&member.id);
+            Some(if is_sent { trailing_bytes.max(PRESENT_LOG_BYTES_MAX) } else { trailing_bytes })
+        });
+    }
+
+    /// Drops the entries that the last checkpoint covers and that all members have by now. With `bytes_max`, keeps at
+    /// most that much of them for any member.
+    pub fn trim_log(&mut self, bytes_max: Option<u64>) {
+        // A resumed transfer can send an older checkpoint than the member's progress says.
+        if bytes_max.is_some() || self.progress().iter().all(|member| member.snapshot.is_none()) {
+            self.compact(|_, _| bytes_max);
+        }
+    }
+
+    /// Drops the entries that the checkpoint covers, except those that a member lacks, up to `bytes_max` of the member.
+    fn compact(&mut self, bytes_max: impl Fn(&Group, &Progress) -> Option<u64>) {
+        let log = self.node.store();
+        let index = log.checkpoint().0;
         let needed_by = |member: &Progress| {
             let has = member.matched.max(member.snapshot.unwrap_or_default()).0;
-            let is_sent = member.active && !self.spared.contains(&member.id);
-            let kept = if is_sent { trailing_bytes.max(PRESENT_LOG_BYTES_MAX) } else { trailing_bytes };
-            has.max(self.node.store().start_of_last(kept, index))
+            has.max(bytes_max(self, member).map_or(0, |bytes| log.start_of_last(bytes, index)))
         };
         let needed = self.progress().iter().map(needed_by).min().unwrap_or(index);
         self.node.mut_store().compact(needed.min(index));

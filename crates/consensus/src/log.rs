@@ -40,6 +40,11 @@ impl Log {
         self.wants_checkpoint.set(false);
     }
 
+    /// Returns the last entry that the checkpoint covers.
+    pub(crate) fn checkpoint(&self) -> base::Index {
+        self.checkpoint.index
+    }
+
     /// Replaces the log with a snapshot.
     pub(crate) fn install(&mut self, snapshot: SnapshotOf) {
         self.entries.clear();

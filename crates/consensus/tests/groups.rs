@@ -520,6 +520,33 @@ fn who_was_away_catches_up_by_log_or_by_snapshot() {
     }
 }
 
+/// Goal: the log that a slow member needed is dropped when the member has it, without another checkpoint. A leader that
+/// is short of memory drops it at once, and the member catches up by snapshot.
+#[test]
+fn the_log_for_a_slow_member_is_trimmed() {
+    for bytes_max in [None, Some(0)] {
+        let mut cluster = Cluster::new(5);
+        cluster.tick(40);
+        let leader = cluster.leader().expect("a leader within two election timeouts");
+        let slow = (leader + 1) % 3;
+        cluster.cut_off = Some(slow as u64 + 1);
+        for number in 0..50 {
+            cluster.propose(leader, &format!("{number}"));
+        }
+        cluster.save(leader, 0);
+        let is_dropped = |cluster: &mut Cluster| {
+            let group = &mut cluster.members[leader].group;
+            group.trim_log(bytes_max);
+            group.status().first > Index(50)
+        };
+        assert_eq!(is_dropped(&mut cluster), bytes_max.is_some());
+        cluster.cut_off = None;
+        cluster.tick(40);
+        assert_eq!(cluster.members[slow].applied, cluster.members[leader].applied);
+        assert!(is_dropped(&mut cluster));
+    }
+}
+
 /// Goal: while the others have a quorum without it, a member with a full disk gets no entries from any leader, and
 /// still votes. It does not delay the truncation of the log, and catches up by log or by snapshot once it has space.
 #[test]

@@ -23,7 +23,7 @@ use crate::runner::{Arrived, Installed, Jobs, OnSaved, OnShown, Runner, RunnerCo
 /// network.
 pub const MESSAGES_MAX: usize = 8_192;
 
-/// Maximum number of waiting jobs. Rows beyond that are collected later.
+/// Number of waiting jobs beyond which rows are collected later.
 pub const JOBS_MAX: usize = 8;
 
 /// Maximum length of a tick of consensus time.
@@ -63,7 +63,7 @@ pub enum NodeControl<S: StateMachine, C> {
     /// An event for the replica.
     Event(Event<S, C>),
     /// A snapshot has arrived.
-    Arrived(Box<Arrived<S>>),
+    Arrived(Box<Arrived>),
     /// A member has sent its current record.
     Heard(Member),
     /// Transfer the leadership of all groups, and avoid leading for this time.
@@ -80,10 +80,10 @@ pub enum NodeControl<S: StateMachine, C> {
     Show(OnShown),
     /// A checkpoint is durable or visible.
     Saved(ShardId, Index),
-    /// A snapshot has become the shard's checkpoint.
-    Installed(ShardId),
-    /// A staged file has become the shard's checkpoint, with these members.
-    Restored(ShardId, Box<Members>),
+    /// A snapshot has become the shard's checkpoint, with this state.
+    Installed(ShardId, Box<S>),
+    /// A staged file has become the shard's checkpoint, with this state and these members.
+    Restored(ShardId, Box<S>, Box<Members>),
     /// A spare file for the log is ready.
     Spare(Spare),
 }
@@ -211,12 +211,13 @@ impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
                 let is_durable = self.runner.saved(shard, index, jobs)?;
                 return Ok(Some(if is_durable { Done::Saved } else { Done::Shown }));
             }
-            NodeControl::Installed(shard) => return Ok(Some(Done::Installed(self.runner.installed(now, shard, jobs)))),
-            NodeControl::Restored(shard, members) => {
-                return self
-                    .runner
-                    .restored(now, shard, *members, prepare, jobs)
-                    .map(|index| Some(Done::Restored(index)));
+            NodeControl::Installed(shard, mut machine) => {
+                prepare(&mut machine);
+                return Ok(Some(Done::Installed(self.runner.installed(now, shard, *machine))));
+            }
+            NodeControl::Restored(shard, mut machine, members) => {
+                prepare(&mut machine);
+                return Ok(Some(Done::Restored(self.runner.restored(now, shard, *machine, *members)?)));
             }
             NodeControl::Spare(spare) => self.runner.add_spare(spare),
         }

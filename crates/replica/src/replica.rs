@@ -190,13 +190,12 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     }
 
     /// Completes a restore from [`Effects::swaps`] after the staged file has become the shard's checkpoint. `machine`
-    /// and `members` are the checkpoint's content. Returns the previous state, which can take long to drop. Cancels a
-    /// save in progress.
+    /// and `members` are the checkpoint's content. Call [`Replica::unload`] before the state is loaded.
     ///
     /// # Panics
     /// The node does not have the shard, or the shard has no restore to complete.
-    pub fn restored(&mut self, now: Now, shard: ShardId, machine: S, members: Members, fx: &mut Effects<S, C>) -> S {
-        self.shard_mut(shard).restored(now, machine, members, fx)
+    pub fn restored(&mut self, now: Now, shard: ShardId, machine: S, members: Members, fx: &mut Effects<S, C>) {
+        self.shard_mut(shard).restored(now, machine, members, fx);
     }
 
     /// Releases the effects of `after_sync` once all their writes are durable. Returns the messages that can be sent.
@@ -268,12 +267,27 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.keys().copied().collect()
     }
 
-    /// Returns a shard's state machine, for settings that are not replicated.
+    /// Returns a shard's state machine. Returns `None` while a snapshot or a backup is loaded in its place.
     ///
     /// # Panics
     /// The node does not have the shard.
-    pub fn machine_mut(&mut self, shard: ShardId) -> &mut S {
-        self.shard_mut(shard).machine_mut()
+    pub fn machine(&self, shard: ShardId) -> Option<&S> {
+        self.shard(shard).machine()
+    }
+
+    /// Returns the state of a shard in [`Effects::installs`] or [`Effects::swaps`], which can take long to drop. The
+    /// shard has none until [`Replica::installed`] or [`Replica::restored`]. Cancels a save in progress.
+    ///
+    /// # Panics
+    /// The node does not have the shard.
+    pub fn unload(&mut self, shard: ShardId, fx: &mut Effects<S, C>) -> Option<S> {
+        self.shard_mut(shard).unload(fx)
+    }
+
+    /// Drops the saved entries that all members have received since the last checkpoint. A node that is short of
+    /// memory also keeps no more for a slow member than for an absent one. Call it with every tick.
+    pub fn trim_logs(&mut self, is_short_of_memory: bool) {
+        self.shards.values_mut().for_each(|shard| shard.trim_log(is_short_of_memory));
     }
 
     /// Freezes a shard's current state for a checkpoint. Returns the checkpoint's index, term and members.
@@ -289,7 +303,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// # Panics
     /// The node does not have the shard, or its state is not frozen.
     pub fn collect(&mut self, shard: ShardId, rows_max: usize, changes: &mut Changes) -> bool {
-        self.shard_mut(shard).machine_mut().collect(rows_max, changes)
+        self.shard_mut(shard).loaded_mut().collect(rows_max, changes)
     }
 
     /// Ends the save of the frozen state after its checkpoint has become durable. Drops the entries that the checkpoint
@@ -311,13 +325,12 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     }
 
     /// Completes an installation from [`Effects::installs`] after the snapshot has become the shard's checkpoint.
-    /// `machine` and `members` are the checkpoint's content. Returns the previous state, which can take long to drop.
-    /// Cancels a save in progress.
+    /// `machine` and `members` are the checkpoint's content. Call [`Replica::unload`] before the state is loaded.
     ///
     /// # Panics
     /// The node does not have the shard, or the shard has no snapshot to install.
-    pub fn installed(&mut self, now: Now, shard: ShardId, machine: S, members: Members, fx: &mut Effects<S, C>) -> S {
-        self.shard_mut(shard).installed(now, machine, members, fx)
+    pub fn installed(&mut self, now: Now, shard: ShardId, machine: S, members: Members, fx: &mut Effects<S, C>) {
+        self.shard_mut(shard).installed(now, machine, members, fx);
     }
 
     /// Returns the members of a group.

@@ -6,10 +6,10 @@
 //! that depend on durable writes come from `keep`, after the sync. A crash between any two steps loses no acknowledged
 //! write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use base::machine::StateMachine;
+use base::machine::{ShardInfo, StateMachine};
 use base::rows::Changes;
 use base::{Index, Millis, Mono, ShardId, Term};
 use storage::StorageError;
@@ -47,10 +47,10 @@ pub enum Job<D: Disk> {
     Commit(ShardId, Meta),
     /// Make the changes visible to readers of the checkpoint, then call [`Runner::saved`].
     Show(ShardId, Meta),
-    /// Replace the checkpoint, and any incomplete changes to it, with a snapshot, then call [`Runner::installed`].
-    Install(ShardId, Box<Staged>),
-    /// Replace the checkpoint in the same way with this file, which a restore has staged, then call
-    /// [`Runner::restored`].
+    /// Load the state of a snapshot. Replace the checkpoint, and any incomplete changes to it, with the snapshot. Then
+    /// call [`Runner::installed`]. An earlier job has dropped the old state, so that both are never in memory.
+    Install(ShardInfo, Box<Staged>),
+    /// Do the same with this file, which a restore has staged, then call [`Runner::restored`].
     Restore(PathBuf, Box<Swap>),
     /// Drop a value that takes long to drop.
     Drop(Box<dyn Send>),
@@ -66,22 +66,20 @@ pub trait Jobs<D: Disk> {
     /// The queue is full. The job is returned.
     fn try_queue(&mut self, job: Job<D>) -> Result<(), Job<D>>;
 
-    /// Adds a job, and waits for room if necessary.
+    /// Adds a job, even if the queue is full. There are only a few such jobs for each shard.
     fn queue(&mut self, job: Job<D>);
 }
 
-/// A snapshot that was received and read. Consensus decides whether to accept it.
-pub struct Arrived<S> {
-    /// The shard.
-    pub shard: ShardId,
+/// A snapshot that was received and verified. Consensus decides whether to accept it.
+pub struct Arrived {
+    /// The shard, and the incarnation of the snapshot's state.
+    pub info: ShardInfo,
     /// The consensus message that announced it.
     pub message: Message,
     /// Position and members of the snapshot.
     pub meta: Meta,
     /// The snapshot.
     pub staged: Staged,
-    /// The state in the snapshot.
-    pub machine: S,
     /// The members in the snapshot.
     pub members: Members,
     /// Called once the snapshot is installed, and dropped if it is not accepted.
@@ -135,12 +133,11 @@ pub struct Installed {
     pub took: Millis,
 }
 
-/// The state of a shard whose snapshot is being installed.
-struct Installing<S> {
+/// A snapshot that is being installed.
+struct Installing {
     index: Index,
     term: Term,
     since: Mono,
-    machine: S,
     members: Members,
     done: Box<dyn FnOnce() + Send>,
 }
@@ -155,11 +152,11 @@ pub struct Runner<S: StateMachine, C, D: Disk> {
     pub effects: Effects<S, C>,
     wal: Wal<D>,
     /// Snapshots that consensus may accept in this turn.
-    arrived: BTreeMap<ShardId, Box<Arrived<S>>>,
+    arrived: BTreeMap<ShardId, Box<Arrived>>,
     /// Snapshots that are being installed.
-    installing: BTreeMap<ShardId, Installing<S>>,
-    /// States of staged files that are being installed.
-    swapping: BTreeMap<ShardId, S>,
+    installing: BTreeMap<ShardId, Installing>,
+    /// Shards whose staged files are being installed.
+    swapping: BTreeSet<ShardId>,
     /// Which writes of this turn must be durable.
     must_sync: MustSync,
     last_sync: Mono,
@@ -211,7 +208,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             wal,
             arrived: BTreeMap::new(),
             installing: BTreeMap::new(),
-            swapping: BTreeMap::new(),
+            swapping: BTreeSet::new(),
             must_sync: MustSync::Nothing,
             last_sync: now.mono,
             to_save: Vec::new(),
@@ -240,14 +237,15 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
         self.replica.on_event(now, event, &mut self.effects);
     }
 
-    /// Handles a received snapshot in the next turn. Drops it if another one is being installed or is waiting:
-    /// consensus could accept it after it is gone.
-    pub fn on_arrived(&mut self, now: Now, arrived: Box<Arrived<S>>) {
-        if self.installing.contains_key(&arrived.shard) || self.arrived.contains_key(&arrived.shard) {
+    /// Handles a received snapshot in the next turn. Drops it if the shard's state is being replaced or another
+    /// snapshot is waiting: consensus could accept it after it is gone.
+    pub fn on_arrived(&mut self, now: Now, arrived: Box<Arrived>) {
+        let shard = arrived.info.shard;
+        if self.is_being_replaced(shard) || self.arrived.contains_key(&shard) {
             return;
         }
-        self.on_event(now, Event::Message { shard: arrived.shard, message: arrived.message.clone() });
-        self.arrived.insert(arrived.shard, arrived);
+        self.on_event(now, Event::Message { shard, message: arrived.message.clone() });
+        self.arrived.insert(shard, arrived);
     }
 
     /// Requests durable checkpoints. The next round begins as soon as the current one ends, and calls `done` once it is
@@ -286,48 +284,42 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     ///
     /// # Panics
     /// Consensus accepted a snapshot that has not arrived.
-    pub fn begin(
-        &mut self,
-        now: Now,
-        seeds: impl FnMut() -> [u8; 16],
-        prepare: impl Fn(&mut S),
-        jobs: &mut impl Jobs<D>,
-    ) -> Result<(), Halt> {
+    pub fn begin(&mut self, now: Now, seeds: impl FnMut() -> [u8; 16], jobs: &mut impl Jobs<D>) -> Result<(), Halt> {
         self.replica.poll(now, seeds, &mut self.effects)?;
         if let Some(search) = &self.search {
             search.advance(now, &mut self.replica, &mut self.effects)?;
         }
-        self.install(now, prepare, jobs);
+        self.install(now, jobs);
         Ok(())
     }
 
     /// Installs the snapshots that consensus has accepted.
-    fn install(&mut self, now: Now, prepare: impl Fn(&mut S), jobs: &mut impl Jobs<D>) {
+    fn install(&mut self, now: Now, jobs: &mut impl Jobs<D>) {
         for install in std::mem::take(&mut self.effects.installs) {
             let shard = install.shard;
             let arrived = self.arrived.remove(&shard).expect("consensus accepts what has arrived");
             assert_eq!((arrived.meta.index, arrived.meta.term), (install.index, install.term));
-            let Arrived { staged, mut machine, members, done, .. } = *arrived;
-            prepare(&mut machine);
-            self.stop_saving(shard);
+            let Arrived { info, staged, members, done, .. } = *arrived;
+            self.unload(shard, jobs);
             let (index, term) = (install.index, install.term);
-            self.installing.insert(shard, Installing { index, term, since: now.mono, machine, members, done });
-            jobs.queue(Job::Install(shard, Box::new(staged)));
+            self.installing.insert(shard, Installing { index, term, since: now.mono, members, done });
+            jobs.queue(Job::Install(info, Box::new(staged)));
         }
         // Consensus did not accept the others. Dropping them notifies their senders.
         self.arrived.clear();
     }
 
-    /// Installs a staged file with the state `machine` as the shard's checkpoint, as [`Effects::swaps`] requests.
-    pub fn swap(&mut self, swap: Swap, file: PathBuf, machine: S, jobs: &mut impl Jobs<D>) {
-        self.stop_saving(swap.shard);
-        self.swapping.insert(swap.shard, machine);
+    /// Installs a staged file as the shard's checkpoint, as [`Effects::swaps`] requests.
+    pub fn swap(&mut self, swap: Swap, file: PathBuf, jobs: &mut impl Jobs<D>) {
+        self.unload(swap.shard, jobs);
+        self.swapping.insert(swap.shard);
         jobs.queue(Job::Restore(file, Box::new(swap)));
     }
 
-    /// Cancels the save of a shard whose state is being replaced. The current round waits for the replacement, which is
-    /// also a checkpoint.
-    fn stop_saving(&mut self, shard: ShardId) {
+    /// Drops the state of a shard that is being replaced, and cancels its save. The current round waits for the
+    /// replacement, which is also a checkpoint.
+    fn unload(&mut self, shard: ShardId, jobs: &mut impl Jobs<D>) {
+        jobs.queue(Job::Drop(Box::new(self.replica.unload(shard, &mut self.effects))));
         self.frozen.remove(&shard);
         if self.saving.take_if(|saving| saving.shard == shard).is_some() {
             self.to_save.push(shard);
@@ -460,7 +452,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     }
 
     fn is_being_replaced(&self, shard: ShardId) -> bool {
-        self.installing.contains_key(&shard) || self.swapping.contains_key(&shard)
+        self.installing.contains_key(&shard) || self.swapping.contains(&shard)
     }
 
     /// Ends the current round and calls its callbacks.
@@ -531,40 +523,30 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
         Ok(true)
     }
 
-    /// Completes the installation of a snapshot.
+    /// Completes the installation of a snapshot, whose state is `machine`.
     ///
     /// # Panics
     /// No snapshot of the shard is being installed.
-    pub fn installed(&mut self, now: Now, shard: ShardId, jobs: &mut impl Jobs<D>) -> Installed {
-        let Installing { index, term, since, machine, members, done } =
+    pub fn installed(&mut self, now: Now, shard: ShardId, machine: S) -> Installed {
+        let Installing { index, term, since, members, done } =
             self.installing.remove(&shard).expect("it was being installed");
-        let before = self.replica.installed(now, shard, machine, members, &mut self.effects);
+        self.replica.installed(now, shard, machine, members, &mut self.effects);
         self.kept_from.insert(shard, index.next());
         self.replaced(now, shard, index);
-        jobs.queue(Job::Drop(Box::new(before)));
         done();
         Installed { index, term, took: now.mono - since }
     }
 
-    /// Completes the installation of a staged file, whose checkpoint has these members. Returns its index.
+    /// Completes the installation of a staged file, whose checkpoint has this state and these members. Returns its index.
     ///
     /// # Errors
     /// The disk failed. The node must stop.
     ///
     /// # Panics
     /// No staged file of the shard is being installed.
-    pub fn restored(
-        &mut self,
-        now: Now,
-        shard: ShardId,
-        members: Members,
-        prepare: impl Fn(&mut S),
-        jobs: &mut impl Jobs<D>,
-    ) -> Result<Index, StorageError> {
-        let mut machine = self.swapping.remove(&shard).expect("it was being restored");
-        prepare(&mut machine);
-        let before = self.replica.restored(now, shard, machine, members, &mut self.effects);
-        jobs.queue(Job::Drop(Box::new(before)));
+    pub fn restored(&mut self, now: Now, shard: ShardId, machine: S, members: Members) -> Result<Index, StorageError> {
+        assert!(self.swapping.remove(&shard), "it was being restored");
+        self.replica.restored(now, shard, machine, members, &mut self.effects);
         let index = self.replica.applied(shard);
         self.replaced(now, shard, index);
         self.kept_from.insert(shard, index.next());

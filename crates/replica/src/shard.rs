@@ -32,6 +32,8 @@ use crate::tokens::{Joining, TokenStep};
 use crate::waiters::{WaitTarget, Waiter, Waiters};
 use crate::writes::in_order;
 
+const IS_LOADED: &str = "a shard uses no state while it loads another one";
+
 /// A committed entry that this build cannot apply. The node must stop, because its state would differ from that of the
 /// other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +119,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     id: ShardId,
     config: ReplicaConfig,
     group: Group,
-    machine: S,
+    /// `None` while a snapshot or a backup is loaded in its place. Queries wait meanwhile, and no entry is applied.
+    machine: Option<S>,
     batch: Batch<C>,
     proposals: VecDeque<Proposal<C>>,
     /// When operations were last proposed.
@@ -185,7 +188,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             id,
             config,
             group,
-            machine,
+            machine: Some(machine),
             batch: Batch::new(),
             proposals: VecDeque::new(),
             last_batch: Mono(0),
@@ -233,8 +236,16 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.steps_back = steps_back;
     }
 
-    pub(crate) fn machine_mut(&mut self) -> &mut S {
-        &mut self.machine
+    pub(crate) fn machine(&self) -> Option<&S> {
+        self.machine.as_ref()
+    }
+
+    fn loaded(&self) -> &S {
+        self.machine.as_ref().expect(IS_LOADED)
+    }
+
+    pub(crate) fn loaded_mut(&mut self) -> &mut S {
+        self.machine.as_mut().expect(IS_LOADED)
     }
 
     pub(crate) fn status(&self) -> ShardStatus {
@@ -268,7 +279,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     }
 
     pub(crate) fn wants_checkpoint(&self) -> bool {
-        self.group.wants_checkpoint() || self.machine.wants_save()
+        self.group.wants_checkpoint() || self.machine.as_ref().is_some_and(S::wants_save)
     }
 
     pub(crate) fn is_behind(&self) -> bool {
@@ -301,6 +312,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if self.draining && wait.is_some() {
             return refuse(fx, client, Unavailable::Draining);
         }
+        if self.machine.is_none() && self.takes_writes() {
+            return refuse(fx, client, Unavailable::Restoring);
+        }
         if self.held {
             return refuse(fx, client, Unavailable::Restoring);
         }
@@ -311,7 +325,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let mut refused = Vec::new();
         let mut nothing = None;
         for operation in operations.iter() {
-            match self.machine.admit(operation, &mut keys) {
+            match self.loaded().admit(operation, &mut keys) {
                 // The log decides about the others too.
                 Admission::Propose => break,
                 Admission::Refuse(outcome) => refused.push(outcome),
@@ -463,6 +477,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             return refuse(fx, question.client, Unavailable::Draining);
         }
         match question.freshness {
+            // The state may be current enough in a moment, so a query that would not wait for entries waits too.
+            Freshness::AtLeast { index, up_to } if self.machine.is_none() => {
+                let deadline = now.mono + up_to.max(self.config.leader_wait);
+                self.reads.wait_for(index, deadline, UnconfirmedReply::Answer(question));
+            }
             Freshness::AtLeast { index, .. } if index <= self.applied => {
                 self.settle(UnconfirmedReply::Answer(question), fx)
             }
@@ -490,7 +509,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// waiting requests.
     fn reply_when_confirmed(&mut self, now: Now, reply: UnconfirmedReply<S, C>, fx: &mut Effects<S, C>) {
         // A restarted node can be the only voter before it has applied its log.
-        let is_alone = self.group.is_alone() && self.stamper.is_some();
+        let is_alone = self.group.is_alone() && self.stamper.is_some() && self.machine.is_some();
         let is_answer = matches!(reply, UnconfirmedReply::Answer(_));
         if is_alone {
             self.settle(reply, fx);
@@ -510,7 +529,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 fx.replies.push((client, Reply::Applied { position, outcomes }));
             }
             UnconfirmedReply::Answer(question) => {
-                let (answer, key) = self.machine.query(&question.query);
+                let (answer, key) = self.loaded().query(&question.query);
                 if let (Some(key), Some((wait, deadline))) = (key, question.wait) {
                     let rank = self.waiters.new_rank();
                     let target = WaitTarget::Answer(question.query);
@@ -550,8 +569,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.follow_status(now, fx);
         self.leave_change();
         self.confirm_reads(now);
-        for reply in self.reads.take_ready(self.applied) {
-            self.settle(reply, fx);
+        if self.machine.is_some() {
+            for reply in self.reads.take_ready(self.applied) {
+                self.settle(reply, fx);
+            }
         }
         let current_at = if self.stamper.is_some() { Some(now.mono) } else { self.reads.completed() };
         self.catch_up.update(now.mono, current_at);
@@ -600,7 +621,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // Consensus refuses the proposals of a leader that has applied its own removal. Its successor handles what is
         // due.
         let is_member = || self.members.configuration.members().contains(&self.status.leader);
-        next_proposal(self.machine.next_due(), &clocks, now.mono).filter(|moment| *moment > now.mono || is_member())
+        next_proposal(self.machine.as_ref()?.next_due(), &clocks, now.mono)
+            .filter(|moment| *moment > now.mono || is_member())
     }
 
     /// Returns whether a new proposal could be applied to another state than the one whose clocks stamp it.
@@ -766,23 +788,24 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             return Ok(());
         }
         let mut effects = MachineEffects { woken: Vec::new(), signals: std::mem::take(&mut fx.signals) };
-        self.machine.begin_entry(&header, &mut effects);
-        self.applied_stamps = self.machine.stamps();
+        let position = self.position();
+        let machine = self.machine.as_mut().expect(IS_LOADED);
+        machine.begin_entry(&header, &mut effects);
+        self.applied_stamps = machine.stamps();
         self.heard = Some(now.mono);
         let mut all = operations(rest);
         let mut again = Vec::new();
-        let position = self.position();
         for request in requests {
             let mut outcomes = Vec::with_capacity(request.count);
             for operation in all.by_ref().take(request.count) {
                 let operation = operation.map_err(|_| fault)?;
-                outcomes.push(self.machine.apply(operation, &mut effects).map_err(|_| fault)?);
+                outcomes.push(machine.apply(operation, &mut effects).map_err(|_| fault)?);
             }
             let Some(client) = request.client else { continue };
             if let Some(key) = request.retry.as_ref().and_then(|retry| retry.woken_by) {
                 self.waiters.settled(key);
             }
-            let in_vain = |outcomes: &[S::Outcome]| outcomes.iter().all(|outcome| self.machine.found_nothing(outcome));
+            let in_vain = |outcomes: &[S::Outcome]| outcomes.iter().all(|outcome| machine.found_nothing(outcome));
             match request.retry {
                 Some(retry) if retry.deadline > now.mono && in_vain(&outcomes) && self.stamper.is_none() => {
                     // Only a leader wakes waiting requests.
@@ -796,7 +819,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         // No client waits for the other entries here, because another leader proposed them.
         for operation in all {
-            self.machine.apply(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
+            machine.apply(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
         }
         fx.signals = effects.signals;
         for key in effects.woken {
@@ -838,7 +861,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let Unserved { client, retry, nothing } = request;
         let mut keys: Vec<WaitKey> = Vec::new();
         let operation = retry.operations.iter().next().expect("what waits has an operation");
-        let nothing_now = matches!(self.machine.admit(operation, &mut keys), Admission::Nothing(_));
+        let nothing_now = matches!(self.loaded().admit(operation, &mut keys), Admission::Nothing(_));
         let Some(nothing) = nothing.into_iter().next().filter(|_| nothing_now) else {
             let operations = retry.operations;
             let retry = Retry { operations: Operations::default(), woken_by: None, ..retry };
@@ -875,7 +898,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         // The node has applied its own first entry and thus all earlier ones: it can continue the stamps, and its reads
         // are current.
-        if leads && self.stamper.is_none() && self.applied_term == status.term {
+        if leads && self.stamper.is_none() && self.applied_term == status.term && self.machine.is_some() {
             self.start_leading(now, fx);
         }
     }
@@ -890,7 +913,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.stamper = Some(stamper);
         self.proposed_stamps = self.applied_stamps;
         self.must_open = true;
-        let notice = self.machine.on_leader_ready();
+        let notice = self.loaded().on_leader_ready();
         fx.transitions.push(Transition::Ready { shard, term, index, resumed, counted: resumed - last, notice });
     }
 
@@ -951,7 +974,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     /// Continues waiting requests for which there is new work.
     fn wake(&mut self, now: Now, fx: &mut Effects<S, C>) {
-        let machine = &self.machine;
+        let Some(machine) = &self.machine else { return };
         let keys_of = |operations: &Operations| {
             let mut keys = Vec::new();
             let operation = operations.iter().next().expect("what waits has an operation");
@@ -980,7 +1003,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             let reply = match waiter.target {
                 WaitTarget::Work { operations, nothing } => {
                     let operation = operations.iter().next().expect("what waits has an operation");
-                    if !matches!(self.machine.admit(operation, &mut Vec::new()), Admission::Nothing(_)) {
+                    if !matches!(self.loaded().admit(operation, &mut Vec::new()), Admission::Nothing(_)) {
                         // The available work may go to an earlier request, so the log decides.
                         self.propose_soon(operations, Pending { client: Some(client), count: 1, retry: None });
                         continue;
@@ -1028,7 +1051,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             return Ok(());
         }
         let mut operation = Vec::new();
-        if self.machine.opening(&mut operation) {
+        if self.loaded().opening(&mut operation) {
             let (term, index) = (self.status.term, self.group.status().last.next());
             let mut entry = Vec::new();
             put_header(&EntryInfo { term, index, stamps: self.applied_stamps, seed: seeds() }, &mut entry);
@@ -1090,7 +1113,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     // Checkpoints and snapshots.
 
     pub(crate) fn channels(&self) -> Channels {
-        self.machine.channels()
+        self.machine.as_ref().map(S::channels).unwrap_or_default()
     }
 
     pub(crate) fn set_paused(&mut self, is_paused: bool) {
@@ -1111,7 +1134,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     }
 
     pub(crate) fn freeze(&mut self) -> (Index, Term, Vec<u8>) {
-        self.machine.freeze();
+        self.loaded_mut().freeze();
         let configuration = self.members.configuration.clone();
         self.frozen = Some(SnapshotOf { index: self.applied, term: self.applied_term, configuration });
         (self.applied, self.applied_term, self.members.encode())
@@ -1121,12 +1144,28 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let frozen = self.frozen.take().expect("a save is in progress");
         self.checkpoint = frozen.index;
         self.group.saved(frozen, self.config.trailing_bytes);
-        self.machine.saved()
+        self.loaded_mut().saved()
+    }
+
+    pub(crate) fn trim_log(&mut self, is_short_of_memory: bool) {
+        self.group.trim_log(is_short_of_memory.then_some(self.config.trailing_bytes));
     }
 
     pub(crate) fn shown(&mut self) -> Box<dyn Send> {
         self.frozen = None;
-        self.machine.saved()
+        self.loaded_mut().saved()
+    }
+
+    /// Gives up the state that a snapshot or a backup is about to replace.
+    pub(crate) fn unload(&mut self, fx: &mut Effects<S, C>) -> Option<S> {
+        // Only a leader has requests that wait for work, and a node that installs a snapshot no longer leads.
+        if self.installing.is_none() {
+            for waiter in self.waiters.drain() {
+                refuse(fx, waiter.client, Unavailable::Restoring);
+            }
+        }
+        self.frozen = None;
+        self.machine.take()
     }
 
     fn begin_install(
@@ -1140,7 +1179,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     ) {
         let shard = self.id;
         fx.installs.push(Install::new(shard, &snapshot));
-        // The snapshot covers the entries that a pause has held back.
+        // The snapshot covers a restore that this turn has committed, and the entries that a pause has held back.
+        fx.swaps.retain(|swap| swap.shard != shard);
         if self.is_paused {
             self.committed.clear();
         }
@@ -1155,12 +1195,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     }
 
     /// Completes the installation of a snapshot. `machine` and `members` are the content of the new checkpoint.
-    pub(crate) fn installed(&mut self, now: Now, machine: S, members: Members, fx: &mut Effects<S, C>) -> S {
+    pub(crate) fn installed(&mut self, now: Now, machine: S, members: Members, fx: &mut Effects<S, C>) {
         let Installing { snapshot, ticket, writes, messages_after_sync } =
             self.installing.take().expect("a snapshot is being installed");
-        let before = std::mem::replace(&mut self.machine, machine);
+        self.machine = Some(machine);
         self.members = members;
-        self.frozen = None;
         // The snapshot covers these entries, including any restore.
         self.committed.clear();
         self.needs_snapshot = false;
@@ -1168,7 +1207,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             self.fail(requests, Unavailable::Unknown, fx);
         }
         (self.applied, self.applied_term, self.checkpoint) = (snapshot.index, snapshot.term, snapshot.index);
-        self.applied_stamps = self.machine.stamps();
+        self.applied_stamps = self.loaded().stamps();
         self.heard = Some(now.mono);
         fx.transitions.push(Transition::Members { shard: self.id, members: Box::new(self.members.clone()) });
         fx.transitions.push(Transition::Elections { shard: self.id, elections: self.members.elections.clone() });
@@ -1185,7 +1224,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         fx.after_sync.tickets.extend(ticket.map(|ticket| (shard, ticket)));
         fx.after_sync.messages.extend(messages_after_sync.into_iter().map(|message| (shard, message)));
         self.installed = ticket.map(|ticket| (snapshot.index, ticket));
-        before
     }
 
     /// Requests a snapshot, because this node has no staged file for the restore.
@@ -1194,13 +1232,12 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     }
 
     /// Completes a restore. `machine` and `members` are the content of the new checkpoint.
-    pub(crate) fn restored(&mut self, now: Now, machine: S, members: Members, fx: &mut Effects<S, C>) -> S {
+    pub(crate) fn restored(&mut self, now: Now, machine: S, members: Members, fx: &mut Effects<S, C>) {
         let Restoring { index, term, requests } = self.restoring.take().expect("a restore is being finished");
-        let before = std::mem::replace(&mut self.machine, machine);
+        self.machine = Some(machine);
         self.members = members;
-        self.frozen = None;
         (self.applied, self.applied_term, self.checkpoint) = (index, term, index);
-        self.applied_stamps = self.machine.stamps();
+        self.applied_stamps = self.loaded().stamps();
         self.proposed_stamps = self.applied_stamps;
         self.heard = Some(now.mono);
         // The clocks continue from their values in the backup.
@@ -1211,12 +1248,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.group.on_applied(index);
         let configuration = self.members.configuration.clone();
         self.group.saved(SnapshotOf { index, term, configuration }, self.config.trailing_bytes);
-        for waiter in self.waiters.drain() {
-            refuse(fx, waiter.client, Unavailable::Restoring);
-        }
         fx.transitions.push(Transition::Members { shard: self.id, members: Box::new(self.members.clone()) });
         self.answer(requests, fx);
-        before
     }
 
     pub(crate) fn on_synced(&mut self, ticket: Ticket) {

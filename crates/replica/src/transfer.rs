@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use base::codec::{Malformed, Reader, Write};
 use base::machine::{ShardInfo, StateMachine};
+use base::rows::Unreadable;
 use base::{Incarnation, Index, ShardId, Term};
 use bytes::Bytes;
 use consensus::{Message, SnapshotOf};
 use storage::StorageError;
-use storage::checkpoint::{Incoming, Meta, Outgoing, Snapshot, Snapshots};
+use storage::checkpoint::{Incoming, Meta, Outgoing, Snapshot, Snapshots, Staged};
 
 use crate::members::Members;
 use crate::runner::Arrived;
@@ -190,11 +191,11 @@ impl SnapshotSender {
 pub struct SnapshotReceiver(BTreeMap<ShardId, Incoming>);
 
 /// The result of a received piece.
-pub enum Received<S> {
+pub enum Received {
     /// The number of bytes received so far.
     Part(u64),
-    /// The snapshot is complete and its state was read. The driver sets [`Arrived::done`].
-    All(Box<Arrived<S>>),
+    /// The snapshot is complete and its rows are verified. The driver sets [`Arrived::done`].
+    All(Box<Arrived>),
 }
 
 impl SnapshotReceiver {
@@ -209,12 +210,12 @@ impl SnapshotReceiver {
     ///
     /// # Errors
     /// The disk failed, or the snapshot is damaged.
-    pub fn take<S: StateMachine>(
+    pub fn take(
         &mut self,
         piece: Piece,
         snapshots: &dyn Snapshots,
         founded: Incarnation,
-    ) -> Result<Received<S>, StorageError> {
+    ) -> Result<Received, StorageError> {
         let Piece { shard, snapshot, message, offset, bytes } = piece;
         let mut incoming = snapshots.receive(&snapshot, self.0.remove(&shard))?;
         // An unexpected offset belongs to an earlier attempt, or another snapshot has interrupted this one.
@@ -226,13 +227,24 @@ impl SnapshotReceiver {
             self.0.insert(shard, incoming);
             return Ok(Received::Part(received));
         }
-        let mut staged = incoming.finish()?;
+        let staged = incoming.finish()?;
         let meta = snapshot.meta;
-        let damaged = |what: String| StorageError::BadSnapshot { index: meta.index, term: meta.term, what };
         let members = Members::decode(&staged.meta().configuration)
-            .map_err(|_| damaged("its members cannot be decoded".into()))?;
+            .map_err(|_| refused(&meta, "its members cannot be decoded".into()))?;
         let info = ShardInfo { shard, incarnation: members.incarnation(founded) };
-        let machine = S::restore(info, &mut staged).map_err(|error| damaged(error.0))?;
-        Ok(Received::All(Box::new(Arrived { shard, message, meta, staged, machine, members, done: Box::new(|| ()) })))
+        Ok(Received::All(Box::new(Arrived { info, message, meta, staged, members, done: Box::new(|| ()) })))
     }
+}
+
+/// Loads the state of a snapshot.
+///
+/// # Errors
+/// The state machine cannot read the rows.
+pub fn load<S: StateMachine>(info: ShardInfo, staged: &mut Staged) -> Result<S, StorageError> {
+    S::restore(info, staged).map_err(|Unreadable(what)| refused(staged.meta(), what))
+}
+
+/// Returns the error for a snapshot that cannot be used.
+pub fn refused(snapshot: &Meta, what: String) -> StorageError {
+    StorageError::BadSnapshot { index: snapshot.index, term: snapshot.term, what }
 }

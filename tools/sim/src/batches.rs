@@ -1,7 +1,6 @@
 //! What the leader of a shard does for batches, as in the server: it sends the outbox, leaves the rules of version 0.3,
 //! wakes dormant batches and lets idle ones expire. It also changes batches, as clients do.
 
-use base::machine::StateMachine;
 use base::{Index, Millis, ShardId};
 use queue::batches::record::{Found, RESULTS_TABLE, key_of, read_result};
 use queue::batches::{AddTasks, BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, NewPart, When, home_of, new_id};
@@ -32,14 +31,14 @@ const IDS: u64 = 12;
 impl Process {
     /// What the leader of a shard must send to others.
     pub(crate) fn dispatches(&mut self, shard: ShardId) -> Vec<Dispatch> {
-        if let (Answer::Outbox(found), _) = self.machine(shard).query(&Query::Outbox) { found } else { Vec::new() }
+        if let Some(Answer::Outbox(found)) = self.query(shard, &Query::Outbox) { found } else { Vec::new() }
     }
 
     /// What the leader of a shard must do for its batches.
     pub(crate) fn batch_duties(&mut self, shard: ShardId) -> BatchDuties {
-        match self.machine(shard).query(&Query::BatchDuties) {
-            (Answer::BatchDuties(duties), _) => duties,
-            (other, _) => panic!("asked for duties, got {other:?}"),
+        match self.query(shard, &Query::BatchDuties) {
+            Some(Answer::BatchDuties(duties)) => duties,
+            other => panic!("asked for duties, got {other:?}"),
         }
     }
 }
@@ -79,7 +78,7 @@ impl World {
     fn find_batch(&mut self, n: usize, id: BatchId) -> Option<Found> {
         let home = home_of(&id);
         let query = Query::Batch(BatchOf { id, from: 0, limit: 0 });
-        let (Answer::Batch(located), _) = self.process(n).machine(home).query(&query) else { return None };
+        let Some(Answer::Batch(located)) = self.process(n).query(home, &query) else { return None };
         let stored = match located.table().map(|table| self.nodes[n].directory.reader(home).find(table, key_of(&id))) {
             Some(Err(_)) => return None,
             stored => stored.and_then(Result::ok).flatten(),
@@ -97,8 +96,8 @@ impl World {
 
     fn check_result(&mut self, n: usize, id: BatchId, stored: StoredResult) {
         let home = home_of(&id);
-        let row = match self.process(n).machine(home).query(&Query::BatchResult(stored.key)) {
-            (Answer::BatchResult(Some(row)), _) => Some(row.to_vec()),
+        let row = match self.process(n).query(home, &Query::BatchResult(stored.key)) {
+            Some(Answer::BatchResult(Some(row))) => Some(row.to_vec()),
             _ => {
                 let row = self.nodes[n].directory.reader(home).find(RESULTS_TABLE, stored.key as i64);
                 row.ok().flatten().map(|row| row.bytes)
@@ -121,7 +120,7 @@ impl World {
 
     /// Lets some of the idle batches expire, as if their tasks had been deleted.
     fn expire_batches(&mut self, n: usize, home: ShardId) {
-        let (Answer::IdleBatches(page), _) = self.process(n).machine(home).query(&Query::IdleBatches(None)) else {
+        let Some(Answer::IdleBatches(page)) = self.process(n).query(home, &Query::IdleBatches(None)) else {
             return;
         };
         for id in page.found {

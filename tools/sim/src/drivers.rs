@@ -4,7 +4,6 @@
 //! The leader also changes schedules, as clients do. After the heal it deletes all schedules. Sometimes it
 //! proposes a step twice, as two leaders do.
 
-use base::machine::StateMachine;
 use base::{Index, Millis, ShardId};
 use queue::bulk::steps::Ahead;
 use queue::bulk::{BulkId, BulkKind, Operation};
@@ -44,14 +43,14 @@ impl Process {
     /// The operations of a shard that are running.
     pub(crate) fn bulk_operations(&mut self, shard: ShardId) -> Vec<Operation> {
         let running = Query::Operations { tenant: None, running: true };
-        if let (Answer::Operations(found), _) = self.machine(shard).query(&running) { found } else { Vec::new() }
+        if let Some(Answer::Operations(found)) = self.query(shard, &running) { found } else { Vec::new() }
     }
 
     /// All callbacks of a shard.
     pub(crate) fn callbacks(&mut self, shard: ShardId) -> Vec<Callback> {
         let mut of = CallbacksOf { limit: usize::MAX, ..CallbacksOf::default() };
         let mut found = Vec::new();
-        while let (Answer::Callbacks(page), _) = self.machine(shard).query(&Query::Callbacks(of.clone())) {
+        while let Some(Answer::Callbacks(page)) = self.query(shard, &Query::Callbacks(of.clone())) {
             found.extend(page.found);
             of.from = page.next;
             if of.from.is_none() {
@@ -127,7 +126,7 @@ impl World {
     /// Sends the due callbacks.
     fn run_callbacks(&mut self, n: usize, shard: ShardId) {
         let of = CallbacksOf { has_failed: Some(false), limit: DUE_MAX, ..CallbacksOf::default() };
-        let (Answer::Callbacks(page), _) = self.process(n).machine(shard).query(&Query::Callbacks(of)) else { return };
+        let Some(Answer::Callbacks(page)) = self.process(n).query(shard, &Query::Callbacks(of)) else { return };
         if !page.has_begun {
             self.propose_op(n, shard, &Op::Callback(CallbackOp::Begin));
         }
@@ -146,7 +145,8 @@ impl World {
             return self.propose_op(n, shard, &Op::Callback(retry));
         }
         let query = Query::Task { tenant: callback.tenant.clone(), id: callback.task, until_ended: false };
-        let view = match self.process(n).machine(shard).query(&query).0 {
+        let Some(answer) = self.process(n).query(shard, &query) else { return };
+        let view = match answer {
             Answer::Task(view) => Some(view.as_ref().clone()),
             Answer::NotLive { dropped } => self.nodes[n].directory.find_ended(callback.task, &dropped),
             _ => None,
@@ -171,7 +171,7 @@ impl World {
             self.change_schedule(n);
         }
         let due = Query::DueSchedules { after: None, limit: DUE_MAX };
-        let (Answer::Schedules(page), _) = self.process(n).machine(shard).query(&due) else { return };
+        let Some(Answer::Schedules(page)) = self.process(n).query(shard, &due) else { return };
         for schedule in &page.found {
             if self.healed.is_some() {
                 self.propose_op(n, shard, &Op::Schedule(ScheduleOp::Remove(schedule.id())));

@@ -94,7 +94,7 @@ impl World {
             }
         }
         let table = QueueMachine::schema().tables.iter().position(|table| table.name == "idempotency")?;
-        let now = self.nodes[n].process_mut()?.machine(shard).stamps().lease.0;
+        let now = self.nodes[n].process_mut()?.machine(shard)?.stamps().lease.0;
         let mut keys = Vec::new();
         let add = &mut |_, key: i64, row: Row<'_>| {
             let mut reader = row.reader();
@@ -107,7 +107,7 @@ impl World {
             Ok(())
         };
         self.nodes[n].directory.checkpoint(shard).rows().for_each(table as u8, add).ok()?;
-        let machine = self.nodes[n].process_mut()?.machine(shard);
+        let machine = self.nodes[n].process_mut()?.machine(shard)?;
         let (Answer::Queues(queues), _) = machine.query(&Query::Queues) else { return None };
         let all = Query::Operations { tenant: None, running: false };
         let (Answer::Operations(operations), _) = machine.query(&all) else { return None };

@@ -90,7 +90,7 @@ impl World {
         if let Some(index) = lacking.map(|committed| committed.entry.index.0) {
             self.blame("R3", n, (shard, index), "leads without a committed entry");
         }
-        let is_leased = self.process(n).machine(shard).next_due().lease.is_some();
+        let is_leased = self.process(n).has_leases(shard);
         self.reach_if(&[(true, "elected"), (term.0 > 1 && is_leased, "K01")]);
     }
 
@@ -178,11 +178,9 @@ impl World {
         if status.skipped > 0 {
             return self.blame("I8", n, at, "has skipped an entry");
         }
-        if status.installing {
-            return;
-        }
+        let Some(state) = self.process(n).machine(at.0).map(hash) else { return };
         let members = u64::from(crc32c(0, &self.process(n).node.runner.replica.members(at.0).encode()));
-        let hash = mix_all(&[hash(self.process(n).machine(at.0)), members]);
+        let hash = mix_all(&[state, members]);
         let (known, first) = *self.observed.states.entry(at).or_insert((hash, n));
         if known != hash {
             self.blame("I5", n, at, &format!("differs from n{}", first + 1));

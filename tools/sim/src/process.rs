@@ -6,9 +6,10 @@ use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
 use base::ShardId;
+use base::machine::StateMachine;
 use base::rng::SplitMix;
-use queue::QueueMachine;
 use queue::bulk::BulkId;
+use queue::{Answer, Query, QueueMachine};
 use replica::forming::{ClusterId, Forming};
 use replica::node::JOBS_MAX;
 use replica::transfer::{SnapshotReceiver, SnapshotSender};
@@ -123,8 +124,19 @@ impl Inbox {
 }
 
 impl Process {
-    pub(crate) fn machine(&mut self, shard: ShardId) -> &mut QueueMachine {
-        self.node.runner.replica.machine_mut(shard)
+    /// The state of a shard. `None`: a snapshot or a backup is loaded in its place.
+    pub(crate) fn machine(&self, shard: ShardId) -> Option<&QueueMachine> {
+        self.node.runner.replica.machine(shard)
+    }
+
+    /// Answers a query from the state of a shard, if it has one.
+    pub(crate) fn query(&self, shard: ShardId, query: &Query) -> Option<Answer> {
+        Some(self.machine(shard)?.query(query).0)
+    }
+
+    /// Whether a shard has a deadline on the lease clock.
+    pub(crate) fn has_leases(&self, shard: ShardId) -> bool {
+        self.machine(shard).is_some_and(|machine| machine.next_due().lease.is_some())
     }
 }
 

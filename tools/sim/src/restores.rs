@@ -5,13 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use base::machine::{ShardInfo, StateMachine};
 use base::{Incarnation, ShardId};
 use queue::QueueMachine;
 use replica::leadership::RECORDS;
 use replica::restores::renew;
 use replica::{Members, RestoreId, RestoreStep, Restores};
-use storage::checkpoint::{Checkpoint, MemoryCheckpoint};
+use storage::checkpoint::MemoryCheckpoint;
 
 use crate::checkpoint::copy_of;
 use crate::process::{Caller, Control, Node, Replica, ReplicaEvent, State};
@@ -40,11 +39,10 @@ impl World {
         let node = &mut self.nodes[n];
         let State::Running(process) = &mut node.state else { return };
         for swap in std::mem::take(&mut process.node.runner.effects.swaps) {
-            let part = node.directory.staged.get_mut(&swap.shard).filter(|(id, _)| *id == swap.id);
-            let info = ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation };
-            match part.and_then(|(_, part)| QueueMachine::restore(info, &mut *part.rows()).ok()) {
-                Some(machine) => process.node.runner.swap(swap, PathBuf::from(IN_MEMORY), machine, &mut process.jobs),
-                None => process.node.runner.replica.ask_for_snapshot(swap.shard),
+            if node.directory.staged.get(&swap.shard).is_some_and(|(id, _)| *id == swap.id) {
+                process.node.runner.swap(swap, PathBuf::from(IN_MEMORY), &mut process.jobs);
+            } else {
+                process.node.runner.replica.ask_for_snapshot(swap.shard);
             }
         }
     }

@@ -124,18 +124,19 @@ pub(crate) fn drain(world: &mut World) {
 fn clock_lag(world: &mut World, shard: ShardId) -> Option<u64> {
     let wall = EPOCH_MS + world.time / 1_000;
     let leader = world.leader(shard)?;
-    Some(1_000 * wall.saturating_sub(world.process(leader).machine(shard).stamps().schedule.0))
+    Some(1_000 * wall.saturating_sub(world.process(leader).machine(shard)?.stamps().schedule.0))
 }
 
-/// Number of live tasks, running bulk operations, undelivered callbacks and receivers of a shard. `None`: no leader.
+/// Number of live tasks, running bulk operations, undelivered callbacks and receivers of a shard. `None`: no leader
+/// with a state.
 fn waiting(world: &mut World, shard: ShardId) -> Option<u64> {
     let leader = world.leader(shard)?;
     let process = world.process(leader);
+    let Answer::Queues(queues) = process.query(shard, &Query::Queues)? else { return Some(0) };
     let running = process.bulk_operations(shard).len() as u64;
     let sent = process.dispatches(shard).len() as u64;
     let sent = sent + process.batch_duties(shard).to_wake.len() as u64;
     let due = process.callbacks(shard).iter().filter(|callback| !callback.has_failed).count() as u64;
-    let (Answer::Queues(queues), _) = process.machine(shard).query(&Query::Queues) else { return Some(0) };
     let tasks = queues.iter().map(|queue| queue.depth.ready_total() + queue.depth.delayed + queue.depth.leased);
     Some(tasks.sum::<u64>() + running + due + sent)
 }

@@ -36,7 +36,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::machine::StateMachine;
 use replica::leadership::RECORDS;
 
 use crate::disk::Survival;
@@ -258,8 +257,7 @@ impl World {
             "jump" => {
                 let ms = (length()? / 1_000) as i64;
                 node.clock.jumped += if word(words, 3)? == "back" { -ms } else { ms };
-                let is_leased =
-                    self.led(n).into_iter().any(|led| self.process(n).machine(led).next_due().lease.is_some());
+                let is_leased = self.led(n).into_iter().any(|led| self.process(n).has_leases(led));
                 self.reach_if(&[(is_leased, "K19")]);
             }
             "move" => self.relocate(n),

@@ -3,7 +3,9 @@
 use std::error::Error;
 use std::mem::take;
 
+use base::machine::ShardInfo;
 use replica::restores::settle;
+use replica::transfer::load;
 use replica::{Halt, Job, Now, Transition, Write};
 use storage::checkpoint::Checkpoint;
 
@@ -127,7 +129,7 @@ impl World {
             let high = u128::from(seeds.next_u64());
             (low | high << 64).to_le_bytes()
         };
-        let begun = process.node.runner.begin(now, seed, |machine| prepare(options, machine), &mut process.jobs);
+        let begun = process.node.runner.begin(now, seed, &mut process.jobs);
         begun.map_err(|halt| self.halt(n, halt))?;
         self.swap(n);
         let process = self.process(n);
@@ -292,7 +294,8 @@ impl World {
                 directory.checkpoint(shard).show(&meta)?;
                 (Control::Saved(shard, meta.index), "shown")
             }
-            Job::Install(shard, staged) => {
+            Job::Install(info, mut staged) => {
+                let (shard, machine) = (info.shard, load(info, &mut staged)?);
                 let (index, term) = (staged.meta().index.0, staged.meta().term);
                 directory.checkpoint(shard).install(*staged)?;
                 let log = directory.log(shard);
@@ -306,15 +309,17 @@ impl World {
                     log.entries.clear();
                 }
                 self.reach_if(&[(differs, "K05")]);
-                (Control::Installed(shard), "installed")
+                (Control::Installed(shard, Box::new(machine)), "installed")
             }
             Job::Restore(_, swap) => {
                 let (_, mut part) = directory.staged.remove(&swap.shard).ok_or("the staged backup is gone")?;
                 let members = settle(&mut part, IN_MEMORY, &swap)?;
-                directory.checkpoint(swap.shard).install(stage(&part)?)?;
+                let mut staged = stage(&part)?;
+                let machine = load(ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation }, &mut staged)?;
+                directory.checkpoint(swap.shard).install(staged)?;
                 let log = directory.log(swap.shard);
                 log.checkpoint = log.checkpoint.max(swap.index.0);
-                (Control::Restored(swap.shard, Box::new(members)), "swapped")
+                (Control::Restored(swap.shard, Box::new(machine), Box::new(members)), "swapped")
             }
             Job::MakeSpare(job) => (Control::Spare(job.run()?), "spare"),
         };

@@ -234,8 +234,8 @@ impl World {
                 let process = self.process(n);
                 let replica = &process.node.runner.replica;
                 let members = (replica.members(status.shard).clone(), replica.progress(status.shard));
-                let stamps = process.machine(status.shard).stamps();
-                let due = process.machine(status.shard).next_due();
+                let stamps = process.machine(status.shard).map(StateMachine::stamps);
+                let due = process.machine(status.shard).map(StateMachine::next_due);
                 self.trace(|| format!("n{} {status:?} {stamps:?} {due:?} {members:?}", n + 1));
             }
         }
@@ -304,7 +304,8 @@ impl World {
     /// The shards that a node leads, as far as it knows.
     pub(crate) fn led(&self, n: usize) -> Vec<ShardId> {
         let status = self.replica(n).map(Replica::status).unwrap_or_default();
-        status.into_iter().filter(|status| status.ready).map(|status| status.shard).collect()
+        let has_state = |shard: &ShardId| self.replica(n).is_some_and(|replica| replica.machine(*shard).is_some());
+        status.into_iter().filter(|status| status.ready).map(|status| status.shard).filter(has_state).collect()
     }
 
     /// The members of a Raft group, as its leader knows them.

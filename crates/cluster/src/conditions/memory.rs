@@ -1,5 +1,7 @@
 //! Compares the memory of this node with its budget, and finds the member that has too little for more state.
 
+use std::sync::atomic::Ordering;
+
 use base::machine::StateMachine;
 
 use crate::alarms::Alarm;
@@ -12,6 +14,10 @@ const LOW_PERCENT: u64 = 60;
 /// Share of the budget above which the node raises `memory-critical`, in percent. The rest is for requests in
 /// progress, for the work that ends tasks, for tables that double their size, and for the replay of the log at a start.
 const CRITICAL_PERCENT: u64 = 70;
+
+/// Share of the budget above which a leader drops the log that it keeps for slow members, in percent. Below it, the
+/// refusal of new tasks lets them catch up. Without that pause, each snapshot could be outdated when it has arrived.
+const SHORT_PERCENT: u64 = 80;
 
 /// An alarm clears this far below its limit, in percent of the budget, so that it does not come and go.
 const MARGIN_PERCENT: u64 = 5;
@@ -34,6 +40,7 @@ impl Memory {
 /// Raises or clears the alarms for memory, and reports a change to the other members at once.
 pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     let now = state.clock.now().mono;
+    state.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
     let mut has_changed = false;
     for (alarm, percent, effect) in [
         (Alarm::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),

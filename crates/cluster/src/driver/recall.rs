@@ -71,11 +71,11 @@ impl Recalled {
 }
 
 /// Whether no client has ever stored anything in this node's cluster.
-fn is_untouched<S: StateMachine, D: Disk>(node: &mut Node<S, ReplyTo<S>, D>) -> bool {
-    let replica = &mut node.runner.replica;
+fn is_untouched<S: StateMachine, D: Disk>(node: &Node<S, ReplyTo<S>, D>) -> bool {
+    let replica = &node.runner.replica;
     let shards = replica.shards();
     replica.members(RECORDS).tokens().iter().next().is_none()
-        && shards.into_iter().all(|shard| replica.machine_mut(shard).is_untouched())
+        && shards.into_iter().all(|shard| replica.machine(shard).is_some_and(S::is_untouched))
 }
 
 /// Whether all accepted requests are applied.

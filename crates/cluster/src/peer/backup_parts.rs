@@ -91,7 +91,9 @@ pub(crate) async fn take<S: StateMachine>(state: &Arc<State<S>>, body: &Bytes) -
     let body = body.clone();
     let taken = tokio::task::spawn_blocking(move || {
         let piece = read(&body).ok()?;
-        Some(state.staging.take(&piece).unwrap_or_else(|error| Progress::Refused(error.to_string())))
+        Some(
+            state.staging.take::<S>(&piece, &state.alarms).unwrap_or_else(|error| Progress::Refused(error.to_string())),
+        )
     });
     put_progress(&taken.await.ok()??, &mut answer);
     Some(answer)

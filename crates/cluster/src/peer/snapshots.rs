@@ -6,6 +6,7 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 use base::machine::StateMachine;
+use base::rows::Unreadable;
 use base::{Index, ShardId, Term};
 use replica::transfer::{self, Receipt, Received, SnapshotReceiver, SnapshotSender};
 use replica::{Event, Message, NodeControl, Role};
@@ -19,6 +20,7 @@ use crate::peer::links::Link;
 use crate::peer::older::refer_if_older;
 use crate::peer::transfer::Piece;
 use crate::state::State;
+use crate::trial::try_loading;
 
 /// Bytes of a snapshot in one frame. Other frames wait while one is sent.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -213,14 +215,15 @@ fn take_piece<S: StateMachine>(
     let space = *state.space.lock();
     if piece.offset == 0 && !fits(missing, space) {
         let what = format!("it needs {} MiB of disk space, but only {} MiB are free", missing >> 20, space.free >> 20);
-        let Meta { index, term, .. } = piece.snapshot.meta;
-        return Err(StorageError::BadSnapshot { index, term, what });
+        return Err(transfer::refused(&piece.snapshot.meta, what));
     }
     let founded = state.cluster().map(|cluster| cluster.incarnation).unwrap_or_default();
     let mut arrived = match arriving.take(piece, &*snapshots, founded)? {
         Received::Part(count) => return Ok(Receipt::Arrived(count)),
         Received::All(arrived) => arrived,
     };
+    let tried = try_loading::<S>(arrived.info, &mut arrived.staged, &state.alarms);
+    tried.map_err(|Unreadable(what)| transfer::refused(&arrived.meta, what))?;
     let (done, installed) = tokio::sync::oneshot::channel();
     // The connection may have ended.
     arrived.done = Box::new(|| {

@@ -7,6 +7,7 @@ mod buffered;
 mod consistency;
 mod founder;
 mod full_disk;
+mod memory;
 mod operate;
 mod peer_tls;
 mod readiness;

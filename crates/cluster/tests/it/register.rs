@@ -7,8 +7,12 @@ use base::machine::{Effects, EntryInfo, ShardInfo, StateMachine, UnknownOperatio
 use base::rows::{Changes, Column, RowSource, Schema, Table, Unreadable};
 use base::{LeaseTime, ScheduleTime, ShardId, Stamps};
 
-#[derive(Clone, Debug, Default)]
+use crate::memory::Counted;
+
+#[derive(Default)]
 pub(crate) struct Register {
+    /// Set by a line that names a census.
+    counted: Option<Counted>,
     lines: Vec<String>,
     stamps: Stamps,
     saved: usize,
@@ -34,6 +38,23 @@ fn message(line: &str) -> Option<(&str, ShardId, u64)> {
     Some((words.next()?, ShardId(words.next()?.parse().ok()?), words.next()?.parse().ok()?))
 }
 
+impl Register {
+    fn read(rows: &mut dyn RowSource) -> Result<Register, Unreadable> {
+        let mut register = Register::default();
+        rows.for_each(LINES, &mut |_, _, row| {
+            register.lines.push(row.reader().text()?.into());
+            Ok(())
+        })?;
+        rows.for_each(CLOCKS, &mut |_, _, row| {
+            let mut row = row.reader();
+            register.stamps = Stamps { lease: LeaseTime(row.number()?), schedule: ScheduleTime(row.number()?) };
+            Ok(())
+        })?;
+        register.saved = register.lines.len();
+        Ok(register)
+    }
+}
+
 impl StateMachine for Register {
     /// Number of lines after the operation.
     type Outcome = u64;
@@ -46,17 +67,9 @@ impl StateMachine for Register {
     }
 
     fn restore(_info: ShardInfo, rows: &mut dyn RowSource) -> Result<Register, Unreadable> {
-        let mut register = Register::default();
-        rows.for_each(LINES, &mut |_, _, row| {
-            register.lines.push(row.reader().text()?.into());
-            Ok(())
-        })?;
-        rows.for_each(CLOCKS, &mut |_, _, row| {
-            let mut row = row.reader();
-            register.stamps = Stamps { lease: LeaseTime(row.number()?), schedule: ScheduleTime(row.number()?) };
-            Ok(())
-        })?;
-        register.saved = register.lines.len();
+        let mut register = Register::read(rows)?;
+        register.counted = register.lines.iter().find_map(|line| Counted::of(line));
+        register.counted.as_ref().map_or(Ok(()), Counted::on_load)?;
         Ok(register)
     }
 
@@ -73,8 +86,7 @@ impl StateMachine for Register {
     }
 
     fn saved_channels(rows: &mut dyn RowSource) -> Result<Channels, Unreadable> {
-        let info = ShardInfo { shard: ShardId(0), incarnation: base::Incarnation(1) };
-        Ok(Register::restore(info, rows)?.channels())
+        Ok(Register::read(rows)?.channels())
     }
 
     fn drop_delivered(
@@ -104,7 +116,9 @@ impl StateMachine for Register {
     }
 
     fn apply(&mut self, operation: &[u8], _effects: &mut Effects<Self>) -> Result<u64, UnknownOperation> {
-        self.lines.push(String::from_utf8_lossy(operation).into_owned());
+        let line = String::from_utf8_lossy(operation).into_owned();
+        self.counted = self.counted.take().or_else(|| Counted::of(&line));
+        self.lines.push(line);
         Ok(self.lines.len() as u64)
     }
 

@@ -11,7 +11,7 @@ use crate::register::Register;
 use crate::three_nodes::{NAMES, SHARD, Three, eventually, read, write};
 
 /// Creates a backup through `node` and returns its bytes.
-async fn backup(node: &Handle<Register>) -> Vec<u8> {
+pub(crate) async fn backup(node: &Handle<Register>) -> Vec<u8> {
     // A backup has what the node has applied. After a read, that includes the acknowledged writes.
     read(node).await;
     let mut taken = node.backup(false).await.expect("it can be made");
@@ -20,7 +20,7 @@ async fn backup(node: &Handle<Register>) -> Vec<u8> {
     bytes
 }
 
-async fn restore(node: &Handle<Register>, bytes: &[u8]) -> Result<(), NotRestored> {
+pub(crate) async fn restore(node: &Handle<Register>, bytes: &[u8]) -> Result<(), NotRestored> {
     let mut upload = node.upload()?;
     upload.write_all(bytes).expect("there is room");
     node.restore(upload).await.map(drop)
