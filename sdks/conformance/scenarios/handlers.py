@@ -33,7 +33,7 @@ def dependencies(run: Run) -> None:
     work(subject, run.queue)
     seen = completed(subject, subject.event("started", "", count=3).task)
     expect_equal(seen.get("dependsOn"), {"first": {"number": 1}, "second": {"number": 2}}, "dependsOn")
-    expect_equal(seen.get("batchId"), batch["id"], "batchId")
+    expect_equal(seen.get("batchId"), batch["batchId"], "batchId")
 
 
 @scenario
@@ -120,8 +120,9 @@ def identity(run: Run) -> None:
 
     def listed() -> list[Json]:
         workers = run.server.get(f"/v1/codeq/workers?command={run.queue}")["workers"]
-        return list(workers) if len(workers) == 2 else []
+        found = [each for worker in workers for each in worker.get("instances", []) if run.queue in each["commands"]]
+        return found if len(found) == 2 else []
 
-    for worker in until(listed, "the server lists two workers"):
-        expect(re.search(r".:\d+$", worker["workerId"]), f"the id does not end with HOST:PID: {worker}")
-        expect(re.search(r"codeq.*/\d+\.\d+\.\d+", worker.get("agent", "")), f"the agent does not name SDK and version: {worker}")
+    for process in until(listed, "the server lists two processes"):
+        expect(re.fullmatch(r".+:\d+", process["instance"]), f"the instance is not HOST:PID: {process}")
+        expect(re.search(r"codeq.*/\d+\.\d+\.\d+", process.get("agent", "")), f"the agent lacks SDK and version: {process}")
