@@ -2,33 +2,54 @@
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Codeq, CodeqError, CreateManyError, type Job, PermanentError, ReleaseError, RetryError, TaskError, type Worker } from "codeq";
+import {
+  Codeq,
+  CodeqError,
+  CreateManyError,
+  type Item,
+  type Job,
+  many,
+  PermanentError,
+  ReleaseError,
+  RetryError,
+  TaskError,
+  type Worker,
+} from "codeq";
 
 interface Payload {
-  act: "return" | "fail" | "retry" | "throw" | "release" | "sleep" | "nothing";
+  act: "return" | "fail" | "retry" | "throw" | "release" | "sleep" | "hang" | "large" | "garble" | "describe" | "nothing";
   value?: unknown;
   error?: string;
   afterMs?: number;
   ms?: number;
+  bytes?: number;
+  inResult?: boolean;
 }
 
 interface Command {
   id: number;
-  command: "create" | "createMany" | "await" | "cancel" | "work" | "stop";
+  command: "create" | "createMany" | "await" | "cancel" | "schedule" | "work" | "stop";
   queue: string;
   payload: unknown;
   priority?: number;
   delayMs?: number;
   maxAttempts?: number;
   key?: string;
+  attemptTimeoutMs?: number;
+  traceParent?: string;
   timeoutMs?: number;
   payloads: unknown[];
   task: string;
+  name: string;
+  intervalMs: number;
   queues: string[];
   slots: number;
+  many?: number;
   leaseMs: number;
   graceMs: number;
 }
+
+const GARBLED = "before \ud83d after";
 
 const codeq = new Codeq();
 let worker: Worker | undefined;
@@ -38,7 +59,7 @@ function write(message: object): void {
 }
 
 /** Does what the payload asks for. */
-async function act(payload: Payload, { signal }: Job): Promise<unknown> {
+async function act(payload: Payload, job: Job): Promise<unknown> {
   const error = payload.error ?? "";
   switch (payload.act) {
     case "return":
@@ -52,19 +73,35 @@ async function act(payload: Payload, { signal }: Job): Promise<unknown> {
     case "release":
       throw new ReleaseError();
     case "sleep":
-      await sleep(payload.ms, undefined, { signal });
+      await sleep(payload.ms, undefined, { signal: job.signal });
       return payload.value;
+    case "hang":
+      return sleep(payload.ms);
+    case "large":
+      return { text: "x".repeat(payload.bytes ?? 0) };
+    case "garble":
+      if (payload.inResult) return { text: GARBLED };
+      throw new Error(GARBLED);
+    case "describe": {
+      const dependsOn = Object.fromEntries(job.dependsOn.map(({ name, result }) => [name, result]));
+      return { dependsOn, batchId: job.batchId, scheduledForMs: job.scheduledFor?.getTime(), traceParent: job.trace?.parent };
+    }
   }
 }
 
-async function handle(payload: Payload, job: Job): Promise<unknown> {
-  if (payload.act === "nothing") return undefined;
+function handleMany(items: Item<Payload>[]): unknown[] {
+  write({ event: "called", tasks: items.map(({ job }) => job.id) });
+  return items.map(({ payload }) => (payload.act === "fail" ? new PermanentError(payload.error) : payload.value));
+}
+
+async function handle(payload: Payload | null, job: Job): Promise<unknown> {
+  if (payload?.act === "nothing") return undefined;
   write({ event: "started", task: job.id, attempt: job.attempt });
   job.signal.addEventListener("abort", () => {
     write({ event: "interrupted", task: job.id, reason: job.interruption });
   });
   try {
-    return await act(payload, job);
+    return await act(payload ?? { act: "describe" }, job);
   } finally {
     write({ event: "finished", task: job.id });
   }
@@ -75,33 +112,43 @@ async function result({ task, timeoutMs }: Command): Promise<object> {
   try {
     return { state: "COMPLETED", result: await codeq.result(task, { timeoutMs }) };
   } catch (error) {
-    if (error instanceof TaskError) return { state: error.state, error: error.reason };
+    if (error instanceof TaskError) {
+      return { state: error.state, error: error.reason, errorType: error.errorType, errorStack: error.errorStack };
+    }
     if (error instanceof CodeqError && error.code === "result_not_found") return { state: null };
     throw error;
   }
 }
 
 async function run(command: Command): Promise<object> {
-  const { queue, priority, delayMs, maxAttempts, key, timeoutMs } = command;
+  const { queue, priority, delayMs, maxAttempts, key, attemptTimeoutMs, traceParent, timeoutMs } = command;
   switch (command.command) {
     case "create": {
-      const options = { priority, delayMs, maxAttempts, idempotencyKey: key, retryMs: timeoutMs };
+      const trace = traceParent === undefined ? undefined : { parent: traceParent };
+      const options = { priority, delayMs, maxAttempts, idempotencyKey: key, attemptTimeoutMs, trace, retryMs: timeoutMs };
       return { task: (await codeq.create(queue, command.payload, options)).id };
     }
     case "createMany":
       try {
-        return { tasks: (await codeq.createMany(queue, command.payloads)).map((task) => task.id) };
+        return { tasks: (await codeq.createMany(queue, command.payloads, { retryMs: timeoutMs })).map((task) => task.id) };
       } catch (error) {
         if (!(error instanceof CreateManyError)) throw error;
+        const outage = error.failures.find((failure) => failure?.code === "unavailable");
+        if (outage) throw outage;
         return { tasks: error.tasks.map((task) => task?.id ?? null) };
       }
     case "await":
       return result(command);
     case "cancel":
       return { state: await codeq.cancel(command.task) };
+    case "schedule":
+      await codeq.schedules.set(queue, command.name, command.payload, { intervalMs: command.intervalMs });
+      return { ok: true };
     case "work": {
-      const handlers = Object.fromEntries(command.queues.map((name) => [name, handle]));
+      const handler = command.many === undefined ? handle : many(handleMany, { size: command.many, waitMs: 1_000 });
+      const handlers = Object.fromEntries(command.queues.map((name) => [name, handler]));
       worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs });
+      worker.finished.catch((error: unknown) => { write({ event: "ended", code: CodeqError.from(error).code }); });
       return { ok: true };
     }
     case "stop":

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
 import { CodeqError, describe, type Problem } from "./errors.js";
-import { parse } from "./json.js";
-import { isAboutAll, isDefinite, isRepeated, type Miss, pauseMs } from "./repeat.js";
+import { type JsonSettings, parse } from "./json.js";
+import { isAboutAll, isDefinite, isRepeated, isUnauthorized, type Miss, pauseMs } from "./repeat.js";
 import { within } from "./time.js";
-import { checkToken, type Token } from "./token.js";
+import { checkToken, expireToken, type Token } from "./token.js";
 import type { Warning } from "./warnings.js";
 
 export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "signal" | "withdrawal"> {
@@ -38,11 +38,10 @@ export interface Called<Body> {
   isMaybeDone: boolean;
 }
 
-export interface CallSettings {
+export interface CallSettings extends JsonSettings {
   token: Token | undefined;
   timeoutMs: number;
   retryMs: number;
-  hasBigints: boolean;
   onWarning: (warning: Warning) => void;
 }
 
@@ -50,6 +49,11 @@ export interface CallSettings {
 const SILENT_MS = 1_000;
 /** Time that an answer gets even if the time of its call is over. */
 const ANSWER_MIN_MS = 1_000;
+/**
+ * Fields whose warnings say nothing about the user's input. The end of each limited attempt shortens an extension, and
+ * an older server does not know the details of errors.
+ */
+const OWN_FIELD = /(^|\.)(extendSeconds|errorType|errorStack)$/;
 
 /** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
 export function post(path: string, body: string): Call {
@@ -103,9 +107,9 @@ export class Calls {
       const why = tried.kind === "refused" ? tried.problem.code : tried.why;
       const isOver = performance.now() + wait >= end && (wait > 0 || (end > begun && !call.isPatient));
       if (!isAgain || isOver) {
-        if (said && (tried.kind === "refused" || !isMaybeDone)) throw CodeqError.of(said, !isMaybeDone);
-        const outcome = isMaybeDone ? "the outcome is unknown, the request may have had an effect" : "no server answers";
-        throw new CodeqError("unavailable", `${outcome}: ${why}`, { definite: !isMaybeDone });
+        if (tried.kind === "refused") throw CodeqError.of(tried.problem, !isMaybeDone);
+        if (said && !isMaybeDone) throw CodeqError.of(said, true);
+        throw unanswered(tried, isMaybeDone);
       }
       if (call.retryMs === undefined && !this.#isOutage && performance.now() - begun > SILENT_MS) {
         this.#isOutage = true;
@@ -130,8 +134,7 @@ export class Calls {
   read(text: string): unknown {
     const body = parse(text, this.settings.hasBigints) as { warnings?: Warning[] } | null;
     try {
-      // The worker chooses the length of an extension, and the end of each limited attempt shortens it.
-      for (const warning of body?.warnings ?? []) if (!warning.field.endsWith("extendSeconds")) this.settings.onWarning(warning);
+      for (const warning of body?.warnings ?? []) if (!OWN_FIELD.test(warning.field)) this.settings.onWarning(warning);
     } catch (error) {
       console.error("codeq: the function onWarning failed:", error);
     }
@@ -155,11 +158,11 @@ export class Calls {
 
   #isRepeated(miss: Miss, call: Call, tries: number): boolean {
     if (this.#isClosed || call.withdrawal?.aborted) return false;
-    if (miss.kind === "not-sent" && miss.isLasting && !call.isPatient) return tries < this.endpoints.length;
-    if (miss.kind === "refused" && miss.problem.status === 401 && typeof this.settings.token === "function") {
+    if (isUnauthorized(miss) && typeof this.settings.token === "function") {
       // The source may have a new token by now.
-      return miss.problem.code === "token_expired" || tries === 1 || call.isPatient === true;
+      if (tries === 1 || call.isPatient || (miss.kind === "refused" && miss.problem.code === "token_expired")) return true;
     }
+    if (miss.kind === "not-sent" && miss.isLasting && !call.isPatient) return tries < this.endpoints.length;
     return isRepeated(miss, call.isIdempotent);
   }
 
@@ -186,21 +189,34 @@ export class Calls {
         // The answer is not JSON.
       }
     }
+    if (answer.status === 401) expireToken(this.settings.token);
     return missOf(endpoint, answer);
   }
 }
 
 /** Converts an answer that is no success. It may come from a proxy. */
-export function missOf({ url }: Endpoint, { status, body }: Answer): Miss {
+export function missOf({ url }: Endpoint, { status, body, location }: Answer): Miss {
   const problem = problemOf(body.toString());
   if (status >= 300 && typeof problem?.code === "string") {
     return { kind: "refused", problem: { ...problem, code: problem.code, definite: problem.definite ?? false, status } };
   }
-  const why = `${url}: status ${status}, but the answer is not from a codeq server`;
-  if (status === 413) return { kind: "refused", problem: { status, code: "body_too_large", detail: why, definite: true } };
+  const target = location === undefined ? "" : `; it redirects to ${location}`;
+  const why = `${url}: status ${status}, but the answer is not from a codeq server${target}`;
+  // A smaller request can pass.
+  if (status === 413) return { kind: "refused", problem: { status, code: "unexpected_response", detail: why, definite: true } };
   // With these statuses, a proxy has not passed on the request.
-  if (status >= 300 && status < 500) return { kind: "not-sent", why, isLasting: status !== 408 && status !== 429 };
+  if (status === 408 || status === 429) return { kind: "not-sent", why };
+  if (status >= 300 && status < 500) return { kind: "not-sent", why, isLasting: true, proxyStatus: status };
   return { kind: "lost", why };
+}
+
+/** Returns the error of a call that no server has answered. */
+export function unanswered(last: Exclude<Miss, { kind: "refused" }>, isMaybeDone: boolean): CodeqError {
+  if (isMaybeDone) {
+    return new CodeqError("unavailable", `the outcome is unknown, the request may have had an effect: ${last.why}`, { definite: false });
+  }
+  if (last.kind === "not-sent" && last.proxyStatus !== undefined) return new CodeqError("unexpected_response", last.why);
+  return new CodeqError("unavailable", `no server answers: ${last.why}`);
 }
 
 function problemOf(text: string): Partial<Problem> | null {

@@ -6,6 +6,7 @@ import { type EventOptions, events, type HistoryEntry, type StreamEvent } from "
 import { CURRENT, filterQuery, type TaskFilter } from "./api/filter.js";
 import { type Operation, type OperationOptions, Operations } from "./api/operations.js";
 import { Queues } from "./api/queues.js";
+import { Quotas } from "./api/quotas.js";
 import { pathOf, Routes } from "./api/routes.js";
 import { Schedules } from "./api/schedules.js";
 import { Webhooks } from "./api/webhooks.js";
@@ -41,7 +42,7 @@ export interface CodeqOptions {
   endpoints?: string | readonly string[];
   /** The token, or a function that returns the current one. Default: `CODEQ_TOKEN`. */
   token?: Token;
-  /** A file with the token. The client reads it again every second. Default: `CODEQ_TOKEN_FILE`. */
+  /** A file with the token. The client reads it again every second and after a refusal. Default: `CODEQ_TOKEN_FILE`. */
   tokenFile?: string | URL;
   /** The URL of an HTTP proxy, through which the client opens tunnels to the servers. */
   proxy?: string | undefined;
@@ -53,6 +54,8 @@ export interface CodeqOptions {
   retryMs?: number;
   /** Sends a `bigint` as a JSON integer, and reads the integers that a `number` would round as `bigint`. Default: false. */
   bigints?: boolean;
+  /** Refuses a payload with a value that JSON lacks, such as a `Set` or `NaN`, instead of warning. Default: false. */
+  strictJson?: boolean;
   /** Receives what the server has changed or ignored in a request. Default: a warning of the process, once for each field. */
   onWarning?: (warning: Warning) => void;
 }
@@ -66,6 +69,7 @@ const OPTIONS: Record<keyof CodeqOptions, true> = {
   timeoutMs: true,
   retryMs: true,
   bigints: true,
+  strictJson: true,
   onWarning: true,
 };
 
@@ -80,6 +84,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   readonly schedules: Schedules<H>;
   readonly batches: Batches<H>;
   readonly queues: Queues;
+  readonly quotas: Quotas;
   readonly deadLetters: DeadLetters;
   readonly operations: Operations;
   readonly webhooks: Webhooks;
@@ -100,7 +105,8 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     checkNames(options, OPTIONS);
     checkNumber("timeoutMs", timeoutMs, 1);
     checkNumber("retryMs", retryMs, 0);
-    this.#calls = new Calls(servers ?? connect(options), { token: tokenOf(options), timeoutMs, retryMs, hasBigints, onWarning });
+    const settings = { token: tokenOf(options), timeoutMs, retryMs, hasBigints, isStrict: options.strictJson, onWarning };
+    this.#calls = new Calls(servers ?? connect(options), settings);
     this.#routes = new Routes(this.#calls);
     // In the test mode, a task exists as soon as `create` is called, even if the application does not await it.
     this.#creator = new Creator(this.#calls, servers === undefined);
@@ -109,6 +115,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     this.schedules = new Schedules(this.#routes, taskOf);
     this.batches = new Batches(this.#routes, this.#middleware);
     this.queues = new Queues(this.#routes);
+    this.quotas = new Quotas(this.#routes);
     this.deadLetters = new DeadLetters(this.#routes, taskOf);
     this.operations = new Operations(this.#routes);
     this.webhooks = new Webhooks(this.#routes);
@@ -130,7 +137,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     checkNumber("retryMs", options.retryMs, 0);
     const task: NewTask = { queue, payload, options: { ...options } };
     return aroundCreate(this.#middleware, [task], async () => {
-      const creation = await this.#creator.create(draft(task, this.#calls.settings.hasBigints), options.retryMs);
+      const creation = await this.#creator.create(draft(task, this.#calls.settings), options.retryMs);
       if ("error" in creation) throw creation.error;
       return new Task(this, creation.task, creation.isReplayed);
     });
@@ -249,7 +256,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     const drafts = new Map<number, Draft>();
     for (const [place, task] of given.entries()) {
       try {
-        drafts.set(place, draft(task, this.#calls.settings.hasBigints));
+        drafts.set(place, draft(task, this.#calls.settings));
       } catch (error) {
         if (!(error instanceof CodeqError)) throw error;
         failures[place] = error;
@@ -267,7 +274,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   }
 
   #changeJson(fields: object, payload: unknown): string {
-    return payload === undefined ? JSON.stringify(fields) : withPayload(fields, payload, this.#calls.settings.hasBigints);
+    return payload === undefined ? JSON.stringify(fields) : withPayload(fields, payload, this.#calls.settings);
   }
 }
 

@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 
 import { checkDate, checkNames, checkNumber, seconds } from "./checks.js";
 import { CodeqError, describe } from "./errors.js";
-import { stringify } from "./json.js";
+import { type JsonSettings, stringify } from "./json.js";
 import type { Backoff, CreateOptions, Trace } from "./task.js";
 
 /** Default limit of items in a request on the server. */
@@ -66,13 +66,13 @@ export interface Draft {
   readonly trace: Trace | undefined;
 }
 
-export function draft({ queue, payload, options }: NewTask, hasBigints: boolean): Draft {
+export function draft({ queue, payload, options }: NewTask, settings: JsonSettings): Draft {
   if (typeof queue !== "string") {
     throw new CodeqError("invalid_command", "the name of the queue must be a string", { field: "command" });
   }
   // A mode binds the key to its task, which the keys of a session are not.
   const idempotencyKey = options.idempotencyKey ?? (options.idempotencyMode === undefined ? undefined : randomUUID());
-  const json = withPayload({ ...taskFields(options), command: queue, idempotencyKey }, payload, hasBigints);
+  const json = withPayload({ ...taskFields(options), command: queue, idempotencyKey }, payload, settings);
   return { json, isKeyed: idempotencyKey !== undefined, trace: checkTrace(options.trace) };
 }
 
@@ -116,8 +116,8 @@ function retryFields(backoff: Backoff): object {
 }
 
 /** Returns the JSON object that has `fields` and the member `payload`. */
-export function withPayload(fields: object, payload: unknown, hasBigints: boolean): string {
-  const json = payloadJson(payload, hasBigints);
+export function withPayload(fields: object, payload: unknown, settings: JsonSettings): string {
+  const json = payloadJson(payload, settings);
   const bytes = Buffer.byteLength(json);
   if (bytes > PAYLOAD_BYTES_MAX) {
     const text = `the payload has ${bytes} bytes, no server accepts more than ${PAYLOAD_BYTES_MAX}`;
@@ -127,10 +127,10 @@ export function withPayload(fields: object, payload: unknown, hasBigints: boolea
   return `${rest.slice(0, -1)}${rest === "{}" ? "" : ","}"payload":${json}}`;
 }
 
-function payloadJson(payload: unknown, hasBigints: boolean): string {
+function payloadJson(payload: unknown, settings: JsonSettings): string {
   let cause: unknown;
   try {
-    const json = stringify(payload ?? null, hasBigints);
+    const json = stringify(payload ?? null, settings);
     if (json !== undefined) return json;
   } catch (error) {
     cause = error;

@@ -26,7 +26,7 @@ export class CodeqError extends Error {
   }
 
   override readonly name: string = "CodeqError";
-  /** The server's stable error code, or `unavailable` if no server answered. */
+  /** The server's stable error code, `unavailable` if no server answered, or `unexpected_response` if a proxy refused. */
   readonly code: string;
   /** Whether the call certainly had no effect. */
   readonly definite: boolean;
@@ -88,6 +88,14 @@ export class CreateManyError extends AggregateError {
   }
 }
 
+/** What a worker has reported about the exception that ended an attempt. */
+export interface ErrorDetails {
+  /** The class of the exception. */
+  errorType?: string | undefined;
+  /** Its stack, with those of its causes. */
+  errorStack?: string | undefined;
+}
+
 /** A task ended without completing. */
 export class TaskError extends Error {
   static {
@@ -95,6 +103,9 @@ export class TaskError extends Error {
   }
 
   override readonly name = "TaskError";
+  /** The class and the stack of the exception that ended the last attempt, or empty strings. */
+  readonly errorType: string;
+  readonly errorStack: string;
 
   constructor(
     readonly taskId: string,
@@ -102,8 +113,11 @@ export class TaskError extends Error {
     readonly state: string,
     /** The error of the last attempt, or the reason of the cancellation. */
     readonly reason: string,
+    { errorType = "", errorStack = "" }: ErrorDetails = {},
   ) {
     super(`task ${taskId} is ${state}${reason ? `: ${reason}` : ""}`);
+    this.errorType = errorType;
+    this.errorStack = errorStack;
   }
 }
 
@@ -176,13 +190,18 @@ export class InterruptedError extends Error {
   }
 }
 
+/** Also accepts the errors of another realm, such as those of Node.js in a test of Jest. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
+}
+
 /** Limit of the causes that the text of an error includes. A chain of causes can be a cycle. */
 const CAUSES_MAX = 8;
 
 /** Returns the message of an error and of its causes. Accepts any value, and never throws. */
 export function describe(error: unknown, causes = CAUSES_MAX): string {
   try {
-    if (!(error instanceof Error || types.isNativeError(error))) return typeof error === "string" ? error : inspect(error);
+    if (!isError(error)) return typeof error === "string" ? error : inspect(error);
     const kind = ["TypeError", "RangeError", "ReferenceError", "SyntaxError"].includes(error.name) ? `${error.name}: ` : "";
     const own = kind + (error.message || error.name);
     return error.cause === undefined || causes === 0 ? own : `${own}: ${describe(error.cause, causes - 1)}`;

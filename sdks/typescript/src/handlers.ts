@@ -1,6 +1,6 @@
 /** The types of handlers. The types of payloads and results follow from them. */
 import type { Interruption } from "./errors.js";
-import { type Json, stringify } from "./json.js";
+import { type IsList, type Json, stringify } from "./json.js";
 import type { Dependency, Trace } from "./task.js";
 
 /** A file of a result: its content, or the URL at which it is stored. */
@@ -47,13 +47,18 @@ export type Handlers = Record<string, Handler>;
 /** The payload that a handler accepts. A member that cannot arrive with its declared type, such as a `Date`, accepts no value. */
 export type PayloadOf<H> = H extends (payload: infer Payload, job: Job) => unknown ? Sendable<Payload> : never;
 
-type Sendable<Value> = unknown extends Value
+/** `Declared` remains the whole union, so `Date | string` accepts a `Date`. */
+type Sendable<Value, Declared = Value> = unknown extends Value
   ? Value
   : Value extends string | number | boolean | bigint | null | undefined
     ? Value
     : Value extends { toJSON(): unknown } | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown>
-      ? never
-      : { [Key in keyof Value]: Sendable<Value[Key]> };
+      ? Json<Value> extends Declared
+        ? Value
+        : never
+      : IsList<Value> extends true
+        ? readonly Sendable<Value[keyof Value & number]>[]
+        : { [Key in keyof Value]: Sendable<Value[Key]> };
 
 /** The result of a handler as the server stores it: an object. Another value `v` becomes `{ value: v }`, and nothing becomes `{}`. */
 export type ResultOf<H> = H extends (...input: never[]) => infer Result ? Stored<Json<Awaited<Result>>> : never;
@@ -68,7 +73,7 @@ type Stored<Result> = unknown extends Result
 
 /** Converts a handler's return value to the JSON object that the server stores. Throws if JSON cannot represent it. */
 export function storedResult(value: unknown, hasBigints: boolean): string {
-  const json = stringify(value, hasBigints);
+  const json = stringify(value, { hasBigints });
   if (json === undefined || json === "null") return "{}";
   return json.startsWith("{") ? json : `{"value":${json}}`;
 }

@@ -6,6 +6,7 @@ export type { EventOptions, HistoryEntry, StreamEvent } from "./api/events.js";
 export type { TaskFilter } from "./api/filter.js";
 export type { Operation, OperationOptions, Operations } from "./api/operations.js";
 export type { PolicyChanges, QueuePolicy, Queues, QueueStats, WorkerInfo } from "./api/queues.js";
+export type { Quota, Quotas, QuotaUsage } from "./api/quotas.js";
 export type { Schedule, ScheduleOptions, Schedules } from "./api/schedules.js";
 export { type Delivery, type VerifyOptions, verifyWebhook, type WebhookBody, type Webhooks } from "./api/webhooks.js";
 export { Codeq, type CodeqOptions } from "./client.js";
@@ -13,6 +14,7 @@ export type { NewTask } from "./creation.js";
 export {
   CodeqError,
   CreateManyError,
+  type ErrorDetails,
   InterruptedError,
   type Interruption,
   PermanentError,

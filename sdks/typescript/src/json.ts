@@ -1,4 +1,4 @@
-/** JSON for payloads and results. Refuses the values that `JSON.stringify` would silently replace. */
+/** JSON for payloads and results. No value changes silently, except through its own `toJSON`. */
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 
@@ -11,9 +11,33 @@ export type Json<Value> = unknown extends Value
     ? Value
     : Value extends { toJSON(): infer Converted }
       ? Converted
-      : Value extends ReadonlySet<unknown> | ReadonlyMap<unknown, unknown>
-        ? never
-        : { [Key in keyof Value]: Json<Value[Key]> };
+      : Value extends ReadonlyMap<infer Key, infer Member>
+        ? [Json<Key>, Json<Member>][]
+        : Value extends ReadonlySet<infer Item>
+          ? Json<Item>[]
+          : IsList<Value> extends true
+            ? Json<Value[keyof Value & number]>[]
+            : { [Key in keyof Value]: Json<Value[Key]> };
+
+/** Whether `Value` is an array, but no tuple. The compiler would never finish mapping the members of a recursive one. */
+export type IsList<Value> = Value extends readonly (infer Item)[] ? (Item[] extends Value ? true : false) : false;
+
+/** The kinds of values that JSON lacks, and what arrives instead. */
+const CHANGES = {
+  collection: "a Set becomes an array, and a Map an array of pairs",
+  number: "NaN and Infinity become null",
+  bytes: "bytes become an object; use Base64",
+  promise: "a Promise becomes {}; await it",
+  tangle: "a Set or Map whose content JSON cannot represent becomes {}",
+};
+
+type Change = keyof typeof CHANGES;
+
+export interface JsonSettings {
+  hasBigints: boolean;
+  /** Whether a value that JSON lacks is an error. Otherwise it causes a warning. */
+  isStrict?: boolean | undefined;
+}
 
 /** Marks a string that stands for an integer while `JSON` processes a text. No input contains it. */
 const MARK = `integer-${randomUUID()}:`;
@@ -22,28 +46,48 @@ const LONG_NUMBER = /[:,[]\s*-?\d{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /** Returns the JSON text of `value`, or `undefined` for a function, a symbol or `undefined`. */
-export function stringify(value: unknown, hasBigints: boolean): string | undefined {
-  const marking = (_: string, member: unknown): unknown => (typeof member === "bigint" ? MARK + member.toString() : member);
-  const text = JSON.stringify(value, hasBigints ? marking : undefined) as string | undefined;
+export function stringify(value: unknown, { hasBigints, isStrict }: JsonSettings): string | undefined {
+  let text = write(value, hasBigints);
   // The value has no cycle, or `JSON.stringify` would have thrown.
-  check(value);
-  return hasBigints ? text?.replace(MARKED, "$1") : text;
+  const changes = new Set<Change>();
+  findChanges(value, changes);
+  if (changes.has("collection")) {
+    try {
+      text = write(value, hasBigints, (member) => (isCollection(member) ? [...member] : member));
+    } catch {
+      changes.add("tangle");
+    }
+  }
+  for (const change of changes) {
+    if (isStrict) throw new Error(CHANGES[change]);
+    warnOnce({ field: `json.${change}`, detail: `a payload or result does not arrive as it is: ${CHANGES[change]}` });
+  }
+  return text;
 }
 
-function check(value: unknown): void {
-  if (typeof value === "number" && !Number.isFinite(value)) throw new Error(`${value} would become null`);
+function write(value: unknown, hasBigints: boolean, convert?: (member: unknown) => unknown): string | undefined {
+  if (!hasBigints && !convert) return JSON.stringify(value);
+  const text = JSON.stringify(value, (_, member: unknown) => {
+    if (hasBigints && typeof member === "bigint") return MARK + member.toString();
+    return convert ? convert(member) : member;
+  }) as string | undefined;
+  return text?.replace(MARKED, "$1");
+}
+
+function isCollection(value: unknown): value is Iterable<unknown> {
+  return types.isSet(value) || types.isMap(value);
+}
+
+function findChanges(value: unknown, changes: Set<Change>): void {
+  if (typeof value === "number" && !Number.isFinite(value)) changes.add("number");
   if (typeof value !== "object" || value === null) return;
-  if (Array.isArray(value)) {
-    for (const item of value) check(item);
-    return;
-  }
   if (typeof (value as { toJSON?: unknown }).toJSON === "function") return;
-  if (Object.getPrototypeOf(value) !== Object.prototype) {
-    if (types.isSet(value) || types.isMap(value)) throw new Error("a Set or Map would become {}; use an array or an object");
-    if (types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value)) throw new Error("bytes would become an object; use Base64");
-    if (types.isPromise(value)) throw new Error("a Promise would become {}; await it");
+  if (!Array.isArray(value) && Object.getPrototypeOf(value) !== Object.prototype) {
+    if (isCollection(value)) changes.add("collection");
+    if (types.isAnyArrayBuffer(value) || ArrayBuffer.isView(value)) changes.add("bytes");
+    if (types.isPromise(value)) changes.add("promise");
   }
-  for (const member of Object.values(value)) check(member);
+  for (const member of Array.isArray(value) ? value : Object.values(value)) findChanges(member, changes);
 }
 
 /** Parses JSON. An integer that a `number` would round becomes a `bigint` with `hasBigints`, and a warning without. */

@@ -2,13 +2,14 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
-import type { Problem } from "./errors.js";
+import type { ErrorDetails, Problem } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import { SESSION_PREFIX } from "./session.js";
 import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
 
 /** Default limit of attempts on the server. */
 const ATTEMPTS_MAX = 5;
+const EXACT = { hasBigints: true };
 
 interface Stored extends TaskRecord {
   priority: number;
@@ -19,7 +20,7 @@ interface Stored extends TaskRecord {
   result?: { taskId: string; status: string; result?: unknown; error?: string; attempt: number };
 }
 
-interface Report {
+interface Report extends ErrorDetails {
   taskId: string;
   leaseToken: string;
   status?: string;
@@ -57,7 +58,7 @@ export class MemoryServer implements Endpoint {
     const reply = await this.#route(`${method} ${url.pathname.replace("/v1/codeq/tasks", "")}`, input, url, signal ?? withdrawal);
     const status = reply === undefined ? 204 : "code" in reply ? (reply.status ?? 500) : 200;
     const isReplayed = reply !== undefined && "isReplayed" in reply;
-    return { status, isReplayed, body: Buffer.from(stringify(reply, true) ?? "") };
+    return { status, isReplayed, body: Buffer.from(stringify(reply, EXACT) ?? "") };
   }
 
   close(): void {
@@ -126,7 +127,7 @@ export class MemoryServer implements Endpoint {
     const first = key === undefined ? undefined : [...this.#tasks.values()].findLast((task) => task.command === command && task.idempotencyKey === key);
     if (first && mode === "replace" && ["DELAYED", "READY"].includes(first.state)) this.#end(first, "CANCELLED", "REPLACED");
     if (first && (mode === "window" || !isEnded(first))) {
-      const isSame = mode !== "window" || stringify(first.payload, true) === stringify(payload, true);
+      const isSame = mode !== "window" || stringify(first.payload, EXACT) === stringify(payload, EXACT);
       return isSame ? Object.assign({ isReplayed: true }, first) : problem(409, "idempotency_conflict", "the key has another payload");
     }
     const task: Stored = {
@@ -190,6 +191,7 @@ export class MemoryServer implements Endpoint {
     const { taskId, status = "", result, error } = report;
     const task = this.#leased(taskId, report.leaseToken);
     if (!task) return leaseLost();
+    if (status !== "COMPLETED") Object.assign(task, { errorType: report.errorType, errorStack: report.errorStack });
     if (status !== "COMPLETED" && task.cancelRequested) {
       this.#end(task, "CANCELLED", error);
       return { result: { status: "cancelled" } };

@@ -14,7 +14,7 @@ import type { Problem } from "./errors.js";
 /** Why an attempt failed. */
 export type Miss =
   /** No server got the request. A lasting obstacle, such as an untrusted certificate, needs a change of the settings. */
-  | { kind: "not-sent"; why: string; isLasting?: boolean }
+  | { kind: "not-sent"; why: string; isLasting?: boolean; proxyStatus?: number }
   /** The request was sent, but no usable answer arrived. */
   | { kind: "lost"; why: string }
   /** A server answered with an error. */
@@ -37,6 +37,11 @@ export function isFinal(problem: Problem): boolean {
 export function isRepeated(miss: Miss, isIdempotent: boolean): boolean {
   if (!isDefinite(miss) && !isIdempotent) return false;
   return miss.kind !== "refused" || !isFinal(miss.problem);
+}
+
+/** Whether a server or a proxy has refused the token. */
+export function isUnauthorized(miss: Miss): boolean {
+  return miss.kind === "refused" ? miss.problem.status === 401 : miss.kind === "not-sent" && miss.proxyStatus === 401;
 }
 
 /** Whether every server of the cluster would give the same answer. */

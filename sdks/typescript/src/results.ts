@@ -55,7 +55,7 @@ export class Results {
         const retryMs = Math.max(Math.min(left, waitMs + this.#calls.settings.retryMs), timeoutMs === Infinity ? 0 : 1);
         const { body } = await this.#calls.call<Ended>({ method: "GET", path, isIdempotent: true, waitMs, retryMs, signal });
         if (body.result.status === "COMPLETED") return body.result.result;
-        throw new TaskError(id, body.task.state, body.result.error ?? body.task.error ?? "");
+        throw new TaskError(id, body.task.state, body.result.error ?? body.task.error ?? "", body.task);
       } catch (error) {
         const isOpen = error instanceof CodeqError && error.code === "result_not_found";
         if (!isOpen || performance.now() >= end) throw error;

@@ -1,5 +1,6 @@
 /** Tasks as the server returns them, and the handle that producers get. */
 import type { Codeq } from "./client.js";
+import type { ErrorDetails } from "./errors.js";
 import type { Warning } from "./warnings.js";
 
 /** The state of a task. `COMPLETED`, `FAILED`, `DEAD` and `CANCELLED` are final. */
@@ -79,7 +80,7 @@ export interface TaskChanges extends Pick<CreateOptions, "priority" | "delayMs" 
 }
 
 /** The members of a task that the client uses. */
-export interface TaskRecord {
+export interface TaskRecord extends ErrorDetails {
   id: string;
   command: string;
   payload?: unknown;
@@ -155,6 +156,9 @@ export class Task<Result = unknown> {
   readonly maxAttempts: number;
   /** The error of the last failed attempt, or an empty string. */
   readonly error: string;
+  /** The class and the stack of the exception behind `error`, or empty strings. Lists have no stacks. */
+  readonly errorType: string;
+  readonly errorStack: string;
   readonly createdAt: Date;
   /** The time at which a delayed task becomes ready. */
   readonly runAt: Date | undefined;
@@ -193,6 +197,8 @@ export class Task<Result = unknown> {
     this.attempts = record.attempts ?? 0;
     this.maxAttempts = record.maxAttempts;
     this.error = record.error ?? record.lastError ?? "";
+    this.errorType = record.errorType ?? "";
+    this.errorStack = record.errorStack ?? "";
     this.createdAt = new Date(record.createdAt);
     this.runAt = dateOf(record.runAt);
     this.finishedAt = dateOf(record.finishedAt);

@@ -20,7 +20,7 @@ import { Task } from "./task.js";
 export class TestCodeq<H extends { [Queue in keyof H]: Handler } = Handlers> extends Codeq<H> {
   readonly #server: MemoryServer;
 
-  constructor(options: Pick<CodeqOptions, "retryMs" | "bigints"> = {}) {
+  constructor(options: Pick<CodeqOptions, "retryMs" | "bigints" | "strictJson"> = {}) {
     const server = new MemoryServer();
     super({ ...options, token: "" }, [server]);
     this.#server = server;

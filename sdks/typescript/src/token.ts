@@ -2,12 +2,16 @@
 import { readFileSync } from "node:fs";
 
 import { CodeqError, describe } from "./errors.js";
+import { warnOnce } from "./warnings.js";
 
 /** The token, or a function that returns the current one. */
 export type Token = string | (() => string | Promise<string>);
 
 /** Time after which a token file is read again. */
 const FILE_AGE_MAX_MS = 1_000;
+
+/** The time at which each source that is a file was last read. */
+const readTimes = new WeakMap<object, number>();
 
 /** Returns the token that the options or the environment name. */
 export function tokenOf({ token, tokenFile }: { token?: Token; tokenFile?: string | URL }): Token | undefined {
@@ -19,6 +23,11 @@ export function tokenOf({ token, tokenFile }: { token?: Token; tokenFile?: strin
   const text = token ?? process.env.CODEQ_TOKEN?.trim();
   if (text) return checkToken(text);
   return token === undefined && process.env.CODEQ_TOKEN_FILE ? fileToken(process.env.CODEQ_TOKEN_FILE) : undefined;
+}
+
+/** Makes a source that is a file read it before the next request. */
+export function expireToken(token: Token | undefined): void {
+  if (typeof token === "function") readTimes.delete(token);
 }
 
 export function checkToken(token: unknown): string {
@@ -39,12 +48,16 @@ function fileToken(path: string | URL): Token {
     }
   };
   let token = read();
-  let readAt = performance.now();
-  return () => {
-    if (performance.now() - readAt >= FILE_AGE_MAX_MS) {
+  const current = (): string => {
+    if (performance.now() - (readTimes.get(current) ?? -Infinity) < FILE_AGE_MAX_MS) return token;
+    readTimes.set(current, performance.now());
+    try {
       token = read();
-      readAt = performance.now();
+    } catch (error) {
+      // The file is empty or absent for a moment while another program replaces it.
+      warnOnce({ field: "tokenFile", detail: `the client keeps its token: ${describe(error)}` });
     }
     return token;
   };
+  return current;
 }

@@ -158,6 +158,32 @@ test("a result has files, and reaches a webhook with a signature", async () => {
   await Promise.all([receiver.stop(), other.stop()]);
 });
 
+test("a queue is deleted once it is empty", async () => {
+  const task = await codeq.create("drafts", 1);
+  await assert.rejects(codeq.queues.delete("drafts"), { code: "queue_not_empty" });
+  await task.cancel();
+  await codeq.queues.delete("drafts");
+  assert.deepEqual(await all(codeq.queues.list({ prefix: "drafts" })), []);
+});
+
+test("a quota limits the tasks of a tenant", async () => {
+  const own = await startServer();
+  await using client = new Codeq({ endpoints: own.url, retryMs: 0 });
+  try {
+    const { id } = await client.create("limited", 1);
+    const { tenantId } = await client.request<{ tenantId: string }>("GET", `/v1/codeq/tasks/${id}`);
+    assert.deepEqual(await client.quotas.set("*", { maxTasks: 1 }), { maxTasks: 1 });
+    const usage = await client.quotas.get(tenantId);
+    assert.deepEqual([usage.tasks, usage.maxTasks, usage.own, usage.shards.length], [1, 1, {}, 1]);
+    await assert.rejects(client.create("limited", 2), { code: "quota_exceeded" });
+    await assert.rejects(client.quotas.set("*", { maxTasks: NaN }), { field: "maxTasks" });
+    await client.quotas.set("*", {});
+    await client.create("limited", 2);
+  } finally {
+    await own.stop();
+  }
+});
+
 test("events arrive as they happen", async () => {
   const events = codeq.events({ queue: "watched", type: "task.created" });
   const first = events.next();

@@ -4,6 +4,8 @@ import { threadId } from "node:worker_threads";
 
 import { type Job, PermanentError, RetryError } from "../src/index.js";
 
+class PaperJam extends Error {}
+
 /** Blocks the event loop without using the processor. */
 export function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
@@ -14,6 +16,8 @@ export async function act(what: string, job: Job): Promise<{ place: string; atte
   if (what === "crash") process.kill(process.pid, "SIGKILL");
   if (what === "uncaught") await new Promise(() => setImmediate(() => { throw new Error("in a callback"); }));
   if (what === "fail") throw new PermanentError("no recipient", { cause: new TypeError("x is undefined") });
+  if (what === "throw") throw new PaperJam("tray 2", { cause: new RangeError("too thick") });
+  if (what === "refuse") throw new PermanentError("no");
   if (what === "retry" && job.attempt === 1) throw new RetryError("busy", { delayMs: 1 });
   if (what === "attach") job.attach({ name: "a.txt", content: "text" });
   await job.progress(50);

@@ -65,10 +65,10 @@ test("a failure is reported with its cause, whatever the handler throws", async 
   const thrower = (place: number, job: Job): unknown => {
     void job.progress(101);
     if (place < errors.length) throw errors[place]!;
-    return { seen: new Set([1]) };
+    return { seen: 1n };
   };
   codeq.worker({ thrower }, quiet);
-  const reasons = [/^half \ufffd$/, /^again: again/, /cannot be read/, /a Set or Map/];
+  const reasons = [/^half \ufffd$/, /^again: again/, /cannot be read/, /JSON cannot represent the result: .*BigInt/];
   const tasks = await codeq.createMany("thrower", [0, 1, 2, 3], { maxAttempts: 1 });
   for (const [place, task] of tasks.entries()) await assert.rejects(task.result(), { reason: reasons[place] });
 });

@@ -1,6 +1,7 @@
 /** Connections, time limits and tokens. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { createServer as createSecureServer } from "node:https";
@@ -85,7 +86,9 @@ test("a refusal by a proxy is definite and is not repeated", async () => {
     response.writeHead((JSON.parse(body) as { payload: number }).payload).end("<html>");
   });
   await using codeq = new Codeq({ endpoints: fake.url });
-  for (const status of [308, 401, 413]) await assert.rejects(codeq.create("a", status), { definite: true, message: new RegExp(`status ${status}`) });
+  for (const status of [308, 401, 413]) {
+    await assert.rejects(codeq.create("a", status), { code: "unexpected_response", definite: true, message: new RegExp(`status ${status}`) });
+  }
   assert.equal(requests, 3);
   await fake.stop();
 });
@@ -131,6 +134,24 @@ test("a worker continues with the new token of its file after the old one has ex
   const worker = codeq.worker({ a: () => 1 }, { onEvent: () => undefined });
   assert.equal(await Promise.race([isRenewed, worker.finished]), "Bearer new");
   await codeq.close();
+  await fake.stop();
+  await rm(folder, { recursive: true });
+});
+
+test("a client reads its token file again after a refusal, and keeps the token while the file is empty", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "codeq-token-"));
+  const tokenFile = join(folder, "token");
+  await writeFile(tokenFile, "token-0");
+  const tokens: unknown[] = [];
+  const fake = await startFake(({ headers }, response) => {
+    const count = tokens.push(headers.authorization?.slice("Bearer ".length));
+    const refusal = { 1: '{"code":"invalid_credentials","definite":true}', 3: "<html>", 5: "<html>" }[count];
+    writeFileSync(tokenFile, count === 5 ? "" : `token-${count - 1 + (count % 2)}`);
+    response.writeHead(refusal ? 401 : 200).end(refusal ?? "{}");
+  });
+  await using codeq = new Codeq({ endpoints: fake.url, tokenFile });
+  for (let calls = 0; calls < 3; calls += 1) await codeq.task("a");
+  assert.deepEqual(tokens, ["token-0", "token-1", "token-1", "token-3", "token-3", "token-3"]);
   await fake.stop();
   await rm(folder, { recursive: true });
 });

@@ -1,17 +1,44 @@
-/** A value arrives as it was sent, or the producer refuses it. */
+/** No value changes silently on its way. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { parse } from "../src/json.js";
 import { TestCodeq } from "../src/testing.js";
 
-test("a payload that JSON would change is refused", async () => {
-  await using codeq = new TestCodeq();
+test("with strictJson, a payload that JSON would change is refused", async () => {
+  await using codeq = new TestCodeq({ strictJson: true });
   for (const value of [new Set([1]), new Map(), NaN, Infinity, new Uint8Array(1), Promise.resolve(), 1n]) {
     await assert.rejects(codeq.create("a", { list: [value] }), { code: "invalid_body", field: "payload" });
   }
   assert.deepEqual(codeq.tasks(), []);
+});
+
+test("a value that JSON lacks causes a warning, and collections keep their content", async () => {
+  const warnings: string[] = [];
+  const listener = ({ message }: Error): number => warnings.push(message);
+  process.on("warning", listener);
+  const cycle = new Set<unknown>();
+  const handlers = { echo: (payload: unknown) => ({ payload, ages: new Map([[1, new Set(["a"])]]) }), cycle: () => ({ cycle: cycle.add({ cycle }) }) };
+  await using codeq = new TestCodeq<typeof handlers>();
+  codeq.worker(handlers);
+  const result: { ages: [number, string[]][] } = await (await codeq.create("echo", [new Set([1]), NaN, new Uint8Array([7])])).result();
+  assert.deepEqual(result, { payload: [[1], null, { 0: 7 }], ages: [[1, ["a"]]] });
+  assert.deepEqual(await (await codeq.create("cycle", null)).result(), { cycle: {} });
+  await nextTurn();
+  process.off("warning", listener);
+  assert.match(warnings.join("\n"), /Set becomes an array.*\n.*NaN.*\n.*bytes.*\n.*becomes \{\}$/);
+});
+
+test("the types accept any JSON, and a date where the handler also takes a string", async () => {
+  type Value = string | number | null | Value[] | { [name: string]: Value };
+  const handlers = { echo: (value: Value) => ({ value }), at: ({ at }: { at: Date | string }) => new Date(at).getTime() };
+  await using codeq = new TestCodeq<typeof handlers>();
+  codeq.worker(handlers);
+  const value: Value = JSON.parse('{"list":[1]}') as Value;
+  const echoed: { value: Value } = await (await codeq.create("echo", value)).result();
+  assert.deepEqual([echoed, await (await codeq.create("at", { at: new Date(5) })).result()], [{ value }, { value: 5 }]);
 });
 
 test("the types say that a date arrives as a string", async () => {

@@ -117,7 +117,7 @@ export class Batches<H = Handlers> {
   }
 
   #json({ queue, payload, options, name, dependsOn }: Member): string {
-    return withPayload({ ...taskFields(options), command: queue, name, dependsOn }, payload, this.#routes.calls.settings.hasBigints);
+    return withPayload({ ...taskFields(options), command: queue, name, dependsOn }, payload, this.#routes.calls.settings);
   }
 }
 

@@ -19,6 +19,8 @@ export interface DeadGroup {
   /** The name of the queue. */
   command: string;
   error: string;
+  /** The class of the exception, if the workers reported it. */
+  errorType?: string;
   /** The value of the filter `fingerprint` that selects the group. */
   fingerprint: string;
   count: number;

@@ -3,16 +3,16 @@ import type { IncomingMessage } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Calls, missOf } from "../calls.js";
+import { type Calls, missOf, unanswered } from "../calls.js";
 import { type Endpoint, Missed } from "../endpoint.js";
-import { CodeqError, describe } from "../errors.js";
+import { CodeqError, describe, type ErrorDetails } from "../errors.js";
 import { isFinal, type Miss, pauseMs } from "../repeat.js";
 import type { State } from "../task.js";
 import type { Operation } from "./operations.js";
 import { pathOf, withQuery } from "./routes.js";
 
 /** A change of a task. An entry of the type `truncated` stands for `count` omitted ones. */
-export interface HistoryEntry {
+export interface HistoryEntry extends ErrorDetails {
   /** For example `created`, `claimed`, `retry`, `expired`, `completed` or `dead`. */
   type: string;
   at?: string;
@@ -61,7 +61,7 @@ export async function* events(calls: Calls, { queue, after, signal, ...filter }:
       const isLate = performance.now() - failedSince >= calls.settings.retryMs;
       if (isOver()) return;
       if (opened.kind === "refused" && (isLate || isFinal(opened.problem))) throw CodeqError.of(opened.problem);
-      if (opened.kind !== "refused" && isLate) throw new CodeqError("unavailable", `no server answers: ${opened.why}`);
+      if (opened.kind !== "refused" && isLate) throw unanswered(opened, false);
     } else {
       failedSince = undefined;
       tries = 1;

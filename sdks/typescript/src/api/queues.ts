@@ -79,6 +79,8 @@ export interface WorkerInfo {
   tasks: number;
   waiting: number;
   nodes: string[];
+  /** The processes that have named themselves in their claims. */
+  instances?: { instance: string; agent?: string; commands: string[]; waiting: number; lastClaimAt: string }[];
   lastClaimAt?: string;
   lastExtendAt?: string;
 }
@@ -121,6 +123,11 @@ export class Queues {
   ): Promise<Operation> {
     const filter = options.filter && filterQuery(options.filter);
     return this.#routes.act(pathOf("queues", queue, "purge"), { ...options, filter, confirm: queue });
+  }
+
+  /** Deletes the queue with its policy and counts. Fails with `queue_not_empty` while it has live tasks, dead letters or schedules. */
+  delete(queue: string): Promise<void> {
+    return this.#routes.set("DELETE", pathOf("queues", queue));
   }
 
   /** Returns the policy, or `undefined` if the queue has none. */

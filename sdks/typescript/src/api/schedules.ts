@@ -56,7 +56,7 @@ export class Schedules<H = Handlers> {
     checkNames(options, OPTIONS, MISTAKES);
     const { cron, timeZone, intervalMs }: { cron?: string; timeZone?: string; intervalMs?: number } = options;
     const rest = JSON.stringify({ cron, timeZone, intervalSeconds: seconds("intervalMs", intervalMs, 1_000), missed: options.missed ?? "once" });
-    const task = withPayload(taskFields(options.task ?? {}), payload, this.#routes.calls.settings.hasBigints);
+    const task = withPayload(taskFields(options.task ?? {}), payload, this.#routes.calls.settings);
     return this.#routes.set("PUT", pathOf("schedules", queue, name), `${rest.slice(0, -1)},"task":${task}}`);
   }
 

@@ -29,7 +29,7 @@ async function load(module: string, name: string): Promise<Handler> {
 
 function resultJson(value: unknown): string {
   try {
-    return stringify(value, true) ?? "null";
+    return stringify(value, { hasBigints: true }) ?? "null";
   } catch (cause) {
     throw new PermanentError("JSON cannot represent the result", { cause });
   }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { Worker as Thread } from "node:worker_threads";
 
 import location from "../location.cjs";
+import { detailsOf, withDetails } from "../stacks.js";
 import type { FromChild, ToChild } from "./messages.js";
 
 export interface Child {
@@ -37,7 +38,9 @@ export function startProcess(listener: Listener): Child {
 export function startThread(listener: Listener): Child {
   const thread = new Thread(join(location.folder, PROGRAM), { execArgv: loaderOptions() });
   thread.on("message", (message: FromChild) => { listener.message(message); });
-  thread.on("error", (cause) => { listener.ended(new Error("the thread of the handler failed", { cause })); });
+  thread.on("error", (cause) => {
+    listener.ended(withDetails(new Error("the thread of the handler failed", { cause }), detailsOf(cause)));
+  });
   thread.on("exit", (status) => { listener.ended(new Error(`the thread of the handler ended with status ${status}`)); });
   thread.unref();
   return { send: (message) => { thread.postMessage(message); }, kill: () => void thread.terminate() };

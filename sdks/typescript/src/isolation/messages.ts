@@ -1,8 +1,16 @@
 /** The messages between a worker and the process or thread that runs a handler for it. */
-import { types } from "node:util";
-
-import { describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
+import {
+  describe,
+  type ErrorDetails,
+  InterruptedError,
+  type Interruption,
+  isError,
+  PermanentError,
+  ReleaseError,
+  RetryError,
+} from "../errors.js";
 import type { Job, NewArtifact } from "../handlers.js";
+import { detailsOf, withDetails } from "../stacks.js";
 
 export type JobData = Omit<Job, "signal" | "interruption" | "progress" | "attach">;
 
@@ -20,26 +28,29 @@ export interface SentError {
   kind: "permanent" | "retry" | "release" | "other";
   name: string;
   message: string;
+  details: ErrorDetails;
   stack?: string | undefined;
   cause?: string | undefined;
   delayMs?: number | undefined;
 }
 
 export function sendError(error: unknown): SentError {
-  if (!(error instanceof Error || types.isNativeError(error))) return { kind: "other", name: "Error", message: describe(error) };
+  const details = detailsOf(error);
+  if (!isError(error)) return { kind: "other", name: "Error", message: describe(error), details };
   const name = error instanceof InterruptedError ? "AbortError" : error.name;
-  const sent = { name, message: error.message, stack: error.stack, cause: error.cause === undefined ? undefined : describe(error.cause) };
+  const cause = error.cause === undefined ? undefined : describe(error.cause);
+  const sent = { name, message: error.message, details, stack: error.stack, cause };
   if (error instanceof RetryError) return { ...sent, kind: "retry", delayMs: error.delayMs };
   if (error instanceof ReleaseError) return { ...sent, kind: "release", delayMs: error.delayMs };
   return { ...sent, kind: error instanceof PermanentError ? "permanent" : "other" };
 }
 
-export function receiveError({ kind, name, message, stack, cause, delayMs }: SentError): Error {
+export function receiveError({ kind, name, message, details, stack, cause, delayMs }: SentError): Error {
   const makers = {
     permanent: () => new PermanentError(message),
     retry: () => new RetryError(message, { delayMs }),
     release: () => new ReleaseError(message, { delayMs }),
     other: () => new Error(message),
   };
-  return Object.assign(makers[kind](), { name, stack }, cause === undefined ? {} : { cause });
+  return withDetails(Object.assign(makers[kind](), { name, stack }, cause === undefined ? {} : { cause }), details);
 }

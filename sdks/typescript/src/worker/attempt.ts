@@ -3,6 +3,7 @@ import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
 import { CodeqError, describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
 import { type Job, type NewArtifact, storedResult } from "../handlers.js";
+import { detailsOf } from "../stacks.js";
 import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Outcome } from "./reports.js";
@@ -99,8 +100,8 @@ export class Attempt {
   #thrown(error: unknown): Verdict {
     try {
       if (error instanceof ReleaseError) return { kind: "release", delayMs: error.delayMs > 0 ? error.delayMs : 0 };
-      if (error instanceof PermanentError) return failure("failed", error);
-      if (error instanceof RetryError) return failure("retry", error, error.delayMs);
+      if (error instanceof PermanentError) return exception("failed", error);
+      if (error instanceof RetryError) return exception("retry", error, error.delayMs);
       if (this.#interruption === "lease_lost") return { kind: "lost", error: new InterruptedError("lease_lost") };
       // Functions that received the signal throw its reason, or an AbortError.
       const isInterrupted = error instanceof InterruptedError || (error as Partial<Error> | undefined)?.name === "AbortError";
@@ -108,7 +109,7 @@ export class Attempt {
     } catch {
       // The thrown value has a getter that throws.
     }
-    return failure("retry", error ?? new Error(describe(error)));
+    return error === undefined || error === null ? failure("retry", new Error(describe(error))) : exception("retry", error);
   }
 
   async #progress(percent: number, text: string): Promise<void> {
@@ -157,8 +158,14 @@ export class Attempt {
   }
 }
 
-function failure(kind: "failed" | "retry", error: unknown, delayMs?: number): Verdict {
-  return { kind: "outcome", outcome: { kind, error: describe(error), delayMs }, value: error };
+/** The worker fails the attempt. Its own stack would tell the user nothing. */
+function failure(kind: "failed" | "retry", error: Error): Verdict {
+  return { kind: "outcome", outcome: { kind, error: describe(error) }, value: error };
+}
+
+/** The handler has thrown `error`. */
+function exception(kind: "failed" | "retry", error: unknown, delayMs?: number): Verdict {
+  return { kind: "outcome", outcome: { kind, error: describe(error), details: detailsOf(error), delayMs }, value: error };
 }
 
 function tooLarge(subject: string, json: string | undefined, bytesMax: number): CodeqError | undefined {

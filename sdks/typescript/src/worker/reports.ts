@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { type Calls, post } from "../calls.js";
 import { batchLength } from "../creation.js";
-import { CodeqError, type Problem } from "../errors.js";
+import { CodeqError, type ErrorDetails, type Problem } from "../errors.js";
 import { parse } from "../json.js";
 import { isFinal, pauseMs } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
@@ -21,7 +21,7 @@ const ERROR_LENGTH_MAX = 16_000;
 export type Outcome =
   /** `result` is a JSON object, and `artifacts` a JSON array. */
   | { kind: "completed"; result: string; artifacts: string | undefined }
-  | { kind: "failed" | "retry"; error: string; delayMs?: number | undefined };
+  | { kind: "failed" | "retry"; error: string; details?: ErrorDetails; delayMs?: number | undefined };
 
 /** What the server did with a task after an outcome. */
 export interface Settled {
@@ -145,6 +145,7 @@ function reportJson(taskId: string, leaseToken: string, outcome: Outcome): strin
     status: "FAILED",
     // The server refuses a blank reason, and half of a surrogate pair.
     error: outcome.error.trim() === "" ? "no reason given" : outcome.error.slice(0, ERROR_LENGTH_MAX).toWellFormed(),
+    ...outcome.details,
     retryable: isRetry || undefined,
     delaySeconds: isRetry && outcome.delayMs !== undefined ? Math.round(outcome.delayMs) / 1000 : undefined,
   });

@@ -140,7 +140,10 @@ export class ThreadKeeper implements Keeper {
     if (!this.#thread) return;
     this.#send();
     try {
-      this.#token = await this.#calls.token();
+      const token = await this.#calls.token();
+      if (token === this.#token) return;
+      this.#token = token;
+      this.#send();
     } catch {
       // The thread keeps the last token, and the next claim reports the error.
     }
