@@ -28,6 +28,8 @@ export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "sign
   isDownload?: boolean;
 }
 
+type PostOptions = Partial<Omit<Call, "method" | "path" | "body" | "signal" | "isDownload">>;
+
 /** The answer to a call. */
 export interface Called<Body> {
   body: Body;
@@ -56,8 +58,10 @@ const ANSWER_MIN_MS = 1_000;
 const OWN_FIELD = /(^|\.)(extendSeconds|errorType|errorStack)$/;
 
 /** Prepares an idempotent POST request. The server forwards it to the leader instead of redirecting the client. */
-export function post(path: string, body: string): Call {
-  return { method: "POST", path: `${path}?redirect=false`, body, isIdempotent: true };
+export function post(path: string, body: string, options: PostOptions = {}): Call {
+  // Spreading `options` would be several times slower.
+  const { isIdempotent = true, isPatient, headers, waitMs, retryMs, timeoutMs, withdrawal } = options;
+  return { method: "POST", path: `${path}?redirect=false`, body, isIdempotent, isPatient, headers, waitMs, retryMs, timeoutMs, withdrawal };
 }
 
 export class Calls {

@@ -1,6 +1,7 @@
 /** Workers keep every task that a server has granted them. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import type { ServerResponse } from "node:http";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -61,6 +62,28 @@ test("a worker that stops returns the tasks of an answer that is under way", asy
   await isWaiting;
   assert.deepEqual(await stopped, { completed: 0, failed: 0, retried: 0, released: 1, lost: 0 });
   assert.deepEqual(paths, ["/v1/codeq/tasks/late/abandon?redirect=false"]);
+  await fake.stop();
+});
+
+test("a worker claims while one result is under way, but not while two are", async () => {
+  const held: ServerResponse[] = [];
+  const steps: string[] = [];
+  const accept = (): void => {
+    steps.push("accepted");
+    held.shift()?.end('{"results":[{"result":{"status":"COMPLETED"}}]}');
+  };
+  const fake = await startFake(({ url }, response) => {
+    if (url?.includes("claim")) response.end(`{"tasks":[{"id":"${steps.push("claim")}","command":"a"}]}`);
+    else if (held.push(response) === 2) accept();
+  });
+  await using client = new Codeq({ endpoints: fake.url });
+  const worker = client.worker({ a: () => undefined }, { concurrency: 1, blockedMs: 0, leaseMs: 600_000 });
+  while (steps.length < 7) await sleep(10);
+  const stopped = worker.stop();
+  const accepting = setInterval(accept, 10);
+  await stopped;
+  clearInterval(accepting);
+  assert.deepEqual(steps.slice(0, 6), ["claim", "claim", "accepted", "claim", "accepted", "claim"]);
   await fake.stop();
 });
 

@@ -60,8 +60,7 @@ export class LocalKeeper implements Keeper {
 
   /** Also returns the answer as JSON, which is the cheapest form in which to pass it to another thread. */
   async claimWithText({ json, waitMs, isBrief }: Claim): Promise<{ tasks: TaskRecord[]; text: Buffer }> {
-    const { body, answer } = await this.#calls.call<{ tasks: TaskRecord[] } | undefined>({
-      ...post("/v1/codeq/tasks/claim/batch", json),
+    const call = post("/v1/codeq/tasks/claim/batch", json, {
       headers: this.#headers,
       isIdempotent: false,
       isPatient: true,
@@ -69,6 +68,7 @@ export class LocalKeeper implements Keeper {
       retryMs: CLAIM_RETRY_MS,
       withdrawal: (isBrief ? this.#brief : this.#long).signal,
     });
+    const { body, answer } = await this.#calls.call<{ tasks: TaskRecord[] } | undefined>(call);
     const tasks = body?.tasks ?? [];
     for (const task of tasks) this.leases.hold(task);
     return { tasks, text: answer.body };

@@ -117,7 +117,7 @@ export class Leases {
       const extendSeconds = this.#leaseMs / 1000;
       const heartbeats = leases.map(({ task, token }) => ({ taskId: task, leaseToken: token, extendSeconds }));
       const times = { retryMs: shortest / 6, timeoutMs: Math.max(shortest / 3, ANSWER_MIN_MS), isPatient: true };
-      const call = { ...post("/v1/codeq/tasks/batch/heartbeat", JSON.stringify({ heartbeats })), ...times };
+      const call = post("/v1/codeq/tasks/batch/heartbeat", JSON.stringify({ heartbeats }), times);
       const items = (await this.#calls.call<{ results: Item[] }>(call)).body.results;
       for (const [place, lease] of leases.entries()) this.#answered(lease, sent, items[place]);
     } catch {

@@ -81,7 +81,7 @@ export class Reports {
     let failure: CodeqError | undefined;
     try {
       const body = `{"results":[${batch.map((report) => report.json).join(",")}]}`;
-      const call = { ...post("/v1/codeq/tasks/batch/results", body), retryMs: RETRY_MS, isPatient: true };
+      const call = post("/v1/codeq/tasks/batch/results", body, { retryMs: RETRY_MS, isPatient: true });
       const called = await this.#calls.call<{ results: Item[] }>(call);
       items = called.body.results;
       isMaybeDone = called.isMaybeDone;

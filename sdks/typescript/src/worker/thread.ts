@@ -1,6 +1,5 @@
 /** The keeper that works in another thread, whose program is thread-main.ts. */
 import { join } from "node:path";
-import { setImmediate } from "node:timers";
 import { Worker as Thread } from "node:worker_threads";
 
 import type { Calls } from "../calls.js";
@@ -85,8 +84,9 @@ export class ThreadKeeper implements Keeper {
   }
 
   forget(key: string): void {
-    if (!this.#thread) this.#local.forget(key);
-    else if (this.#forgotten.push(key) === 1) setImmediate(this.#sendForgotten);
+    // The next claim or pulse tells the thread. Until then, it may try to extend an ended lease, which has no effect.
+    if (this.#thread) this.#forgotten.push(key);
+    else this.#local.forget(key);
   }
 
   close(): void {
@@ -148,10 +148,6 @@ export class ThreadKeeper implements Keeper {
       // The thread keeps the last token, and the next claim reports the error.
     }
   }
-
-  readonly #sendForgotten = (): void => {
-    if (this.#forgotten.length > 0) this.#send();
-  };
 
   #send(claim?: Order["claim"]): void {
     const order: Order = { token: this.#token, forgotten: this.#forgotten, claim, isWithdrawn: this.#isWithdrawn };

@@ -65,8 +65,6 @@ export class Worker {
   /** Aborted when the worker claims no more tasks. */
   readonly #draining = new AbortController();
   readonly #finished: Promise<WorkerSummary>;
-  /** Number of completed attempts that have freed their slots before the server had their results. */
-  #ahead = 0;
   #releasesInARow = 0;
   /** Ends the grace period early. */
   #hurry: (() => void) | undefined;
@@ -172,12 +170,8 @@ export class Worker {
     // A task that arrives after the stop returns to its queue.
     const handler = signal.aborted ? undefined : this.#handlers.get(task.command);
     const verdict = handler ? await attempt.run((payload, job) => aroundHandler(middleware, handler, { payload, job })) : RELEASE;
-    // The next claim and the result then travel at the same time, and can share a write to the server's disk.
-    const isAhead = verdict.kind === "outcome" && verdict.outcome.kind === "completed" && this.#ahead < this.#settings.concurrency;
-    if (isAhead) {
-      this.#ahead += 1;
-      this.#slots.release(1);
-    }
+    const isCompleted = verdict.kind === "outcome" && verdict.outcome.kind === "completed";
+    if (isCompleted) this.#slots.completed();
     await this.#settle(attempt, verdict);
     this.#keeper.forget(key);
     this.#releasesInARow = verdict.kind === "release" && verdict.delayMs === 0 ? this.#releasesInARow + 1 : 0;
@@ -186,7 +180,7 @@ export class Worker {
       await sleep(pauseMs(this.#releasesInARow), undefined, { signal }).catch(() => undefined);
     }
     this.#attempts.delete(key);
-    if (isAhead) this.#ahead -= 1;
+    if (isCompleted) this.#slots.reported();
     else this.#slots.release(1);
     if (signal.aborted) this.#slots.wake();
   }
@@ -229,7 +223,7 @@ export class Worker {
 
   async #release({ task, job }: Attempt, delayMs: number): Promise<void> {
     const body = JSON.stringify({ leaseToken: task.leaseToken, delaySeconds: delayMs > 0 ? Math.round(delayMs) / 1000 : undefined });
-    const { body: settled } = await this.#owner.calls.call<Settled>({ ...post(`${taskPath(task.id)}/abandon`, body), isPatient: true });
+    const { body: settled } = await this.#owner.calls.call<Settled>(post(`${taskPath(task.id)}/abandon`, body, { isPatient: true }));
     if (settled.status === "cancelled") this.#failed(job, job.signal.reason, settled);
     else this.#summary.released += 1;
   }
