@@ -72,7 +72,9 @@ export function draft({ queue, payload, options }: NewTask, settings: JsonSettin
   }
   // A mode binds the key to its task, which the keys of a session are not.
   const idempotencyKey = options.idempotencyKey ?? (options.idempotencyMode === undefined ? undefined : randomUUID());
-  const json = withPayload({ ...taskFields(options), command: queue, idempotencyKey }, payload, settings);
+  // Most tasks have no options, and their conversion is a noticeable part of a creation.
+  const fields = Object.keys(options).length === 0 ? { command: queue } : { ...taskFields(options), command: queue, idempotencyKey };
+  const json = withPayload(fields, payload, settings);
   return { json, isKeyed: idempotencyKey !== undefined, trace: checkTrace(options.trace) };
 }
 

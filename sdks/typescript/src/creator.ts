@@ -47,6 +47,8 @@ export class Creator {
   readonly #sessions = new Sessions();
   /** The tasks of this turn of the event loop. */
   #queued: Queued[] = [];
+  /** Number of tasks that have begun and not ended. */
+  #open = 0;
 
   /** Without `isSharing`, each creation is sent at once. */
   constructor(calls: Calls, isSharing: boolean) {
@@ -62,7 +64,10 @@ export class Creator {
         return;
       }
       this.#queued.push({ json: draft.json, isKeyed: draft.isKeyed, trace: draft.trace, done });
-      if (this.#queued.length === 1) setImmediate(this.#sendQueued);
+      if (this.#queued.length > 1) return;
+      // A busy producer also gathers the tasks of other callbacks. For a single task, that wait only costs time.
+      if (this.#open > 0) setImmediate(this.#sendQueued);
+      else process.nextTick(this.#sendQueued);
     });
   }
 
@@ -93,6 +98,10 @@ export class Creator {
   readonly #sendQueued = (): void => {
     const queued = this.#queued;
     this.#queued = [];
+    if (queued.length === 1) {
+      void this.#sendOne(this.#begin(queued[0]!, queued[0]!.done));
+      return;
+    }
     for (let start = 0; start < queued.length; ) {
       const batch = queued.slice(start, start + batchLength(queued, start)).map((task) => this.#begin(task, task.done));
       for (const pending of batch) pending.isShared = true;
@@ -103,19 +112,21 @@ export class Creator {
 
   /** Gives a task its key. */
   #begin({ json, isKeyed, trace }: Draft, done: Pending["done"]): Pending {
+    this.#open += 1;
     if (isKeyed) return { json, trace, key: undefined, isMaybeDone: false, done };
     const key = this.#sessions.key();
     return { json: `{"idempotencyKey":"${key.text}",${json.slice(1)}`, trace, key, isMaybeDone: false, done };
   }
 
   #end({ key, done }: Pending, creation: Creation): void {
+    this.#open -= 1;
     if (key) this.#sessions.end(key, "task" in creation || creation.error.definite);
     done(creation);
   }
 
   async #sendOne(pending: Pending, retryMs?: number): Promise<void> {
     try {
-      const call = { ...post("/v1/codeq/tasks", pending.json), headers: traceHeaders(pending.trace), retryMs };
+      const call = post("/v1/codeq/tasks", pending.json, { headers: traceHeaders(pending.trace), retryMs });
       const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
       this.#end(pending, { task: body, isReplayed });
     } catch (error) {
@@ -145,7 +156,7 @@ export class Creator {
     let items: readonly Item[];
     try {
       const body = `{"tasks":[${batch.map(({ json }) => json).join(",")}]}`;
-      const call = { ...post("/v1/codeq/tasks/batch", body), headers: traceHeaders(batch[0]?.trace), retryMs };
+      const call = post("/v1/codeq/tasks/batch", body, { headers: traceHeaders(batch[0]?.trace), retryMs });
       const called = await this.#calls.call<{ results: Item[]; warnings?: Warning[] }>(call);
       for (const pending of batch) pending.isMaybeDone ||= called.isMaybeDone;
       items = called.body.results;

@@ -1,4 +1,5 @@
 /** Waits with a time limit. */
+import * as timers from "node:timers";
 
 /** Node.js runs a longer timer after 1 ms. */
 export const TIMER_MAX_MS = 2 ** 31 - 1;
@@ -19,10 +20,18 @@ export async function within<Value>(promise: Promise<Value>, longestMs: number):
 /** A timer that is later than this shows a blocked event loop. */
 const LATE_MS = 1_000;
 
-/** The time limit of input or output. What has arrived while the event loop was blocked gets time to be read. */
+/**
+ * The time limit of input or output. What has arrived while the event loop was blocked gets time to be read. A deadline
+ * that is set keeps the process alive.
+ *
+ * All deadlines share one timer, which stays when they are cleared. Nearly all of them are, and a timer for each would
+ * cost a large part of a request's processor time.
+ */
 export class Deadline {
+  static readonly #set = new Set<Deadline>();
+  static #timer: NodeJS.Timeout | undefined;
+  static #timerAt = Infinity;
   readonly #expire: () => void;
-  #timer: NodeJS.Timeout | undefined;
   #dueAt = 0;
 
   constructor(expire: () => void) {
@@ -30,18 +39,40 @@ export class Deadline {
   }
 
   set(longestMs: number): void {
-    const ms = Math.min(longestMs, TIMER_MAX_MS);
-    clearTimeout(this.#timer);
-    this.#dueAt = performance.now() + ms;
-    this.#timer = setTimeout(this.#check, ms);
+    const now = performance.now();
+    this.#dueAt = now + Math.min(longestMs, TIMER_MAX_MS - 1);
+    Deadline.#set.add(this);
+    Deadline.#checkBy(this.#dueAt, now);
   }
 
   clear(): void {
-    clearTimeout(this.#timer);
+    Deadline.#set.delete(this);
+    if (Deadline.#set.size === 0) Deadline.#timer?.unref();
   }
 
-  readonly #check = (): void => {
-    if (performance.now() - this.#dueAt > LATE_MS) this.set(LATE_MS);
-    else this.#expire();
-  };
+  static #checkBy(time: number, now: number): void {
+    if (time >= Deadline.#timerAt) {
+      Deadline.#timer?.ref();
+      return;
+    }
+    timers.clearTimeout(Deadline.#timer);
+    Deadline.#timerAt = time;
+    // The global function may be the fake of a test, and this timer would outlive it.
+    Deadline.#timer = timers.setTimeout(() => { Deadline.#check(); }, Math.ceil(time - now));
+  }
+
+  static #check(): void {
+    const now = performance.now();
+    Deadline.#timerAt = Infinity;
+    for (const deadline of Deadline.#set) {
+      if (deadline.#dueAt > now) {
+        Deadline.#checkBy(deadline.#dueAt, now);
+      } else if (now - deadline.#dueAt > LATE_MS) {
+        deadline.set(LATE_MS);
+      } else {
+        deadline.clear();
+        deadline.#expire();
+      }
+    }
+  }
 }

@@ -12,6 +12,7 @@ import { test } from "node:test";
 
 import { ResponseReader } from "../src/http/response.js";
 import { Codeq } from "../src/index.js";
+import { Deadline } from "../src/time.js";
 import { VERSION } from "../src/version.js";
 import { selfSigned } from "./certificate.js";
 import { startFake } from "./server.js";
@@ -77,6 +78,21 @@ test("the time limit of a call holds while a server is silent", async () => {
   const calls = [codeq.create("a", 1), codeq.createMany("a", [1, 2]), codeq.result("a", { timeoutMs: 100 }), codeq.result("a", { timeoutMs: 0 })];
   await Promise.all(calls.map((call) => assert.rejects(call, /no answer within 1/)));
   await fake.stop();
+});
+
+test("each deadline expires at its last time, unless it is cleared", async () => {
+  const expired: string[] = [];
+  await new Promise<void>((resolve) => {
+    const [cleared, early, moved] = ["cleared", "early", "moved"].map((name) => new Deadline(() => {
+      if (expired.push(name) === 2) resolve();
+    }));
+    moved!.set(600_000);
+    cleared!.set(1);
+    early!.set(20);
+    cleared!.clear();
+    moved!.set(40);
+  });
+  assert.deepEqual(expired.toSorted(), ["early", "moved"]);
 });
 
 test("a refusal by a proxy is definite and is not repeated", async () => {

@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 
 import type { Answer } from "../endpoint.js";
 import { ResponseReader } from "./response.js";
+import { type Address, open } from "./sockets.js";
 
 /** A kept connection is not used again after this time without a request. */
 export const IDLE_MAX_MS = 60_000;
@@ -20,9 +21,17 @@ export class Connection {
   #request: { reader: ResponseReader; receiver: Receiver } | undefined;
   #usableUntil = Infinity;
 
-  constructor(socket: Socket, onClose: () => void) {
+  /** Rejects with `Missed`. */
+  static async open(address: Address, onClose: () => void): Promise<Connection> {
+    // No bytes are read before the constructor has run.
+    const socket = await open(address, (piece) => { connection.#read(piece); });
+    const connection: Connection = new Connection(socket, onClose);
+    return connection;
+  }
+
+  private constructor(socket: Socket, onClose: () => void) {
     this.#socket = socket;
-    // The timer of a request keeps the process alive. An idle connection does not.
+    // The deadline of a request keeps the process alive. An idle connection does not.
     socket.unref();
     socket.on("data", (piece: Buffer) => { this.#read(piece); });
     socket.on("error", (error) => { this.destroy(error); });

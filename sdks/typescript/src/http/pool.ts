@@ -1,6 +1,6 @@
 /** The connections to one server. */
 import { Connection, IDLE_MAX_MS } from "./connection.js";
-import { type Address, open } from "./sockets.js";
+import type { Address } from "./sockets.js";
 
 /** Limit of connections. Further requests wait. */
 const CONNECTIONS_MAX = 256;
@@ -84,7 +84,7 @@ export class Pool {
   async #open(): Promise<void> {
     this.#opening += 1;
     try {
-      const connection: Connection = new Connection(await open(this.#address), () => {
+      const connection: Connection = await Connection.open(this.#address, () => {
         this.#all.delete(connection);
         this.#grow();
       });

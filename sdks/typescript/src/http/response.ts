@@ -4,6 +4,8 @@ import type { Answer } from "../endpoint.js";
 const HEAD_BYTES_MAX = 64 << 10;
 const BODY_BYTES_MAX = 256 << 20;
 const NOTHING = Buffer.alloc(0);
+/** The headers that the client uses. */
+const HEADER = /\r\n(content-length|location|idempotency-replayed|transfer-encoding|connection|keep-alive):(.*)/gi;
 
 /** The part of the response that comes next. */
 type Part = "head" | "body" | "body-until-close" | "chunk-size" | "chunk" | "chunk-end" | "trailer" | "nothing";
@@ -89,20 +91,21 @@ export class ResponseReader {
     if (!/^HTTP\/1\.[01] \d{3}/.test(head)) throw new Error("the answer is not HTTP/1.1");
     this.#status = Number(head.slice(9, 12));
     if (this.#status < 200) return "head";
-    const lower = head.toLowerCase();
-    const header = (start: string): string | undefined => {
-      const at = lower.indexOf(start);
-      if (at < 0) return undefined;
-      const end = lower.indexOf("\r\n", at + start.length);
-      return head.slice(at + start.length, end < 0 ? undefined : end).trim();
-    };
-    this.#isReplayed = header("\r\nidempotency-replayed:") === "true";
-    this.#location = header("\r\nlocation:");
-    this.isReusable = head[7] === "1" && !/close/i.test(header("\r\nconnection:") ?? "");
-    this.idleMs = Number(/timeout=(\d+)/.exec(header("\r\nkeep-alive:") ?? "")?.[1] ?? Infinity) * 1000;
+    this.isReusable = head[7] === "1";
+    let length: string | undefined;
+    let isChunked = false;
+    for (let header = HEADER.exec(head); header; header = HEADER.exec(head)) {
+      const name = header[1]!.toLowerCase();
+      const value = header[2]!.trim();
+      if (name === "content-length") length ??= value;
+      else if (name === "location") this.#location = value;
+      else if (name === "idempotency-replayed") this.#isReplayed = value === "true";
+      else if (name === "transfer-encoding") isChunked = /chunked$/i.test(value);
+      else if (name === "connection") this.isReusable &&= !/close/i.test(value);
+      else this.idleMs = Number(/timeout=(\d+)/.exec(value)?.[1] ?? Infinity) * 1000;
+    }
     if (this.#status === 204 || this.#status === 304) return "nothing";
-    if (/chunked$/i.test(header("\r\ntransfer-encoding:") ?? "")) return "chunk-size";
-    const length = header("\r\ncontent-length:");
+    if (isChunked) return "chunk-size";
     if (length !== undefined && !/^\d+$/.test(length)) throw new Error("the answer has an invalid length");
     this.#missing = Number(length ?? Infinity);
     if (length === undefined) this.isReusable = false;

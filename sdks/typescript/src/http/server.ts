@@ -1,6 +1,6 @@
 /**
- * A server that is reached over HTTP/1.1. Requests are written directly to kept sockets, because a request through
- * `node:http` or undici needs more than twice the processor time. Only event streams use `node:http`.
+ * A server that is reached over HTTP/1.1. Requests are written directly to kept sockets, because `node:http` and
+ * undici need too much processor time; the README has the measurement. Only event streams use `node:http`.
  */
 import { type IncomingMessage, request } from "node:http";
 

@@ -1,6 +1,6 @@
 /** Opens sockets to a server: plain or with TLS, directly or through a proxy. */
 import { request } from "node:http";
-import { connect, isIP, type Socket } from "node:net";
+import { connect, isIP, type OnReadOpts, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 
 import { Missed } from "../endpoint.js";
@@ -26,8 +26,14 @@ export interface Address {
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
-/** @internal Returns a connected socket. Rejects with {@link Missed}. */
-export function open({ url: text, tls, proxy }: Address): Promise<Socket> {
+/** The plain sockets of a thread read into this buffer, one at a time. */
+const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
+
+/**
+ * @internal Returns a connected socket. Rejects with {@link Missed}. With `receive`, a direct socket without TLS passes
+ * its bytes to that function instead of emitting `data`, which saves the work of a stream.
+ */
+export function open({ url: text, tls, proxy }: Address, receive?: (piece: Buffer) => void): Promise<Socket> {
   const url = new URL(text);
   const host = hostOf(url);
   const port = Number(url.port || (url.protocol === "https:" ? 443 : 80));
@@ -60,7 +66,8 @@ export function open({ url: text, tls, proxy }: Address): Promise<Socket> {
       }
     };
     if (proxy === undefined) {
-      const socket = connect({ host, port }).on("error", fail);
+      const onread = receive && url.protocol === "http:" ? readerOf(receive) : undefined;
+      const socket = connect({ host, port, onread }).on("error", fail);
       opening = socket.once("connect", () => { connected(socket); });
     } else {
       opening = tunnel(new URL(proxy), `${url.hostname}:${port}`, connected, fail);
@@ -68,6 +75,16 @@ export function open({ url: text, tls, proxy }: Address): Promise<Socket> {
     const deadline = new Deadline(() => { fail(new Error(`no connection within ${CONNECT_TIMEOUT_MS / 1000} s`)); });
     deadline.set(CONNECT_TIMEOUT_MS);
   });
+}
+
+function readerOf(receive: (piece: Buffer) => void): OnReadOpts {
+  const callback = (length: number): boolean => {
+    const piece = Buffer.allocUnsafe(length);
+    READ_BUFFER.copy(piece, 0, 0, length);
+    receive(piece);
+    return true;
+  };
+  return { buffer: READ_BUFFER, callback };
 }
 
 function tunnel(
