@@ -87,6 +87,22 @@ def test_a_payload_is_an_object_with_the_arguments() -> None:
         parameters.arguments({})
 
 
+def test_arguments_are_bound_as_in_a_call() -> None:
+    def function(to: str, copies: int = 1, *, urgent: bool = False) -> None: ...
+
+    parameters = Parameters(function)
+    # The same call gives the same text, in whatever order it names its arguments.
+    assert dump(parameters.payload(urgent=True, to="ada")) == b'{"to":"ada","urgent":true}'
+    with pytest.raises(TypeError, match="multiple values for argument 'to'"):
+        parameters.payload("ada", to="bob")
+    with pytest.raises(TypeError, match="too many positional arguments"):
+        parameters.payload("ada", 2, True)
+    with pytest.raises(TypeError, match="unexpected keyword argument 'cc'"):
+        parameters.payload("ada", cc="bob")
+    with pytest.raises(Mismatch, match="copies must be an integer"):
+        parameters.check(parameters.payload("ada", True))
+
+
 def test_a_single_record_is_the_payload() -> None:
     def dataclass_one(item: Item) -> None: ...
     def dict_one(item: dict[str, int]) -> None: ...

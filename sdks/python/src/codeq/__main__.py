@@ -22,7 +22,7 @@ OPTIONS: list[tuple[str, type, str, str]] = [
     ("time_limit", float, "SECONDS", "time after which an attempt fails; with --processes, its process is killed"),
     ("max_memory_mib", int, "MIB", "replace a process after its task if its resident memory has exceeded this"),
     ("max_tasks", int, "N", "replace a process after this number of tasks"),
-    ("instance", str, "NAME", "name of the worker at the server (default: HOST-PID)"),
+    ("instance", str, "NAME", "name of the worker at the server (default: HOST:PID)"),
 ]
 """The fields of `WorkerOptions`, each with its type, the name of its value and its help."""
 

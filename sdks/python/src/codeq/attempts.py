@@ -6,7 +6,7 @@ import json
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from .batching import send_items
@@ -40,8 +40,7 @@ class Extended:
         return Extended(members["leaseMs"] / 1000, members.get("cancelRequested", False))
 
 
-@dataclass(frozen=True)
-class Settled:
+class Settled(NamedTuple):
     """What became of a task after the outcome of an attempt."""
 
     status: str
@@ -71,20 +70,20 @@ class Report:
         self.cause: dict[str, str] = {}
         """The members that describe the exception of a failed attempt."""
         self._result = result
-        members: dict[str, object] = {"taskId": task.id, "leaseToken": task.lease_token}
+        head = b'{"taskId":%b,"leaseToken":%b' % (dump(task.id), dump(task.lease_token))
         if artifacts:
-            members["artifacts"] = artifacts
+            head += b',"artifacts":%b' % dump(artifacts)
         if result is not None:
-            self.text = b'%b,"status":"COMPLETED","result":%b}' % (dump(members)[:-1], result)
+            self.text = b'%b,"status":"COMPLETED","result":%b}' % (head, result)
             return
         # The server refuses a blank reason. The name of a file that is not UTF-8 contains surrogates.
         self.error = error[:ERROR_MAX].encode(errors="backslashreplace").decode() if error.strip() else "no reason given"
-        members |= {"status": "FAILED", "error": self.error}
+        members: dict[str, object] = {"status": "FAILED", "error": self.error}
         if retry:
             members["retryable"] = True
         if delay is not None:
             members["delaySeconds"] = delay
-        self.text = dump(members)
+        self.text = b"%b,%b" % (head, dump(members)[1:])
 
     def add_cause(self, members: dict[str, str]) -> None:
         """Adds the type and the stack of the exception that has ended the attempt."""

@@ -126,7 +126,7 @@ class Answer:
     def json(self) -> Any:
         """Parses the body."""
         try:
-            return json.loads(self.body)
+            return json.loads(self.body.decode())
         except ValueError as error:
             raise OutcomeUnknown(f"status {self.status}, invalid response body: {error}") from error
 

@@ -313,6 +313,9 @@ class Parameters:
                 raise TypeError(f"the parameter {name!r} of {function.__qualname__} must be usable by its name")
         named = [each for each in self._signature.parameters.values() if each.kind is not each.VAR_KEYWORD]
         self._required = {each.name for each in named if each.default is each.empty}
+        self._names = [each.name for each in named]
+        self._positions = [each.name for each in named if each.kind is each.POSITIONAL_OR_KEYWORD]
+        self._takes_all = len(named) < len(self._signature.parameters)
         self._has_warned = False
 
     @functools.cached_property
@@ -329,13 +332,25 @@ class Parameters:
         names = list(self._signature.parameters)
         return names[0] if len(names) == 1 and is_record(self._hints.get(names[0])) else None
 
-    def payload(self, *args: Any, **kwargs: Any) -> Any:
+    @functools.cached_property
+    def _member_hints(self) -> dict[str, Any]:
+        return {name: self._hints.get(name, Any) for name in self._names}
+
+    def payload(self, /, *args: Any, **kwargs: Any) -> Any:
         """Returns the payload for a call. Raises `TypeError` if the function could not be called in this way."""
+        # Binding is slow. It is needed only to find what is wrong with a call, for defaults, and for `**` parameters.
+        given = dict(zip(self._positions, args, strict=False), **kwargs)
+        members = {name: given[name] for name in self._names if name in given}
+        if len(members) == len(args) + len(kwargs) and self._required <= members.keys():
+            if not self._whole:
+                return members
+            if members:
+                return members[self._whole]
         bound = self._signature.bind(*args, **kwargs)
         if self._whole:
             bound.apply_defaults()
             return bound.arguments[self._whole]
-        members: dict[str, Any] = {}
+        members = {}
         for name, value in bound.arguments.items():
             if self._signature.parameters[name].kind is inspect.Parameter.VAR_KEYWORD:
                 members.update(value)
@@ -349,17 +364,22 @@ class Parameters:
             return {}  # A schedule without a payload has `null`.
         if self._whole:
             return {self._whole: load(self._hints[self._whole], payload, "payload")}
-        hints, takes_all = {}, False
-        for name, parameter in self._signature.parameters.items():
-            if parameter.kind is parameter.VAR_KEYWORD:
-                takes_all = True
-                continue
-            hints[name] = self._hints.get(name, Any)
-        found = load_members(hints, self._required, payload, "payload")
-        return {**payload, **found} if takes_all else found
+        if self._is_plain(payload):
+            return dict(payload)
+        found = load_members(self._member_hints, self._required, payload, "payload")
+        return {**payload, **found} if self._takes_all else found
+
+    def _is_plain(self, payload: Any) -> bool:
+        """Whether a payload has only parameters whose values have exactly the hinted type, and one that JSON preserves."""
+        if self._whole or type(payload) is not dict or not self._required <= payload.keys():
+            return False
+        hints = self._member_hints
+        return all(type(value) is hints.get(name) and type(value) in (str, int, bool) for name, value in payload.items())
 
     def check(self, payload: Any) -> None:
         """Raises `Mismatch` unless a worker would get the arguments from which `payload` was made."""
+        if self._is_plain(payload):
+            return
         arrived = self.arguments(json.loads(dump(payload)))
         check_arrival(payload, arrived.get(self._whole) if self._whole else arrived, "payload", self._hints.values())
 
@@ -416,7 +436,7 @@ class ItemParameters(Parameters):
         hint = self._hints.get("return", Any)
         return None if hint is type(None) else _item(hint)
 
-    def payload(self, *args: Any, **kwargs: Any) -> Any:
+    def payload(self, /, *args: Any, **kwargs: Any) -> Any:
         """Returns the payload for a call with one item."""
         return self._signature.bind(*args, **kwargs).arguments[self._whole]
 

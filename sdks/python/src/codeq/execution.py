@@ -9,7 +9,7 @@ import inspect
 import logging
 import math
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -102,7 +102,9 @@ class Execution:
             job.group = self._valid
         return {name: [each[name] for each in converted] for name in converted[0]}
 
-    def _surrounded(self) -> ExitStack:
+    def _surrounded(self) -> AbstractContextManager[object]:
+        if not self._middleware:
+            return nullcontext()
         with ExitStack() as stack:
             for each in self._middleware:
                 stack.enter_context(each.around_handler(self.jobs[0]))

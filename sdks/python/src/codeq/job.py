@@ -6,7 +6,8 @@ import asyncio
 import base64
 import contextvars
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -72,8 +73,8 @@ class Job:
         """For a function that takes many tasks: the jobs of its call, in the order of the payloads."""
         self.artifacts: list[dict[str, str]] = []
         self._interruption: Interruption | None = None
-        self._for_threads = threading.Event()
-        self._for_loop = asyncio.Event()
+        self._waiters: list[Callable[[], object]] = []
+        """Wakes each running wait. A wait registers before it reads `_interruption`, so it misses none."""
 
     @property
     def id(self) -> str:
@@ -92,16 +93,27 @@ class Job:
 
     def wait(self, length: float | None = None) -> Interruption | None:
         """Sleeps for `length` seconds, but only until the handler should stop. Returns the reason, or `None` if there is none."""
-        self._for_threads.wait(length)
+        woken = threading.Event()
+        with self._waking(woken.set):
+            woken.wait(length)
         return self._interruption
 
     async def await_interruption(self, length: float | None = None) -> Interruption | None:
         """Like `wait`, for handlers with `async def`."""
-        try:
-            await asyncio.wait_for(self._for_loop.wait(), length)
-        except (TimeoutError, asyncio.TimeoutError):
-            return None
+        loop, woken = asyncio.get_running_loop(), asyncio.Event()
+        with self._waking(lambda: loop.call_soon_threadsafe(woken.set)), suppress(asyncio.TimeoutError):
+            await asyncio.wait_for(woken.wait(), length)
         return self._interruption
+
+    @contextmanager
+    def _waking(self, wake: Callable[[], object]) -> Iterator[None]:
+        self._waiters.append(wake)
+        try:
+            if self._interruption:
+                wake()
+            yield
+        finally:
+            self._waiters.remove(wake)
 
     def progress(self, percent: float, text: str = "") -> None:
         """Records the progress of the task, which clients see: 0 to 100 percent, and a remark.
@@ -124,15 +136,13 @@ class Job:
         members = {"name": name, "contentBase64": encoded, "url": url, "contentType": content_type}
         self.artifacts.append({field: value for field, value in members.items() if value is not None})
 
-    def interrupt(self, reason: Interruption, loop: asyncio.AbstractEventLoop | None = None) -> None:
-        """Asks the handler to stop. A lost lease replaces an earlier reason. From another thread, pass the handler's `loop`."""
+    def interrupt(self, reason: Interruption) -> None:
+        """Asks the handler to stop; callable from any thread. A lost lease replaces an earlier reason."""
         if self._interruption is None or reason is Interruption.LEASE_LOST:
             self._interruption = reason
-        self._for_threads.set()
-        if loop:
-            loop.call_soon_threadsafe(self._for_loop.set)
-        else:
-            self._for_loop.set()
+        for wake in self._waiters.copy():
+            with suppress(RuntimeError):  # The event loop of the wait is closed.
+                wake()
 
 
 _current: contextvars.ContextVar[Job] = contextvars.ContextVar("codeq_job")

@@ -10,8 +10,6 @@ import os
 import secrets
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 PREFIX = "codeq-session:"
 
@@ -47,12 +45,22 @@ class Session:
 
 
 class Keys:
-    """The keys of one request, by the place of their task in it."""
+    """The keys of one request, by the place of their task in it.
+
+    If the `with` block leaves a key unsettled, later tasks get a new session.
+    """
 
     def __init__(self, session: Session) -> None:
         """Issues no key yet."""
         self._session = session
         self.unsettled: dict[int, int] = {}
+
+    def __enter__(self) -> Keys:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self.unsettled:
+            self._session.is_abandoned = True
 
     def issue(self, place: int) -> str:
         """Returns a new key for the task at `place`."""
@@ -72,16 +80,10 @@ class Sessions:
         """Starts the first session."""
         self._current = Session()
 
-    @contextmanager
-    def keys(self) -> Iterator[Keys]:
-        """Issues the keys of one request. If the block leaves one unsettled, later tasks get a new session."""
+    def keys(self) -> Keys:
+        """Returns the keys of one request, for a `with` block."""
         session = self._current
         if session.is_abandoned or session.process != os.getpid():
             # No lock: it could be held during a fork. Threads that race here start a session each, which is harmless.
             session = self._current = Session()
-        keys = Keys(session)
-        try:
-            yield keys
-        finally:
-            if keys.unsettled:
-                session.is_abandoned = True
+        return Keys(session)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import MISSING, dataclass, field, fields
 from datetime import datetime
 from typing import Any
 
@@ -105,44 +106,24 @@ class Task:
     @staticmethod
     def parse(members: dict[str, Any], record: dict[str, Any] | None = None) -> Task:
         """Reads a task, and its result from `record`, from the members of a response."""
+        # Each create and each claim comes here. The constructor of a frozen class would make a call for each field,
+        # and a response has few of them.
+        task = object.__new__(Task)
+        values = vars(task)
+        values.update(_DEFAULTS, labels={}, depends_on={})
+        values.update(id=members["id"], queue=members["command"], state=members["state"])
+        values["created_at"] = read_time(members["createdAt"])
+        for member in members.keys() & _MEMBERS.keys():
+            name, convert = _MEMBERS[member]
+            values[name] = convert(members[member]) if convert else members[member]
         record = record or {}
-        return Task(
-            id=members["id"],
-            queue=members["command"],
-            state=members["state"],
-            payload=members.get("payload"),
-            attempts=members.get("attempts", 0),
-            max_attempts=members.get("maxAttempts", 0),
-            priority=members.get("priority", 0),
-            created_at=read_time(members["createdAt"]),
-            result=record.get("result", members.get("result")),
-            error=members.get("error") or record.get("error") or members.get("lastError"),
-            cancel_requested=members.get("cancelRequested", False),
-            lease_token=members.get("leaseToken", ""),
-            lease=members.get("leaseMs", 0) / 1000,
-            expires_at=read_time(members["expiresAt"]) if "expiresAt" in members else None,
-            labels=members.get("labels", {}),
-            progress=members.get("progress"),
-            progress_text=members.get("progressText", ""),
-            attempt_timeout=members.get("attemptTimeoutSeconds"),
-            run_at=read_time(members["runAt"]) if "runAt" in members else None,
-            finished_at=read_time(members["finishedAt"]) if "finishedAt" in members else None,
-            key=members.get("idempotencyKey"),
-            ordering_key=members.get("orderingKey"),
-            fairness_key=members.get("fairnessKey"),
-            webhook=members.get("webhook"),
-            worker_id=members.get("workerId"),
-            batch_id=members.get("batchId"),
-            depends_on={each["name"]: _dependency(each) for each in members["dependsOn"]} if "dependsOn" in members else {},
-            schedule=members.get("scheduleId"),
-            scheduled_for=read_time(members["scheduledFor"]) if "scheduledFor" in members else None,
-            trace_parent=members.get("traceParent"),
-            trace_state=members.get("traceState"),
-            artifacts=tuple(map(_artifact, record.get("artifacts", ()))),
-            warnings=tuple(map(_warning, members.get("warnings", ()))),
-            error_type=members.get("errorType") or record.get("errorType"),
-            error_stack=members.get("errorStack") or record.get("errorStack"),
-        )
+        values["error"] = members.get("error") or record.get("error") or members.get("lastError")
+        if record:
+            values["result"] = record.get("result", task.result)
+            values["artifacts"] = tuple(map(_artifact, record.get("artifacts", ())))
+            values["error_type"] = task.error_type or record.get("errorType")
+            values["error_stack"] = task.error_stack or record.get("errorStack")
+        return task
 
     @property
     def has_ended(self) -> bool:
@@ -165,3 +146,40 @@ def _warning(members: dict[str, Any]) -> ServerWarning:
 def read_time(text: str) -> datetime:
     """Reads a time in the format of RFC 3339."""
     return datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
+_DEFAULTS = {each.name: each.default for each in fields(Task) if each.default is not MISSING}
+_DEFAULTS |= {"payload": None, "attempts": 0, "max_attempts": 0, "priority": 0}
+
+_MEMBERS: dict[str, tuple[str, Callable[[Any], object] | None]] = {
+    "payload": ("payload", None),
+    "attempts": ("attempts", None),
+    "maxAttempts": ("max_attempts", None),
+    "priority": ("priority", None),
+    "result": ("result", None),
+    "cancelRequested": ("cancel_requested", None),
+    "leaseToken": ("lease_token", None),
+    "leaseMs": ("lease", lambda length: length / 1000),
+    "expiresAt": ("expires_at", read_time),
+    "labels": ("labels", None),
+    "progress": ("progress", None),
+    "progressText": ("progress_text", None),
+    "attemptTimeoutSeconds": ("attempt_timeout", None),
+    "runAt": ("run_at", read_time),
+    "finishedAt": ("finished_at", read_time),
+    "idempotencyKey": ("key", None),
+    "orderingKey": ("ordering_key", None),
+    "fairnessKey": ("fairness_key", None),
+    "webhook": ("webhook", None),
+    "workerId": ("worker_id", None),
+    "batchId": ("batch_id", None),
+    "dependsOn": ("depends_on", lambda tasks: {each["name"]: _dependency(each) for each in tasks}),
+    "scheduleId": ("schedule", None),
+    "scheduledFor": ("scheduled_for", read_time),
+    "traceParent": ("trace_parent", None),
+    "traceState": ("trace_state", None),
+    "warnings": ("warnings", lambda warnings: tuple(map(_warning, warnings))),
+    "errorType": ("error_type", None),
+    "errorStack": ("error_stack", None),
+}
+"""The optional members of a task in a response, each with its field and the conversion of its value."""

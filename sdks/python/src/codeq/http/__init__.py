@@ -1,7 +1,7 @@
 """HTTP/1.1 on non-blocking sockets, with the parser of `httptools`.
 
 A connection belongs to no thread and no event loop, so all of them share one pool and an ended loop leaves nothing
-behind. The general-purpose clients take 5 to 20 times the processor time for a request.
+behind. For a create, `http.client` takes about twice the processor time, urllib3 four times and httpx six times.
 
 Reading order: `client` (the transport), `connection`, `waiting`, `tokens`.
 """

@@ -97,9 +97,9 @@ class Attempts:
     def hold(self, tasks: list[Task]) -> None:
         """Keeps the leases of claimed tasks."""
         now = time.monotonic()
-        for task in tasks:
-            held = self._held[id(task)] = Held(Job(task, self._app), now, now, task.lease, Job.interrupt)
-            self._leases.add(held)
+        claimed = {id(task): Held(Job(task, self._app), now, now, task.lease, Job.interrupt) for task in tasks}
+        self._held.update(claimed)
+        self._leases.add(list(claimed.values()))
 
     def start(self, tasks: list[Task]) -> None:
         """Processes held tasks in one call, and then frees their slot."""
@@ -163,8 +163,10 @@ class Attempts:
             return [Outcome(None, error) for _ in jobs]
         for held in group:
             held.interrupt = lambda job, reason: self._interrupt(call, job, reason)
-        deadline, limit = min(map(self._deadline, group))
-        timer = loop.call_later(deadline - time.monotonic(), self._time_out, call, limit) if limit < math.inf else None
+        timer = None
+        if limited := [held for held in group if self._settings.time_limit or held.job.task.attempt_timeout]:
+            deadline, limit = min(map(self._deadline, limited))
+            timer = loop.call_later(deadline - time.monotonic(), self._time_out, call, limit)
         self.calls.add(call)
         try:
             return await call.outcomes

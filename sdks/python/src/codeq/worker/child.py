@@ -111,7 +111,7 @@ class Child:
             elif isinstance(message, Interrupt):
                 for job in self._jobs:
                     if job.id == message.task:
-                        job.interrupt(message.reason, self._loop)
+                        job.interrupt(message.reason)
         if self._jobs:
             # The supervisor has died. Nobody extends the lease, so another worker is about to repeat the task.
             os.killpg(0, signal.SIGKILL)

@@ -51,10 +51,10 @@ class Leases:
         self._timer: asyncio.TimerHandle | None = None
         self._calls: set[asyncio.Task[None]] = set()
 
-    def add(self, held: Held) -> None:
-        """Keeps a lease until `remove`."""
-        self._held.add(held)
-        self._check_soon(held.length)
+    def add(self, claimed: list[Held]) -> None:
+        """Keeps the leases of a claim, each until `remove`."""
+        self._held.update(claimed)
+        self._check_soon(min(held.length for held in claimed))
 
     def remove(self, held: Held) -> None:
         """Stops extending a lease."""
