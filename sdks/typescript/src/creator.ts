@@ -66,8 +66,9 @@ export class Creator {
       this.#queued.push({ json: draft.json, isKeyed: draft.isKeyed, trace: draft.trace, done });
       if (this.#queued.length > 1) return;
       // A busy producer also gathers the tasks of other callbacks. For a single task, that wait only costs time.
+      // A promise also runs under the fake timers of Jest, which stop `process.nextTick` and `queueMicrotask`.
       if (this.#open > 0) setImmediate(this.#sendQueued);
-      else process.nextTick(this.#sendQueued);
+      else void Promise.resolve().then(this.#sendQueued);
     });
   }
 
