@@ -67,9 +67,25 @@ func (w *Worker) process(base context.Context, task *Task, received time.Time) {
 			w.freeKeptSlots()
 			return
 		}
-		defer w.giveBack(1)
+		defer fill(w.leaveSlot(found), 1)
 		w.conclude(values, held, found)
 	})
+}
+
+// leaveSlot exchanges the slot of a completed task for a spare place if there is one, so that the next claim does not
+// wait for the report. It returns the channel of the place that the task occupies then. Other outcomes keep the slot,
+// because they can change which task is next.
+func (w *Worker) leaveSlot(found verdict) chan struct{} {
+	if found.outcome == nil || found.err != nil {
+		return w.free
+	}
+	select {
+	case <-w.spare:
+		w.giveBack(1)
+		return w.spare
+	default:
+		return w.free
+	}
 }
 
 // verdictOf interprets the return values of a handler. ended is the reason for which its context has ended. It calls

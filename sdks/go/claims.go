@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -141,6 +142,8 @@ func (w *Worker) takeSlots(ctx context.Context) int {
 	case <-ctx.Done():
 		return 0
 	}
+	// Handlers that are about to return free their slots for this claim.
+	runtime.Gosched()
 	for count := 1; count < claimTasks; count++ {
 		select {
 		case <-w.free:

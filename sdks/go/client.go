@@ -1,7 +1,6 @@
 package codeq
 
 import (
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -73,13 +72,7 @@ func New(options ...ClientOption) *Client {
 		option(client)
 	}
 	if client.http.Transport == nil {
-		client.http.Transport = &http.Transport{
-			Proxy:               http.ProxyFromEnvironment,
-			DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
-			TLSHandshakeTimeout: connectTimeout,
-			MaxIdleConnsPerHost: 256,
-			IdleConnTimeout:     30 * time.Second,
-		}
+		client.http.Transport = newTransport()
 	}
 	client.endpoints, client.fault = checkEndpoints(client.endpoints)
 	return client

@@ -64,7 +64,7 @@ type Attempt struct {
 }
 
 // OnAttempt adds a hook that the worker calls after the server has answered the report of an attempt, for example for
-// metrics or an error tracker. Hooks run in the slot of the task, and the worker logs their panics.
+// metrics or an error tracker. Slow hooks delay further tasks, and the worker logs their panics.
 func OnAttempt(hook func(ctx context.Context, attempt Attempt)) WorkerOption {
 	return func(w *Worker) { w.hooks = append(w.hooks, hook) }
 }

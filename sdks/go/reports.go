@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"runtime"
 	"strings"
 	"time"
 )
@@ -112,37 +113,46 @@ func (w *Worker) tell(outcome *outcome) settled {
 	}
 }
 
-// sendReports reports outcomes in batches until ctx ends. Outcomes that arrive during a request are sent together in the next one.
+// sendReports reports outcomes in batches until ctx ends.
 func (w *Worker) sendReports(ctx context.Context) {
+	var batch []*report
 	var left *report
 	for {
-		var batch []*report
-		if left != nil {
-			batch, left = append(batch, left), nil
-		} else {
-			select {
-			case report := <-w.reports:
-				batch = append(batch, report)
-			case <-ctx.Done():
-				return
-			}
-		}
-		length := batch[0].bytes()
-	more:
-		for len(batch) < batchTasks {
-			select {
-			case report := <-w.reports:
-				if length += report.bytes(); length > batchBytes {
-					left = report
-					break more
-				}
-				batch = append(batch, report)
-			default:
-				break more
-			}
+		if batch, left = w.gatherReports(ctx, left); batch == nil {
+			return
 		}
 		w.sendBatch(ctx, batch)
 	}
+}
+
+// gatherReports returns the outcomes for one request, and the one that did not fit, if any. Without a first outcome it
+// waits for one, or returns nil when ctx ends.
+func (w *Worker) gatherReports(ctx context.Context, first *report) (batch []*report, left *report) {
+	if first == nil {
+		// If all idle senders waited at the channel, each would get one outcome and send a request for it.
+		w.gathering.Lock()
+		defer w.gathering.Unlock()
+		select {
+		case first = <-w.reports:
+		case <-ctx.Done():
+			return nil, nil
+		}
+		// Handlers that are about to return add their outcomes to this request.
+		runtime.Gosched()
+	}
+	batch = append(batch, first)
+	for length := first.bytes(); len(batch) < batchTasks; {
+		select {
+		case report := <-w.reports:
+			if length += report.bytes(); length > batchBytes {
+				return batch, report
+			}
+			batch = append(batch, report)
+		default:
+			return batch, nil
+		}
+	}
+	return batch, nil
 }
 
 // sendBatch reports outcomes, and repeats those that no server accepted.

@@ -38,10 +38,15 @@ type Worker struct {
 	instance     string
 	log          *slog.Logger
 
-	free    chan struct{}
+	// free has an element for each free slot, and spare one for each further result that may wait for the server
+	// without a slot.
+	free, spare chan struct{}
+
 	claims  claims
 	leases  leases
 	reports chan *report
+	// gathering belongs to the sender that waits for the next outcome.
+	gathering sync.Mutex
 	// releases is the number of tasks that were released one after the other.
 	releases  atomic.Int32
 	isStarted atomic.Bool
@@ -167,12 +172,13 @@ func (w *Worker) run(ctx context.Context) error {
 	if err := w.check(); err != nil {
 		return err
 	}
-	w.free = make(chan struct{}, w.slots)
-	w.giveBack(w.slots)
+	w.free, w.spare = make(chan struct{}, w.slots), make(chan struct{}, w.slots)
+	fill(w.free, w.slots)
+	fill(w.spare, w.slots)
 	// Handlers and reports continue after ctx has ended, but keep its values.
 	base, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	w.reports = make(chan *report, w.slots)
+	w.reports = make(chan *report, 2*w.slots)
 	for range reportCalls {
 		go w.sendReports(base)
 	}
@@ -254,31 +260,43 @@ func (w *Worker) Summary() Summary {
 	return w.summary
 }
 
-// waitIdle waits until all slots are free. It returns false after longest, or when ctx ends.
+// waitIdle waits until all slots are free and all results are reported. It returns false after longest, or when ctx
+// ends.
 func (w *Worker) waitIdle(ctx context.Context, longest time.Duration) bool {
-	timer := time.NewTimer(longest)
-	defer timer.Stop()
-	for taken := range w.slots {
+	limited, cancel := context.WithTimeout(ctx, longest)
+	defer cancel()
+	if !takeAll(limited, w.free) {
+		return false
+	}
+	if !takeAll(limited, w.spare) {
+		w.giveBack(w.slots)
+		return false
+	}
+	return true
+}
+
+func (w *Worker) giveBack(slots int) { fill(w.free, slots) }
+
+// takeAll takes as many elements as the channel can hold, or none if it has to wait beyond the end of ctx.
+func takeAll(ctx context.Context, places chan struct{}) bool {
+	for taken := range cap(places) {
 		select {
-		case <-w.free:
+		case <-places:
 			continue
 		default:
 		}
 		select {
-		case <-w.free:
-		case <-timer.C:
-			w.giveBack(taken)
-			return false
+		case <-places:
 		case <-ctx.Done():
-			w.giveBack(taken)
+			fill(places, taken)
 			return false
 		}
 	}
 	return true
 }
 
-func (w *Worker) giveBack(slots int) {
-	for range slots {
-		w.free <- struct{}{}
+func fill(places chan struct{}, count int) {
+	for range count {
+		places <- struct{}{}
 	}
 }

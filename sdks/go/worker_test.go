@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -267,4 +269,38 @@ func TestSignals(t *testing.T) {
 			t.Errorf("%d signals: expected the state %s, found %s", signals, expected, state)
 		}
 	}
+}
+
+// TestResultsWaitWithoutTheirSlots holds back the reports of a worker with one slot. It runs a second task but no
+// third one, and stops only when both are reported.
+func TestResultsWaitWithoutTheirSlots(t *testing.T) {
+	arrived, proceed := make(chan struct{}, 3), make(chan struct{})
+	server, client := intercepted(t, func(_ http.ResponseWriter, request *http.Request, _ string, pass func()) {
+		if strings.HasSuffix(request.URL.Path, "/results") {
+			arrived <- struct{}{}
+			<-proceed
+		}
+		pass()
+	})
+	for range 3 {
+		mustCreate(t, client, "mail", Mail{To: "you@example.org"})
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	handled, done := make(chan struct{}, 3), make(chan error)
+	worker := client.Worker(codeq.Slots(1), codeq.Consume("mail", func(context.Context, Mail) error {
+		handled <- struct{}{}
+		return nil
+	}))
+	go func() { done <- worker.Run(ctx) }()
+	<-arrived
+	<-handled
+	<-handled
+	// No event shows that the worker claims nothing, or that it has begun to stop.
+	time.Sleep(50 * time.Millisecond)
+	expect(t, "state of the third task", server.Tasks("mail")[2].State, codeq.Ready)
+	stop()
+	time.Sleep(50 * time.Millisecond)
+	close(proceed)
+	expect(t, "error of the worker", <-done, nil)
+	expect(t, "both tasks are completed", worker.Summary().Completed >= 2, true)
 }
