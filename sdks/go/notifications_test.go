@@ -71,3 +71,21 @@ func TestEventsOfAServer(t *testing.T) {
 	})
 	expect(t, "end", err, io.EOF)
 }
+
+func TestDeliveries(t *testing.T) {
+	const delivery = `{"taskId": "t1", "command": "mail", "webhook": "https://example.org", "state": "FAILED", "tries": 5,
+		"error": "status 500", "endedAt": "2026-01-02T03:04:05Z"}`
+	answers := map[string]string{
+		"GET /v1/codeq/webhooks?command=mail&state=FAILED": `{"webhooks": [` + delivery + `]}`,
+		"POST /v1/codeq/tasks/t1/redeliver?redirect=false": delivery,
+	}
+	_, client := intercepted(t, func(writer http.ResponseWriter, request *http.Request, _ string, _ func()) {
+		writer.Write([]byte(answers[request.Method+" "+request.RequestURI]))
+	}, codeq.RetryFor(0))
+	ctx, expected := context.Background(), codeq.Delivery{
+		TaskID: "t1", Queue: "mail", Webhook: "https://example.org", State: codeq.DeliveryFailed, Tries: 5, Error: "status 500",
+		EndedAt: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
+	}
+	expect(t, "listed", must(client.Deliveries(ctx, "mail", codeq.DeliveryFailed, codeq.Paging{})).Items[0], expected)
+	expect(t, "sent again", *must(client.Redeliver(ctx, "t1")), expected)
+}
