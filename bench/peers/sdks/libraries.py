@@ -50,7 +50,8 @@ LIBRARIES = [
         name="Celery",
         language="python",
         command="venv/bin/python with_celery.py",
-        warm_up=500,
+        # A busy machine can slow Celery to 4 tasks a second, and the warm-up must still end in time.
+        warm_up=200,
         backlog=2_000,
         redis_counts=("LLEN celery", "HLEN unacked"),
     ),
