@@ -7,7 +7,7 @@ import itertools
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from harness import Run, free_ports, until
+from harness import PASS, Run, free_ports, until
 
 from codeq import Codeq, Error, Fail, Limits, NewTask, Operation, Policy, Quota, Refused, Task, TaskFailed, current_job
 
@@ -84,7 +84,7 @@ def test_queues_policies_and_lists(app: Codeq) -> None:
     assert [entry.type for entry in app.history(task.id)] == ["created", "edited"]
     since = datetime.now(timezone.utc) - timedelta(hours=1)
     bulk = app.find(queue=queue, labels={"kind": "bulk"}, created_after=since, order="created", with_data=True)
-    until(lambda: [each.payload for each in bulk] == list(range(120)), "the list has all tasks")
+    assert [each.payload for each in bulk] == list(range(120))
 
     async def count() -> int:
         return len([each async for each in bulk])
@@ -113,13 +113,26 @@ def test_dead_letters(app: Codeq) -> None:
     broken = app.task(queue, max_attempts=1)(lambda: 1 // 0)
     with app.worker():
         tasks = [app.wait(broken.create().id).id for _ in range(3)]
-    until(lambda: len(list(app.dead_letters.list(queue=queue))) == 3, "the list has all dead letters")
+    assert len(list(app.dead_letters.list(queue=queue))) == 3
     [group] = app.dead_letters.groups(queue=queue).groups
     assert (group.count, group.error.partition(":")[0]) == (3, "ZeroDivisionError")
     assert app.redrive(tasks[0]).state == "READY"
     assert finished(app, app.dead_letters.purge(ids=[tasks[1]])).changed == 1
     assert finished(app, app.dead_letters.redrive(queue=queue, fingerprint=group.fingerprint)).changed == 1
     assert app.queues.get(queue).ready == 2
+
+
+def test_lists_include_the_latest_changes(servers: Run) -> None:
+    queue = "python.current"
+    with servers.scene("current"):
+        proxy = servers.proxy(servers.server, lambda _: PASS)
+        app = Codeq(proxy.url)
+        task = app.create(queue, {})
+        assert [each.id for each in app.find(queue=queue)] == [task.id]
+        assert not list(app.dead_letters.list(queue=queue))
+        assert not app.dead_letters.groups(queue=queue).groups
+        # An idle server is often up to date without being asked.
+        assert ["consistency=linearizable" in call.path for call in proxy.calls[1:]] == [True] * 3
 
 
 def test_artifacts(app: Codeq) -> None:

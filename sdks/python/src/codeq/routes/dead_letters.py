@@ -11,7 +11,7 @@ from ..calls import Flow
 from ..options import seconds
 from ..task import Task
 from .base import Listing, Routes, both, named, path, read, with_query
-from .filter import Filter, parameters
+from .filter import CURRENT, Filter, parameters
 from .operations import Operation, start
 
 if TYPE_CHECKING:
@@ -48,11 +48,12 @@ class DeadLetters(Routes):
 
     def list(self, *, with_data: bool = False, **conditions: Unpack[Filter]) -> Listing[Task]:
         """Lists dead letters, the latest first. They have their payloads only `with_data`."""
-        return self._list(path("dlq"), "tasks", Task.parse, parameters(conditions) | {"include": "payload" if with_data else None})
+        query = parameters(conditions) | CURRENT | {"include": "payload" if with_data else None}
+        return self._list(path("dlq"), "tasks", Task.parse, query)
 
     def _groups(self, *, limit: int | None = None, **conditions: Unpack[Filter]) -> Flow[DeadGroups]:
         """Returns the `limit` largest groups of dead letters."""
-        route = with_query(path("dlq", "groups"), parameters(conditions) | {"limit": limit})
+        route = with_query(path("dlq", "groups"), parameters(conditions) | CURRENT | {"limit": limit})
         return read(DeadGroups, (yield from self._send("GET", route)))
 
     def _redrive(

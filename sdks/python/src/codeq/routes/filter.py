@@ -39,6 +39,9 @@ class Filter(TypedDict, total=False):
 
 RENAMED = {"queue": "command", "key": "idempotencyKey", "schedule": "scheduleId", "labels": "label"}
 
+CURRENT = {"consistency": "linearizable", "wait": "10s"}
+"""The parameters with which a list of tasks includes all earlier changes. Otherwise it can omit the last half second."""
+
 
 def parameters(conditions: Mapping[str, Any]) -> dict[str, object]:
     """Returns a filter under the names of the server."""

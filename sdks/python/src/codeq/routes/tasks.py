@@ -16,7 +16,7 @@ from ..options import seconds
 from ..task import Task
 from . import operations
 from .base import Listing, Routes, both, named, path, read, write
-from .filter import Filter, parameters
+from .filter import CURRENT, Filter, parameters
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -188,7 +188,7 @@ class Tasks(Routes):
         **conditions: Unpack[Filter],
     ) -> Listing[Task]:
         """Lists the tasks that meet the conditions. They have their payloads and results only `with_data`."""
-        query = parameters(conditions) | {"order": order, "include": "payload,result" if with_data else None}
+        query = parameters(conditions) | CURRENT | {"order": order, "include": "payload,result" if with_data else None}
         return self._list(path("tasks"), "tasks", Task.parse, query)
 
     def history(self, task: str) -> Listing[HistoryEntry]:
