@@ -22,8 +22,10 @@ use crate::types::task::PRIORITIES;
 /// refused.
 pub const QUEUES_MAX: usize = 1_000_000;
 
-/// Maximum number of tenants in a shard, which outlive their queues. A limit or a quota adds a tenant only below
-/// [`QUEUES_MAX`] tenants.
+/// A limit or a quota adds a tenant only below this number of tenants. Unit tests cannot afford that many.
+pub(crate) const LIMITED_TENANTS_MAX: usize = if cfg!(test) { 100 } else { QUEUES_MAX };
+
+/// Maximum number of tenants in a shard.
 pub(crate) const TENANTS_MAX: usize = 2 * QUEUES_MAX;
 
 /// The tenant and the name of a queue, for records that can outlive it.

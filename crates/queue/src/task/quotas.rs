@@ -24,6 +24,7 @@ impl TaskStore {
             let owner = self.open_limited_tenant(tenant)?;
             self.keep_quota(owner, quota);
         }
+        self.remove_tenant_if_empty(tenant);
         Ok(Outcome::Done)
     }
 

@@ -120,6 +120,13 @@ impl TaskStore {
         }
     }
 
+    /// Deletes the rows of the changed numbers that no longer belong to a tenant.
+    pub(super) fn delete_tenant_rows(&self, changed: &[u32], changes: &mut Changes) {
+        for owner in changed.iter().filter(|owner| **owner as usize >= self.tasks.tenants.len()) {
+            changes.delete(TENANTS, 0, i64::from(*owner));
+        }
+    }
+
     /// Like [`Self::collect_task`], for a queue.
     pub(crate) fn collect_queue(&mut self, queue: u32, changes: &mut Changes) {
         if self.tasks.queues.get(queue).is_some_and(|entry| self.tasks.is_frozen(entry.mark)) {
@@ -130,7 +137,7 @@ impl TaskStore {
 
     /// Like [`Self::collect_task`], for the turns of a tenant.
     pub(crate) fn collect_tenant(&mut self, owner: u32, changes: &mut Changes) {
-        if self.tasks.is_frozen(self.tasks.tenants[owner as usize].mark) {
+        if self.tasks.tenants.get(owner as usize).is_some_and(|tenant| self.tasks.is_frozen(tenant.mark)) {
             self.put_tenant(owner, changes);
             self.tasks.tenants[owner as usize].mark = DirtyMark::Clean;
         }

@@ -52,6 +52,7 @@ impl TaskStore {
         self.ended.saving = std::mem::take(&mut self.ended.recent);
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
+        self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
         self.put_slices(&mut frozen.ready);
         self.sessions.save(&mut frozen.ready);
         let mut shard_row = self.shard_row();

@@ -44,3 +44,33 @@ fn a_quota_counts_payloads_outside_memory() {
         assert_eq!(create(&mut shard, "acme"), Ok(()));
     }
 }
+
+/// Goal: a tenant without queues and quota leaves the checkpoint, also if that happens during a save. The tenant that
+/// takes its number keeps its tasks.
+#[test]
+fn a_tenant_that_has_nothing_is_removed() {
+    let mut shard = Shard::new(0);
+    let set =
+        |shard: &mut Shard, tenant, tasks| shard.apply(&Op::SetQuota { tenant, quota: Quota { tasks, bytes: None } });
+    let assert_rows = |shard: &Shard, rows| {
+        assert!(shard.tables().contains(&format!("\ntenants {rows}\n")), "{}", shard.tables());
+    };
+    for tenant in ["a", "b", "c"] {
+        set(&mut shard, tenant, Some(5));
+    }
+    shard.apply(&Op::Pause { tenant: "c", command: "mail", length: None, reason: "", by: "" });
+    create(&mut shard, "acme").expect("there is no quota");
+    shard.save(1, |shard| drop(set(shard, "a", None)));
+    assert_rows(&shard, 4);
+    set(&mut shard, "c", None);
+    shard.save(1, |_| ());
+    assert_rows(&shard, 3);
+    shard.apply(&Op::DeleteQueue { tenant: "c", command: "mail", by: "" });
+    set(&mut shard, "b", None);
+    create(&mut shard, "acme").expect("there is no quota");
+    assert_eq!(usage(&shard), Usage { tasks: 2, bytes: 8 });
+    shard.restart();
+    assert_rows(&shard, 1);
+    assert_eq!(usage(&shard), Usage { tasks: 2, bytes: 8 });
+    assert!(claim(&mut shard, "w").is_some());
+}
