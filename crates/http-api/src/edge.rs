@@ -90,7 +90,7 @@ impl Edge {
             Err(mut problem) => {
                 explain(&self.ctx.shards, &mut problem);
                 let allow = (problem.code == Code::MethodNotAllowed).then(|| routes::allowed(path));
-                problem_response(&problem, request_id, &state.name, is_api, allow)
+                problem_response(&problem, request_id, &state.name, is_api, allow.as_deref())
             }
         };
         if is_verbose {

@@ -355,7 +355,7 @@ pub(crate) fn problem_response(
     request_id: HeaderValue,
     node: &HeaderValue,
     is_api: bool,
-    allow: Option<&'static str>,
+    allow: Option<&str>,
 ) -> HttpResponse {
     let mut body = Vec::with_capacity(512);
     problem.write(request_id.to_str().unwrap_or_default(), &mut body);
@@ -374,8 +374,8 @@ pub(crate) fn problem_response(
     if let Some(location) = problem.location.as_deref().and_then(|location| HeaderValue::try_from(location).ok()) {
         headers.insert(LOCATION, location);
     }
-    if let Some(allow) = allow {
-        headers.insert(ALLOW, HeaderValue::from_static(allow));
+    if let Some(allow) = allow.and_then(|allow| HeaderValue::from_str(allow).ok()) {
+        headers.insert(ALLOW, allow);
     }
     if problem.code.status() == 401 {
         let is_refused = matches!(problem.code, Code::InvalidCredentials | Code::TokenExpired);

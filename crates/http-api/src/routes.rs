@@ -75,40 +75,32 @@ pub(crate) fn find<'a>(method: &Method, path: &'a str) -> Result<Matched<'a>, Bo
     if let Some(instead) = orchestrator::action(path) {
         return Err(Box::new(Problem::new(Code::MethodNotAllowed, format!("use {instead} instead"))));
     }
+    route_of(method, path).ok_or_else(|| match &*methods(path) {
+        "" => route_not_found(&shortened(path)),
+        allow => Box::new(Problem::new(Code::MethodNotAllowed, format!("this path takes {allow}"))),
+    })
+}
+
+fn route_of<'a>(method: &Method, path: &'a str) -> Option<Matched<'a>> {
     let method = if *method == Method::HEAD { &Method::GET } else { method };
     let mut matching = ALL.iter().enumerate().filter(|(_, route)| route.method == *method);
     let found =
         matching.find_map(|(index, route)| route.parameter(path).map(|parameter| Matched { route, index, parameter }));
     // A fixed segment such as `claim` is the id of a task only for reads.
     let is_fixed = || ALL.iter().any(|route| route.path == path);
-    let found = found.filter(|found| *method == Method::GET || found.parameter.is_empty() || !is_fixed());
-    found.ok_or_else(|| match methods(path) {
-        "" => route_not_found(&shortened(path)),
-        allow => Box::new(Problem::new(Code::MethodNotAllowed, format!("this path takes {allow}"))),
-    })
+    found.filter(|found| *method == Method::GET || found.parameter.is_empty() || !is_fixed())
 }
 
 /// The methods of a path, for the header `Allow`; empty: no route has this path.
-pub(crate) fn allowed(path: &str) -> &'static str {
-    methods(trimmed(path))
+pub(crate) fn allowed(path: &str) -> String {
+    let path = trimmed(path);
+    if orchestrator::action(path).is_some() { String::new() } else { methods(path) }
 }
 
-fn methods(path: &str) -> &'static str {
-    let is_action = orchestrator::action(path).is_some();
-    let has = |route: &&Route| route.parameter(path).is_some();
-    let takes =
-        |method: Method| !is_action && ALL.iter().filter(|route| route.method == method).any(|route| has(&route));
-    match (takes(Method::GET), takes(Method::POST)) {
-        (true, false) if takes(Method::PUT) && takes(Method::DELETE) => "GET, HEAD, PUT, DELETE",
-        (true, false) if takes(Method::PUT) => "GET, HEAD, PUT",
-        (true, true) => "GET, HEAD, POST",
-        (true, false) if takes(Method::PATCH) => "GET, HEAD, PATCH",
-        (true, false) if takes(Method::DELETE) => "GET, HEAD, DELETE",
-        (true, false) => "GET, HEAD",
-        (false, false) if takes(Method::DELETE) => "DELETE",
-        (false, false) => "",
-        (false, true) => "POST",
-    }
+fn methods(path: &str) -> String {
+    let all = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
+    let taken: Vec<&str> = all.iter().filter(|method| route_of(method, path).is_some()).map(Method::as_str).collect();
+    taken.join(", ")
 }
 
 /// The start of a path, for a message.
@@ -184,7 +176,7 @@ mod tests {
         assert_eq!(&found, expected, "{method} {path}");
     }
 
-    /// Goal: no route stands above another one that it hides.
+    /// Goal: no route stands above another one that it hides, and the header `Allow` names each.
     #[test]
     fn every_route_serves_its_path() {
         for route in ALL.iter() {
@@ -193,6 +185,7 @@ mod tests {
             let path: String = path.collect();
             let parameter = ["", "x", "x/x"][route.path.matches('{').count()];
             check(&route.method, &path, &Ok((route.path, parameter)));
+            assert!(allowed(&path).contains(route.method.as_str()), "{path} does not allow {}", route.method);
         }
     }
 
@@ -254,6 +247,7 @@ mod tests {
             ("/v1/codeq/tasks", "GET, HEAD, POST"),
             ("/v1/codeq/tasks/x", "GET, HEAD, PATCH"),
             ("/v1/codeq/tasks/x/result", "GET, HEAD, POST"),
+            ("/v1/codeq/tasks/claim", "GET, HEAD, POST"),
             ("/healthz", "GET, HEAD"),
             ("/cluster/snapshot", "GET, HEAD, PUT"),
             ("/v1/codeq/admin/topics/x", "GET, HEAD, PUT, DELETE"),
