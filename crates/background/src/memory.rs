@@ -1,7 +1,8 @@
 //! Measures the memory of the process for the node, which raises alarms and refuses new tasks near the budget.
 //!
 //! A measurement includes what a sum of estimates would miss: buffers of connections, caches of SQLite, and the waste
-//! of the allocator.
+//! of the allocator. Clients can fill memory without creating tasks, for example with responses that they do not read.
+//! The last resort against that is to close their connections.
 
 use std::time::Duration;
 
@@ -18,15 +19,44 @@ const STEP_PART: u64 = 16;
 /// Bounds of the time between two measurements, in milliseconds.
 const INTERVAL_MS: (u64, u64) = (10, 500);
 
+/// Share of the budget above which the server closes connections, in percent.
+const SHED_PERCENT: u64 = 85;
+
+/// The memory that connections may hold in any case, in bytes, so that workers can drain a node that is full of tasks.
+const CONNECTION_BYTES_MIN: u64 = 4 << 20;
+
+/// Closes the largest connections until the others hold at most this many bytes, and returns the number of closed ones.
+pub(super) type Shed = Box<dyn Fn(usize) -> usize + Send + Sync>;
+
 /// Tells the node how much of its budget is in use.
 pub(super) struct MemoryWatch {
     node: Node,
     budget: u64,
+    shed: Shed,
+    /// Number of connections that were closed for lack of memory.
+    closed: usize,
 }
 
 impl MemoryWatch {
-    pub(super) fn new(node: &Node, budget: u64) -> MemoryWatch {
-        MemoryWatch { node: node.clone(), budget }
+    pub(super) fn new(node: &Node, budget: u64, shed: Shed) -> MemoryWatch {
+        MemoryWatch { node: node.clone(), budget, shed, closed: 0 }
+    }
+
+    fn on_measured(&mut self, used: u64) {
+        self.node.set_memory(used, self.budget);
+        let Some(bytes_max) = connection_bytes_max(used, self.budget) else { return };
+        let before = self.closed;
+        self.closed += (self.shed)(usize::try_from(bytes_max).unwrap_or(usize::MAX));
+        // Logs whenever the number has doubled.
+        if self.closed.checked_ilog2() > before.checked_ilog2() {
+            tracing::warn!(
+                event = "http.connections_shed",
+                closed = self.closed,
+                "{} of {} MiB of memory are in use (memory.budget); closing the connections that hold the most",
+                used >> 20,
+                self.budget >> 20
+            );
+        }
     }
 }
 
@@ -36,7 +66,7 @@ impl Duty for MemoryWatch {
         loop {
             let used = observe::process::memory().map(|memory| memory.used);
             match used {
-                Some(used) => self.node.set_memory(used, self.budget),
+                Some(used) => self.on_measured(used),
                 None if has_warned => {}
                 None => {
                     let text = "cannot read /proc/self/status; memory.budget has no effect meanwhile";
@@ -47,6 +77,11 @@ impl Duty for MemoryWatch {
             tokio::time::sleep(interval(used.unwrap_or(0), self.budget)).await;
         }
     }
+}
+
+/// Returns the memory that all connections may hold: a third of what is left. `None`: there is no limit.
+fn connection_bytes_max(used: u64, budget: u64) -> Option<u64> {
+    (used > budget / 100 * SHED_PERCENT).then(|| (budget.saturating_sub(used) / 3).max(CONNECTION_BYTES_MIN))
 }
 
 /// Returns the time until the next measurement: long while no flood can reach half of the budget in it.

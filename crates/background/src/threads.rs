@@ -14,7 +14,7 @@ use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
 use crate::bulk::BulkSteps;
 use crate::local::{FileWatch, IssuerKeys};
-use crate::memory::MemoryWatch;
+use crate::memory::{MemoryWatch, Shed};
 use crate::outbox::Outbox;
 use crate::runner::{Runner, Running};
 use crate::schedules::ScheduleSteps;
@@ -29,6 +29,8 @@ pub struct Dependencies<'a> {
     pub signals: &'a Signals,
     /// Receives what the duties count.
     pub metrics: &'a Arc<Metrics>,
+    /// Closes connections of clients when memory runs out.
+    pub shed: Shed,
     /// Limits the calls to each webhook.
     pub rate_limits: &'a Arc<RateLimits>,
     /// The files to watch.
@@ -56,7 +58,7 @@ impl Background {
     /// # Errors
     /// The operating system cannot create a thread.
     pub fn start(dependencies: Dependencies<'_>) -> io::Result<Background> {
-        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, spans } = dependencies;
+        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, spans, shed } = dependencies;
         let Parts { shards, settings, webhooks, .. } = parts;
         let node = shards.node();
 
@@ -81,7 +83,7 @@ impl Background {
         ];
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone()));
-        let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget));
+        let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget, shed));
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),

@@ -111,7 +111,7 @@ pub use scans::{Reader, Readers, TimeLimit};
 pub use simple::{Simple, SimpleMachine};
 pub use status::{Cluster, NodeStatus, Stage};
 pub use storage::StorageError;
-pub use storage::checkpoint::{RowReader, StoredRow};
+pub use storage::checkpoint::{PAGE_CACHE_BYTES_MAX, RowReader, StoredRow, limit_page_caches};
 pub use storage::identity::{Identity, recorded as recorded_identity};
 pub use storage::socket::{self, LocalSocket};
 pub use tls::{Fingerprint, PeerPem, PeerTls};

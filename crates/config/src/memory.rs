@@ -13,9 +13,6 @@ const BUDGET_MIN: u64 = 64 * MIB;
 /// The memory that a server without tasks keeps after a load, apart from its caches.
 const BASE_BYTES: u64 = 32 * MIB;
 
-/// The memory that the page caches of a shard's checkpoint reach.
-const SHARD_CACHE_BYTES: u64 = 16 * MIB;
-
 /// Sets the default of the budget from `limit`, the memory that the process can use. Reduces the defaults of the
 /// settings that hold memory to their share of the budget.
 pub(crate) fn fit_defaults(values: &mut Values, limit: Option<u64>) {
@@ -42,6 +39,11 @@ pub(crate) fn fit_defaults(values: &mut Values, limit: Option<u64>) {
     }
 }
 
+/// Returns the share of `budget` for the page caches of one shard's checkpoint.
+pub fn page_cache_bytes(budget: u64, shards: u64) -> u64 {
+    (budget / 8 / shards).min(cluster::PAGE_CACHE_BYTES_MAX)
+}
+
 fn whole_mib(bytes: u64) -> u64 {
     bytes / MIB * MIB
 }
@@ -63,7 +65,8 @@ pub(crate) fn check(values: &Values, limit: Option<u64>, notices: &mut Vec<Notic
         )));
     }
     let shards = values.number("shards");
-    let fixed = BASE_BYTES + values.number("storage.payloadCacheBytes") + shards * SHARD_CACHE_BYTES;
+    let page_caches = shards * page_cache_bytes(budget, shards);
+    let fixed = BASE_BYTES + values.number("storage.payloadCacheBytes") + page_caches;
     if fixed > budget / 2 {
         notices.push(Notice::warning(format!(
             "with {} and {}, the server and its caches can take {} MiB, more than half of {told}; it may refuse \
@@ -105,6 +108,11 @@ mod tests {
         assert_eq!(shown(&[], None), [0, 256, 64]);
         assert_eq!(shown(&[(BUDGET, 0)], Some(256 * MIB)), [0, 256, 64]);
         assert_eq!(shown(&[(BUDGET, 64 * MIB), ("storage.segmentBytes", 32 * MIB)], Some(GIB)), [64, 8, 32]);
+    }
+
+    #[test]
+    fn page_caches_fit_the_budget() {
+        assert_eq!([1, 2, 4, 32].map(|shards| page_cache_bytes(256 * MIB, shards) / MIB), [16, 16, 8, 1]);
     }
 
     #[test]

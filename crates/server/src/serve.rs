@@ -65,6 +65,9 @@ impl Server {
             settings.node.url = format!("{host}:{}", addresses.http.port());
         }
         fit_connections(&mut settings, config::machine::descriptor_limit());
+        if let Some(budget) = settings.limits.memory_budget {
+            cluster::limit_page_caches(config::page_cache_bytes(budget, settings.node.shards.into()));
+        }
         let settings = Arc::new(settings);
 
         // The node, and what follows its state machine.
@@ -102,6 +105,7 @@ impl Server {
         let rate_limits = Arc::new(RateLimits::new(settings.rates));
         let reload = Arc::new(Reload::new(settings.files.clone()));
 
+        let connections = listener.connections();
         let background = Background::start(background::Dependencies {
             parts: &parts,
             signals: &signals,
@@ -110,6 +114,7 @@ impl Server {
             reload: &reload,
             sampler,
             spans,
+            shed: Box::new(move |bytes_max| connections.shed(bytes_max)),
         })
         .map_err(Exit::no_thread)?;
 

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
+use crate::footprint::Footprint;
 use crate::options::Options;
 
 /// Interval between checks of all connections.
@@ -42,6 +43,7 @@ pub(crate) struct Watched {
     /// The same for the replies of streams. A client can stop reading them while the connection has other traffic.
     unread: AtomicU64,
     clock: Arc<AtomicU64>,
+    pub(crate) footprint: Footprint,
     /// Closes the connection immediately.
     pub(crate) close: Order,
     /// Closes the connection after the requests that it serves.
@@ -57,7 +59,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    fn give(&self) {
+    pub(crate) fn give(&self) {
         self.is_given.store(true, Ordering::Release);
         self.task.wake();
     }
@@ -163,6 +165,7 @@ impl Connections {
             stuck: AtomicU64::new(0),
             unread: AtomicU64::new(0),
             clock: self.clock.clone(),
+            footprint: Footprint::default(),
             close: Order::default(),
             finish: Order::default(),
         });
@@ -170,6 +173,14 @@ impl Connections {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.open.lock().insert(number, watched.clone());
         (number, watched)
+    }
+
+    /// Returns the connections that were not ordered to close, each with the bytes that it may hold.
+    pub(crate) fn footprints(&self) -> Vec<(usize, Arc<Watched>)> {
+        let open = self.open.lock();
+        let staying = open.values().filter(|connection| !connection.close.is_given.load(Ordering::Acquire));
+        let bytes = |connection: &Watched| connection.footprint.bytes(connection.serving.load(Ordering::Relaxed));
+        staying.map(|connection| (bytes(connection), connection.clone())).collect()
     }
 
     /// Forgets a connection that has closed.
@@ -188,6 +199,11 @@ impl Serving {
         Serving(watched)
     }
 
+    /// The connection has `bytes` more to send.
+    pub(crate) fn responds(&self, bytes: usize) {
+        self.0.footprint.on_response(bytes);
+    }
+
     /// A reply of a stream waits for the client.
     pub(crate) fn awaits_client(&self) {
         self.0.unread.store(self.0.clock.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -203,6 +219,7 @@ impl Drop for Serving {
     fn drop(&mut self) {
         if self.0.serving.fetch_sub(1, Ordering::Relaxed) == 1 {
             self.0.set(ConnectionState::Idle);
+            self.0.footprint.on_idle();
         }
     }
 }

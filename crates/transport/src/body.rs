@@ -37,8 +37,9 @@ impl Stream {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<Frame<Piece>>> {
         self.serving.iter().for_each(Serving::client_reads);
         let frame = self.frames.poll_frame(context);
-        if let Poll::Ready(Some(_)) = frame {
-            self.serving.iter().for_each(Serving::awaits_client);
+        if let (Poll::Ready(Some(frame)), Some(serving)) = (&frame, &self.serving) {
+            serving.responds(frame.data_ref().map_or(0, Piece::remaining));
+            serving.awaits_client();
         }
         frame
     }
@@ -120,7 +121,7 @@ impl Body {
     /// Counts the request as being served until a long body has been sent. A complete body ends it at once.
     pub(crate) fn hold(&mut self, serving: Serving) {
         match self {
-            Body::Whole(_) => {}
+            Body::Whole(bytes) => serving.responds(bytes.as_ref().map_or(0, Bytes::len)),
             Body::Pieces(pieces) => pieces.held = Some(Box::new(serving)),
             Body::Stream(stream) => stream.serving = Some(serving),
         }

@@ -105,11 +105,11 @@ impl<H: Handler> Connection<H> {
     }
 
     async fn speak_h1(&self, stream: impl Socket) {
-        let io = WatchedIo { io: TokioIo::new(stream), watched: self.watched.clone(), bytes_begin_heads: true };
+        let io = WatchedIo { io: stream, watched: self.watched.clone(), bytes_begin_heads: true };
         let connection = server::conn::http1::Builder::new()
             .max_headers(100)
             .max_buf_size(self.shared.options.header_bytes_max + EXPLAINED)
-            .serve_connection(io, self.clone());
+            .serve_connection(TokioIo::new(io), self.clone());
         let mut connection = std::pin::pin!(connection);
         if !self.ends_by_itself(connection.as_mut()).await {
             connection.as_mut().graceful_shutdown();
@@ -120,7 +120,7 @@ impl<H: Handler> Connection<H> {
     async fn speak_h2(&self, stream: impl Socket) {
         let options = &self.shared.options;
         // An idle HTTP/2 connection still receives pings, so received bytes do not mean that a request has started.
-        let io = WatchedIo { io: TokioIo::new(stream), watched: self.watched.clone(), bytes_begin_heads: false };
+        let io = WatchedIo { io: stream, watched: self.watched.clone(), bytes_begin_heads: false };
         let connection = server::conn::http2::Builder::new(SameThread)
             .timer(TokioTimer::new())
             .max_concurrent_streams(128)
@@ -129,7 +129,7 @@ impl<H: Handler> Connection<H> {
             .initial_connection_window_size(options.connection_window)
             .keep_alive_interval(Some(options.ping_interval))
             .keep_alive_timeout(Duration::from_secs(10))
-            .serve_connection(io, self.clone());
+            .serve_connection(TokioIo::new(io), self.clone());
         let mut connection = Box::pin(connection);
         if !self.ends_by_itself(connection.as_mut()).await {
             connection.as_mut().graceful_shutdown();

@@ -4,9 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::activity::{ConnectionState, Watched};
 
@@ -21,19 +19,21 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Socket for T {}
 
 /// A transport that records its activity in `Watched`.
 pub(crate) struct WatchedIo<T> {
-    pub(crate) io: TokioIo<T>,
+    pub(crate) io: T,
     pub(crate) watched: Arc<Watched>,
     /// Whether bytes that arrive on an idle connection start the head of a request.
     pub(crate) bytes_begin_heads: bool,
 }
 
-impl<T: Socket> Read for WatchedIo<T> {
+impl<T: Socket> AsyncRead for WatchedIo<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
+        buffer: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
+        let before = buffer.filled().len();
         let read = Pin::new(&mut self.io).poll_read(context, buffer);
+        self.watched.footprint.on_read(buffer.filled().len() - before);
         if self.bytes_begin_heads && read.is_ready() && self.watched.get().0 == ConnectionState::Idle {
             self.watched.set(ConnectionState::Head);
         }
@@ -42,13 +42,16 @@ impl<T: Socket> Read for WatchedIo<T> {
 }
 
 impl<T> WatchedIo<T> {
-    fn note<R>(&self, written: Poll<R>) -> Poll<R> {
+    fn note(&self, written: Poll<std::io::Result<usize>>) -> Poll<std::io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.watched.footprint.on_written(bytes);
+        }
         self.watched.on_write(written.is_ready());
         written
     }
 }
 
-impl<T: Socket> Write for WatchedIo<T> {
+impl<T: Socket> AsyncWrite for WatchedIo<T> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
         let written = Pin::new(&mut self.io).poll_write(context, bytes);
         self.note(written)

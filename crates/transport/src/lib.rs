@@ -11,6 +11,7 @@
 mod activity;
 pub mod body;
 mod connection;
+mod footprint;
 mod handler;
 mod io;
 mod listener;

@@ -12,12 +12,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, channel, unbounded_channel};
 use tokio::sync::watch;
 
 use crate::activity::Connections;
 use crate::connection::{self, Accepted, Shared};
+use crate::footprint::largest_beyond;
 use crate::handler::Handler;
 use crate::options::Options;
 
@@ -29,13 +31,25 @@ pub struct Listener<P> {
 }
 
 /// The connections of all threads.
-#[derive(Debug, Default)]
-pub struct OpenConnections(AtomicUsize);
+#[derive(Default)]
+pub struct OpenConnections {
+    count: AtomicUsize,
+    of_threads: Mutex<Vec<Arc<Connections>>>,
+}
 
 impl OpenConnections {
     /// Returns their number.
     pub fn count(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// Closes the connections that hold the most memory, until the others hold about `bytes_max` at most. Returns the
+    /// number of closed ones.
+    pub fn shed(&self, bytes_max: usize) -> usize {
+        let all = self.of_threads.lock().iter().flat_map(|connections| connections.footprints()).collect();
+        let largest: Vec<_> = largest_beyond(all, bytes_max).collect();
+        largest.iter().for_each(|connection| connection.close.give());
+        largest.len()
     }
 }
 
@@ -183,7 +197,7 @@ impl<P: Copy> Acceptor<P> {
                 Ok((accepted, port)) => {
                     failures = 0;
                     let Ok(detached) = Detached::of(accepted) else { continue };
-                    self.open.0.fetch_add(1, Ordering::Relaxed);
+                    self.open.count.fetch_add(1, Ordering::Relaxed);
                     // An error means that the thread has stopped.
                     let _ = self.threads[next].send((detached, port));
                     next = (next + 1) % self.threads.len();
@@ -243,6 +257,7 @@ struct Thread<P> {
 impl<P: Copy + Send + Sync + 'static> Thread<P> {
     async fn serve(mut self, handler: impl Handler<Port = P>) {
         let connections = Arc::new(Connections::new());
+        self.open.of_threads.lock().push(connections.clone());
         tokio::spawn(connections.clone().watch(self.options.clone()));
         let shared = Arc::new(Shared { handler, options: self.options, connections });
         loop {
@@ -255,7 +270,7 @@ impl<P: Copy + Send + Sync + 'static> Thread<P> {
                 if let Ok(accepted) = detached.attach() {
                     connection::serve(shared, accepted, port).await;
                 }
-                open.0.fetch_sub(1, Ordering::Relaxed);
+                open.count.fetch_sub(1, Ordering::Relaxed);
             });
         }
         shared.connections.close_all().await;

@@ -15,7 +15,9 @@ use proto::worker::{
 use proto::{Message, health, reflection};
 use serde_json::{Value, json};
 
+use crate::backups::until;
 use crate::call::Call;
+use crate::client::Client;
 use crate::issuer::{KeyServer, SigningKey, now};
 use crate::server::{Running, provider, settings, settings_in, settings_with_tokens};
 use crate::webhooks::{Receiver, with_loopback};
@@ -1037,5 +1039,80 @@ async fn the_standard_services_answer() {
     }
     let client = crate::client::Client::of(*addr);
     assert_eq!(client.raw(&client.request("GET", "/healthz", None)).await.status, 415);
+    server.stop().await;
+}
+
+/// Goal: while memory is full, a stream refuses each task definitely and stays open, and workers continue.
+#[tokio::test]
+async fn a_full_node_refuses_the_tasks_of_a_stream() {
+    let server = server::Server::start(settings()).expect("it starts");
+    server.node().ready().await;
+    let mut maker = Call::producer(server.addr(), producer::Hello::default()).await;
+    let mut create = async |seq| {
+        let task = CreateTask { seq, command: "mail", payload: b"1", ..Default::default() };
+        maker.produce(&ProducerEvent::CreateTask(task));
+        let message = maker.next().await;
+        let Ok(Some(producer::ServerEvent::CreateAck(ack))) = producer::ServerEvent::read(&message) else {
+            panic!("no acknowledgement");
+        };
+        assert_eq!(ack.seq, seq);
+        if ack.ok {
+            return Ok(());
+        }
+        assert!(ack.definite && ack.error_message.contains("memory.budget"), "{ack:?}");
+        Err(ack.code.to_owned())
+    };
+    assert_eq!(create(1).await, Ok(()));
+    server.node().set_memory(75, 100);
+    assert_eq!(create(2).await, Err("no_space".into()));
+
+    let mut worker = Call::worker(server.addr(), Hello::default()).await;
+    let [id, token] = receive(&mut worker, "mail").await;
+    worker.work(&WorkerEvent::Result(completed(&id, &token)));
+    let message = worker.next().await;
+    assert!(matches!(event(&message), ServerEvent::ResultAck(ack) if ack.ok), "{:?}", event(&message));
+
+    server.node().set_memory(50, 100);
+    assert_eq!(create(3).await, Ok(()));
+    assert_eq!(Client::of(server.addr()).depths("mail").await, [1, 0, 0, 0]);
+    for mut stream in [worker, maker] {
+        stream.finish();
+        assert_eq!(stream.end().await, (0, String::new()));
+    }
+    server.stop().await.expect("it stops");
+}
+
+/// Goal: a server without memory closes the stream that holds a large part of a message, and the connection that does
+/// not read its responses. It continues to serve small requests. Method: a budget that any process exceeds.
+#[tokio::test]
+async fn a_node_without_memory_closes_the_largest_connections() {
+    use tokio::io::AsyncWriteExt;
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Running::start(settings_in(directory.path())).await;
+    for _ in 0..5 {
+        server.client().create(mail(&json!("x".repeat(1_000_000)))).await;
+    }
+    server.stop().await;
+    let mut settings = settings_in(directory.path());
+    settings.limits.memory_budget = Some(1 << 20);
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let mut small = Call::worker(server.addr(), Hello::default()).await;
+    let only_small_is_open = async || client.metric("codeq_connections").await == 2.0;
+
+    let large = Call::producer(server.addr(), producer::Hello::default()).await;
+    let length: u32 = 4 << 20;
+    large.send_raw([&[0], &length.to_be_bytes()[..], &vec![0; length as usize - 1]].concat());
+    until("the stream is closed", only_small_is_open).await;
+
+    let mut unread = tokio::net::TcpStream::connect(server.addr()).await.expect("it listens");
+    let list = client.request("GET", "/v1/codeq/tasks?command=mail&include=payload", None);
+    unread.write_all(&list.repeat(20)).await.expect("it is written");
+    unread.readable().await.expect("it is served");
+    until("the connection is closed", only_small_is_open).await;
+
+    small.finish();
+    assert_eq!(small.end().await, (0, String::new()));
     server.stop().await;
 }

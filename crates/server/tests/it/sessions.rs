@@ -58,3 +58,26 @@ async fn a_repeat_names_a_task_that_was_deleted() {
     assert_eq!(client.depths("mail").await, [0, 0, 0, 0]);
     server.stop().await;
 }
+
+/// Goal: a backup has the sessions as they were: a repeat finds its first task, and a later sequence is new again.
+#[tokio::test]
+async fn sessions_are_restored_from_a_backup() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Running::start(settings_in(directory.path())).await;
+    let client = server.client();
+    client.create(task(1, 1)).await;
+    let second = client.create(task(2, 2)).await;
+    let backup = client.get("/cluster/snapshot").await.body;
+    let lost = client.create(task(3, 3)).await;
+    let cluster = client.get("/cluster/nodes").await.expect(200);
+    let path = format!("/cluster/snapshot?confirm={}", text(&cluster, "clusterId"));
+    client.send("PUT", &path, Some(&backup)).await.expect(200);
+
+    client.post("/tasks", task(1, 1)).await.problem(409, "sequence_settled");
+    assert_eq!(repeat(&client, &task(2, 2).to_string()).await["id"], second);
+    let third = client.create(task(3, 3)).await;
+    assert_ne!(third, lost);
+    assert_eq!(repeat(&client, &task(3, 3).to_string()).await["id"], third);
+    assert_eq!(client.depths("mail").await, [3, 0, 0, 0]);
+    server.stop().await;
+}

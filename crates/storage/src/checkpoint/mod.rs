@@ -18,7 +18,10 @@ use crate::StorageError;
 
 pub use memory::MemoryCheckpoint;
 pub use snapshot::{Incoming, Outgoing, Pinned, ScrubCursor, Scrubbed, Snapshot, Snapshots, Staged};
-pub use sqlite::{CheckpointFile, Counted, DroppedRow, SqliteCheckpoint, drop_damaged_rows, verify_file};
+pub use sqlite::{
+    CheckpointFile, Counted, DroppedRow, PAGE_CACHE_BYTES_MAX, SqliteCheckpoint, drop_damaged_rows, limit_page_caches,
+    verify_file,
+};
 
 /// Maximum time to wait for a lock of another program.
 pub const BUSY_MAX: Duration = Duration::from_secs(1);

@@ -20,6 +20,7 @@
 //! writes the same pages. So the first transaction of a process rewrites the log. Until then, SQLite does not copy the
 //! log into the main file: a power failure could tear the copy, and the log would not be there to repair it.
 
+mod caches;
 mod image;
 mod install;
 mod look;
@@ -53,6 +54,7 @@ use crate::checkpoint::snapshot::Content;
 use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, Reclaimed, RowReader, Snapshots, Staged, StoredRow};
 use crate::space::space;
 
+pub use caches::{PAGE_CACHE_BYTES_MAX, limit_page_caches};
 pub use look::{CheckpointFile, Counted};
 use pin::Pins;
 use reclaim::Usage;
@@ -179,7 +181,7 @@ impl SqliteCheckpoint {
         connection.pragma_update(None, "temp_store", "memory").map_err(&failed)?;
         connection.pragma_update(None, "journal_mode", "wal").map_err(&failed)?;
         connection.pragma_update(None, "synchronous", "normal").map_err(&failed)?;
-        connection.pragma_update(None, "cache_size", -8_192).map_err(&failed)?;
+        caches::size_for_writer(&connection).map_err(&failed)?;
         connection.pragma_update(None, "wal_autocheckpoint", 0).map_err(&failed)?;
         connection.set_prepared_statement_cache_capacity(256);
         let mut checkpoint = SqliteCheckpoint {
@@ -441,6 +443,7 @@ fn open_read_only(path: &Path) -> Result<Connection, StorageError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).map_err(error(path, "open"))?;
     connection.busy_timeout(BUSY_MAX).map_err(error(path, "open"))?;
+    caches::size_for_reader(&connection);
     Ok(connection)
 }
 
