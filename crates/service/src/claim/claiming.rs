@@ -8,7 +8,7 @@ use base::{Millis, Position, ShardId};
 use cluster::{Operations, Unavailable};
 use config::settings::Limits;
 use futures_util::future::select_all;
-use observe::workers::Workers;
+use observe::workers::{Process, Workers};
 use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
 
@@ -111,7 +111,8 @@ impl Claiming {
     ) -> ApiResult<Claimed> {
         self.shards.check_running()?;
         let Claimant { tenant, name, instance, agent } = claimant;
-        self.workers.on_claim(tenant, name, agent, &claim.commands);
+        let process = Process { tenant, name, instance };
+        self.workers.on_claim(process, agent, &claim.commands);
         if !instance.is_empty() {
             self.shards.versions().supports("instance", Claim::INSTANCE_SINCE, warnings);
         }
@@ -124,7 +125,7 @@ impl Claiming {
             let Limits { waiters_max, waiters_per_tenant_max, .. } = self.limits;
             let target = WaitTarget::Work(&claim.commands);
             let _waiter = self.waiting.enter(tenant, target, waiters_max, waiters_per_tenant_max)?;
-            let _waits = self.workers.wait(tenant, name);
+            let _waits = self.workers.wait(process);
             (position, grants) = self.wait_on_all(&plan, wait.min(WAIT_MAX)).await.map_err(unavailable)?;
         }
         claim.warn_of_leases(&grants, warnings);
@@ -142,11 +143,12 @@ impl Claiming {
     ) -> Claimed {
         let ValidClaim { ref commands, order, count, lease } = *claim;
         let claim = ValidClaim { commands: commands.iter().map(|command| &**command).collect(), order, count, lease };
-        let Claimant { tenant, name, agent, .. } = claimant;
+        let Claimant { tenant, name, instance, agent } = claimant;
+        let process = Process { tenant, name, instance };
         // The limits of long polls do not apply to streams, which have their own.
         let _waiter = self.waiting.enter(tenant, WaitTarget::Work(&claim.commands), usize::MAX, usize::MAX);
-        self.workers.on_claim(tenant, name, agent, &claim.commands);
-        let _waits = self.workers.wait(tenant, name);
+        self.workers.on_claim(process, agent, &claim.commands);
+        let _waits = self.workers.wait(process);
         let mut pause = PAUSE_MIN;
         let mut leader_lost_at = None;
         loop {

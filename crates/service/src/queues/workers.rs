@@ -101,10 +101,19 @@ struct Activity {
     claimed_at: u64,
     extended_at: u64,
     nodes: BTreeSet<String>,
+    /// The parts of the processes that have a name.
+    instances: BTreeMap<String, Activity>,
 }
 
 impl Activity {
     fn add(&mut self, node: &str, worker: Worker) {
+        if !worker.instance.is_empty() {
+            self.instances.entry(worker.instance.clone()).or_default().merge(node, worker.clone());
+        }
+        self.merge(node, worker);
+    }
+
+    fn merge(&mut self, node: &str, worker: Worker) {
         // The latest request names the program. The state machine knows only when the claim got a task, which can be
         // much later.
         if worker.claimed_at >= self.agent_at {
@@ -119,6 +128,13 @@ impl Activity {
 
     fn into_api(self, worker_id: String) -> resources::Worker {
         let time = |ms: u64| (ms > 0).then_some(Time(ms));
+        let instances = self.instances.into_iter().map(|(instance, activity)| resources::WorkerInstance {
+            instance,
+            waiting: activity.waiting,
+            commands: activity.commands,
+            agent: activity.agent,
+            last_claim_at: Time(activity.claimed_at),
+        });
         resources::Worker {
             worker_id,
             tasks: self.tasks,
@@ -128,6 +144,7 @@ impl Activity {
             agent: self.agent,
             last_claim_at: time(self.claimed_at),
             last_extend_at: time(self.extended_at),
+            instances: instances.collect(),
         }
     }
 }

@@ -26,4 +26,4 @@ pub use queues::{
 };
 pub use schedules::{Blocked, LastRun, NextRun, Schedule, SchedulePage, SkippedRuns};
 pub use subscriptions::{Subscribed, Subscription, Subscriptions};
-pub use workers::{Worker, Workers};
+pub use workers::{Worker, WorkerInstance, Workers};

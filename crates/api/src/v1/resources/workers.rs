@@ -43,4 +43,24 @@ pub struct Worker {
     /// The time of its last heartbeat.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_extend_at: Option<Time>,
+    /// The processes that have named themselves in their claims, ordered by name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<WorkerInstance>,
+}
+
+/// A process of a worker.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct WorkerInstance {
+    /// The `instance` of its claims. The SDKs send `HOST:PID`.
+    pub instance: String,
+    /// The number of its claims that wait for a task.
+    pub waiting: u64,
+    /// The queues from which it claims.
+    pub commands: BTreeSet<String>,
+    /// The program that sent its last claim.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub agent: String,
+    /// The time of its last claim.
+    pub last_claim_at: Time,
 }
