@@ -106,6 +106,12 @@ pub mod history {
     pub use crate::types::history::*;
 }
 
+/// The types and stack traces of errors.
+pub mod failure {
+    pub use crate::read::summary::summary;
+    pub use crate::types::failure::*;
+}
+
 /// The events of a shard, for subscribers.
 pub mod events {
     pub use crate::format::events::read;

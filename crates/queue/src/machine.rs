@@ -26,6 +26,7 @@ use crate::task::restore;
 use crate::task::store::TaskStore;
 use crate::types::backoff::RetryDelay;
 use crate::types::batch_limits::BatchLimits;
+use crate::types::failure::Failure;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::policy::Policy;
@@ -118,18 +119,21 @@ impl QueueMachine {
                 lease::report_progress(store, lease, *length, *percent, text)
             }
             Op::Nack { lease, delay, reason } => {
-                lease::nack(store, lease, delay.map_or(RetryDelay::Backoff, RetryDelay::Limited), reason, observers)
+                let delay = delay.map_or(RetryDelay::Backoff, RetryDelay::Limited);
+                lease::nack(store, lease, delay, Failure::plain(reason), observers)
             }
             Op::Retry { lease, delay, reason } => {
-                lease::nack(store, lease, RetryDelay::Exact(*delay), reason, observers)
+                lease::nack(store, lease, RetryDelay::Exact(*delay), Failure::plain(reason), observers)
             }
             Op::Complete { lease, result, error } => {
                 lease::end(store, lease, &Ending::Completed { result, error, artifacts: &[] }, observers)
             }
             Op::Fail { lease, result, error } => {
-                lease::end(store, lease, &Ending::Failed { result: *result, error, artifacts: &[] }, observers)
+                let failure = Failure::plain(error);
+                lease::end(store, lease, &Ending::Failed { result: *result, failure, artifacts: &[] }, observers)
             }
-            Op::ReportWithArtifacts(op) => lease::report_with_artifacts(store, op, observers),
+            Op::ReportWithArtifacts(op) => lease::report_with_artifacts(store, op, None, observers),
+            Op::ReportWithDetails { details, report } => lease::report_with_details(store, report, *details, observers),
             Op::Cancel { tenant, task, reason, force } => {
                 cancel::cancel(store, tenant, *task, reason, *force, observers)
             }

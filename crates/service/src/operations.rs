@@ -10,6 +10,7 @@ use cluster::Unavailable;
 use queue::artifacts::{Artifact, ReportWithArtifacts};
 use queue::batches::BatchOp;
 use queue::bulk::{BulkId, BulkState};
+use queue::failure::ErrorDetails;
 use queue::op::{Amend, BulkStart, Claim, Create, Delete, Discard, Edit, LeaseRef, Redrive, SetPolicy};
 use queue::outcome::{Created, Grant};
 use queue::queue_policy::{PolicyView, Quota, TenantLimits};
@@ -62,6 +63,14 @@ impl<'a, T> Proposal<'a, T> {
         let mut result = Vec::new();
         self.encode(&mut result);
         let op = Op::ReportWithArtifacts(ReportWithArtifacts { artifacts, result: &result });
+        Proposal { body: Body::Op(op), outcome_type: self.outcome_type }.into_owned()
+    }
+
+    /// Adds the details of the error to [`fail`], [`nack`] or [`retry`], after any artifacts.
+    pub(crate) fn with_details(self, details: ErrorDetails<'_>) -> Proposal<'static, T> {
+        let mut report = Vec::with_capacity(self.size_hint());
+        self.encode(&mut report);
+        let op = Op::ReportWithDetails { details, report: &report };
         Proposal { body: Body::Op(op), outcome_type: self.outcome_type }.into_owned()
     }
 
@@ -228,6 +237,11 @@ fn attempt_end<T: From<AttemptEnd>>(outcome: Outcome) -> Option<T> {
 /// Returns the first version that can store artifacts.
 pub(crate) fn artifacts_since() -> Version {
     Op::ReportWithArtifacts(ReportWithArtifacts { artifacts: Vec::new(), result: &[] }).since()
+}
+
+/// Returns the first version that can store the details of an error.
+pub(crate) fn details_since() -> Version {
+    Op::ReportWithDetails { details: ErrorDetails::default(), report: &[] }.since()
 }
 
 /// The outcome of [`cancel`].

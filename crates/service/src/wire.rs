@@ -5,6 +5,7 @@ use api::time::Time;
 use api::v1::task::{self as api_task, Id, Labels, ResultRecord, ResultStatus, Task, TaskOptions};
 use base::{Millis, ScheduleTime};
 use queue::artifacts::Artifact;
+use queue::failure::summary;
 use queue::op::{Create, CreationKey};
 use queue::options::{IdempotencyMode, PayloadEncoding, TaskMetadata};
 use queue::outcome::{Created, State};
@@ -26,6 +27,7 @@ pub fn task(view: &TaskView) -> Task<'_> {
         Payload::Stored(_) => None,
     };
     let has_ended = has_ended(view.state);
+    let details = view.error_details();
     Task {
         payload,
         priority: view.priority,
@@ -39,6 +41,8 @@ pub fn task(view: &TaskView) -> Task<'_> {
         updated_at: time(view.updated_at),
         run_at: view.run_at.map(time),
         last_error: if has_ended { "" } else { &view.error },
+        error_type: details.kind,
+        error_stack: details.stack,
         finished_at: view.finished_at.map(time),
         idempotency_key: &view.idempotency_key,
         cancel_requested: view.cancel_requested,
@@ -53,11 +57,18 @@ pub fn listed<'a>(view: &'a TaskView, payload_preview: Option<&'a str>) -> Task<
         Payload::Resident(_) => None,
         Payload::Stored(bytes) => Some(u64::from(bytes)),
     };
-    let mut listed = Task { payload_bytes, payload_preview, result: view.result.as_deref().map(RawJson), ..task(view) };
+    let error_summary = error_summary(view.error_details().kind, &view.error);
+    let result = view.result.as_deref().map(RawJson);
+    let mut listed = Task { payload_bytes, payload_preview, result, error_summary, ..task(view) };
     if let Some(options) = &mut listed.options {
         options.depends_on.clear();
     }
     listed
+}
+
+/// Returns the line by which a list shows an error, unless that is the message itself.
+pub(crate) fn error_summary(kind: &str, message: &str) -> Option<Box<str>> {
+    Some(summary(kind, message)).filter(|line| line != message).map(Into::into)
 }
 
 /// Returns a new task. The outcome contains only the fields that the log decides; the others come from the operation.
@@ -120,6 +131,9 @@ impl<'a> TaskBasics<'a> {
             state,
             run_at: None,
             last_error: "",
+            error_type: "",
+            error_stack: "",
+            error_summary: None,
             finished_at: None,
             lease_token: None,
             lease_ms: None,
@@ -192,6 +206,8 @@ pub fn result(view: &TaskView) -> ResultRecord<'_> {
         status: if view.state == State::Completed { ResultStatus::Completed } else { ResultStatus::Failed },
         result: view.result.as_deref().map(RawJson),
         error: &view.error,
+        error_type: view.error_details().kind,
+        error_stack: view.error_details().stack,
         artifacts: view.options.iter().flat_map(|metadata| &metadata.artifacts).map(artifact).collect(),
         completed_at: time(view.finished_at.unwrap_or_default()),
         attempt: view.attempts,

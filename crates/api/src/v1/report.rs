@@ -227,6 +227,8 @@ mod tests {
             status: ResultStatus::Completed,
             result: Some(RawJson(b"[1, 2]")),
             error: "",
+            error_type: "",
+            error_stack: "",
             artifacts: Vec::new(),
             completed_at: Time(5),
             attempt: 1,

@@ -164,6 +164,10 @@ json_object! {
         delay: Seconds = "delaySeconds",
         /// Reason of the failure.
         reason: Text<'a> = "reason",
+        /// Class of the exception that ended the attempt. The task keeps 256 bytes.
+        error_type: Text<'a> = "errorType",
+        /// Stack trace of the exception. The server cuts the middle of a long one.
+        error_stack: Text<'a> = "errorStack",
         /// Lease token.
         lease_token: Text<'a> = "leaseToken",
         ..unknown
@@ -183,6 +187,10 @@ json_object! {
         result: &'a RawValue = "result",
         /// Error message. Required with `FAILED`.
         error: Text<'a> = "error",
+        /// With `FAILED`: class of the exception that ended the attempt. The task keeps 256 bytes.
+        error_type: Text<'a> = "errorType",
+        /// Stack trace of the exception. The server cuts the middle of a long one.
+        error_stack: Text<'a> = "errorStack",
         /// Lease token.
         lease_token: Text<'a> = "leaseToken",
         /// With `FAILED`: the attempt failed, and the task can be retried.

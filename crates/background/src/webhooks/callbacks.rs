@@ -229,6 +229,12 @@ fn body(view: &TaskView) -> Bytes {
     object.text("status", state(view.state).status().name());
     object.raw("result", view.result.as_deref().unwrap_or(b"null"));
     object.text("error", &view.error);
+    let details = view.error_details();
+    for (name, text) in [("errorType", details.kind), ("errorStack", details.stack)] {
+        if !text.is_empty() {
+            object.text(name, text);
+        }
+    }
     let artifacts = view.options.as_ref().and_then(|options| artifacts_json(&options.artifacts));
     object.raw("artifacts", artifacts.as_deref().unwrap_or(b"null"));
     object.time("completedAt", view.finished_at.unwrap_or_default().0);

@@ -85,6 +85,8 @@ fn add_options<'a>(options: &'a TaskMetadata, task: &mut wire::Task<'a>) {
     task.ordering_key = text(&options.ordering_key);
     task.fairness_key = text(&options.fairness_key);
     task.labels = options.labels.iter().map(|(name, value)| wire::Label { name, value }).collect();
+    let details = TaskMetadata::error_details(Some(options));
+    (task.error_type, task.error_stack) = (details.kind, details.stack);
     task.expires_at_ms = options.expires_at.map_or(0, |time| time.0);
     task.attempt_timeout_ms = options.attempt_timeout.map_or(0, |length| length.0);
     if let Some(progress) = &options.progress {

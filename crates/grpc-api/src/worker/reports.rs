@@ -8,6 +8,7 @@ use auth::Principal;
 use base::Position;
 use proto::worker as wire;
 use queue::TaskId;
+use queue::failure::ErrorDetails;
 use service::artifacts::{Content, OfferedArtifact};
 use service::binding;
 use service::explain::explain;
@@ -125,7 +126,11 @@ pub(super) fn heartbeat_of<'a>(heartbeat: &wire::Heartbeat<'a>) -> Heartbeat<'a>
 }
 
 pub(super) fn nack_of<'a>(nack: &wire::Nack<'a>) -> Nack<'a> {
-    Nack { delay: nack.delay_ms.map(Seconds::from_ms).or(nack.delay_seconds.map(whole)), reason: nack.reason }
+    Nack {
+        delay: nack.delay_ms.map(Seconds::from_ms).or(nack.delay_seconds.map(whole)),
+        reason: nack.reason,
+        details: ErrorDetails { kind: nack.error_type, stack: nack.error_stack },
+    }
 }
 
 pub(super) fn result_of<'a>(result: &wire::Result<'a>) -> TaskResult<'a> {
@@ -140,6 +145,7 @@ pub(super) fn result_of<'a>(result: &wire::Result<'a>) -> TaskResult<'a> {
         result: Some(result.result_json).filter(|json| !json.is_empty()),
         is_result_parsed: false,
         error: result.error,
+        details: ErrorDetails { kind: result.error_type, stack: result.error_stack },
         retryable: result.retryable,
         delay: result.delay_ms.map(Seconds::from_ms),
         artifacts: artifacts.collect(),

@@ -7,6 +7,7 @@ use api::v1::{HeartbeatBatchBody, HeartbeatBody, NackBody, ReleaseBody};
 use auth::{Access, scope};
 use base::Millis;
 use hyper::Method;
+use queue::failure::ErrorDetails;
 use service::checks::{list, no_unknown_field};
 use service::error::{LegacyErrorText, MapField};
 use service::operations::{AttemptEnd, Extension};
@@ -107,7 +108,11 @@ async fn nack(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> 
     let body: NackBody<'_> = call.json()?;
     body.unknown.iter().for_each(|name| call.warnings.unknown(name));
     let lease = lease_of(reporting, call, id, body.lease_token.as_deref())?;
-    let nack = Nack { delay: body.delay, reason: body.reason.as_deref().unwrap_or_default() };
+    let details = ErrorDetails {
+        kind: body.error_type.as_deref().unwrap_or_default(),
+        stack: body.error_stack.as_deref().unwrap_or_default(),
+    };
+    let nack = Nack { delay: body.delay, reason: body.reason.as_deref().unwrap_or_default(), details };
     let report = reporting.check().nack(call.caller(), lease, nack);
     let (position, end) = reporting.submit(&call.principal.tenant, report).await?;
     Ok(Reply::of(200, &nacked(end)).at(position))

@@ -11,10 +11,11 @@ use auth::{Access, Principal, scope};
 use hyper::Method;
 use queue::TaskId;
 use queue::artifacts::Artifact;
+use queue::failure::ErrorDetails;
 use service::checks::list;
 use service::error::{LegacyErrorText, MapField};
 use service::operations::AttemptEnd;
-use service::report::{Lease, Report, Reporting, Reports, TaskResult};
+use service::report::{KeptDetails, Lease, Report, Reporting, Reports, TaskResult};
 use service::{binding, wire};
 
 use crate::call::Call;
@@ -46,6 +47,7 @@ struct Echo<'a> {
     body: &'a ResultBody<'a>,
     result: Option<&'a [u8]>,
     artifacts: Vec<Artifact>,
+    details: KeptDetails<'a>,
 }
 
 impl Echo<'_> {
@@ -60,6 +62,8 @@ impl Echo<'_> {
             status: if is_failure { ResultStatus::Failed } else { ResultStatus::Completed },
             result: self.result.map(RawJson),
             error: self.body.error.as_deref().unwrap_or_default(),
+            error_type: self.details.kind,
+            error_stack: &self.details.stack,
             artifacts: self.artifacts.iter().map(wire::artifact).collect(),
             completed_at: wire::time(at),
             attempt,
@@ -129,13 +133,17 @@ fn check<'a>(
         result: body.result.map(|result| result.get().as_bytes()),
         is_result_parsed: true,
         error: body.error.as_deref().unwrap_or_default(),
+        details: ErrorDetails {
+            kind: body.error_type.as_deref().unwrap_or_default(),
+            stack: body.error_stack.as_deref().unwrap_or_default(),
+        },
         retryable: body.retryable.unwrap_or(false),
         delay: body.delay,
         artifacts: body.artifacts.iter().flatten().map(Into::into).collect(),
     };
     let lease = Lease::new(id, body.lease_token.as_deref(), &call.principal.subject);
     let report = reporting.check().result(call.caller(), lease, sent);
-    let echo = Echo { id, body, result: report.result(), artifacts: report.artifacts() };
+    let echo = Echo { id, body, result: report.result(), artifacts: report.artifacts(), details: report.details() };
     (report, echo)
 }
 

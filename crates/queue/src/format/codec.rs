@@ -13,6 +13,7 @@ use crate::types::artifacts::ReportWithArtifacts;
 use crate::types::batches::BatchOp;
 use crate::types::bulk::BulkState;
 use crate::types::callbacks::CallbackOp;
+use crate::types::failure::ErrorDetails;
 use crate::types::id::TaskKey;
 use crate::types::op::{Amend, Claim, ClaimOrder, Credential, Delete, Discard, Edit, LeaseRef, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
@@ -52,6 +53,7 @@ const REPORT_WITH_ARTIFACTS: u8 = 32;
 const SNOOZE: u8 = 33;
 const PROGRESS: u8 = 34;
 const RETRY: u8 = 35;
+const REPORT_WITH_DETAILS: u8 = 36;
 const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
@@ -220,6 +222,11 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(REPORT_WITH_ARTIFACTS);
             report.encode(bytes);
         }
+        Op::ReportWithDetails { details, report } => {
+            bytes.put_u8(REPORT_WITH_DETAILS);
+            details.put(bytes);
+            bytes.put_bytes(report);
+        }
         Op::Callback(op) => {
             bytes.put_u8(CALLBACK);
             op.encode(bytes);
@@ -341,6 +348,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         SET_QUOTA => Op::SetQuota { tenant: r.text()?, quota: Quota { tasks: r.option()?, bytes: r.option()? } },
         DELETE_QUEUE => Op::DeleteQueue { tenant: r.text()?, command: r.text()?, by: r.text()? },
         REPORT_WITH_ARTIFACTS => Op::ReportWithArtifacts(ReportWithArtifacts::decode(r)?),
+        REPORT_WITH_DETAILS => Op::ReportWithDetails { details: ErrorDetails::read(r)?, report: r.bytes()? },
         CALLBACK => Op::Callback(CallbackOp::decode(r)?),
         SUBSCRIPTION => Op::Subscription(SubscriptionOp::decode(r)?),
         SCHEDULE => Op::Schedule(ScheduleOp::decode(r)?),
@@ -391,6 +399,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
             let _ = r.u8().ok()?;
         }
         REPORT_WITH_ARTIFACTS => return tenant(ReportWithArtifacts::decode(r).ok()?.result),
+        REPORT_WITH_DETAILS => return ErrorDetails::read(r).and_then(|_| r.bytes()).ok().and_then(tenant),
         CLAIM_WITH_OPTIONS => {
             let _ = (r.bytes().ok()?, r.option().ok()?, r.varint().ok()?);
         }

@@ -5,15 +5,17 @@
 //! without further events therefore needs no memory for its history.
 //!
 //! Format of an entry: kind (1 byte), log index relative to that of the creation (zigzag varint), time relative to the
-//! creation in ms (varint), flags (1 byte: bits 0 and 1 actor; 4 worker, 8 reason, 16 delay, 32 lease, 64 count),
-//! states before and after (1 byte: low and high half, each 0 for none or the state's number + 1), attempt (varint),
-//! then the fields indicated by the flags: worker and reason (text), delay and lease in ms, count (varints).
+//! creation in ms (varint), flags (1 byte: bits 0 and 1 actor; 4 worker, 8 reason, 16 delay, 32 lease, 64 count,
+//! 128 details), states before and after (1 byte: low and high half, each 0 for none or the state's number + 1),
+//! attempt (varint), then the fields indicated by the flags: worker and reason (text), delay and lease in ms, count
+//! (varints), type and stack of the error (texts; since version 0.4).
 //! [`HistoryKind::Truncated`] replaces dropped entries and contains their number (varint). Kinds, states and flags keep
 //! their numbers.
 
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime, Term};
 
+use crate::types::failure::ErrorDetails;
 use crate::types::history::{Actor, Entry, HistoryKind, Terms};
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
@@ -23,6 +25,7 @@ const REASON: u8 = 8;
 const DELAY: u8 = 16;
 const LEASE: u8 = 32;
 const COUNT: u8 = 64;
+const DETAILS: u8 = 128;
 
 /// The creation of a task, to which its entries are relative.
 pub(crate) type Creation = (Index, ScheduleTime);
@@ -47,7 +50,8 @@ impl<'a> Entry<'a> {
                 | flag(!self.reason.is_empty(), REASON)
                 | flag(self.delay.is_some(), DELAY)
                 | flag(self.lease.is_some(), LEASE)
-                | flag(self.count != 1, COUNT),
+                | flag(self.count != 1, COUNT)
+                | flag(!self.details.is_empty(), DETAILS),
         );
         let half = |state: Option<State>| state.map_or(0, |state| state as u8 + 1);
         bytes.put_u8(half(self.from) | half(self.to) << 4);
@@ -60,6 +64,9 @@ impl<'a> Entry<'a> {
         self.delay.iter().chain(&self.lease).for_each(|time| bytes.put_varint(time.0));
         if self.count != 1 {
             bytes.put_varint(self.count);
+        }
+        if !self.details.is_empty() {
+            self.details.put(bytes);
         }
     }
 
@@ -91,7 +98,19 @@ impl<'a> Entry<'a> {
             delay: if has(DELAY) { Some(Millis(r.varint()?)) } else { None },
             lease: if has(LEASE) { Some(Millis(r.varint()?)) } else { None },
             count: if has(COUNT) { r.varint()? } else { 1 },
+            details: if has(DETAILS) { ErrorDetails::read(r)? } else { ErrorDetails::default() },
         })
+    }
+}
+
+impl<'a> ErrorDetails<'a> {
+    pub(crate) fn put(self, bytes: &mut Vec<u8>) {
+        bytes.put_bytes(self.kind.as_bytes());
+        bytes.put_bytes(self.stack.as_bytes());
+    }
+
+    pub(crate) fn read(r: &mut Reader<'a>) -> Result<ErrorDetails<'a>, Malformed> {
+        Ok(ErrorDetails { kind: r.text()?, stack: r.text()? })
     }
 }
 
@@ -245,6 +264,7 @@ mod tests {
             to: Some(State::Leased),
             attempt: 3,
             reason: "",
+            details: ErrorDetails::default(),
             delay: None,
             lease: Some(Millis(30_000)),
             count: 1,
@@ -271,7 +291,8 @@ mod tests {
     fn entries_read_back() {
         let full = Entry { reason: "busy", delay: Some(Millis(5)), count: 9, ..entry(0, HistoryKind::Retry) };
         let bare = Entry { worker: "", from: None, to: None, lease: None, attempt: 0, ..entry(1, HistoryKind::Edited) };
-        for given in [full, bare, entry(2, HistoryKind::Deleted), Entry::truncated(300)] {
+        let detailed = Entry { details: ErrorDetails { kind: "KeyError", stack: "at x" }, ..full };
+        for given in [full, detailed, bare, entry(2, HistoryKind::Deleted), Entry::truncated(300)] {
             let mut bytes = Vec::new();
             given.put(SINCE, &mut bytes);
             let mut reader = Reader::new(&bytes);

@@ -242,7 +242,9 @@ pub(crate) const SCHEMA: Schema = Schema {
                 id_column!(),
                 ", tenant, command, ",
                 status_column!(),
-                ", state, priority, attempts, max_attempts, created_at, error FROM {table}"
+                ", state, priority, attempts, max_attempts, created_at, error, \
+                 json_extract(options, '$.error.type') AS error_type, \
+                 json_extract(options, '$.error.stack') AS error_stack FROM {table}"
             ),
         },
         View {

@@ -61,7 +61,7 @@ impl Op<'_> {
             | Op::ReportWithArtifacts(_)
             | Op::Callback(_)
             | Op::Subscription(_) => V0_3,
-            Op::Retry { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
+            Op::Retry { .. } | Op::ReportWithDetails { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
             Op::Create(create) => create.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),
@@ -124,6 +124,7 @@ impl TaskMetadata {
             ordering_key,
             fairness_key,
             batch,
+            error,
         } = self;
         latest([
             (trace_parent.is_some(), V0_3),
@@ -143,6 +144,7 @@ impl TaskMetadata {
             (ordering_key.is_some(), V0_3),
             (fairness_key.is_some(), V0_3),
             (batch.is_some(), batch.as_deref().map_or(V0_3, BatchPart::since)),
+            (error.is_some(), V0_4),
         ])
     }
 }

@@ -113,7 +113,7 @@ impl Filter {
             && self.error_part.as_ref().is_none_or(|part| contains(task.error, part))
             && self.dead_letter_topic.as_ref().is_none_or(|label| task.label() == Some(&**label))
             && self.labels.iter().all(|(name, value)| task.labelled(name) == Some(&**value))
-            && self.fingerprint.is_none_or(|wanted| wanted == fingerprint(task.command, task.error))
+            && self.fingerprint.is_none_or(|wanted| wanted == fingerprint(task.command, task.error_type(), task.error))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Groups dead tasks by error. Errors of a queue are equal if they differ only in numbers, ids and quoted names.
+//! Groups dead tasks by the fingerprints of their errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +30,8 @@ pub struct Group {
     pub command: Arc<str>,
     /// The error of the task that died last.
     pub error: Arc<str>,
+    /// The type of the error. May be empty.
+    pub error_type: Box<str>,
     /// The number of tasks.
     pub count: u64,
     /// The time at which the first task died.
@@ -82,7 +84,8 @@ impl Grouping {
 
     fn add(&mut self, task: &TaskView) {
         let at = task.finished_at.unwrap_or_default();
-        let key = fingerprint(&task.command, &task.error);
+        let error_type = task.error_details().kind;
+        let key = fingerprint(&task.command, error_type, &task.error);
         if self.groups.len() == GROUPS_MAX && !self.groups.contains_key(&key) {
             self.is_partial = true;
             return;
@@ -90,6 +93,7 @@ impl Grouping {
         let group = self.groups.entry(key).or_insert_with(|| Group {
             command: task.command.clone(),
             error: task.error.clone(),
+            error_type: error_type.into(),
             count: 0,
             first_at: at,
             last_at: at,

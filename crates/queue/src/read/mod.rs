@@ -13,3 +13,4 @@ pub(crate) mod order;
 pub(crate) mod query;
 pub(crate) mod row;
 pub(crate) mod stats;
+pub(crate) mod summary;

@@ -10,6 +10,7 @@ use crate::task::lifecycle::{AttemptEnd, Ending};
 use crate::task::store::TaskStore;
 use crate::types::artifacts::ReportWithArtifacts;
 use crate::types::backoff::RetryDelay;
+use crate::types::failure::{ErrorDetails, Failure};
 use crate::types::history::HistoryKind;
 use crate::types::op::{Credential, LeaseRef, Op};
 use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, TaskMetadata};
@@ -135,11 +136,11 @@ pub(crate) fn nack(
     store: &mut TaskStore,
     lease: &LeaseRef<'_>,
     delay: RetryDelay,
-    reason: &str,
+    failure: Failure<'_>,
     observer: &mut impl TaskObserver,
 ) -> Result<Outcome, Rejection> {
     let slot = leased_slot(store, lease)?;
-    Ok(match store.end_attempt(slot, delay, reason, observer) {
+    Ok(match store.end_attempt(slot, delay, failure, observer) {
         AttemptEnd::Retried { delay, attempts } => Outcome::Retried { delay, attempts },
         AttemptEnd::Dead { attempts } => Outcome::DeadLettered { attempts },
         AttemptEnd::Cancelled(view) => Outcome::Cancelled(view),
@@ -169,6 +170,7 @@ pub(crate) fn end(
 pub(crate) fn report_with_artifacts(
     store: &mut TaskStore,
     report: &ReportWithArtifacts<'_>,
+    details: Option<ErrorDetails<'_>>,
     observer: &mut impl TaskObserver,
 ) -> Result<Outcome, Rejection> {
     let artifacts = &report.artifacts;
@@ -176,9 +178,35 @@ pub(crate) fn report_with_artifacts(
         Ok(Op::Complete { lease, result, error }) => {
             end(store, &lease, &Ending::Completed { result, error, artifacts }, observer)
         }
-        Ok(Op::Fail { lease, result, error }) => {
-            end(store, &lease, &Ending::Failed { result, error, artifacts }, observer)
+        Ok(Op::Fail { lease, result, error }) => end(
+            store,
+            &lease,
+            &Ending::Failed { result, failure: Failure { message: error, details }, artifacts },
+            observer,
+        ),
+        _ => Err(Rejection::NotLeased),
+    }
+}
+
+/// Ends an attempt as the encoded `report` says, and keeps the details of its error.
+pub(crate) fn report_with_details(
+    store: &mut TaskStore,
+    report: &[u8],
+    details: ErrorDetails<'_>,
+    observer: &mut impl TaskObserver,
+) -> Result<Outcome, Rejection> {
+    let failure = |message| Failure { message, details: Some(details) };
+    match codec::decode(report) {
+        Ok(Op::Nack { lease, delay, reason }) => {
+            nack(store, &lease, delay.map_or(RetryDelay::Backoff, RetryDelay::Limited), failure(reason), observer)
         }
+        Ok(Op::Retry { lease, delay, reason }) => {
+            nack(store, &lease, RetryDelay::Exact(delay), failure(reason), observer)
+        }
+        Ok(Op::Fail { lease, result, error }) => {
+            end(store, &lease, &Ending::Failed { result, failure: failure(error), artifacts: &[] }, observer)
+        }
+        Ok(Op::ReportWithArtifacts(report)) => report_with_artifacts(store, &report, Some(details), observer),
         _ => Err(Rejection::NotLeased),
     }
 }

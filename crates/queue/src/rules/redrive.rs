@@ -13,6 +13,7 @@ use crate::state::task::{Due, Extras, RareFields, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::store::TaskStore;
+use crate::types::failure::live_stack_bytes_max;
 use crate::types::history::HistoryKind;
 use crate::types::op::Redrive;
 use crate::types::options::TaskMetadata;
@@ -47,6 +48,7 @@ pub(crate) fn redrive(
     store.forget_ended(key, &place);
     // The next result has its own artifacts.
     let mut options = TaskMetadata { artifacts: Vec::new(), ..record.options.as_deref().cloned().unwrap_or_default() };
+    options.error = record.error_details().stored(live_stack_bytes_max(&record.error, store.policy().error_bytes_max));
     observer.before_redrive(&record, &mut options);
     let attempts = if redrive.keep_attempts { record.attempts } else { 0 };
     let used_up = attempts >= record.max_attempts;

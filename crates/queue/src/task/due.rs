@@ -8,6 +8,7 @@ use crate::task::events::HistoryNote;
 use crate::task::lifecycle::LEASE_EXPIRED;
 use crate::task::store::TaskStore;
 use crate::types::backoff::RetryDelay;
+use crate::types::failure::Failure;
 use crate::types::history::HistoryKind;
 use crate::types::signal::Signal;
 use crate::types::task_state::State;
@@ -54,7 +55,7 @@ impl TaskStore {
                     queue.counters.totals.expired += 1;
                     let (tenant, command) = (queue.tenant.clone(), queue.command.clone());
                     self.effects.signals.push(Signal::LeaseExpired { tenant, command });
-                    self.end_attempt(slot, RetryDelay::Backoff, LEASE_EXPIRED, observer);
+                    self.end_attempt(slot, RetryDelay::Backoff, Failure::plain(LEASE_EXPIRED), observer);
                 }
                 Stage::Ready { .. } | Stage::Held => panic!("a ready task has no deadline"),
             }

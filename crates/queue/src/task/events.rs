@@ -14,6 +14,7 @@ use crate::state::task::Slot;
 use crate::task::store::TaskStore;
 use crate::types::bulk::operation_text;
 use crate::types::events::{EntryEvents, Queue};
+use crate::types::failure::{ErrorDetails, cut_middle, history_stack_bytes_max};
 use crate::types::history::{Actor, Entry, HistoryKind, REASON_BYTES_MAX};
 use crate::types::id::{TaskId, TaskKey};
 use crate::types::signal::Signal;
@@ -29,6 +30,8 @@ pub(crate) struct HistoryNote<'a> {
     pub(crate) worker: &'a str,
     pub(crate) attempt: u32,
     pub(crate) reason: &'a str,
+    /// The details of a failure. With them, even with empty ones, a long reason loses its middle instead of its end.
+    pub(crate) details: Option<ErrorDetails<'a>>,
     pub(crate) delay: Option<Millis>,
     pub(crate) lease: Option<Millis>,
 }
@@ -40,6 +43,16 @@ impl TaskStore {
         self.save(slot);
         let by_operation = self.originator.operation.map(|id| operation_text(&id));
         let reason = by_operation.as_deref().unwrap_or(note.reason);
+        let (short_reason, short_stack);
+        let (reason, details) = match note.details {
+            None => (&reason[..reason.floor_char_boundary(REASON_BYTES_MAX)], ErrorDetails::default()),
+            Some(details) => {
+                let used = self.tasks.get(slot).extras.as_ref().map_or(0, |extras| extras.history.bytes().len());
+                short_reason = cut_middle(reason, REASON_BYTES_MAX);
+                short_stack = cut_middle(details.stack, history_stack_bytes_max(used, self.policy.error_bytes_max));
+                (&*short_reason, ErrorDetails { stack: &short_stack, ..details })
+            }
+        };
         let entry = Entry {
             what,
             index: self.entry.index,
@@ -49,7 +62,8 @@ impl TaskStore {
             from: note.from,
             to: note.to,
             attempt: note.attempt,
-            reason: &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)],
+            reason,
+            details,
             delay: note.delay,
             lease: note.lease,
             count: 1,

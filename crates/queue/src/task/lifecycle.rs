@@ -15,13 +15,14 @@ use std::sync::Arc;
 use base::{LeaseTime, Millis, ScheduleTime};
 
 use crate::format::artifacts::encode_contents;
-use crate::state::task::{Due, Extras, Lease, Slot, Stage, Task};
+use crate::state::task::{Due, Extras, Lease, RareFields, Slot, Stage, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::selection::Selection;
 use crate::task::store::TaskStore;
 use crate::types::artifacts::Upload;
 use crate::types::backoff::RetryDelay;
+use crate::types::failure::{ErrorDetails, Failure, STACK_BYTES_MAX, live_stack_bytes_max};
 use crate::types::history::{Actor, HistoryKind};
 use crate::types::op::Originator;
 use crate::types::options::{EXPIRED, TaskMetadata};
@@ -39,8 +40,8 @@ pub(crate) struct TaskDetails<'a> {
 /// How a task ends.
 pub(crate) enum Ending<'a> {
     Completed { result: &'a [u8], error: &'a str, artifacts: &'a [Upload<'a>] },
-    Failed { result: Option<&'a [u8]>, error: &'a str, artifacts: &'a [Upload<'a>] },
-    Dead { error: &'a str },
+    Failed { result: Option<&'a [u8]>, failure: Failure<'a>, artifacts: &'a [Upload<'a>] },
+    Dead(Failure<'a>),
     Cancelled { reason: &'a str },
 }
 
@@ -193,7 +194,7 @@ impl TaskStore {
         &mut self,
         slot: Slot,
         delay: RetryDelay,
-        error: &str,
+        Failure { message: error, details }: Failure<'_>,
         observer: &mut impl TaskObserver,
     ) -> AttemptEnd {
         let task = self.tasks.get(slot);
@@ -204,7 +205,7 @@ impl TaskStore {
         }
         if attempts >= task.max_attempts || task.has_expired(self.clocks.schedule) {
             let error = if error.is_empty() { MAX_ATTEMPTS } else { error };
-            self.finish(slot, &Ending::Dead { error }, observer);
+            self.finish(slot, &Ending::Dead(Failure { message: error, details }), observer);
             return AttemptEnd::Dead { attempts };
         }
         let random =
@@ -222,7 +223,7 @@ impl TaskStore {
         let worker = self.tasks.get(slot).lease().map(|lease| lease.worker.clone()).unwrap_or_default();
         self.tasks.slab.get_mut(slot).attempts = attempts;
         let error: Arc<str> = self.truncate_error(error).into();
-        self.tasks.slab.get_mut(slot).extras.get_or_insert_default().last_error = error.clone();
+        self.set_last_error(slot, error.clone(), details.unwrap_or_default());
         if delay == Millis(0) {
             self.become_ready(slot);
         } else {
@@ -236,11 +237,24 @@ impl TaskStore {
             worker: &worker,
             attempt: attempts,
             reason: &error,
+            details,
             delay: Some(delay),
             lease: None,
         };
         self.note(slot, what, &note);
         AttemptEnd::Retried { delay, attempts }
+    }
+
+    /// Replaces the error of a live task whose change is announced.
+    fn set_last_error(&mut self, slot: Slot, message: Arc<str>, details: ErrorDetails<'_>) {
+        let details = details.stored(live_stack_bytes_max(&message, self.policy.error_bytes_max));
+        let extras = self.tasks.slab.get_mut(slot).extras.get_or_insert_default();
+        extras.last_error = message;
+        if details.is_some() || extras.options().is_some_and(|options| options.error.is_some()) {
+            let mut rare = extras.rare.take().map_or_else(RareFields::default, |rare| *rare);
+            TaskMetadata::set_error(&mut rare.options, details);
+            extras.rare = rare.stored();
+        }
     }
 
     /// Ends a task. The task leaves memory, and its record is kept until the retention time ends.
@@ -255,12 +269,12 @@ impl TaskStore {
         let ran = self.tasks.get(slot).lease().and_then(|lease| Some(now - lease.since?));
         self.leave_stage(slot);
         let mut view = self.view(self.tasks.get(slot));
-        let (state, error, result) = match *ending {
-            Ending::Completed { result, error, .. } => (State::Completed, error, Some(result)),
-            Ending::Failed { result, error, .. } => (State::Failed, error, result),
-            Ending::Dead { error } => (State::Dead, error, None),
+        let (state, Failure { message: error, details }, result) = match *ending {
+            Ending::Completed { result, error, .. } => (State::Completed, Failure::plain(error), Some(result)),
+            Ending::Failed { result, failure, .. } => (State::Failed, failure, result),
+            Ending::Dead(failure) => (State::Dead, failure, None),
             Ending::Cancelled { reason } => {
-                (State::Cancelled, if reason.is_empty() { CANCELLED } else { reason }, None)
+                (State::Cancelled, Failure::plain(if reason.is_empty() { CANCELLED } else { reason }), None)
             }
         };
         let what = match state {
@@ -271,8 +285,8 @@ impl TaskStore {
         };
         let worker = view.worker.as_deref().unwrap_or_default();
         let attempt = view.attempts;
-        let note =
-            HistoryNote { from: Some(from), to: Some(state), worker, attempt, reason: error, ..HistoryNote::default() };
+        let (from, to) = (Some(from), Some(state));
+        let note = HistoryNote { from, to, worker, attempt, reason: error, details, ..HistoryNote::default() };
         self.note(slot, what, &note);
         let mut task = self.leave_memory(slot);
         view.history =
@@ -286,6 +300,7 @@ impl TaskStore {
         }
         view.state = state;
         view.error = self.truncate_error(error).into();
+        TaskMetadata::set_error(&mut view.options, details.and_then(|details| details.stored(STACK_BYTES_MAX)));
         view.result = result.map(Arc::from);
         view.worker = None;
         view.lease_until = None;

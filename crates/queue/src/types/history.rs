@@ -2,6 +2,7 @@
 
 use base::{Index, Millis, ScheduleTime, Term};
 
+use crate::types::failure::ErrorDetails;
 use crate::types::task_state::State;
 
 /// Maximum value of a policy's limit of history entries.
@@ -132,6 +133,8 @@ pub struct Entry<'a> {
     pub attempt: u32,
     /// The reason. May be empty.
     pub reason: &'a str,
+    /// The type and the stack trace of a failed attempt. May be empty.
+    pub details: ErrorDetails<'a>,
     /// Time until the task is ready.
     pub delay: Option<Millis>,
     /// Time until the lease expires.
@@ -153,6 +156,7 @@ impl<'a> Entry<'a> {
             to: None,
             attempt: 0,
             reason: "",
+            details: ErrorDetails::default(),
             delay: None,
             lease: None,
             count: 1,

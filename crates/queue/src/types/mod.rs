@@ -11,6 +11,7 @@ pub(crate) mod bulk;
 pub(crate) mod callbacks;
 pub(crate) mod create;
 pub(crate) mod events;
+pub(crate) mod failure;
 pub(crate) mod history;
 pub mod id;
 pub(crate) mod idempotency;

@@ -9,6 +9,7 @@ use crate::types::batches::BatchOp;
 use crate::types::bulk::{BulkId, BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, ReadyAt};
+use crate::types::failure::ErrorDetails;
 use crate::types::history::Actor;
 use crate::types::id::{LeaseToken, TaskKey};
 use crate::types::outbox::OutboxOp;
@@ -173,6 +174,13 @@ pub enum Op<'a> {
     },
     /// Completes or fails a task with artifacts.
     ReportWithArtifacts(ReportWithArtifacts<'a>),
+    /// Fails an attempt, and keeps the details of its error. The history keeps both ends of a long message.
+    ReportWithDetails {
+        /// The type and the stack trace.
+        details: ErrorDetails<'a>,
+        /// [`Op::Nack`], [`Op::Retry`], [`Op::Fail`] or [`Op::ReportWithArtifacts`], encoded by `codec::encode`.
+        report: &'a [u8],
+    },
     /// Records what happened to callbacks.
     Callback(CallbackOp<'a>),
     /// Changes the subscriptions of a tenant.
@@ -364,6 +372,7 @@ impl Originator {
             | Op::Complete { .. }
             | Op::Fail { .. }
             | Op::ReportWithArtifacts(_)
+            | Op::ReportWithDetails { .. }
             | Op::Subscription(_) => Actor::Worker,
             Op::Redrive(_)
             | Op::Delete(_)

@@ -11,6 +11,7 @@ use base::{Millis, ScheduleTime};
 use serde::{Deserialize, Serialize};
 
 use crate::types::artifacts::Artifact;
+use crate::types::failure::{ErrorDetails, StoredDetails};
 use crate::types::queue_policy::OwnBackoff;
 
 /// Properties that few tasks have. Absent ones need no space anywhere.
@@ -70,6 +71,9 @@ pub struct TaskMetadata {
     /// The place of the task in its batch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch: Option<Box<BatchPart>>,
+    /// The type and the stack trace of the task's error. They are replaced or removed whenever the error changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<Box<StoredDetails>>,
 }
 
 /// The error of a task that has expired.
@@ -206,7 +210,22 @@ impl TaskMetadata {
         let progress = self.progress.as_ref().map_or(0, |progress| progress.text.len());
         let texts = [&self.trace_parent, &self.trace_state, &self.ordering_key, &self.fairness_key];
         let results = self.batch.iter().flat_map(|batch| &batch.depends_on).map(Dependency::result_bytes);
-        texts.into_iter().flatten().map(|text| text.len()).chain(results).sum::<usize>() + labels + progress
+        let ErrorDetails { kind, stack } = TaskMetadata::error_details(Some(self));
+        let others = [labels, progress, kind.len(), stack.len()];
+        texts.into_iter().flatten().map(|text| text.len()).chain(results).chain(others).sum()
+    }
+
+    /// Returns the details of the error of a task with these options. They are empty if it has none.
+    pub fn error_details(options: Option<&TaskMetadata>) -> ErrorDetails<'_> {
+        options.and_then(|options| options.error.as_deref()).map(StoredDetails::borrowed).unwrap_or_default()
+    }
+
+    /// Replaces or removes the details of the error in the stored options of a task.
+    pub(crate) fn set_error(options: &mut Option<Arc<TaskMetadata>>, error: Option<Box<StoredDetails>>) {
+        if error.is_some() || options.as_ref().is_some_and(|options| options.error.is_some()) {
+            let others = options.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+            *options = TaskMetadata { error, ..others }.stored();
+        }
     }
 
     /// Returns whether other tasks decide when a worker can get the task.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::{Index, ScheduleTime};
 
+use crate::types::failure::ErrorDetails;
 use crate::types::id::TaskId;
 use crate::types::options::TaskMetadata;
 use crate::types::task_state::State;
@@ -55,6 +56,13 @@ pub struct TaskView {
     pub options: Option<Arc<TaskMetadata>>,
     /// The history of the task, see [`crate::history`]. Empty unless requested.
     pub history: Vec<u8>,
+}
+
+impl TaskView {
+    /// Returns the type and the stack trace of `error`. They are empty unless its worker reported them.
+    pub fn error_details(&self) -> ErrorDetails<'_> {
+        TaskMetadata::error_details(self.options.as_deref())
+    }
 }
 
 /// A payload, in memory or only in the checkpoint.

@@ -12,6 +12,7 @@ use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::artifacts::{Artifact, ReportWithArtifacts};
 use queue::batches::{AddTasks, BatchLimit, BatchOp, NewPart, Report, When, new_id};
 use queue::bulk::{BulkKind, BulkState};
+use queue::failure::ErrorDetails;
 use queue::idempotency::SessionKey;
 use queue::op::{
     Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit,
@@ -214,6 +215,8 @@ fn operations() {
     let schedule = ScheduleName { tenant: "acme", command: "mail", name: "nightly" };
     let slot = ScheduleTime(1_767_225_600_000);
     let ended = CallbackEnd { id: callback, is_delivered: true, reason: "200", ended_at: Index(99), record };
+    let mut nack = Vec::new();
+    codec::encode(&Op::Nack { lease: lease(Credential::Token(token)), delay: None, reason: "busy" }, &mut nack);
     let operations = [
         Op::Create(mail()),
         Op::Create(Create {
@@ -382,6 +385,7 @@ fn operations() {
         Op::Batch(BatchOp::Expire { id: [7; 16], updated_at: ScheduleTime(300), record: b"" }),
         Op::Retry { lease: lease(Credential::Token(token)), delay: Millis(300), reason: "busy" },
         Op::Create(mail().in_session(SessionKey { session: [7; 16], sequence: 300, floor: 299 })),
+        Op::ReportWithDetails { details: ErrorDetails { kind: "KeyError", stack: "at x" }, report: &nack },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {

@@ -249,7 +249,7 @@ fn filter(kind: u8, argument: u16, now: u64, ids: &[TaskId]) -> Filter {
             filter.idempotency_key = Some(format!("k{}", argument % 4).into());
         }
         12 => filter.error_part = Some("ror 1".into()),
-        13 => filter.fingerprint = Some(fingerprint("a", "error 77 of 'y'")),
+        13 => filter.fingerprint = Some(fingerprint("a", "", "error 77 of 'y'")),
         _ => {
             filter.ids = Some(ids.iter().skip(usize::from(argument % 5)).step_by(3).copied().collect());
         }
@@ -277,7 +277,7 @@ fn fits(filter: &Filter, task: &TaskView) -> bool {
         && within(&filter.run_at, task.run_at.map(|time| time.0))
         && filter.idempotency_key.as_ref().is_none_or(|key| *key == task.idempotency_key)
         && filter.error_part.as_ref().is_none_or(|part| task.error.to_lowercase().contains(&**part))
-        && filter.fingerprint.is_none_or(|wanted| fingerprint(&task.command, &task.error) == wanted)
+        && filter.fingerprint.is_none_or(|wanted| fingerprint(&task.command, "", &task.error) == wanted)
 }
 
 /// Returns the properties that a list shows: all except the history, and only the length of the payload.

@@ -2,6 +2,7 @@
 
 mod batches;
 mod deletion;
+mod failures;
 mod figures;
 mod formats;
 mod listing;

@@ -17,7 +17,7 @@ use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint};
 use crate::server::{Running, settings_in};
 
 /// Opens the file read-only, as an operator's tool does.
-fn look_into(file: &Path) -> Connection {
+pub(crate) fn look_into(file: &Path) -> Connection {
     Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY).expect("the file opens")
 }
 

@@ -48,6 +48,11 @@ impl Running {
         self.server.addr()
     }
 
+    /// The node of the server.
+    pub(crate) fn node(&self) -> &cluster::Handle<queue::QueueMachine> {
+        self.server.node()
+    }
+
     /// The addresses that serve only gRPC.
     pub(crate) fn grpc_addrs(&self) -> &[SocketAddr] {
         self.server.grpc_addrs()

@@ -88,6 +88,8 @@ pub(super) fn entry_to_api(entry: &Entry<'_>, position: Position) -> HistoryEntr
         to: entry.to.map(wire::state),
         attempt: Some(entry.attempt),
         reason: entry.reason.into(),
+        error_type: entry.details.kind.into(),
+        error_stack: entry.details.stack.into(),
         delay_ms: entry.delay.map(|delay| delay.0),
         lease_ms: entry.lease.map(|lease| lease.0),
         count: Some(entry.count).filter(|count| *count != 1),

@@ -142,6 +142,8 @@ impl Lists {
                 fingerprint: format!("{fingerprint:016x}"),
                 command: group.command.to_string(),
                 error: group.error.to_string(),
+                error_type: group.error_type.to_string(),
+                error_summary: wire::error_summary(&group.error_type, &group.error),
                 count: group.count,
                 first_at: wire::time(group.first_at),
                 last_at: wire::time(group.last_at),

@@ -16,6 +16,7 @@ use crate::artifacts::{self, OfferedArtifact, Receiver};
 use crate::caller::Caller;
 use crate::error::LegacyErrorText;
 use crate::operations::{self, AttemptEnd, Extension, Proposal, StoredArtifact};
+use crate::report::details::KeptDetails;
 use crate::report::refusal::Refusal;
 use crate::report::request::{Heartbeat, Lease, Nack, Report, Subject, TaskResult};
 use crate::shards::Shards;
@@ -33,6 +34,7 @@ struct ValidResult<'a, T> {
     proposal: Proposal<'a, T>,
     result: Option<&'a [u8]>,
     artifacts: Vec<StoredArtifact>,
+    details: KeptDetails<'a>,
 }
 
 impl ReportChecks {
@@ -86,7 +88,7 @@ impl ReportChecks {
         let is_failure = sent.status == "FAILED";
         let is_retryable = is_failure && sent.retryable;
         match self.check_result(caller, lease, sent) {
-            Ok(ValidResult { proposal, result, artifacts }) => {
+            Ok(ValidResult { proposal, result, artifacts, details }) => {
                 let mut report = self.report(lease, Ok(proposal), LegacyErrorText::Results);
                 if is_failure && !is_retryable {
                     report.subject.fails = lease.attempt().map(|attempt| (attempt, T::from as _));
@@ -94,7 +96,7 @@ impl ReportChecks {
                 if self.settings.artifacts.directory.is_some() && !artifacts.is_empty() {
                     report.subject.credential = Some(lease.owned_credential());
                 }
-                Report { result, artifacts, ..report }
+                Report { result, artifacts, details, ..report }
             }
             Err(problem) => self.refused_result(caller.tenant(), lease, problem, is_retryable),
         }
@@ -136,7 +138,7 @@ impl ReportChecks {
             refusal: None,
             fails: None,
         };
-        Report { proposal, subject, artifacts: Vec::new(), result: None }
+        Report { proposal, subject, artifacts: Vec::new(), result: None, details: KeptDetails::default() }
     }
 
     fn leaves_out<T>(&self, caller: Caller<'_>, field: &'static str, proposal: &Proposal<'_, T>) -> bool {
@@ -146,7 +148,18 @@ impl ReportChecks {
     fn retry<'a, T: From<AttemptEnd>>(
         &self,
         lease: LeaseRef<'a>,
-        Nack { delay, reason }: Nack<'a>,
+        Nack { delay, reason, details }: Nack<'a>,
+        warnings: &Warnings,
+    ) -> ApiResult<Proposal<'a, T>> {
+        let proposal = self.retry_after(lease, delay, reason, warnings)?;
+        Ok(KeptDetails::of_retry(&self.shards, details, warnings).add_to(proposal, reason, &self.shards))
+    }
+
+    fn retry_after<'a, T: From<AttemptEnd>>(
+        &self,
+        lease: LeaseRef<'a>,
+        delay: Option<Seconds>,
+        reason: &'a str,
         warnings: &Warnings,
     ) -> ApiResult<Proposal<'a, T>> {
         let delay = match delay {
@@ -168,20 +181,20 @@ impl ReportChecks {
     ) -> ApiResult<ValidResult<'a, T>> {
         let warnings = caller.warnings;
         let held = lease.of_tenant(caller.tenant());
-        let TaskResult { status, mut result, error, retryable, delay, .. } = sent;
+        let TaskResult { status, mut result, error, details, retryable, delay, .. } = sent;
         if let Some(result) = result {
             check_content(result, sent.is_result_parsed, self.settings.limits.result_bytes_max)?;
         }
         check_status(caller, status, error)?;
         checks::error_length("error", error, self.settings.policy.error_bytes_max, warnings);
         if status == "FAILED" && retryable {
-            let proposal = self.retry(held, Nack { delay, reason: error }, warnings)?;
+            let proposal = self.retry(held, Nack { delay, reason: error, details }, warnings)?;
             for (field, is_sent) in [("result", result.is_some()), ("artifacts", !sent.artifacts.is_empty())] {
                 if is_sent {
                     warnings.add(field, format!("{field} has no effect if the attempt may be retried"));
                 }
             }
-            return Ok(ValidResult { proposal, result: None, artifacts: Vec::new() });
+            return Ok(ValidResult { proposal, result: None, artifacts: Vec::new(), details: KeptDetails::default() });
         }
         if retryable {
             warnings.add("retryable", "retryable has no effect unless the status is FAILED");
@@ -201,7 +214,12 @@ impl ReportChecks {
                 artifacts.iter().map(|(about, content)| (about.clone(), content.as_deref().filter(|_| is_in_log)));
             proposal = proposal.with_artifacts(logged.collect());
         }
-        Ok(ValidResult { proposal, result, artifacts })
+        if status != "FAILED" {
+            let details = KeptDetails::of_completion(details, warnings);
+            return Ok(ValidResult { proposal, result, artifacts, details });
+        }
+        let details = KeptDetails::of_failure(&self.shards, details, warnings);
+        Ok(ValidResult { proposal: details.add_to(proposal, error, &self.shards), result, artifacts, details })
     }
 
     fn check_artifacts(

@@ -4,10 +4,12 @@
 //! the reason why there is none. [`Reporting::submit`] or [`Reporting::submit_all`] returns the answer for the worker.
 
 mod check;
+mod details;
 mod refusal;
 mod reporting;
 mod request;
 
 pub use check::{ReportChecks, warn_of_extension};
+pub use details::KeptDetails;
 pub use reporting::{Pending, Reported, Reporting, Reports};
 pub use request::{Heartbeat, Lease, Nack, Report, TaskResult};

@@ -3,6 +3,7 @@
 use api::ApiResult;
 use api::json::Seconds;
 use queue::artifacts::Artifact;
+use queue::failure::ErrorDetails;
 use queue::op::{Credential, LeaseRef};
 use queue::outcome::OwnedCredential;
 use queue::{LeaseToken, TaskId};
@@ -10,6 +11,7 @@ use queue::{LeaseToken, TaskId};
 use crate::artifacts::OfferedArtifact;
 use crate::error::LegacyErrorText;
 use crate::operations::{AttemptEnd, Proposal, StoredArtifact};
+use crate::report::details::KeptDetails;
 use crate::report::refusal::Refusal;
 
 /// A task, and the proof that the worker holds its lease.
@@ -72,6 +74,8 @@ pub struct Nack<'a> {
     pub delay: Option<Seconds>,
     /// The reason, for people.
     pub reason: &'a str,
+    /// The type and the stack trace of the error.
+    pub details: ErrorDetails<'a>,
 }
 
 /// Ends an attempt.
@@ -84,6 +88,8 @@ pub struct TaskResult<'a> {
     pub is_result_parsed: bool,
     /// The reason of a failure, or a remark.
     pub error: &'a str,
+    /// The type and the stack trace of a failure.
+    pub details: ErrorDetails<'a>,
     /// Whether a failed task may be retried.
     pub retryable: bool,
     /// The time until that retry.
@@ -101,12 +107,19 @@ pub struct Report<'a, T> {
     pub(super) artifacts: Vec<StoredArtifact>,
     /// The result as the task will have it.
     pub(super) result: Option<&'a [u8]>,
+    /// The details of the error of a result, as the task will have them.
+    pub(super) details: KeptDetails<'a>,
 }
 
 impl<'a, T> Report<'a, T> {
     /// Returns the result as the task will have it.
     pub fn result(&self) -> Option<&'a [u8]> {
         self.result
+    }
+
+    /// Returns the details of the error of a result, as the task will have them.
+    pub fn details(&self) -> KeptDetails<'a> {
+        self.details.clone()
     }
 
     /// Returns the artifacts as the task will have them.

@@ -169,6 +169,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             is_exact: true,
             reason: reason.translate(names),
         },
+        Op::ReportWithDetails { report, .. } => call(names, shard, &decode(report)),
         Op::Subscription(_) | Op::ReportWithArtifacts(_) => {
             panic!("no client of the simulator subscribes or has artifacts")
         }

@@ -69,6 +69,12 @@ pub struct HistoryEntry {
     /// The reason or the error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// The class of the exception behind `reason`, if the worker reported it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub error_type: String,
+    /// The stack trace of that exception. A line in its middle says if bytes are missing.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub error_stack: String,
     /// The time until the task becomes ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay_ms: Option<u64>,

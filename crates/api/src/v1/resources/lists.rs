@@ -49,8 +49,14 @@ pub struct DeadGroup {
     pub fingerprint: String,
     /// The name of the queue.
     pub command: String,
-    /// The error.
+    /// The error of the task that died last.
     pub error: String,
+    /// The class of the exception, if the workers reported it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub error_type: String,
+    /// The type and the message of the error in one line, if that differs from `error`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_summary: Option<Box<str>>,
     /// The number of dead letters.
     pub count: u64,
     /// When the first of them died.

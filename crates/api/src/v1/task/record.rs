@@ -67,6 +67,15 @@ pub struct Task<'a> {
     /// The error of the last failed attempt, while the task has not ended.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub last_error: &'a str,
+    /// The class of the exception behind `error` or `lastError`, if the worker reported it.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub error_type: &'a str,
+    /// The stack trace of that exception. A line in its middle says if bytes are missing.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub error_stack: &'a str,
+    /// The type and the message of the error in one line. Only in lists, and only if it differs from the message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_summary: Option<Box<str>>,
     /// The time at which the task ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
@@ -142,6 +151,11 @@ impl Task<'_> {
         object.plain("state", self.state.name());
         maybe_time(&mut object, "runAt", self.run_at);
         maybe_text(&mut object, "lastError", self.last_error);
+        maybe_text(&mut object, "errorType", self.error_type);
+        maybe_text(&mut object, "errorStack", self.error_stack);
+        if let Some(summary) = &self.error_summary {
+            object.text("errorSummary", summary);
+        }
         maybe_time(&mut object, "finishedAt", self.finished_at);
         if let Some(token) = self.lease_token {
             object.text("leaseToken", token);
@@ -174,7 +188,7 @@ pub(super) fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
 }
 
 #[inline]
-fn maybe_text(object: &mut Writer<'_>, name: &str, text: &str) {
+pub(super) fn maybe_text(object: &mut Writer<'_>, name: &str, text: &str) {
     if !text.is_empty() {
         object.text(name, text);
     }
@@ -226,6 +240,9 @@ mod tests {
             state: State::Leased,
             run_at: time,
             last_error: text,
+            error_type: text,
+            error_stack: text,
+            error_summary: is_full.then(|| text.into()),
             finished_at: time,
             lease_token: is_full.then_some(text),
             lease_ms: is_full.then_some(0),

@@ -7,7 +7,7 @@ use crate::json::{self, RawJson, Writer};
 use crate::json_enum;
 use crate::time::Time;
 use crate::v1::task::fields::Id;
-use crate::v1::task::record::is_zero;
+use crate::v1::task::record::{is_zero, maybe_text};
 
 /// The result of a task.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -24,6 +24,12 @@ pub struct ResultRecord<'a> {
     /// The error message.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub error: &'a str,
+    /// The class of the exception behind `error`, if the worker reported it.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub error_type: &'a str,
+    /// The stack trace of that exception. A line in its middle says if bytes are missing.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub error_stack: &'a str,
     /// The files of the result.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub artifacts: Vec<Artifact<'a>>,
@@ -70,9 +76,9 @@ impl ResultRecord<'_> {
         if let Some(RawJson(result)) = self.result {
             object.raw("result", result);
         }
-        if !self.error.is_empty() {
-            object.text("error", self.error);
-        }
+        maybe_text(&mut object, "error", self.error);
+        maybe_text(&mut object, "errorType", self.error_type);
+        maybe_text(&mut object, "errorStack", self.error_stack);
         if !self.artifacts.is_empty() {
             object.value("artifacts", |out| json::append(&self.artifacts, out));
         }
@@ -97,6 +103,8 @@ mod tests {
                 status: ResultStatus::Failed,
                 result: is_full.then_some(RawJson(b"[1, 2]")),
                 error: if is_full { "a \"text\"" } else { "" },
+                error_type: if is_full { "KeyError" } else { "" },
+                error_stack: if is_full { "at\nat" } else { "" },
                 artifacts: is_full.then_some(artifact).into_iter().collect(),
                 completed_at: Time(1),
                 attempt: is_full.into(),

@@ -1,0 +1,70 @@
+//! Decides how much of the type and the stack trace of an error enters the log. No report is refused because of them.
+
+use std::borrow::Cow;
+
+use queue::failure::{ErrorDetails, STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
+use queue::history::REASON_BYTES_MAX;
+
+use crate::operations::{Proposal, details_since};
+use crate::shards::Shards;
+use crate::warnings::Warnings;
+
+/// The details of an error, within their limits.
+#[derive(Clone, Default)]
+pub struct KeptDetails<'a> {
+    /// The class of the exception. May be empty.
+    pub kind: &'a str,
+    /// The stack trace. May be empty.
+    pub stack: Cow<'a, str>,
+}
+
+impl<'a> KeptDetails<'a> {
+    /// Returns the details of a failure. While a member is older, the failure keeps only its message.
+    pub(super) fn of_failure(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
+        let unsupported = fields(sent).filter(|field| !shards.versions().supports(field, details_since(), warnings));
+        if unsupported.count() > 0 {
+            return KeptDetails::default();
+        }
+        if sent.kind.len() > TYPE_BYTES_MAX {
+            warnings.add("errorType", format!("the task keeps the first {TYPE_BYTES_MAX} bytes of errorType"));
+        }
+        let kind = &sent.kind[..sent.kind.floor_char_boundary(TYPE_BYTES_MAX)];
+        KeptDetails { kind, stack: cut_middle(sent.stack, STACK_BYTES_MAX) }
+    }
+
+    /// Returns the details of a failure after which the task may stay in memory. While a member lacks memory, the stack
+    /// is reduced to the line that says how many bytes are missing.
+    pub(super) fn of_retry(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
+        let kept = KeptDetails::of_failure(shards, sent, warnings);
+        if !kept.stack.is_empty()
+            && let Some(member) = shards.node().lacks_memory()
+        {
+            warnings.add("errorStack", format!("the task does not keep errorStack, because {member} lacks memory"));
+            return KeptDetails { stack: cut_middle(sent.stack, 0), ..kept };
+        }
+        kept
+    }
+
+    /// Returns no details: a completed task has none.
+    pub(super) fn of_completion(sent: ErrorDetails<'_>, warnings: &Warnings) -> KeptDetails<'a> {
+        for field in fields(sent) {
+            warnings.add(field, format!("{field} has no effect unless the status is FAILED"));
+        }
+        KeptDetails::default()
+    }
+
+    /// Adds the details to the report of a failure with this `message`.
+    pub(super) fn add_to<'p, T>(&self, report: Proposal<'p, T>, message: &str, shards: &Shards) -> Proposal<'p, T> {
+        let details = ErrorDetails { kind: self.kind, stack: &self.stack };
+        // A long message can be a trace that names its exception last. Only a report with details keeps that end in the
+        // history.
+        let needs_both_ends = message.len() > REASON_BYTES_MAX && shards.node().behind(details_since()).is_none();
+        if details.is_empty() && !needs_both_ends { report } else { report.with_details(details) }
+    }
+}
+
+/// Returns the names of the fields that the worker has sent.
+fn fields(sent: ErrorDetails<'_>) -> impl Iterator<Item = &'static str> {
+    let fields = [("errorType", sent.kind), ("errorStack", sent.stack)];
+    fields.into_iter().filter(|(_, text)| !text.is_empty()).map(|(field, _)| field)
+}
