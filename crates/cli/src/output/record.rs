@@ -35,6 +35,9 @@ pub(crate) fn render_with(body: &[u8], format: Format<'_>, names: &[(&str, &str)
 /// codeQ's members for the state of a task. A table omits them, because `state` says the same more exactly.
 const LEGACY_STATE: [&str; 2] = ["status", "lastKnownLocation"];
 
+/// The members that can be stack traces. With several lines, they follow the table.
+const ERRORS: [&str; 3] = ["error", "lastError", "errorStack"];
+
 /// The members of an object, unchanged and in their original order.
 struct Record(Vec<(String, Box<serde_json::value::RawValue>)>);
 
@@ -61,6 +64,7 @@ impl<'de> serde::Deserialize<'de> for Record {
 impl Record {
     fn to_text(&self, names: &[(&str, &str)]) -> String {
         let mut rows = Vec::new();
+        let mut traces = Vec::new();
         let has = |member: &str| self.0.iter().any(|(name, _)| name == member);
         let is_task = has("state") && has("lastKnownLocation");
         let is_hidden = |name: &str| name == "warnings" || (is_task && LEGACY_STATE.contains(&name));
@@ -71,9 +75,14 @@ impl Record {
                 _ => value.get().to_owned(),
             };
             let other = names.iter().find(|(known, _)| known == name).map(|(_, other)| (*other).to_owned());
-            rows.push(vec![other.unwrap_or_else(|| name.clone()), text.replace('\n', "\n  ")]);
+            let name = other.unwrap_or_else(|| name.clone());
+            if ERRORS.contains(&&*name) && text.contains('\n') {
+                traces.push(format!("\n{name}:\n  {}", text.trim_matches('\n').replace('\n', "\n  ")));
+            } else {
+                rows.push(vec![name, text.replace('\n', "\n  ")]);
+            }
         }
-        columns(&rows).join("\n")
+        [columns(&rows), traces].concat().join("\n")
     }
 }
 
@@ -92,6 +101,13 @@ mod tests {
         let names = [("dlq", "dead")];
         assert_eq!(render_with(br#"{"dlq":1}"#, Format::Table, &names), "dead  1");
         assert_eq!(render_with(br#"{"dlq":1}"#, Format::Json, &names), r#"{"dlq":1}"#);
+    }
+
+    #[test]
+    fn a_stack_trace_follows_the_table() {
+        let task = br#"{"error":"no card","errorStack":"Error: no card\n    at \u001b[2J\n","attempts":2}"#;
+        let expected = "error     no card\nattempts  2\n\nerrorStack:\n  Error: no card\n      at \\u{1b}[2J";
+        assert_eq!(render(task, Format::Table), expected);
     }
 
     /// Goal: the table of a task has one state. A result keeps its `status`, and JSON keeps all members.

@@ -4,6 +4,9 @@ use serde_json::Value;
 
 use crate::output::escape::escaped;
 
+/// Maximum length of an error in a list, in characters.
+const ERROR_CHARS_MAX: usize = 100;
+
 /// Lines in which every column is as wide as its longest cell, but for the last one. All rows have as many cells as the
 /// first.
 pub(crate) fn columns(rows: &[Vec<String>]) -> Vec<String> {
@@ -41,9 +44,29 @@ pub(crate) fn cell(item: &Value, name: &str) -> String {
     }
 }
 
+/// Formats the error of a task or of a group of dead letters as one short line.
+pub(crate) fn error_cell(item: &Value) -> String {
+    // A task that has not ended has its error in `lastError`.
+    let name = ["errorSummary", "error"].into_iter().find(|name| item[name].is_string()).unwrap_or("lastError");
+    let line = cell(item, name);
+    match line.char_indices().nth(ERROR_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &line[..end]),
+        None => line,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_takes_one_short_line() {
+        use serde_json::json;
+        assert_eq!(error_cell(&json!({"error": "Traceback\nKeyError", "errorSummary": "KeyError"})), "KeyError");
+        assert_eq!(error_cell(&json!({"lastError": "busy\nnow"})), "busy now");
+        assert_eq!(error_cell(&json!({"error": "ü".repeat(600)})), format!("{}...", "ü".repeat(ERROR_CHARS_MAX)));
+        assert_eq!(error_cell(&json!({})), "-");
+    }
 
     /// Goal: cells of any length are printed completely, and lines have no trailing spaces.
     #[test]

@@ -10,7 +10,7 @@ use crate::duration::seconds;
 use crate::output;
 use crate::output::fields::items;
 use crate::output::record::Format;
-use crate::output::table::{cell, columns};
+use crate::output::table::{cell, columns, error_cell};
 use crate::tasks::call::{CallArgs, call, print_warnings};
 use crate::tasks::filter::FilterArgs;
 use crate::tasks::list::{List, PageArgs, get_latest};
@@ -84,8 +84,8 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
     match command {
         DlqCommand::List(args) => call(&args.call.endpoint, |client| async move {
             let header = ["TASK", "QUEUE", "ATTEMPTS", "DIED", "ERROR"];
-            let names = ["id", "command", "attempts", "finishedAt", "error"];
-            let row = |task: &Value| names.iter().map(|name| cell(task, name)).collect();
+            let names = ["id", "command", "attempts", "finishedAt"];
+            let row = |task: &Value| names.iter().map(|name| cell(task, name)).chain([error_cell(task)]).collect();
             let list = List {
                 path: "/v1/codeq/dlq",
                 query: args.filter.pairs(),
@@ -108,10 +108,11 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             if let Format::Fields(fields) = args.call.format() {
                 fields.print(&items(&String::from_utf8_lossy(&answer.body), "groups"));
             } else {
-                let names = ["fingerprint", "count", "command", "lastAt", "error"];
+                let names = ["fingerprint", "count", "command", "lastAt"];
                 let header = ["FINGERPRINT", "COUNT", "QUEUE", "LAST", "ERROR"].map(str::to_owned).to_vec();
                 let groups = body["groups"].as_array().into_iter().flatten();
-                let rows = groups.map(|group| names.iter().map(|name| cell(group, name)).collect());
+                let rows =
+                    groups.map(|group| names.iter().map(|name| cell(group, name)).chain([error_cell(group)]).collect());
                 let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
                 columns(&rows).iter().for_each(|line| output::data(line));
             }

@@ -4,7 +4,7 @@ use clap::Args;
 use client::{AnyRequest, Client};
 use serde_json::Value;
 
-use crate::output::table::cell;
+use crate::output::table::{cell, error_cell};
 use crate::tasks::call::{CallArgs, CommandError};
 use crate::tasks::filter::{FilterArgs, StateArgs};
 use crate::tasks::list::{List, PageArgs};
@@ -44,6 +44,7 @@ pub(super) async fn history(client: Client, args: &HistoryArgs) -> Result<(), Co
             named("count", "times="),
             named("leaseMs", "lease_ms="),
             named("delayMs", "delay_ms="),
+            entry["errorType"].as_str().map(|_| format!("type={}", cell(entry, "errorType"))),
             entry["reason"].as_str().map(|_| cell(entry, "reason")),
         ];
         let details: Vec<String> = details.into_iter().flatten().collect();
@@ -72,14 +73,11 @@ pub(super) async fn history(client: Client, args: &HistoryArgs) -> Result<(), Co
 pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     let header = ["TASK", "QUEUE", "STATE", "PRIORITY", "ATTEMPTS", "UPDATED", "ERROR"];
     let row = |task: &Value| {
-        let mut cells: Vec<String> = ["id", "command", "state", "priority", "attempts", "updatedAt", "error"]
+        let mut cells: Vec<String> = ["id", "command", "state", "priority", "attempts", "updatedAt"]
             .iter()
             .map(|name| cell(task, name))
+            .chain([error_cell(task)])
             .collect();
-        // A task that has not finished has its error in `lastError`.
-        if cells[6] == "-" {
-            cells[6] = cell(task, "lastError");
-        }
         if cells[3] == "-" {
             cells[3] = "0".into();
         }
