@@ -15,6 +15,8 @@ export interface Period {
   /** How the period ended, as the type of the next entry. */
   end?: string;
   reason?: string;
+  errorType?: string;
+  errorStack?: string;
 }
 
 export function periodsOf(entries: readonly HistoryEntry[]): Period[] {
@@ -29,6 +31,8 @@ export function periodsOf(entries: readonly HistoryEntry[]): Period[] {
       last.to = at;
       last.end = entry.type;
       if (entry.reason !== undefined) last.reason = entry.reason;
+      if (entry.errorType !== undefined) last.errorType = entry.errorType;
+      if (entry.errorStack !== undefined) last.errorStack = entry.errorStack;
     }
     const worker = entry.actor?.workerId;
     periods.push({

@@ -487,8 +487,12 @@ export interface components {
       command: string;
       /** @description The number of dead letters. */
       count: number;
-      /** @description The error. */
+      /** @description The error of the task that died last. */
       error: string;
+      /** @description The type and the message of the error in one line, if that differs from `error`. */
+      errorSummary?: string;
+      /** @description The class of the exception, if the workers reported it. */
+      errorType?: string;
       /** @description The value of the filter `fingerprint` that selects the group. */
       fingerprint: string;
       /**
@@ -805,6 +809,10 @@ export interface components {
       count?: number;
       /** @description The time until the task becomes ready. */
       delayMs?: number;
+      /** @description The stack trace of that exception. A line in its middle says if bytes are missing. */
+      errorStack?: string;
+      /** @description The class of the exception behind `reason`, if the worker reported it. */
+      errorType?: string;
       /**
        * @description The state before.
        * @enum {string}
@@ -1137,6 +1145,10 @@ export interface components {
     Nack: {
       /** @description Delay until the next attempt. If absent or negative, the backoff policy applies. */
       delaySeconds?: number | null;
+      /** @description Stack trace of the exception. The server cuts the middle of a long one. */
+      errorStack?: string | null;
+      /** @description Class of the exception that ended the attempt. The task keeps 256 bytes. */
+      errorType?: string | null;
       /** @description Lease token. */
       leaseToken?: string | null;
       /** @description Reason of the failure. */
@@ -2077,6 +2089,10 @@ export interface components {
       delaySeconds?: number | null;
       /** @description Error message. Required with `FAILED`. */
       error?: string | null;
+      /** @description Stack trace of the exception. The server cuts the middle of a long one. */
+      errorStack?: string | null;
+      /** @description With `FAILED`: class of the exception that ended the attempt. The task keeps 256 bytes. */
+      errorType?: string | null;
       /** @description Lease token. */
       leaseToken?: string | null;
       /** @description Any JSON value. `null` means no result. */
@@ -2096,6 +2112,10 @@ export interface components {
       delaySeconds?: number | null;
       /** @description Error message. Required with `FAILED`. */
       error?: string | null;
+      /** @description Stack trace of the exception. The server cuts the middle of a long one. */
+      errorStack?: string | null;
+      /** @description With `FAILED`: class of the exception that ended the attempt. The task keeps 256 bytes. */
+      errorType?: string | null;
       /** @description Lease token. */
       leaseToken?: string | null;
       /** @description Any JSON value. `null` means no result. */
@@ -2120,6 +2140,10 @@ export interface components {
       completedAt: string;
       /** @description The error message. */
       error?: string;
+      /** @description The stack trace of that exception. A line in its middle says if bytes are missing. */
+      errorStack?: string;
+      /** @description The class of the exception behind `error`, if the worker reported it. */
+      errorType?: string;
       /** @description The result, with its original bytes. */
       result?: unknown;
       /**
@@ -2448,6 +2472,12 @@ export interface components {
       dependsOn?: components["schemas"]["Dependency"][];
       /** @description The error with which the task ended. */
       error?: string;
+      /** @description The stack trace of that exception. A line in its middle says if bytes are missing. */
+      errorStack?: string;
+      /** @description The type and the message of the error in one line. Only in lists, and only if it differs from the message. */
+      errorSummary?: string;
+      /** @description The class of the exception behind `error` or `lastError`, if the worker reported it. */
+      errorType?: string;
       /**
        * Format: date-time
        * @description Time from which no worker gets the task.
@@ -2592,6 +2622,10 @@ export interface components {
       count?: number;
       /** @description The time until the task becomes ready. */
       delayMs?: number;
+      /** @description The stack trace of that exception. A line in its middle says if bytes are missing. */
+      errorStack?: string;
+      /** @description The class of the exception behind `reason`, if the worker reported it. */
+      errorType?: string;
       /**
        * @description The state before.
        * @enum {string}
@@ -2932,6 +2966,8 @@ export interface components {
       agent?: string;
       /** @description The queues from which it claims. */
       commands: string[];
+      /** @description The processes that have named themselves in their claims, ordered by name. */
+      instances?: components["schemas"]["WorkerInstance"][];
       /**
        * Format: date-time
        * @description The time of its last claim.
@@ -2950,6 +2986,22 @@ export interface components {
       waiting: number;
       /** @description The id of the worker. */
       workerId: string;
+    };
+    /** @description A process of a worker. */
+    WorkerInstance: {
+      /** @description The program that sent its last claim. */
+      agent?: string;
+      /** @description The queues from which it claims. */
+      commands: string[];
+      /** @description The `instance` of its claims. The SDKs send `HOST:PID`. */
+      instance: string;
+      /**
+       * Format: date-time
+       * @description The time of its last claim.
+       */
+      lastClaimAt: string;
+      /** @description The number of its claims that wait for a task. */
+      waiting: number;
     };
     /** @description A page of the workers that hold tasks or have sent a request within the last hour. */
     Workers: {
@@ -3144,6 +3196,7 @@ export type Vote = components["schemas"]["Vote"];
 export type Warning = components["schemas"]["Warning"];
 export type Whoami = components["schemas"]["Whoami"];
 export type Worker = components["schemas"]["Worker"];
+export type WorkerInstance = components["schemas"]["WorkerInstance"];
 export type Workers = components["schemas"]["Workers"];
 export type $defs = Record<string, never>;
 export type operations = Record<string, never>;

@@ -35,6 +35,25 @@ test("redrive one dead letter, export and delete the others", async ({ dashboard
   await expect(dialog).toContainText("2 tasks deleted");
 });
 
+/** Goal: an operator finds a dead letter by its type, and reads its stack trace as it was sent, also on a phone. */
+test("read the stack trace of a dead letter", async ({ dashboard, cluster }) => {
+  const errorStack = `Traceback:\n  File "<img src=x>/${"deep/".repeat(60)}job.py", line 7\nKeyError: 'last4'`;
+  const id = await create(cluster, { command: "test.trace", payload: 1, maxAttempts: 1 });
+  await work(cluster, "test.trace", { error: "no card", details: { errorType: "KeyError", errorStack } });
+  await open(dashboard, cluster.url, "dead?command=test.trace", "Dead letters");
+  await expect(dashboard.getByRole("link", { name: "KeyError: no card" })).toBeVisible();
+
+  await dashboard.setViewportSize({ width: 390, height: 800 });
+  await open(dashboard, cluster.url, `tasks/${id}`, "test.trace");
+  await dashboard.getByRole("region", { name: "Attempts" }).getByText("Stack trace").click();
+  for (const name of ["Stack trace", "Stack trace of attempt 1"]) {
+    const trace = dashboard.getByRole("group", { name, exact: true });
+    expect(await trace.innerText()).toBe(errorStack);
+    expect(await trace.evaluate((pre) => pre.scrollWidth > pre.clientWidth && pre.clientWidth < 390)).toBe(true);
+  }
+  expect(await dashboard.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(390);
+});
+
 /** Goal: a redrive can be withdrawn before it starts, stopped while it runs, and resumed. */
 test("withdraw, stop and resume a redrive", async ({ dashboard, cluster }) => {
   await deadLetters(cluster, "test.stopped", 60);

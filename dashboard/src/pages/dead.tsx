@@ -104,7 +104,7 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
           <tr key={`${group.command} ${group.fingerprint}`}>
             <th scope="row" class="error">
               <a href={to(["tasks"], { state: "DEAD", ...filter })}>
-                {group.error === "" ? "No error message" : errorText(group.error)}
+                {group.errorSummary ?? (group.error === "" ? "No error message" : errorText(group.error))}
               </a>
               <small class="narrow-only">{group.command}</small>
             </th>

@@ -137,7 +137,7 @@ function Row({
 
 /** What matters most in the state of the task. */
 function Details({ task }: { task: Task }): JSX.Element | null {
-  const text = task.error ?? task.lastError;
+  const text = task.errorSummary ?? task.error ?? task.lastError;
   const error = text === undefined ? undefined : errorText(text);
   if (task.state === "LEASED") {
     const { progress, progressText = "" } = task;

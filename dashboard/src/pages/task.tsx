@@ -1,5 +1,5 @@
 /** One task: where it stands, what happens next, and everything that has happened. */
-import type { JSX } from "preact";
+import { Fragment, type JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
 import { backoffText, clock, duration, exact, plural, timeText } from "../format";
@@ -33,6 +33,7 @@ import { Icon, type IconName } from "../ui/icons";
 import { JsonText } from "../ui/json";
 import { notify } from "../ui/notices";
 import { cloneTask, editTask } from "./queue-actions";
+import { ErrorPanel, ErrorQuote, StackRow } from "./task-error";
 import { retry } from "./tasks";
 
 interface Loaded {
@@ -109,6 +110,7 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
         </p>
         <Life periods={periods} />
       </section>
+      <ErrorPanel task={task} />
       <div class="columns">
         <div>
           <Panel title="Payload">
@@ -186,8 +188,8 @@ function Story({ task, periods }: { task: Task; periods: readonly Period[] }): J
         </>
       ) : (
         <>
-          Attempt {attempts} of {task.maxAttempts} failed: <q>{errorText(task.lastError)}</q>. The next one starts{" "}
-          <Time at={task.runAt} reachable /> or later.
+          Attempt {attempts} of {task.maxAttempts} failed
+          <ErrorQuote message={task.lastError} />. The next one starts <Time at={task.runAt} reachable /> or later.
         </>
       );
     case "LEASED":
@@ -211,15 +213,15 @@ function Story({ task, periods }: { task: Task; periods: readonly Period[] }): J
     case "FAILED":
       return (
         <>
-          Its worker ended it without a retry <Time at={task.finishedAt} reachable />:{" "}
-          <q>{errorText(task.error ?? "")}</q>. Redrive it to run it again.
+          Its worker ended it without a retry <Time at={task.finishedAt} reachable />
+          <ErrorQuote message={task.error} />. Redrive it to run it again.
         </>
       );
     case "DEAD":
       return (
         <>
-          All {plural(attempts, "attempt")} failed, the last one <Time at={task.finishedAt} reachable />:{" "}
-          <q>{errorText(task.error ?? "")}</q>. Redrive it to run it again.
+          All {plural(attempts, "attempt")} failed, the last one <Time at={task.finishedAt} reachable />
+          <ErrorQuote message={task.error} />. Redrive it to run it again.
         </>
       );
     case "CANCELLED":
@@ -488,30 +490,32 @@ function Attempts({ periods }: { periods: readonly Period[] }): JSX.Element | nu
     expired: "Lease expired",
     cancelled: "Cancelled",
   };
+  const columns = [
+    { name: "Attempt" },
+    { name: "Worker", class: "wide-only" },
+    { name: "Started", class: "number wide-only" },
+    { name: "Took", class: "number" },
+    { name: "Outcome" },
+  ];
   return (
     <Panel title="Attempts">
-      <Table
-        label="Attempts"
-        columns={[
-          { name: "Attempt" },
-          { name: "Worker", class: "wide-only" },
-          { name: "Started", class: "number wide-only" },
-          { name: "Took", class: "number" },
-          { name: "Outcome" },
-        ]}
-      >
+      <Table label="Attempts" columns={columns}>
         {attempts.map((attempt) => (
-          <tr key={attempt.from}>
-            <th scope="row">{attempt.attempt}</th>
-            <td class="cut wide-only">{attempt.worker}</td>
-            <td class="number wide-only">
-              <Time at={attempt.from} />
-            </td>
-            <td class="number">{duration((attempt.to ?? now.value) - attempt.from)}</td>
-            <td class="reason">
-              {attempt.end === undefined ? "Running" : errorText(attempt.reason ?? outcomes[attempt.end] ?? "Failed")}
-            </td>
-          </tr>
+          <Fragment key={attempt.from}>
+            <tr>
+              <th scope="row">{attempt.attempt}</th>
+              <td class="cut wide-only">{attempt.worker}</td>
+              <td class="number wide-only">
+                <Time at={attempt.from} />
+              </td>
+              <td class="number">{duration((attempt.to ?? now.value) - attempt.from)}</td>
+              <td class="reason">
+                {attempt.errorType !== undefined && <code class="error-type">{attempt.errorType}</code>}
+                {attempt.end === undefined ? "Running" : errorText(attempt.reason ?? outcomes[attempt.end] ?? "Failed")}
+              </td>
+            </tr>
+            <StackRow attempt={attempt} columns={columns.length} />
+          </Fragment>
         ))}
       </Table>
     </Panel>

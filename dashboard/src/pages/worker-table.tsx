@@ -2,10 +2,11 @@
 import type { JSX } from "preact";
 
 import { to } from "../router";
-import type { Worker } from "../types";
+import type { Worker, WorkerInstance } from "../types";
 import { Quantity, Table, Time } from "../ui/basics";
 
 const QUEUES_SHOWN = 3;
+const INSTANCES_SHOWN = 5;
 
 export function WorkerTable({ workers }: { workers: readonly Worker[] }): JSX.Element {
   return (
@@ -28,6 +29,7 @@ export function WorkerTable({ workers }: { workers: readonly Worker[] }): JSX.El
             <a href={to(["tasks"], { workerId: worker.workerId })} data-tip="Its tasks">
               {worker.workerId}
             </a>
+            <Instances instances={worker.instances ?? []} />
           </th>
           <td class="wide-only">{worker.agent ?? <span class="none">unknown</span>}</td>
           <td
@@ -58,5 +60,23 @@ export function WorkerTable({ workers }: { workers: readonly Worker[] }): JSX.El
         </tr>
       ))}
     </Table>
+  );
+}
+
+/** The processes of a worker, those that wait for a task or have asked last first. */
+function Instances({ instances }: { instances: readonly WorkerInstance[] }): JSX.Element {
+  const latest = instances.toSorted(
+    (one, other) =>
+      Math.sign(other.waiting) - Math.sign(one.waiting) || Date.parse(other.lastClaimAt) - Date.parse(one.lastClaimAt),
+  );
+  return (
+    <>
+      {latest.slice(0, INSTANCES_SHOWN).map(({ instance, agent, commands }) => (
+        <small key={instance} class="instance" data-tip={[agent ?? "", ...commands].join("\n").trim()}>
+          {instance}
+        </small>
+      ))}
+      {latest.length > INSTANCES_SHOWN && <small class="instance">and {latest.length - INSTANCES_SHOWN} more</small>}
+    </>
   );
 }

@@ -73,7 +73,7 @@ export function watch(page: Page, roots: readonly string[]): () => string[] {
 export async function work(
   cluster: Cluster,
   queue: string,
-  outcome: { result: unknown } | { error: string },
+  outcome: { result: unknown } | { error: string; details?: { errorType: string; errorStack: string } },
 ): Promise<void> {
   const token = TOKENS.worker("sync-1");
   interface Claimed {
@@ -86,7 +86,7 @@ export async function work(
   const report =
     "result" in outcome
       ? { status: "COMPLETED", result: outcome.result, leaseToken }
-      : { reason: outcome.error, leaseToken };
+      : { reason: outcome.error, ...outcome.details, leaseToken };
   await call(cluster.url, token, `v1/codeq/tasks/${task.id}/${"result" in outcome ? "result" : "nack"}`, report);
 }
 
