@@ -2,10 +2,11 @@
 
 #![expect(clippy::print_stdout, reason = "the protocol uses standard output")]
 
+use std::collections::BTreeMap;
 use std::io::BufRead;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use codeq_client::{Client, Error, Failure, Job, NewTask, Stop};
+use codeq_client::{Client, Error, Failure, Job, NewSchedule, NewTask, Stop, Task};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -35,11 +36,14 @@ enum Request {
         delay_ms: Option<u64>,
         max_attempts: Option<u32>,
         key: Option<String>,
+        attempt_timeout_ms: Option<u64>,
+        trace_parent: Option<String>,
         timeout_ms: Option<u64>,
     },
     CreateMany {
         queue: String,
         payloads: Vec<Value>,
+        timeout_ms: Option<u64>,
     },
     Await {
         task: String,
@@ -48,10 +52,17 @@ enum Request {
     Cancel {
         task: String,
     },
+    Schedule {
+        queue: String,
+        name: String,
+        interval_ms: u64,
+        payload: Value,
+    },
     Work {
         queues: Vec<String>,
         slots: usize,
         lease_ms: u64,
+        many: Option<usize>,
     },
     Stop,
 }
@@ -66,6 +77,10 @@ enum Act {
     Throw { error: String },
     Release,
     Sleep { ms: u64, value: Value },
+    Hang { ms: u64 },
+    Large { bytes: usize },
+    Garble { in_result: Option<bool> },
+    Describe,
     Nothing,
 }
 
@@ -77,8 +92,12 @@ struct Worker {
 
 static WORKER: Mutex<Option<Worker>> = Mutex::const_new(None);
 
+/// The clients for commands with a time limit, by its milliseconds.
+static HASTY: Mutex<BTreeMap<u64, Client>> = Mutex::const_new(BTreeMap::new());
+
 #[tokio::main]
 async fn main() -> Result<(), Error> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::WARN).init();
     let client = Client::from_env().build()?;
     let (lines, mut received) = tokio::sync::mpsc::unbounded_channel();
     std::thread::spawn(move || {
@@ -105,7 +124,17 @@ async fn main() -> Result<(), Error> {
 /// Runs a command and returns its reply.
 async fn run(client: &Client, request: Request) -> Result<Value, Error> {
     match request {
-        Request::Create { queue, payload, priority, delay_ms, max_attempts, key, timeout_ms } => {
+        Request::Create {
+            queue,
+            payload,
+            priority,
+            delay_ms,
+            max_attempts,
+            key,
+            attempt_timeout_ms,
+            trace_parent,
+            timeout_ms,
+        } => {
             let mut task = NewTask::new(&queue, &payload)?;
             if let Some(priority) = priority {
                 task = task.priority(priority);
@@ -119,37 +148,53 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             if let Some(key) = &key {
                 task = task.idempotency_key(key);
             }
-            let created = match timeout_ms {
-                Some(timeout) => {
-                    let hasty = Client::from_env().patience(Duration::from_millis(timeout)).build()?;
-                    hasty.create(task).await?
-                }
-                None => client.create(task).await?,
-            };
-            Ok(json!({"task": created.task.id}))
+            if let Some(longest) = attempt_timeout_ms {
+                task = task.attempt_timeout(Duration::from_millis(longest));
+            }
+            if let Some(context) = &trace_parent {
+                task = task.trace_parent(context);
+            }
+            Ok(json!({"task": within(client, timeout_ms).await?.create(task).await?.task.id}))
         }
-        Request::CreateMany { queue, payloads } => {
+        Request::CreateMany { queue, payloads, timeout_ms } => {
             let tasks = payloads.iter().map(|payload| NewTask::new(&queue, payload)).collect::<Result<Vec<_>, _>>()?;
-            let created = client.create_all(tasks).await;
-            let ids: Vec<Option<String>> = created.into_iter().map(|task| Some(task.ok()?.task.id)).collect();
-            Ok(json!({"tasks": ids}))
+            let created = within(client, timeout_ms).await?.create_all(tasks).await;
+            let ids = created.into_iter().map(|created| match created {
+                Ok(created) => Ok(Some(created.task.id)),
+                Err(Error::Refused(_)) => Ok(None),
+                Err(error) => Err(error),
+            });
+            Ok(json!({"tasks": ids.collect::<Result<Vec<_>, _>>()?}))
         }
         Request::Await { task, timeout_ms } => {
-            let Some(finished) = client.finished(&task, Duration::from_millis(timeout_ms)).await? else {
+            let Some(ended) = client.ended(&task, Duration::from_millis(timeout_ms)).await? else {
                 return Ok(json!({"state": null}));
             };
-            let state = format!("{:?}", finished.task.state).to_uppercase();
-            Ok(json!({"state": state, "result": finished.result.result, "error": finished.result.error}))
+            Ok(json!({
+                "state": format!("{:?}", ended.task.state).to_uppercase(),
+                "result": ended.result.result,
+                "error": ended.result.error,
+                "errorType": ended.error_type,
+                "errorStack": ended.error_stack,
+            }))
         }
         Request::Cancel { task } => {
             let task = client.cancel(&task, "", false).await?;
             Ok(json!({"state": format!("{:?}", task.state).to_uppercase()}))
         }
-        Request::Work { queues, slots, lease_ms } => {
+        Request::Schedule { queue, name, interval_ms, payload } => {
+            let task = NewTask::new(&queue, &payload)?;
+            client.set_schedule(&NewSchedule::every(&name, Duration::from_millis(interval_ms), task)).await?;
+            Ok(json!({"ok": true}))
+        }
+        Request::Work { queues, slots, lease_ms, many } => {
             let mut worker = client.worker().slots(slots).lease(Duration::from_millis(lease_ms));
             worker = worker.drain(DRAIN).stop(Duration::from_secs(2));
             for queue in &queues {
-                worker = worker.handle(queue, handle);
+                worker = match many {
+                    Some(size) => worker.handle_many(queue, size, Duration::from_secs(1), handle_many),
+                    None => worker.handle(queue, handle),
+                };
             }
             let (stop, stopped) = channel();
             let ended = tokio::spawn(async move {
@@ -157,22 +202,46 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
                     // An error means that the subject ends, which also ends the worker.
                     let _ = stopped.await;
                 };
-                worker.run(until).await.expect("the server accepts the worker's claims");
+                if let Err(error) = worker.run(until).await {
+                    println!("{}", json!({"event": "ended", "code": error.code()}));
+                }
             });
             *WORKER.lock().await = Some(Worker { stop, ended });
             Ok(json!({"ok": true}))
         }
         Request::Stop => {
             let Worker { stop, ended } = WORKER.lock().await.take().expect("`work` comes before `stop`");
-            stop.send(()).expect("the worker is running");
+            // The worker may have ended by itself.
+            let _ = stop.send(());
             ended.await.expect("the worker does not panic");
             Ok(json!({"ok": true}))
         }
     }
 }
 
+/// Returns the client for a command.
+async fn within(client: &Client, timeout_ms: Option<u64>) -> Result<Client, Error> {
+    let Some(timeout) = timeout_ms else { return Ok(client.clone()) };
+    let new = Client::from_env().patience(Duration::from_millis(timeout)).build()?;
+    Ok(HASTY.lock().await.entry(timeout).or_insert(new).clone())
+}
+
+/// Processes many tasks as their payloads say.
+async fn handle_many(tasks: Vec<(Act, Job)>) -> Result<Vec<Result<Value, Failure>>, Failure> {
+    let ids: Vec<&String> = tasks.iter().map(|(_, job)| &job.task().id).collect();
+    println!("{}", json!({"event": "called", "tasks": ids}));
+    let follow = |(act, _)| match act {
+        Act::Return { value } => Ok(value),
+        Act::Fail { error } => Err(Failure::permanent(error)),
+        _ => Ok(Value::Null),
+    };
+    Ok(tasks.into_iter().map(follow).collect())
+}
+
 /// Processes a task as its payload says, and reports events.
-async fn handle(act: Act, job: Job) -> Result<Value, Failure> {
+async fn handle(act: Option<Act>, job: Job) -> Result<Value, Failure> {
+    const GARBLED: &str = "before \u{fffd} after";
+    let act = act.unwrap_or(Act::Describe);
     let _running = (!matches!(act, Act::Nothing)).then(|| Running::begin(&job));
     match act {
         Act::Nothing => Ok(Value::Null),
@@ -186,7 +255,26 @@ async fn handle(act: Act, job: Job) -> Result<Value, Failure> {
             () = tokio::time::sleep(Duration::from_millis(ms)) => Ok(value),
             stop = job.stopped() => Err(interrupted(&job, stop)),
         },
+        Act::Hang { ms } => {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+            Ok(Value::Null)
+        }
+        Act::Large { bytes } => Ok(json!({"text": "x".repeat(bytes)})),
+        Act::Garble { in_result: Some(true) } => Ok(json!({"text": GARBLED})),
+        Act::Garble { .. } => Err(std::io::Error::other(GARBLED).into()),
+        Act::Describe => Ok(describe(job.task())),
     }
+}
+
+fn describe(task: &Task) -> Value {
+    let depends_on: BTreeMap<_, _> = task.depends_on.iter().map(|other| (&other.name, &other.result)).collect();
+    let scheduled_for = task.scheduled_for.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    json!({
+        "dependsOn": depends_on,
+        "batchId": task.batch_id,
+        "scheduledForMs": scheduled_for.map(|time| time.as_millis()),
+        "traceParent": task.trace_parent,
+    })
 }
 
 /// Reports an interruption and ends the attempt.

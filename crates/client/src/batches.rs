@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hyper::header::{HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::repeat::Repeat;
 use crate::request::{Call, body, path_segment};
+use crate::routes::create::add_trace;
 use crate::task::NewTask;
 
 const BATCHES: &str = "/v1/codeq/batches";
@@ -173,7 +173,10 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `invalid_dependency` if a task depends on one that does not come before it.
     pub async fn create_batch(&self, batch: &NewBatch) -> Result<Batch, Error> {
-        self.ask(&keyed(self.post(BATCHES, body(batch), Repeat::Always)?)).await
+        let hooked = |(event, task): (&&'static str, &NewTask)| (*event, self.shared.hooks.before_create(task.clone()));
+        let callbacks = batch.callbacks.iter().map(hooked).collect();
+        let batch = NewBatch { tasks: self.hooked(&batch.tasks), callbacks, open: batch.open };
+        self.ask(&traced(self.post(BATCHES, body(&batch), Repeat::Always)?.keyed(), &batch.tasks)).await
     }
 
     /// Returns the tasks of a batch in their order, without callback tasks.
@@ -181,20 +184,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_not_found` if the batch does not exist.
     pub async fn batch_tasks(&self, id: &str) -> Result<Vec<BatchTaskState>, Error> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Page {
-            tasks: Vec<BatchTaskState>,
-            next_cursor: Option<String>,
-        }
-        let first = format!("{BATCHES}/{}/tasks?limit=500", path_segment(id));
-        let (mut tasks, mut path) = (Vec::new(), first.clone());
-        loop {
-            let page: Page = self.ask(&self.get(&path)?).await?;
-            tasks.extend(page.tasks);
-            let Some(cursor) = page.next_cursor else { return Ok(tasks) };
-            path = format!("{first}&cursor={cursor}");
-        }
+        self.all_pages(&format!("{BATCHES}/{}/tasks", path_segment(id)), "tasks").await
     }
 
     /// Adds tasks to an open batch.
@@ -207,7 +197,8 @@ impl Client {
             tasks: &'a [BatchTask],
         }
         let path = format!("{BATCHES}/{}/tasks", path_segment(id));
-        self.ask(&keyed(self.post(&path, body(&More { tasks }), Repeat::Always)?)).await
+        let tasks = &self.hooked(tasks);
+        self.ask(&traced(self.post(&path, body(&More { tasks }), Repeat::Always)?.keyed(), tasks)).await
     }
 
     /// Returns a batch.
@@ -224,7 +215,7 @@ impl Client {
     /// See [`Error`]. `batch_not_found` if it does not exist.
     pub async fn seal_batch(&self, id: &str) -> Result<Batch, Error> {
         let path = format!("{BATCHES}/{}/tasks", path_segment(id));
-        self.ask(&keyed(self.post(&path, Bytes::from_static(b"{\"seal\":true}"), Repeat::Always)?)).await
+        self.ask(&self.post(&path, Bytes::from_static(b"{\"seal\":true}"), Repeat::Always)?.keyed()).await
     }
 
     /// Cancels a batch. Waiting tasks do not start, and the workers of leased ones are asked to stop.
@@ -235,12 +226,18 @@ impl Client {
         let path = format!("{BATCHES}/{}/cancel", path_segment(id));
         self.ask(&self.post(&path, Bytes::from_static(b"{}"), Repeat::Always)?).await
     }
+
+    /// Returns the tasks as the hooks have changed them.
+    fn hooked(&self, tasks: &[BatchTask]) -> Vec<BatchTask> {
+        let hooked = |member: BatchTask| BatchTask { task: self.shared.hooks.before_create(member.task), ..member };
+        tasks.iter().cloned().map(hooked).collect()
+    }
 }
 
-/// Adds an idempotency key, so that a repeated call has no further effect.
-fn keyed(mut call: Call) -> Call {
-    let key =
-        HeaderValue::try_from(crate::key::idempotency_key()).expect("a generated key consists of digits and letters");
-    call.header(HeaderName::from_static("idempotency-key"), key);
+/// Adds the first trace context of `tasks`. A request has only one.
+fn traced(mut call: Call, tasks: &[BatchTask]) -> Call {
+    if let Some(member) = tasks.iter().find(|member| member.task.trace_parent.is_some()) {
+        add_trace(&mut call, &member.task);
+    }
     call
 }

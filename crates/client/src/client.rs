@@ -1,31 +1,35 @@
-//! The client: its configuration, and one call with its retries.
+//! The client: one call with its retries.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::Code;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{Method, Request};
 use serde::de::DeserializeOwned;
-use tls::ClientTls;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::connection::{Answer, Endpoint, Pieces, Upload};
-use crate::credentials::{Credentials, TokenSource};
+use crate::credentials::Credentials;
 use crate::error::{Error, Problem};
+use crate::hooks::Hooks;
 use crate::key::jitter;
 use crate::repeat::{AttemptError, Repeat, RetryDecision, backoff};
 use crate::request::{AnyRequest, Call, CallResult, USER_AGENT_NAME};
 use crate::servers::Servers;
 use crate::session::ProducerSession;
 use crate::streams::{ProducerService, Stream};
+use crate::warning::OnWarning;
 
-/// Default limit of concurrent calls. Further calls wait.
-const CALLS_MAX: usize = 256;
+/// Default response timeout.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The time that an attempt gets at least, shortly before the end of its call. With less, a server that works could not
+/// answer, and a definite error would become an unknown outcome.
+pub(crate) const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(500);
 
 /// A client of a codeq cluster. Clones share their connections.
 ///
@@ -47,166 +51,25 @@ const CALLS_MAX: usize = 256;
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
-struct Shared {
-    servers: Arc<Servers>,
-    timeout: Duration,
-    patience: Duration,
-    calls: Semaphore,
+pub(crate) struct Shared {
+    pub(crate) servers: Arc<Servers>,
+    /// The response timeout, if the program has set one.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) patience: Duration,
+    pub(crate) calls: Semaphore,
+    /// Limits the calls that wait at the server for a result. They must not delay the calls that produce it.
+    pub(crate) waits: Semaphore,
+    pub(crate) hooks: Hooks,
+    pub(crate) on_warning: OnWarning,
     /// Creates tasks in batches.
-    stream: Stream<ProducerService>,
-    session: ProducerSession,
-}
-
-/// Configures a [`Client`].
-#[derive(Clone, Debug)]
-pub struct Builder {
-    endpoints: Vec<String>,
-    token: Option<TokenSource>,
-    user: Option<String>,
-    tls: Option<ClientTls>,
-    connect_timeout: Duration,
-    timeout: Duration,
-    patience: Duration,
-    calls_max: usize,
-}
-
-impl Builder {
-    /// Sets the token, sent as `Authorization: Bearer`.
-    #[must_use]
-    pub fn token(mut self, token: &str) -> Builder {
-        self.token = Some(TokenSource::Fixed(token.into()));
-        self
-    }
-
-    /// Sets a function that returns the current token, for tokens that expire. The client calls it for each request, so
-    /// it must return quickly: read a file, or a value that another task renews. While it fails, the client uses the
-    /// previous token. A worker whose token has expired waits for the next one.
-    #[must_use]
-    pub fn token_with<E: std::fmt::Display>(
-        mut self,
-        token: impl Fn() -> Result<String, E> + Send + Sync + 'static,
-    ) -> Builder {
-        self.token = Some(TokenSource::Function(Arc::new(move || token().map_err(|why| format!("{why:#}")))));
-        self
-    }
-
-    /// Sends the token as the password of `user` in HTTP basic authentication, for proxies that do not support bearer
-    /// tokens.
-    #[must_use]
-    pub fn basic(mut self, user: &str) -> Builder {
-        self.user = Some(user.into());
-        self
-    }
-
-    /// Sets the trusted certificate authorities and the client certificate for `https://` endpoints. The client does
-    /// not use the system's certificate store.
-    #[must_use]
-    pub fn tls(mut self, tls: ClientTls) -> Builder {
-        self.tls = Some(tls);
-        self
-    }
-
-    /// Sets the time limit for opening a connection. Default: 3 s.
-    #[must_use]
-    pub fn connect_timeout(mut self, longest: Duration) -> Builder {
-        self.connect_timeout = longest;
-        self
-    }
-
-    /// Sets the response timeout, in addition to the time that a request asks the server to wait. Default: 15 s, which
-    /// is longer than a server takes to report an unknown outcome.
-    #[must_use]
-    pub fn timeout(mut self, longest: Duration) -> Builder {
-        self.timeout = longest;
-        self
-    }
-
-    /// Sets how long the client retries a call. With zero, it tries each server once. Default: 30 s.
-    #[must_use]
-    pub fn patience(mut self, longest: Duration) -> Builder {
-        self.patience = longest;
-        self
-    }
-
-    /// Sets the limit of concurrent calls. Each call uses its own connection. Further calls wait. Default: 256.
-    #[must_use]
-    pub fn calls_max(mut self, calls: usize) -> Builder {
-        self.calls_max = calls.max(1);
-        self
-    }
-
-    /// Creates the client.
-    ///
-    /// # Errors
-    /// `Error::Unusable` if there is no endpoint, or if an endpoint, the token or the user is invalid.
-    pub fn build(self) -> Result<Client, Error> {
-        let endpoints = self.endpoints.iter().map(|url| Endpoint::new(url, self.tls.as_ref()));
-        let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
-        if endpoints.is_empty() {
-            return Err(Error::Unusable("the client has no endpoint; pass at least one server URL".into()));
-        }
-        if self.token.is_none() && self.user.is_some() {
-            return Err(Error::Unusable("basic authentication needs a token; set it with `token`".into()));
-        }
-        let credentials = self.token.map(|token| Credentials::new(token, self.user)).transpose()?;
-        let servers = Arc::new(Servers {
-            endpoints,
-            preferred: AtomicUsize::new(0),
-            credentials,
-            connect_timeout: self.connect_timeout,
-        });
-        let shared = Shared {
-            timeout: self.timeout,
-            patience: self.patience,
-            calls: Semaphore::new(self.calls_max),
-            stream: Stream::new(servers.clone(), ""),
-            session: ProducerSession::new(),
-            servers,
-        };
-        Ok(Client { shared: Arc::new(shared) })
-    }
+    pub(crate) stream: Stream<ProducerService>,
+    pub(crate) session: ProducerSession,
 }
 
 impl Client {
-    /// Creates a client for one server, without a token.
-    ///
-    /// # Errors
-    /// `Error::Unusable` if `url` is invalid.
-    pub fn new(url: &str) -> Result<Client, Error> {
-        Client::builder([url]).build()
-    }
-
-    /// Configures a client with the settings of the environment: the endpoints in `CODEQ_ENDPOINTS`, separated by
-    /// commas, or `http://localhost:8080`, and the token in `CODEQ_TOKEN`.
-    pub fn from_env() -> Builder {
-        let read = |name: &str| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
-        let endpoints = read("CODEQ_ENDPOINTS").unwrap_or_else(|| "http://localhost:8080".into());
-        let builder = Client::builder(endpoints.split(',').map(str::trim));
-        match read("CODEQ_TOKEN") {
-            Some(token) => builder.token(&token),
-            None => builder,
-        }
-    }
-
-    /// Configures a client for the nodes of one cluster. An endpoint is `http://host:port`, `https://host:port`
-    /// (requires [`Builder::tls`]) or `unix:` followed by the path of a socket. The client sends a call to the server
-    /// that answered last, and to the next one if that server does not answer or cannot accept the call.
-    pub fn builder<U: Into<String>>(endpoints: impl IntoIterator<Item = U>) -> Builder {
-        Builder {
-            endpoints: endpoints.into_iter().map(Into::into).collect(),
-            token: None,
-            user: None,
-            tls: None,
-            connect_timeout: Duration::from_secs(3),
-            timeout: Duration::from_secs(15),
-            patience: Duration::from_secs(30),
-            calls_max: CALLS_MAX,
-        }
-    }
-
     /// Returns the endpoint that receives the next call first.
     pub fn endpoint(&self) -> &str {
         &self.shared.servers.current().url
@@ -230,7 +93,7 @@ impl Client {
     /// `Error::Unavailable` if no server answers, `Error::Unknown` if the request may have had an effect.
     pub async fn first_answer(&self, request: AnyRequest) -> Result<Answer, Error> {
         let (call, shared) = (self.prepared(request)?, &*self.shared);
-        let longest = shared.timeout + call.wait;
+        let longest = self.timeout() + call.wait;
         self.first(call.repeat, async |endpoint| {
             endpoint.exchange(&call.request, shared.servers.connect_timeout, longest).await
         })
@@ -246,7 +109,7 @@ impl Client {
         self.first(call.repeat, async |endpoint| {
             let sender = endpoint.reach(shared.servers.connect_timeout).await?;
             let body = Full::new(call.request.body().clone());
-            endpoint.open(sender, &call.request, body, shared.timeout + call.wait).await
+            endpoint.open(sender, &call.request, body, self.timeout() + call.wait).await
         })
         .await
     }
@@ -261,7 +124,7 @@ impl Client {
         let reached =
             async |endpoint| Ok((endpoint, Endpoint::reach::<B>(endpoint, shared.servers.connect_timeout).await?));
         let (endpoint, sender) = self.first(Repeat::IfDefinite, reached).await?;
-        let opened = endpoint.open(sender, &call.request, body, shared.timeout + call.wait).await;
+        let opened = endpoint.open(sender, &call.request, body, self.timeout() + call.wait).await;
         match opened {
             Ok(pieces) => pieces.whole().await,
             Err(failure) if failure.is_definite() => Err(Error::unanswered(failure.text())),
@@ -318,14 +181,26 @@ impl Client {
             request = request.header(AUTHORIZATION, credentials.header());
         }
         let request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
-        Ok(Call { request, repeat, wait: Duration::ZERO, patience: None })
+        Ok(Call { request, repeat, wait: Duration::ZERO, patience: None, begun: Instant::now() })
     }
 
     /// Sends the request and retries it until a server answers, the error is final or the time limit is reached.
     pub(crate) async fn call(&self, call: &Call) -> CallResult {
+        let left = self.shared.patience.saturating_sub(call.begun.elapsed()).max(LAST_ATTEMPT_MIN);
+        let longest = if call.patience.is_none() && self.has_time_limit() { left } else { Duration::MAX };
+        match timeout(longest, self.shared.calls.acquire()).await {
+            Ok(_permit) => self.call_at_once(call).await,
+            Err(_) => {
+                let error = Error::unanswered("earlier calls occupy all connections that `calls_max` allows");
+                CallResult { outcome: Err(error), maybe_done: false }
+            }
+        }
+    }
+
+    /// Does the same for a caller that limits the concurrent calls itself.
+    pub(crate) async fn call_at_once(&self, call: &Call) -> CallResult {
         let shared = &*self.shared;
-        let _permit = shared.calls.acquire().await.expect("the semaphore is never closed");
-        let (begun, patience) = (Instant::now(), call.patience.unwrap_or(shared.patience));
+        let (begun, patience) = (call.begun, call.patience.unwrap_or(shared.patience));
         let servers = shared.servers.endpoints.len() as u32;
         let (mut maybe_done, mut tries) = (false, 0);
         // The latest error response of a server that could not accept the call.
@@ -339,7 +214,12 @@ impl Client {
             };
             let next = failure.next(call.repeat);
             let definite = failure.is_definite();
-            if let (RetryDecision::End, true, AttemptError::Problem(problem)) = (next, definite, &failure) {
+            let is_refused = match next {
+                RetryDecision::End => definite,
+                RetryDecision::Elsewhere => tries >= servers && !maybe_done,
+                RetryDecision::Again(_) => false,
+            };
+            if let (true, AttemptError::Problem(problem)) = (is_refused, &failure) {
                 return CallResult { outcome: Err(Error::Refused(problem.clone())), maybe_done };
             }
             maybe_done |= !definite;
@@ -354,6 +234,7 @@ impl Client {
             }
             let wait = match next {
                 RetryDecision::End => None,
+                RetryDecision::Elsewhere => (tries < servers).then_some(Duration::ZERO),
                 // Try the other servers before pausing.
                 RetryDecision::Again(_) if tries < servers && !is_cluster_wide(&failure) => Some(Duration::ZERO),
                 RetryDecision::Again(named) => {
@@ -380,7 +261,18 @@ impl Client {
 
     /// The response timeout.
     pub(crate) fn timeout(&self) -> Duration {
-        self.shared.timeout
+        self.shared.timeout.unwrap_or(TIMEOUT)
+    }
+
+    /// The response timeout for an attempt of a call that began at `begun`.
+    pub(crate) fn timeout_since(&self, begun: Instant) -> Duration {
+        let left = self.shared.patience.saturating_sub(begun.elapsed());
+        if self.has_time_limit() { left.clamp(LAST_ATTEMPT_MIN, TIMEOUT) } else { self.timeout() }
+    }
+
+    /// Whether the patience also ends an attempt.
+    fn has_time_limit(&self) -> bool {
+        self.shared.timeout.is_none() && !self.shared.patience.is_zero()
     }
 
     pub(crate) fn servers(&self) -> Arc<Servers> {
@@ -409,20 +301,19 @@ impl Client {
 
     async fn attempt(&self, endpoint: &Endpoint, call: &Call) -> Result<Answer, AttemptError> {
         let shared = &*self.shared;
-        let longest = shared.timeout + call.wait;
-        let mut answer = endpoint.exchange(&call.request, shared.servers.connect_timeout, longest).await?;
+        let response_timeout = if call.patience.is_some() { self.timeout() } else { self.timeout_since(call.begun) };
+        let (connect_timeout, longest) =
+            (shared.servers.connect_timeout.min(response_timeout), response_timeout + call.wait);
+        let mut answer = endpoint.exchange(&call.request, connect_timeout, longest).await?;
         if let Some(request) = (answer.status == 401).then(|| self.with_new_token(&call.request)).flatten() {
-            answer = Box::pin(endpoint.exchange(&request, shared.servers.connect_timeout, longest)).await?;
+            answer = Box::pin(endpoint.exchange(&request, connect_timeout, longest)).await?;
         }
         if answer.status < 300 {
             return Ok(answer);
         }
         match Problem::read(answer.status, &answer.body) {
             Some(problem) => Err(AttemptError::Problem(Box::new(problem))),
-            None => Err(AttemptError::Lost(format!(
-                "{}: status {}, but the response is not from a codeq server",
-                endpoint.url, answer.status
-            ))),
+            None => Err(AttemptError::foreign(&endpoint.url, answer.status)),
         }
     }
 
@@ -433,14 +324,21 @@ impl Client {
         (renewed.headers_mut().insert(AUTHORIZATION, header.clone()) != Some(header)).then_some(renewed)
     }
 
-    /// Whether `error` ends when the client's token has been renewed.
-    pub(crate) fn awaits_token(&self, error: &Error) -> bool {
-        error.is(Code::TokenExpired) && self.shared.servers.credentials.as_ref().is_some_and(Credentials::is_renewable)
+    /// Whether `error` is a refusal that may pass: of a token that can be renewed, or by a proxy.
+    pub(crate) fn may_pass(&self, error: &Error) -> bool {
+        let is_renewable = self.shared.servers.credentials.as_ref().is_some_and(Credentials::is_renewable);
+        error.problem().is_some_and(|problem| problem.status == 401 && is_renewable || problem.is_local())
     }
 
     /// Sends the request and parses the JSON answer.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Error> {
-        self.call(call).await.outcome.and_then(|answer| answer.json())
+        self.call(call).await.outcome.and_then(|answer| self.read(&answer))
+    }
+
+    /// Parses a JSON answer, and passes on its warnings.
+    pub(crate) fn read<T: DeserializeOwned>(&self, answer: &Answer) -> Result<T, Error> {
+        answer.warnings().iter().for_each(&*self.shared.on_warning.0);
+        answer.json()
     }
 }
 
@@ -453,22 +351,6 @@ impl std::fmt::Debug for Client {
 
 /// Whether every server of the cluster would give the same answer.
 fn is_cluster_wide(failure: &AttemptError) -> bool {
-    matches!(failure, AttemptError::Problem(problem) if matches!(problem.status, 429 | 507) || problem.is_final())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_cannot_be_used_is_refused_at_once() {
-        let none: [&str; 0] = [];
-        for builder in [
-            Client::builder(none),
-            Client::builder(["http://a"]).token("a\nb"),
-            Client::builder(["http://a"]).basic("me"),
-        ] {
-            assert!(matches!(builder.build(), Err(Error::Unusable(_))));
-        }
-    }
+    let AttemptError::Problem(problem) = failure else { return false };
+    matches!(problem.status, 429 | 507) || problem.is_final() && !problem.is_local()
 }

@@ -2,6 +2,7 @@
 //!
 //! Errors say whether the request was sent. A request that was not sent had no effect.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::error::Error;
 use crate::lock::lock;
 use crate::repeat::AttemptError;
+use crate::warning::Warning;
 
 /// Servers close connections that are idle for two minutes. The client discards them earlier, so that no request is
 /// sent on a connection that is being closed.
@@ -85,7 +87,12 @@ impl Answer {
     /// `Error::Unknown` if the body does not match `T`: the effect of the request is unknown.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let read = serde_json::from_slice(&self.body);
-        read.map_err(|why| Error::Unknown(format!("status {}, invalid response body: {why}", self.status)))
+        read.map_err(|why| Error::unexpected(self.status, why))
+    }
+
+    /// Returns the parts of the request that the server has changed or ignored.
+    pub fn warnings(&self) -> Vec<Warning> {
+        Warning::all_in(&self.body)
     }
 }
 
@@ -311,7 +318,11 @@ impl Endpoint {
             Transport::Plain(address) => speak(dial(address).await.map_err(|cause| not_sent(&cause))?).await,
             Transport::Encrypted { address, name, tls } => {
                 let stream = dial(address).await.map_err(|cause| not_sent(&cause))?;
-                speak(tls.connect(name, stream).await.map_err(|cause| not_sent(&cause))?).await
+                let encrypted = tls.connect(name, stream).await.map_err(|cause| match cause.kind() {
+                    ErrorKind::InvalidData => AttemptError::Untrusted(format!("{}: {cause}", self.url)),
+                    _ => not_sent(&cause),
+                });
+                speak(encrypted?).await
             }
             Transport::Socket(path) => speak(UnixStream::connect(path).await.map_err(|cause| not_sent(&cause))?).await,
         };

@@ -1,6 +1,7 @@
-//! The token of a client: a fixed text, or a function whose token changes.
+//! The token of a client: a fixed text, or a function or a file whose token changes.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use data_encoding::BASE64;
@@ -52,6 +53,14 @@ impl Credentials {
 }
 
 impl TokenSource {
+    pub(crate) fn file(path: PathBuf) -> TokenSource {
+        TokenSource::Function(Arc::new(move || match std::fs::read_to_string(&path) {
+            // A file is empty for a moment while it is rewritten.
+            Ok(token) if token.trim().is_empty() => Err(format!("{} is empty", path.display())),
+            read => read.map_err(|why| format!("{}: {why}", path.display())),
+        }))
+    }
+
     fn header(&self, user: Option<&str>) -> Result<HeaderValue, Error> {
         let token = match self {
             TokenSource::Fixed(token) => token.clone(),

@@ -6,6 +6,9 @@ use std::time::Duration;
 use api::Code;
 use serde::Deserialize;
 
+/// The code of a response that is not from a codeq server, for example that of a proxy.
+const UNEXPECTED_RESPONSE: &str = "unexpected_response";
+
 /// The reason why a call failed.
 ///
 /// `Refused`, `Unavailable` and `Unusable` are *definite*: the call had no effect. After `Unknown`, it may have had
@@ -43,14 +46,15 @@ impl Error {
     }
 
     /// Returns the server's error code. If no server answered, returns `unavailable`, and `invalid_argument` if the
-    /// client did not send the request.
+    /// client did not send the request. A response that is not from a codeq server has `unexpected_response`.
     pub fn code(&self) -> &str {
         match self {
             Error::Refused(problem) => &problem.code,
             Error::Unavailable(why) => {
-                let last = why.rsplit_once('(').and_then(|(_, last)| last.split([',', ')']).next());
-                Code::ALL.iter().map(|code| code.name()).find(|code| Some(*code) == last).unwrap_or("unavailable")
+                let known = Code::ALL.iter().map(|code| code.name());
+                known.chain([UNEXPECTED_RESPONSE]).find(|code| Some(*code) == code_in(why)).unwrap_or("unavailable")
             }
+            Error::Unknown(why) if code_in(why) == Some(UNEXPECTED_RESPONSE) => UNEXPECTED_RESPONSE,
             Error::Unknown(_) => "unavailable",
             Error::Unusable(_) => "invalid_argument",
         }
@@ -67,9 +71,19 @@ impl Error {
         Error::Unavailable(problem.to_string())
     }
 
+    /// The error for a successful response whose body is not what the route returns.
+    pub(crate) fn unexpected(status: u16, why: impl fmt::Display) -> Error {
+        Error::Unknown(format!("status {status}, invalid response body: {why} ({UNEXPECTED_RESPONSE})"))
+    }
+
     pub(crate) fn unusable(what: &str, why: impl fmt::Display) -> Error {
         Error::Unusable(format!("{what}: {why}"))
     }
+}
+
+/// Returns the error code in the last parentheses of `text`.
+fn code_in(text: &str) -> Option<&str> {
+    text.rsplit_once('(').and_then(|(_, last)| last.split([',', ')']).next())
 }
 
 impl fmt::Display for Error {
@@ -116,6 +130,17 @@ impl Problem {
     pub(crate) fn read(status: u16, body: &[u8]) -> Option<Problem> {
         let problem: Problem = serde_json::from_slice(body).ok()?;
         (!problem.code.is_empty()).then_some(Problem { status, ..problem })
+    }
+
+    /// A refusal that is not from a codeq server.
+    pub(crate) fn foreign(status: u16, detail: String) -> Problem {
+        Problem { status, code: UNEXPECTED_RESPONSE.into(), detail, definite: true, ..Problem::default() }
+    }
+
+    /// Whether another endpoint may accept the request that this one would refuse again. One that is too large must
+    /// become smaller instead.
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_final() && (self.status < 400 || self.code == UNEXPECTED_RESPONSE && self.status != 413)
     }
 
     /// The description of the error.

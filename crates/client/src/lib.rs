@@ -5,11 +5,14 @@
 //! | create one task or a batch | [`Client::create`], [`Client::create_all`] |
 //! | create a stream of tasks in the background | [`Client::producer`] |
 //! | process tasks | [`Client::worker`] |
-//! | wait for the result of a task | [`Client::finished`] |
+//! | wait for the result of a task | [`Client::finished`], [`Client::ended`] |
+//! | find tasks and dead letters, and change many | [`Client::tasks`], [`Client::dead_letters`], [`Bulk`] |
 //! | limit a queue, or change its retries | [`Client::set_topic`] |
 //! | create tasks at certain times | [`Client::set_schedule`] |
 //! | create tasks that belong together, or depend on each other | [`Client::create_batch`] |
 //! | test producers and workers | the crate `codeq-testserver` |
+//!
+//! The README of this crate lists all features.
 //!
 //! **Errors and retries.** [`Error::is_definite`] reports whether a failed call certainly had no effect. The client
 //! retries a call for up to [`Builder::patience`] if no server accepted the request, or if the answer was lost and the
@@ -30,19 +33,31 @@
 //! **Limits.** The client limits concurrent calls ([`Builder::calls_max`]), the bytes of tasks that a producer has in
 //! flight, the tasks that a worker processes concurrently ([`WorkerBuilder::slots`]) and the size of a response.
 //!
-//! Reading order: `request`, `client` (one call with its retries), `repeat` (when to retry), `error`, `task`,
-//! `outcome`, `routes` (one method per route), `topics`, `schedules`, `batches`, `producer`, `worker`, `streams`,
-//! `servers`, `connection`.
+//! Reading order: `builder`, `request`, `client` (one call with its retries), `repeat` (when to retry), `error`, `task`,
+//! `outcome`, `routes` (one method per route), `producer`, `worker`, `streams`, `servers`, `connection`. Each further
+//! feature has a module with its types and its methods of [`Client`].
 
+mod artifact;
 mod batches;
+mod builder;
+mod bulk;
 mod client;
 mod connection;
 mod credentials;
+mod details;
 mod error;
+mod error_detail;
+mod events;
+mod filter;
+mod hooks;
+mod json;
 mod key;
+mod lists;
 mod lock;
 mod outcome;
+mod page;
 mod producer;
+mod queues;
 mod repeat;
 mod request;
 mod routes;
@@ -52,30 +67,48 @@ mod session;
 mod streams;
 mod task;
 mod topics;
+mod warning;
+mod webhooks;
 mod worker;
 
 pub use api::Code;
-pub use api::v1::{TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};
+pub use api::v1::{
+    TenantLimits, TenantQuota, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention,
+};
+pub use artifact::{Artifact, NewArtifact};
 pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, NewBatch};
-pub use client::{Builder, Client};
+pub use builder::Builder;
+pub use bulk::{Bulk, Operation, OperationState};
+pub use client::Client;
 pub use connection::{Answer, Pieces, Upload};
+pub use details::{Ended, TaskDetails};
 pub use error::{Error, Problem};
+pub use events::{Event, EventFilter, Events};
+pub use filter::TaskFilter;
 pub use key::idempotency_key;
+pub use lists::{DeadLetterGroup, HistoryEntry, WorkerInfo};
 pub use outcome::{Extended, Outcome, RESULT_BYTES_MAX, Settled};
+pub use page::{Page, Paging};
 pub use producer::{Producer, Ticket};
+pub use queues::{QueueCounts, QueueStats};
 pub use repeat::Repeat;
 pub use request::{AnyRequest, path_segment};
 pub use routes::leases::Claim;
-pub use routes::tasks::QueueCounts;
+pub use routes::tasks::TaskEdit;
 pub use schedules::{Missed, NewSchedule, Run, Schedule};
 pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRecord, State, Task};
 /// The certificate authorities that a client trusts and the client certificate, both in PEM.
 pub use tls::ClientTls;
+pub use topics::QuotaUsage;
+pub use warning::Warning;
+pub use webhooks::{InvalidWebhook, PendingWebhook, WebhookCall};
 pub use worker::{AfterFailure, Failure, Handled, Job, Next, Stop, Summary, WorkerBuilder, WorkerEvent};
 
 /// Compiles and runs the programs of the guides.
 #[cfg(doctest)]
 mod guides {
+    #[doc = include_str!("../README.md")]
+    struct Readme;
     #[doc = include_str!("../../../docs/use/producers.md")]
     struct Producers;
     #[doc = include_str!("../../../docs/use/workers.md")]

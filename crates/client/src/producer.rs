@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::hooks::Hooks;
 use crate::routes::create::{CREATE_BATCH_MAX, batch_length};
 use crate::task::{Created, NewTask};
 
@@ -48,6 +49,7 @@ const CALLS_MAX: usize = 4;
 pub struct Producer {
     queue: mpsc::UnboundedSender<QueuedTask>,
     room: Arc<Semaphore>,
+    hooks: Hooks,
 }
 
 #[derive(Debug)]
@@ -67,13 +69,14 @@ impl Client {
         let (queue, queued) = mpsc::unbounded_channel();
         // Ends after the producer is dropped and all its tasks are sent.
         tokio::spawn(run(self.clone(), queued));
-        Producer { queue, room: Arc::new(Semaphore::new(KIB_MAX as usize)) }
+        Producer { queue, room: Arc::new(Semaphore::new(KIB_MAX as usize)), hooks: self.shared.hooks.clone() }
     }
 }
 
 impl Producer {
     /// Queues `task` for creation. Waits while the tasks in flight exceed the limit.
     pub async fn send(&self, task: NewTask) -> Ticket {
+        let task = self.hooks.before_create(task);
         let kib = u32::try_from(task.bytes().div_ceil(1024)).unwrap_or(KIB_MAX).min(KIB_MAX);
         let permit = self.room.clone().acquire_many_owned(kib).await.expect("the semaphore is never closed");
         let (ticket, ack) = oneshot::channel();
@@ -122,6 +125,7 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
         let (client, mut batch) = (client.clone(), std::mem::take(&mut tasks));
         tokio::spawn(async move {
             let results = client.create_some(&mut batch).await;
+            batch.iter().zip(&results).for_each(|(task, result)| client.shared.hooks.after_create(task, result));
             for (result, (ticket, permit)) in results.into_iter().zip(tickets) {
                 // The send fails if the caller dropped the ticket.
                 let _ = ticket.send(result);

@@ -5,6 +5,7 @@
 //! | not sent, no connection | retry, at another server first | same |
 //! | server cannot accept it (429, 503, 507) | retry after the time that the server named | same |
 //! | sent, but no usable answer; 504 | retry | fail with `Unknown` |
+//! | a proxy's refusal, a redirect, an untrusted certificate | try each other server once | same |
 //! | refused | fail with `Refused` | same |
 
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub enum Repeat {
 pub(crate) enum AttemptError {
     /// The request was not sent: there was no connection.
     NotSent(String),
+    /// The request was not sent, because the TLS handshake failed. It would fail again.
+    Untrusted(String),
     /// The request was sent, but no usable answer arrived.
     Lost(String),
     /// The server answered with an error.
@@ -36,14 +39,26 @@ pub(crate) enum AttemptError {
 pub(crate) enum RetryDecision {
     /// Retry after this time. `None` uses [`backoff`].
     Again(Option<Duration>),
+    /// Try the servers that the call has not tried yet.
+    Elsewhere,
     /// Do not retry.
     End,
 }
 
 impl AttemptError {
+    /// The response has an error status, but is not from a codeq server. A proxy that refuses or redirects a request has
+    /// not passed it on. After 502 or 504, it may have.
+    pub(crate) fn foreign(url: &str, status: u16) -> AttemptError {
+        let text = format!("{url}: status {status}, but the response is not from a codeq server");
+        match status {
+            ..500 => AttemptError::Problem(Box::new(Problem::foreign(status, text))),
+            500.. => AttemptError::Lost(text),
+        }
+    }
+
     pub(crate) fn is_definite(&self) -> bool {
         match self {
-            AttemptError::NotSent(_) => true,
+            AttemptError::NotSent(_) | AttemptError::Untrusted(_) => true,
             AttemptError::Lost(_) => false,
             AttemptError::Problem(problem) => problem.definite,
         }
@@ -55,6 +70,8 @@ impl AttemptError {
             return RetryDecision::End;
         }
         match self {
+            AttemptError::Untrusted(_) => RetryDecision::Elsewhere,
+            AttemptError::Problem(problem) if problem.is_local() => RetryDecision::Elsewhere,
             AttemptError::Problem(problem) if problem.is_final() => RetryDecision::End,
             AttemptError::Problem(problem) => RetryDecision::Again(problem.retry_after()),
             AttemptError::NotSent(_) | AttemptError::Lost(_) => RetryDecision::Again(None),
@@ -63,7 +80,7 @@ impl AttemptError {
 
     pub(crate) fn text(&self) -> String {
         match self {
-            AttemptError::NotSent(why) | AttemptError::Lost(why) => why.clone(),
+            AttemptError::NotSent(why) | AttemptError::Untrusted(why) | AttemptError::Lost(why) => why.clone(),
             AttemptError::Problem(problem) => problem.to_string(),
         }
     }
@@ -102,6 +119,11 @@ mod tests {
             (problem(507, true), named, named),
             (problem(504, false), named, RetryDecision::End),
             (problem(500, false), named, RetryDecision::End),
+            (AttemptError::foreign("a", 308), RetryDecision::Elsewhere, RetryDecision::Elsewhere),
+            (AttemptError::foreign("a", 413), RetryDecision::End, RetryDecision::End),
+            (AttemptError::foreign("a", 429), again, again),
+            (AttemptError::foreign("a", 502), again, RetryDecision::End),
+            (AttemptError::Untrusted("unknown issuer".into()), RetryDecision::Elsewhere, RetryDecision::Elsewhere),
             (problem(409, true), RetryDecision::End, RetryDecision::End),
             (problem(500, true), RetryDecision::End, RetryDecision::End),
         ] {

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{Method, Request};
 use serde::Serialize;
+use tokio::time::Instant;
 
 use crate::connection::Answer;
 use crate::error::Error;
+use crate::key::idempotency_key;
 use crate::repeat::Repeat;
 
 /// Name and version of this library.
@@ -31,8 +33,10 @@ pub(crate) struct Call {
     pub(crate) repeat: Repeat,
     /// Time that the server may hold the request, in addition to the response timeout.
     pub(crate) wait: Duration,
-    /// Time limit for all attempts. `None` uses the client's [`Builder::patience`].
+    /// Time for retries, which never ends an attempt. `None` uses the client's patience, which may do so.
     pub(crate) patience: Option<Duration>,
+    /// The time from which the patience counts.
+    pub(crate) begun: Instant,
 }
 
 /// The result of a call.
@@ -105,6 +109,13 @@ impl Call {
 
     pub(crate) fn header(&mut self, name: HeaderName, value: HeaderValue) {
         self.request.headers_mut().insert(name, value);
+    }
+
+    /// Adds an idempotency key, so that a repeated call has no further effect.
+    pub(crate) fn keyed(mut self) -> Call {
+        let key = HeaderValue::try_from(idempotency_key()).expect("a generated key consists of digits and letters");
+        self.header(HeaderName::from_static("idempotency-key"), key);
+        self
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 use api::Code;
 use bytes::Bytes;
 use hyper::Method;
-use hyper::header::{HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
@@ -169,19 +168,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn schedules(&self) -> Result<Vec<Schedule>, Error> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Page {
-            schedules: Vec<Schedule>,
-            next_cursor: Option<String>,
-        }
-        let (mut schedules, mut path) = (Vec::new(), format!("{SCHEDULES}?limit=500"));
-        loop {
-            let page: Page = self.ask(&self.get(&path)?).await?;
-            schedules.extend(page.schedules);
-            let Some(cursor) = page.next_cursor else { return Ok(schedules) };
-            path = format!("{SCHEDULES}?limit=500&cursor={cursor}");
-        }
+        self.all_pages(SCHEDULES, "schedules").await
     }
 
     /// Pauses a schedule. It creates no tasks until it is resumed, and does not make up for them later.
@@ -208,11 +195,7 @@ impl Client {
     /// See [`Error`]. `schedule_not_found` if it does not exist.
     pub async fn run_schedule(&self, command: &str, name: &str) -> Result<Task, Error> {
         let path = path(command, name, "/run");
-        let mut call = self.post(&path, Bytes::from_static(b"{}"), Repeat::Always)?;
-        let key = HeaderValue::try_from(crate::key::idempotency_key())
-            .expect("a generated key consists of digits and letters");
-        call.header(HeaderName::from_static("idempotency-key"), key);
-        self.ask(&call).await
+        self.ask(&self.post(&path, Bytes::from_static(b"{}"), Repeat::Always)?.keyed()).await
     }
 
     /// Deletes a schedule, if it exists. Its tasks stay.

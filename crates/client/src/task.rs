@@ -6,9 +6,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api::v1::TopicBackoff;
 use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 
 use crate::error::Error;
+use crate::json;
 
 /// A task to create.
 ///
@@ -84,9 +85,9 @@ impl NewTask {
     /// Creates a task for the queue `command`. `payload` is any JSON value.
     ///
     /// # Errors
-    /// `Error::Unusable` if `payload` cannot be serialized as JSON.
+    /// `Error::Unusable` if `payload` cannot be serialized as JSON, or contains NaN or infinity.
     pub fn new(command: &str, payload: &(impl Serialize + ?Sized)) -> Result<NewTask, Error> {
-        let payload = to_raw_value(payload).map_err(|why| Error::unusable("cannot serialize the payload", why))?;
+        let payload = json::write(payload).map_err(|why| Error::unusable("cannot serialize the payload", why))?;
         Ok(NewTask {
             command: command.into(),
             payload,
@@ -99,6 +100,21 @@ impl NewTask {
             extra: ExtraOptions::default(),
             trace_parent: None,
         })
+    }
+
+    /// Returns the name of the queue.
+    pub fn command(&self) -> &str {
+        &self.command
+    }
+
+    /// Returns the payload.
+    pub fn payload(&self) -> &RawValue {
+        &self.payload
+    }
+
+    /// Returns the context that [`trace_parent`](NewTask::trace_parent) has set.
+    pub fn trace_context(&self) -> Option<&str> {
+        self.trace_parent.as_deref()
     }
 
     /// Sets the priority, 0 to 9. Workers claim tasks with a higher priority first. Default: 0.
@@ -118,9 +134,7 @@ impl NewTask {
     /// Delays the task until `time`. Overrides [`delay`](NewTask::delay).
     #[must_use]
     pub fn run_at(mut self, time: SystemTime) -> NewTask {
-        let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let text = api::time::format(u64::try_from(ms).unwrap_or(u64::MAX));
-        self.run_at = Some(String::from_utf8_lossy(&text).into_owned());
+        self.run_at = Some(rfc3339(time));
         self
     }
 
@@ -212,8 +226,7 @@ impl NewTask {
     }
 
     /// Sets the W3C trace context of the task, the value of `traceparent`. In a handler, `job.task().trace_parent`
-    /// continues the trace of its own task. If the server has no streams, tasks of one call must have the same context;
-    /// otherwise it is left out.
+    /// continues the trace of its own task. All tasks of a batch get the context of the first one that has any.
     #[must_use]
     pub fn trace_parent(mut self, context: &str) -> NewTask {
         self.trace_parent = Some(context.into()).filter(|context: &String| !context.is_empty());
@@ -230,6 +243,12 @@ impl NewTask {
 /// Converts to seconds with up to three decimals, the unit of request bodies.
 pub(crate) fn seconds(length: Duration) -> f64 {
     length.as_millis() as f64 / 1000.0
+}
+
+/// Converts to the format of times in requests.
+pub(crate) fn rfc3339(time: SystemTime) -> String {
+    let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    String::from_utf8_lossy(&api::time::format(u64::try_from(ms).unwrap_or(u64::MAX))).into_owned()
 }
 
 /// The result of creating a task.
@@ -410,6 +429,23 @@ impl ResultRecord {
     pub fn result<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         serde_json::from_str(self.result.as_ref().map_or("null", |result| result.get()))
     }
+
+    /// Parses the value that a handler has returned. Unlike [`result`](ResultRecord::result), it also accepts the forms
+    /// in which SDKs store values that are not objects: `{"value": …}`, and `{}` for nothing.
+    ///
+    /// # Errors
+    /// There is no result, or it does not match `T`.
+    pub fn value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Wrapped {
+            value: Option<Box<RawValue>>,
+        }
+        self.result().or_else(|misfit| match self.result() {
+            Ok(Wrapped { value }) => serde_json::from_str(value.as_deref().map_or("null", RawValue::get)),
+            Err(_) => Err(misfit),
+        })
+    }
 }
 
 /// A task that has ended, with its result.
@@ -425,7 +461,7 @@ pub(crate) fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemT
     maybe_time(deserializer)?.ok_or_else(|| serde::de::Error::custom("missing time"))
 }
 
-fn maybe_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SystemTime>, D::Error> {
+pub(crate) fn maybe_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<SystemTime>, D::Error> {
     let Some(text) = Option::<String>::deserialize(deserializer)? else { return Ok(None) };
     let ms = api::time::parse(&text).ok_or_else(|| serde::de::Error::custom(format!("invalid time {text:?}")))?;
     Ok(Some(UNIX_EPOCH + Duration::from_millis(ms)))
@@ -454,7 +490,7 @@ mod tests {
                 r#""runAt":"1970-01-01T00:00:01.000Z","maxAttempts":3,"webhook":"http://h/","idempotencyKey":"k"}"#,
             )
         );
-        assert!(NewTask::new("a", &f64::NAN).is_ok(), "serde writes null, which the server refuses");
+        assert!(matches!(NewTask::new("a", &[f64::NAN]), Err(Error::Unusable(_))));
     }
 
     /// Fields and states of a later server do not break parsing.

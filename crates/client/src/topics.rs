@@ -1,7 +1,7 @@
-//! The policies of queues.
+//! The policies of queues, and the limits and quotas of tenants.
 
 use api::Code;
-use api::v1::{TenantLimits, Topic, TopicPolicy};
+use api::v1::{TenantLimits, TenantQuota, Topic, TopicPolicy};
 use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{HeaderValue, IF_MATCH};
@@ -14,6 +14,22 @@ use crate::request::{body, path_segment};
 use crate::routes::optional;
 
 const TOPICS: &str = "/v1/codeq/admin/topics";
+
+/// What the live tasks of a tenant occupy, and its quota.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct QuotaUsage {
+    /// The number of delayed, ready and leased tasks.
+    pub tasks: u64,
+    /// The size of their payloads together, in bytes.
+    pub bytes: u64,
+    /// The quota in force: that of the tenant, or the default.
+    #[serde(flatten)]
+    pub quota: TenantQuota,
+    /// The quota that was set for this tenant.
+    pub own: TenantQuota,
+}
 
 fn tenant_path(tenant: &str) -> String {
     format!("/v1/codeq/tenants/{}", path_segment(tenant))
@@ -35,19 +51,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn topics(&self) -> Result<Vec<Topic>, Error> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Page {
-            topics: Vec<Topic>,
-            next_cursor: Option<String>,
-        }
-        let (mut topics, mut path) = (Vec::new(), format!("{TOPICS}?limit=500"));
-        loop {
-            let page: Page = self.ask(&self.get(&path)?).await?;
-            topics.extend(page.topics);
-            let Some(cursor) = page.next_cursor else { return Ok(topics) };
-            path = format!("{TOPICS}?limit=500&cursor={cursor}");
-        }
+        self.all_pages(TOPICS, "topics").await
     }
 
     /// Sets the policy of the queue `name`. It replaces the previous one and applies to all tasks of the queue from now
@@ -114,5 +118,22 @@ impl Client {
     /// See [`Error`]. `policy_invalid` if a value is out of range.
     pub async fn limit_tenant(&self, tenant: &str, limits: &TenantLimits) -> Result<TenantLimits, Error> {
         self.ask(&self.prepare(Method::PUT, &tenant_path(tenant), body(limits), Repeat::Always)?).await
+    }
+
+    /// Returns the quota of a tenant and its usage.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn quota(&self, tenant: &str) -> Result<QuotaUsage, Error> {
+        self.ask(&self.get(&format!("{}/quota", tenant_path(tenant)))?).await
+    }
+
+    /// Replaces the quota of a tenant, or with the name `*` the default for all tenants.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn set_quota(&self, tenant: &str, quota: &TenantQuota) -> Result<TenantQuota, Error> {
+        let path = format!("{}/quota", tenant_path(tenant));
+        self.ask(&self.prepare(Method::PUT, &path, body(quota), Repeat::Always)?).await
     }
 }

@@ -14,8 +14,9 @@ use crate::values::{Given, Origin, Values};
 use crate::{disk, machine, memory};
 
 /// Variables that start with `CODEQ_` but belong to other subcommands or to codeQ's tools.
-const OTHERS: [&str; 15] = [
+const OTHERS: [&str; 16] = [
     "CODEQ_TOKEN",
+    "CODEQ_TOKEN_FILE",
     "CODEQ_CA",
     "CODEQ_CERT",
     "CODEQ_KEY",

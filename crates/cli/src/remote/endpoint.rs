@@ -42,7 +42,8 @@ pub(crate) struct EndpointArgs {
         value_parser = crate::duration::duration
     )]
     pub(super) timeout: Duration,
-    /// File that contains the access token. Default: CODEQ_TOKEN, or else the token file of the profile.
+    /// File that contains the access token. Default: CODEQ_TOKEN, the file that CODEQ_TOKEN_FILE names, or else the
+    /// token file of the profile.
     #[arg(help_heading = HEADING, long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Profile with `endpoints` and `token-file`, from profiles.toml in ~/.config/codeq or in CODEQ_CONFIG_DIR.
@@ -178,7 +179,9 @@ impl EndpointArgs {
             Some(path) => Some(Token::File(path)),
             None => profile.tokens.of(side).map(|token| Token::Text(token.into())),
         };
-        Ok(self.token_file.clone().map(Token::File).or_else(|| variable().map(Token::Text)).or_else(of_profile))
+        let named_file = || std::env::var_os("CODEQ_TOKEN_FILE").filter(|path| !path.is_empty()).map(PathBuf::from);
+        let of_environment = || variable().map(Token::Text).or_else(|| named_file().map(Token::File));
+        Ok(self.token_file.clone().map(Token::File).or_else(of_environment).or_else(of_profile))
     }
 
     /// The server URLs, in the order in which they are tried.

@@ -248,3 +248,20 @@ fn a_program_gets_the_results_of_its_dependencies() {
     assert!(printed.contains(r#""result":{"output":"done"}"#), "{printed}");
     server.stop();
 }
+
+/// Goal: the next attempt sees the options and the last error of its task, also one with a zero byte, and the standard
+/// error of a failed program becomes the stack.
+#[test]
+fn a_program_sees_its_task_and_leaves_a_stack() {
+    let server = MemoryServer::start(&["--queue-backoff-policy", "fixed", "--queue-backoff-base", "1ms"]);
+    let id = server.create("work", "1", &["--max-attempts", "2", "--priority", "3", "--label", "kind:daily"]);
+    let program = r#"[ $CODEQ_TASK_ATTEMPT = 1 ] && { printf 'no\000toner' >&2; exit 7; }
+        echo "$CODEQ_TASK_MAX_ATTEMPTS $CODEQ_TASK_PRIORITY $CODEQ_TASK_LABELS" >&2
+        echo "$CODEQ_TASK_LAST_ERROR" >&2; exit 65"#;
+    assert_eq!(server.worker("work", &["--tasks", "2"], program).end().status, Some(0));
+    let task = server.json(&["task", "get", &id]);
+    let stack = "2 3 {\"kind\":\"daily\"}\nexit status 7: no toner";
+    assert_eq!(task["error"], format!("exit status 65: {stack}"));
+    assert_eq!([&task["errorType"], &task["errorStack"]], ["exit status 65", stack]);
+    server.stop();
+}

@@ -7,18 +7,16 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::error::{Error, Problem};
 use crate::repeat::Repeat;
-use crate::request::{Call, body};
+use crate::request::{Call, CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
 use crate::task::{Created, NewTask, Task};
 
 /// Default limit of tasks in a batch on the server.
 pub(crate) const CREATE_BATCH_MAX: usize = 100;
 
-/// Adds the trace context of the tasks to their request, if they have the same one.
-fn add_trace(call: &mut Call, tasks: &[&NewTask]) {
-    let Some(context) = tasks.first().and_then(|task| task.trace_parent.as_deref()) else { return };
-    let is_shared = tasks.iter().all(|task| task.trace_parent.as_deref() == Some(context));
-    if let Some(value) = HeaderValue::from_str(context).ok().filter(|_| is_shared) {
+/// Adds the trace context of `task` to its request.
+pub(crate) fn add_trace(call: &mut Call, task: &NewTask) {
+    if let Some(value) = task.trace_parent.as_deref().and_then(|context| HeaderValue::from_str(context).ok()) {
         call.header(HeaderName::from_static("traceparent"), value);
     }
 }
@@ -43,38 +41,46 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`]. `idempotency_conflict` if another task was created with the same key.
-    pub async fn create(&self, mut task: NewTask) -> Result<Created, Error> {
-        let _unsettled = self.session().add_keys(std::slice::from_mut(&mut task));
+    pub async fn create(&self, task: NewTask) -> Result<Created, Error> {
+        let mut task = self.shared.hooks.before_create(task);
+        let unsettled = self.session().add_keys(std::slice::from_mut(&mut task));
         let mut call = self.post("/v1/codeq/tasks", body(&task), Repeat::Always)?;
-        add_trace(&mut call, &[&task]);
-        let result = self.call(&call).await;
-        let answer = result.outcome?;
-        Ok(Created { task: answer.json()?, is_replayed: answer.is_replayed && !result.maybe_done })
+        add_trace(&mut call, &task);
+        let CallResult { outcome, maybe_done } = self.call(&call).await;
+        let created =
+            |answer| Ok(Created { task: self.read(&answer)?, is_replayed: answer.is_replayed && !maybe_done });
+        let result = outcome.and_then(created);
+        unsettled.settle(is_definite(&result));
+        self.shared.hooks.after_create(&task, &result);
+        result
     }
 
     /// Creates many tasks, up to 100 in a call. Returns one result per task, in the given order. Retries tasks that no
-    /// server accepted or whose creation is uncertain.
+    /// server accepted or whose creation is uncertain. If no server answers a call in time, the client does not send
+    /// the remaining tasks, and they fail with `Error::Unavailable`.
     pub async fn create_all(&self, tasks: impl IntoIterator<Item = NewTask>) -> Vec<Result<Created, Error>> {
-        let mut tasks: Vec<NewTask> = tasks.into_iter().collect();
+        let mut tasks: Vec<NewTask> = tasks.into_iter().map(|task| self.shared.hooks.before_create(task)).collect();
         let mut results = Vec::with_capacity(tasks.len());
-        while results.len() < tasks.len() {
+        while results.len() < tasks.len() && !results.last().is_some_and(is_unanswered) {
             let rest = &mut tasks[results.len()..];
             let length = batch_length(rest);
             results.extend(self.create_some(&mut rest[..length]).await);
         }
+        results.resize_with(tasks.len(), not_sent);
+        tasks.iter().zip(&results).for_each(|(task, result)| self.shared.hooks.after_create(task, result));
         results
     }
 
-    /// Creates the tasks with one request.
+    /// Creates tasks that fit into one request.
     pub(crate) async fn create_some(&self, tasks: &mut [NewTask]) -> Vec<Result<Created, Error>> {
-        let _unsettled = self.session().add_keys(tasks);
+        let unsettled = self.session().add_keys(tasks);
         let begun = Instant::now();
-        let mut maybe_done = false;
+        let mut maybe_done = vec![false; tasks.len()];
         let mut results: Vec<Option<Result<Created, Error>>> = Vec::new();
         if let Some(open_stream) = self.producer_stream().get() {
-            match open_stream.create(tasks, self.timeout()).await {
+            match open_stream.create(tasks, self.timeout_since(begun), &self.shared.on_warning).await {
                 Ok(created) => results.extend(created.into_iter().map(|created| created.map(Ok))),
-                Err(unanswered) => maybe_done = unanswered.maybe_done,
+                Err(unanswered) => maybe_done.fill(unanswered.maybe_done),
             }
         }
         results.resize_with(tasks.len(), || None);
@@ -83,42 +89,61 @@ impl Client {
         while !open.is_empty() {
             tries += 1;
             let batch: Vec<&NewTask> = open.iter().map(|index| &tasks[*index]).collect();
-            let items = self.create_once(&batch, begun, maybe_done).await;
+            let items = self.create_by_trace(&batch, begun).await;
             let mut again = Vec::new();
             for (index, item) in open.into_iter().zip(items) {
-                let is_open = matches!(&item, Err(Error::Refused(problem)) if !problem.is_final());
-                // Keep the latest result in case there is no time for another attempt.
-                results[index] = Some(item.map_err(unsettled));
-                if is_open {
+                if let Err(Error::Refused(problem)) = &item
+                    && !problem.is_final()
+                {
+                    maybe_done[index] |= !problem.definite;
                     again.push(index);
                 }
+                // Keep the latest result in case there is no time for another attempt.
+                results[index] = Some(concluded(item, maybe_done[index]));
             }
             open = again;
             if !open.is_empty() && !self.back_off(begun, tries).await {
                 break;
             }
         }
+        unsettled.settle(results.iter().flatten().all(is_definite));
         results.into_iter().map(|result| result.expect("the first attempt sets every result")).collect()
     }
 
-    /// Sends a batch over HTTP. `maybe_done`: an earlier attempt may have created the tasks.
-    async fn create_once(&self, tasks: &[&NewTask], begun: Instant, maybe_done: bool) -> Vec<Result<Created, Error>> {
+    /// Sends tasks over HTTP, where a request has only one trace context.
+    async fn create_by_trace(&self, tasks: &[&NewTask], begun: Instant) -> Vec<Result<Created, Error>> {
+        let mut results = Vec::with_capacity(tasks.len());
+        for tasks in tasks.chunk_by(|one, next| one.trace_parent == next.trace_parent) {
+            if results.last().is_some_and(is_unanswered) {
+                break;
+            }
+            results.extend(self.create_once(tasks, begun).await);
+        }
+        results.resize_with(tasks.len(), not_sent);
+        results
+    }
+
+    /// Sends tasks with the same trace context over HTTP.
+    async fn create_once(&self, tasks: &[&NewTask], begun: Instant) -> Vec<Result<Created, Error>> {
         #[derive(Serialize)]
         struct Batch<'a> {
             tasks: &'a [&'a NewTask],
         }
         let all = |error: Error| tasks.iter().map(|_| Err(error.clone())).collect();
-        let call = match self.post("/v1/codeq/tasks/batch", body(&Batch { tasks }), Repeat::Always) {
-            Ok(mut call) => {
-                call.patience = Some(self.patience().saturating_sub(begun.elapsed()));
-                add_trace(&mut call, tasks);
-                call
-            }
+        let mut call = match self.post("/v1/codeq/tasks/batch", body(&Batch { tasks }), Repeat::Always) {
+            Ok(call) => Call { begun, ..call },
             Err(error) => return all(error),
         };
-        let result = self.call(&call).await;
-        let maybe_done = maybe_done || result.maybe_done;
-        match result.outcome.and_then(|answer| answer.json::<CreatedBatch>()) {
+        add_trace(&mut call, tasks[0]);
+        let CallResult { outcome, maybe_done } = self.call(&call).await;
+        match outcome.and_then(|answer| self.read::<CreatedBatch>(&answer)) {
+            // A proxy or the server accepts only smaller requests.
+            Err(Error::Refused(problem)) if problem.status == 413 && tasks.len() > 1 => {
+                let (first, second) = tasks.split_at(tasks.len() / 2);
+                let mut results = Box::pin(self.create_once(first, begun)).await;
+                results.extend(Box::pin(self.create_once(second, begun)).await);
+                results
+            }
             Err(error) => all(error),
             Ok(batch) if batch.results.len() != tasks.len() => all(Error::Unknown(format!(
                 "the server returned {} results for {} tasks",
@@ -136,13 +161,30 @@ impl Client {
     }
 }
 
-/// Converts the error of a batch item that is not a final refusal.
-fn unsettled(error: Error) -> Error {
-    match error {
-        Error::Refused(problem) if !problem.definite => Error::Unknown(problem.to_string()),
-        Error::Refused(problem) if !problem.is_final() => Error::unavailable(&problem),
-        other => other,
+/// Converts the result of the last attempt for a task. `maybe_done`: the outcome of some attempt is unknown.
+fn concluded(result: Result<Created, Error>, maybe_done: bool) -> Result<Created, Error> {
+    match result {
+        Ok(created) => Ok(Created { is_replayed: created.is_replayed && !maybe_done, ..created }),
+        Err(Error::Refused(problem)) if problem.is_final() => Err(Error::Refused(problem)),
+        Err(error @ (Error::Refused(_) | Error::Unavailable(_))) if maybe_done => {
+            Err(Error::Unknown(error.to_string()))
+        }
+        Err(Error::Refused(problem)) => Err(Error::unavailable(&problem)),
+        Err(error) => Err(error),
     }
+}
+
+fn is_definite(result: &Result<Created, Error>) -> bool {
+    result.as_ref().err().is_none_or(Error::is_definite)
+}
+
+/// Whether the time of a call has passed without a usable answer.
+fn is_unanswered(result: &Result<Created, Error>) -> bool {
+    matches!(result, Err(error @ (Error::Unavailable(_) | Error::Unknown(_))) if error.code() == "unavailable")
+}
+
+fn not_sent() -> Result<Created, Error> {
+    Err(Error::unanswered("the client has not sent this task, because an earlier one failed"))
 }
 
 /// The number of tasks at the start of `tasks` that fit into one call.

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use api::Code;
+use hyper::header::{HeaderValue, USER_AGENT};
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::outcome::{Extended, Outcome, Report, ReportAck, Settled};
 use crate::repeat::Repeat;
-use crate::request::{CallResult, body, path_segment};
+use crate::request::{CallResult, USER_AGENT_NAME, body, path_segment};
 use crate::routes::optional;
 use crate::task::{Finished, Task, seconds};
 
@@ -33,6 +34,9 @@ pub struct Claim {
     count: usize,
     #[serde(skip)]
     wait: Duration,
+    /// The slots of the worker that claims.
+    #[serde(skip)]
+    slots: Option<u32>,
 }
 
 impl Claim {
@@ -78,6 +82,11 @@ impl Claim {
         self.order = Some("priority");
         self
     }
+
+    /// Names the slots of the worker, for the server's list of workers.
+    pub(crate) fn slots(self, slots: u32) -> Claim {
+        Claim { slots: Some(slots), ..self }
+    }
 }
 
 #[derive(Deserialize)]
@@ -92,17 +101,21 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn claim(&self, claim: &Claim) -> Result<Vec<Task>, Error> {
-        self.claim_within(claim, self.patience()).await
+        self.claim_within(claim, None).await
     }
 
-    pub(crate) async fn claim_within(&self, claim: &Claim, patience: Duration) -> Result<Vec<Task>, Error> {
+    pub(crate) async fn claim_within(&self, claim: &Claim, patience: Option<Duration>) -> Result<Vec<Task>, Error> {
         let mut call = self.post("/v1/codeq/tasks/claim/batch", body(claim), Repeat::IfDefinite)?.waiting(claim.wait);
-        call.patience = Some(patience);
+        call.patience = patience;
+        if let Some(slots) = claim.slots {
+            let agent = HeaderValue::try_from(format!("{USER_AGENT_NAME} ({slots} slots)"));
+            call.header(USER_AGENT, agent.expect("the name and the version of this crate are ASCII"));
+        }
         let answer = self.call(&call).await.outcome?;
         if answer.status == 204 {
             return Ok(Vec::new());
         }
-        answer.json::<ClaimedBatch>().map(|batch| batch.tasks)
+        self.read::<ClaimedBatch>(&answer).map(|batch| batch.tasks)
     }
 
     /// Extends the lease of the task `id` to `length` from now. `None` uses the setting of the queue.
@@ -110,7 +123,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `lease_lost` or `not_in_progress` if the lease has ended.
     pub async fn extend(&self, id: &str, token: &str, length: Option<Duration>) -> Result<Extended, Error> {
-        self.extend_within(id, token, length, self.patience()).await
+        self.extend_within(id, token, length, None).await
     }
 
     pub(crate) async fn extend_within(
@@ -118,12 +131,12 @@ impl Client {
         id: &str,
         token: &str,
         length: Option<Duration>,
-        patience: Duration,
+        patience: Option<Duration>,
     ) -> Result<Extended, Error> {
         let body = serde_json::json!({"leaseToken": token, "extendSeconds": length.map(seconds)});
         let path = format!("/v1/codeq/tasks/{}/heartbeat", path_segment(id));
         let mut call = self.post(&path, body.to_string().into(), Repeat::Always)?;
-        call.patience = Some(patience);
+        call.patience = patience;
         self.ask(&call).await
     }
 
@@ -159,11 +172,12 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `lease_lost` or `not_in_progress` if the lease has ended.
     pub async fn finish(&self, id: &str, token: &str, outcome: Outcome) -> Result<Settled, Error> {
-        let report = Report::new(id, token, outcome);
+        let ending = outcome.into();
+        let report = Report::new(id, token, &ending);
         let path = format!("/v1/codeq/tasks/{}/result", path_segment(id));
         let CallResult { outcome, maybe_done } = self.call(&self.post(&path, body(&report), Repeat::Always)?).await;
         match outcome {
-            Ok(answer) => answer.json::<ReportAck>().map(|ack| ack.settled()),
+            Ok(answer) => self.read::<ReportAck>(&answer).map(|ack| ack.settled),
             Err(error) if maybe_done => self.settle(&report, error).await,
             Err(error) => Err(error),
         }
@@ -171,7 +185,7 @@ impl Client {
 
     /// Resolves a refusal that may be caused by an earlier attempt of the same call: checks whether the task has the
     /// reported result.
-    pub(crate) async fn settle(&self, report: &Report, error: Error) -> Result<Settled, Error> {
+    pub(crate) async fn settle(&self, report: &Report<'_>, error: Error) -> Result<Settled, Error> {
         let is_gone = error.is(Code::LeaseLost) || error.is(Code::NotInProgress);
         if !is_gone || report.retryable.is_some() {
             // The task does not show which report caused a retry.
@@ -181,7 +195,7 @@ impl Client {
                 Err(error)
             };
         }
-        let path = format!("/v1/codeq/tasks/{}/result", path_segment(&report.task_id));
+        let path = format!("/v1/codeq/tasks/{}/result", path_segment(report.task_id));
         match optional::<Finished>(self.ask(&self.get(&path)?).await, Code::ResultNotFound)? {
             Some(Finished { result, .. }) if report.is_in(&result) => Ok(Settled::Ended),
             _ => Err(error),
@@ -204,6 +218,6 @@ impl Client {
         let body = serde_json::json!({"leaseToken": token, "delaySeconds": seconds(delay)}).to_string();
         let path = format!("/v1/codeq/tasks/{}/abandon", path_segment(id));
         let ack: ReportAck = self.ask(&self.post(&path, body.into(), Repeat::Always)?).await?;
-        Ok(ack.settled())
+        Ok(ack.settled)
     }
 }

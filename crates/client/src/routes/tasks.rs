@@ -1,36 +1,87 @@
-//! Reads, cancels and redrives tasks, and counts those of a queue.
+//! Reads, changes, cancels and redrives tasks.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use api::Code;
 use bytes::Bytes;
-use serde::Deserialize;
-use tokio::time::Instant;
+use hyper::Method;
+use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::client::Client;
+use crate::details::TaskDetails;
 use crate::error::Error;
+use crate::json;
 use crate::repeat::Repeat;
-use crate::request::path_segment;
+use crate::request::{body, path_segment};
 use crate::routes::optional;
-use crate::task::{Finished, Task};
+use crate::task::{Task, rfc3339, seconds};
 
-/// Longest time that a server waits for a result.
-const RESULT_WAIT_MAX: Duration = Duration::from_secs(60);
-
-/// The number of tasks of a queue, by state.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+/// Changes for [`Client::edit`]. What is not set stays as it is.
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct QueueCounts {
-    /// The name of the queue.
-    pub command: String,
-    /// Ready tasks.
-    pub ready: u64,
-    /// Delayed tasks.
-    pub delayed: u64,
-    /// Leased tasks.
-    pub in_progress: u64,
-    /// Dead letters.
-    pub dlq: u64,
+pub struct TaskEdit {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delay_seconds: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    run_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_attempts: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    webhook: Option<String>,
+}
+
+impl TaskEdit {
+    /// Changes nothing.
+    pub fn new() -> TaskEdit {
+        TaskEdit::default()
+    }
+
+    /// Replaces the payload.
+    ///
+    /// # Errors
+    /// `Error::Unusable` if `payload` cannot be serialized as JSON, or is `null`.
+    pub fn payload(self, payload: &(impl Serialize + ?Sized)) -> Result<TaskEdit, Error> {
+        let payload = json::write(payload).map_err(|why| Error::unusable("cannot serialize the payload", why))?;
+        if payload.get() == "null" {
+            return Err(Error::Unusable("an edit cannot set the payload to null".into()));
+        }
+        Ok(TaskEdit { payload: Some(payload), ..self })
+    }
+
+    /// Sets the priority, 0 to 9.
+    #[must_use]
+    pub fn priority(self, priority: u8) -> TaskEdit {
+        TaskEdit { priority: Some(priority), ..self }
+    }
+
+    /// Makes the task ready after `delay`, from now.
+    #[must_use]
+    pub fn delay(self, delay: Duration) -> TaskEdit {
+        TaskEdit { delay_seconds: Some(seconds(delay)), ..self }
+    }
+
+    /// Makes the task ready at `time`. Overrides [`delay`](TaskEdit::delay).
+    #[must_use]
+    pub fn run_at(self, time: SystemTime) -> TaskEdit {
+        TaskEdit { run_at: Some(rfc3339(time)), ..self }
+    }
+
+    /// Sets the number of attempts after which the task becomes a dead letter.
+    #[must_use]
+    pub fn max_attempts(self, attempts: u32) -> TaskEdit {
+        TaskEdit { max_attempts: Some(attempts), ..self }
+    }
+
+    /// Sets the URL that receives a webhook when the task ends.
+    #[must_use]
+    pub fn webhook(self, url: &str) -> TaskEdit {
+        TaskEdit { webhook: Some(url.into()), ..self }
+    }
 }
 
 impl Client {
@@ -43,21 +94,12 @@ impl Client {
         optional(self.ask(&call).await, Code::TaskNotFound)
     }
 
-    /// Waits up to `wait` for the task `id` to end and returns its result. Returns `None` if the task has not ended.
+    /// Like [`Client::task`], but also returns the type and the stack of the error, and all options.
     ///
     /// # Errors
-    /// See [`Error`]. `task_not_found` if the task does not exist.
-    pub async fn finished(&self, id: &str, wait: Duration) -> Result<Option<Finished>, Error> {
-        let begun = Instant::now();
-        loop {
-            let left = wait.saturating_sub(begun.elapsed());
-            let wait = left.min(RESULT_WAIT_MAX);
-            let path = format!("/v1/codeq/tasks/{}/result?waitSeconds={}", path_segment(id), wait.as_secs_f64().ceil());
-            let found = optional(self.ask(&self.get(&path)?.waiting(wait)).await, Code::ResultNotFound)?;
-            if found.is_some() || left <= RESULT_WAIT_MAX {
-                return Ok(found);
-            }
-        }
+    /// See [`Error`].
+    pub async fn task_details(&self, id: &str) -> Result<Option<TaskDetails>, Error> {
+        optional(self.ask(&self.get(&format!("/v1/codeq/tasks/{}", path_segment(id)))?).await, Code::TaskNotFound)
     }
 
     /// Cancels a task. Without `force`, the worker of a leased task is asked to stop. With `force`, the worker loses
@@ -80,11 +122,12 @@ impl Client {
         self.ask(&self.post(&path, Bytes::from_static(b"{}"), Repeat::IfDefinite)?).await
     }
 
-    /// Returns the number of tasks of the queue `command`, by state. All counts are zero for an unknown queue.
+    /// Changes a task that is ready, delayed or dead.
     ///
     /// # Errors
-    /// See [`Error`]. Requires an administrator's token.
-    pub async fn queue(&self, command: &str) -> Result<QueueCounts, Error> {
-        self.ask(&self.get(&format!("/v1/codeq/admin/queues/{}", path_segment(command)))?).await
+    /// See [`Error`]. The server refuses a task in another state.
+    pub async fn edit(&self, id: &str, edit: &TaskEdit) -> Result<TaskDetails, Error> {
+        let path = format!("/v1/codeq/tasks/{}?redirect=false", path_segment(id));
+        self.ask(&self.prepare(Method::PATCH, &path, body(edit), Repeat::Always)?).await
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::lock::lock;
 use crate::servers::Servers;
-pub(crate) use open::{OpenStream, Service};
+pub(crate) use open::{Identity, OpenStream, Service};
 pub(crate) use producer::ProducerService;
 pub(crate) use worker::WorkerService;
 
@@ -30,8 +30,7 @@ const REOPEN_DELAY: Duration = Duration::from_secs(10);
 pub(crate) struct Stream<S: Service> {
     servers: Arc<Servers>,
     slot: Arc<Mutex<Slot<S>>>,
-    /// The name of this process, for a worker that has one.
-    instance: Arc<str>,
+    identity: Arc<Identity>,
 }
 
 enum Slot<S: Service> {
@@ -44,20 +43,19 @@ enum Slot<S: Service> {
 
 impl<S: Service> Clone for Stream<S> {
     fn clone(&self) -> Stream<S> {
-        Stream { servers: self.servers.clone(), slot: self.slot.clone(), instance: self.instance.clone() }
+        Stream { servers: self.servers.clone(), slot: self.slot.clone(), identity: self.identity.clone() }
     }
 }
 
 impl<S: Service> Stream<S> {
-    /// Creates the stream of a process with this name. An empty name means that it has none.
-    pub(crate) fn new(servers: Arc<Servers>, instance: &str) -> Stream<S> {
-        Stream { servers, slot: Arc::new(Mutex::new(Slot::Closed { until: None })), instance: instance.into() }
+    pub(crate) fn new(servers: Arc<Servers>, identity: Identity) -> Stream<S> {
+        Stream { servers, slot: Arc::new(Mutex::new(Slot::Closed { until: None })), identity: identity.into() }
     }
 
     /// Opens the stream if the server offers it.
     pub(crate) async fn open(&self) {
         *lock(&self.slot) = Slot::Closed { until: Some(Instant::now() + REOPEN_DELAY) };
-        if let Some(open_stream) = OpenStream::open(&self.servers, &self.instance).await {
+        if let Some(open_stream) = OpenStream::open(&self.servers, &self.identity).await {
             *lock(&self.slot) = Slot::Open(Arc::new(open_stream));
         }
     }

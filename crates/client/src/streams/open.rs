@@ -19,6 +19,14 @@ use crate::connection::ANSWER_BYTES_MAX;
 use crate::lock::lock;
 use crate::servers::Servers;
 
+/// What a worker says about itself. A producer says nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Identity {
+    /// The name of this process.
+    pub(crate) instance: String,
+    pub(crate) slots: u32,
+}
+
 /// A gRPC service of the server: its messages, and how replies belong to requests.
 pub(crate) trait Service: Sized + Send + 'static {
     /// Path of the method.
@@ -29,8 +37,8 @@ pub(crate) trait Service: Sized + Send + 'static {
     /// The server's hello.
     type Hello: Clone + Send + Sync;
 
-    /// Appends the first message of the client. `instance` is the name of this process.
-    fn write_hello(instance: &str, out: &mut Vec<u8>);
+    /// Appends the first message of the client.
+    fn write_hello(identity: &Identity, out: &mut Vec<u8>);
 
     /// Reads the first message of the server. Returns it with the maximum size of a message to the server.
     fn read_hello(message: &[u8]) -> Option<(Self::Hello, u32)>;
@@ -48,7 +56,7 @@ pub(crate) trait Service: Sized + Send + 'static {
 /// A message of the server.
 pub(crate) enum Event<S: Service> {
     Reply(S::Key, S::Reply),
-    /// The server refuses the request.
+    /// The server refuses the request, or the client has taken it back.
     Refused(S::Key),
     /// The server stops. It answers requests that are in work.
     Drain,
@@ -132,9 +140,9 @@ impl<S: Service> State<S> {
 
 impl<S: Service> OpenStream<S> {
     /// Opens a stream to the server that answered last. Returns `None` if that server offers none.
-    pub(super) async fn open(servers: &Servers, instance: &str) -> Option<OpenStream<S>> {
+    pub(super) async fn open(servers: &Servers, identity: &Identity) -> Option<OpenStream<S>> {
         let mut out = Vec::new();
-        S::write_hello(instance, &mut out);
+        S::write_hello(identity, &mut out);
         let state = State { out, sending: None, waiting: BTreeMap::new(), phase: Phase::Open };
         let state = Arc::new(Mutex::new(state));
         let mut replies = servers.open_grpc(S::PATH, Outgoing(state.clone())).await?;
@@ -157,6 +165,13 @@ impl<S: Service> OpenStream<S> {
     /// Draws `count` numbers that no other request has, and returns the first one.
     pub(super) fn numbers(&self, count: usize) -> u64 {
         1 + self.last_number.fetch_add(count as u64, Ordering::Relaxed)
+    }
+
+    /// Sends a message that has no reply of its own. `write` appends the message.
+    pub(super) fn send(&self, write: impl FnOnce(&mut Vec<u8>)) {
+        let mut state = lock(&self.state);
+        framed(&mut state.out, write);
+        state.wake();
     }
 
     /// Sends a message, and waits up to `longest` for the reply with `key`. `write` appends the message.

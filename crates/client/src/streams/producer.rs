@@ -8,8 +8,9 @@ use proto::{Timestamp, framed};
 
 use crate::request::USER_AGENT_NAME;
 use crate::session::KEY_PREFIX;
-use crate::streams::open::{Event, NoReply, OpenStream, Service};
+use crate::streams::open::{Event, Identity, NoReply, OpenStream, Service};
 use crate::task::{Created, ExtraOptions, IdempotencyMode, NewTask, State, Task};
+use crate::warning::{OnWarning, Warning};
 
 /// The service for producers.
 pub(crate) struct ProducerService;
@@ -28,6 +29,7 @@ pub(crate) struct CreateAck {
     created_at_ms: u64,
     run_at_ms: u64,
     max_attempts: u32,
+    warnings: Vec<Warning>,
 }
 
 impl Service for ProducerService {
@@ -38,7 +40,7 @@ impl Service for ProducerService {
     type Reply = Vec<Option<CreateAck>>;
     type Hello = ProducerHello;
 
-    fn write_hello(_: &str, out: &mut Vec<u8>) {
+    fn write_hello(_: &Identity, out: &mut Vec<u8>) {
         // The request has the token in a header, like every other one.
         let hello = wire::Hello { token: "", features: vec!["details", "drain"], client: USER_AGENT_NAME };
         framed(out, |out| ProducerEvent::Hello(hello).write(out));
@@ -64,6 +66,7 @@ impl Service for ProducerService {
                         created_at_ms: ack.created_at_ms,
                         run_at_ms: ack.run_at_ms,
                         max_attempts: ack.max_attempts,
+                        warnings: ack.warnings.iter().copied().map(Warning::of_text).collect(),
                     })
                 };
                 Event::Reply(first.seq, batch.acks.iter().map(receipt).collect())
@@ -82,13 +85,19 @@ impl Service for ProducerService {
 
 impl OpenStream<ProducerService> {
     /// Creates tasks. Returns `None` for each task that was refused or existed before.
-    pub(crate) async fn create(&self, tasks: &[NewTask], longest: Duration) -> Result<Vec<Option<Created>>, NoReply> {
+    pub(crate) async fn create(
+        &self,
+        tasks: &[NewTask],
+        longest: Duration,
+        on_warning: &OnWarning,
+    ) -> Result<Vec<Option<Created>>, NoReply> {
         let first = self.numbers(tasks.len());
         let ProducerHello { tenant, has_options } = &self.hello;
         let sent = tasks.iter().zip(first..).map(|(task, seq)| task.message(seq, *has_options));
         let sent = sent.collect::<Option<Vec<_>>>();
         let batch = wire::CreateTaskBatch { tasks: sent.ok_or(NoReply { maybe_done: false })? };
         let receipts = self.ask(first, longest, |out| ProducerEvent::CreateTaskBatch(batch).write(out)).await?;
+        receipts.iter().flatten().flat_map(|receipt| &receipt.warnings).for_each(&*on_warning.0);
         let mut receipts = receipts.into_iter();
         let created = |task: &NewTask| {
             let task = task.created(receipts.next()??, tenant);
@@ -155,7 +164,7 @@ impl NewTask {
 
     /// Returns the task as the server has created it.
     fn created(&self, receipt: CreateAck, tenant: &str) -> Task {
-        let CreateAck { id, created_at_ms, run_at_ms, max_attempts } = receipt;
+        let CreateAck { id, created_at_ms, run_at_ms, max_attempts, .. } = receipt;
         let time = |ms| UNIX_EPOCH + Duration::from_millis(ms);
         let extra = &self.extra;
         let expires_at_ms = match &extra.expires_at {

@@ -1,5 +1,6 @@
 //! The stream of a worker.
 
+use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use data_encoding::BASE64;
@@ -7,9 +8,10 @@ use proto::framed;
 use proto::worker::{self as wire, ServerEvent, WorkerEvent};
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::outcome::{Extended, Report, ReportAck};
+use crate::artifact::NewArtifact;
+use crate::outcome::{Extended, Report, ReportAck, Settled};
 use crate::request::USER_AGENT_NAME;
-use crate::streams::open::{Event, NoReply, OpenStream, Service};
+use crate::streams::open::{Event, Identity, NoReply, OpenStream, Service};
 use crate::task::{State, Task};
 
 /// Time limit of a request for tasks. The server answers it when a task is ready; pings show that the server is there.
@@ -24,7 +26,6 @@ pub(crate) enum Key {
     Tasks(u64),
     Reports(String),
     Leases(String),
-    Withdrawn,
 }
 
 pub(crate) enum Reply {
@@ -33,7 +34,6 @@ pub(crate) enum Reply {
     Reports(Vec<Option<ReportAck>>),
     /// `None` for refused extensions.
     Leases(Vec<Option<Extended>>),
-    Withdrawn,
 }
 
 impl Service for WorkerService {
@@ -42,10 +42,10 @@ impl Service for WorkerService {
     type Reply = Reply;
     type Hello = ();
 
-    fn write_hello(instance: &str, out: &mut Vec<u8>) {
+    fn write_hello(Identity { instance, slots }: &Identity, out: &mut Vec<u8>) {
         let features = vec!["drain", "heartbeat-batch", "ready-errors", "withdraw"];
         // The request has the token in a header, like every other one.
-        let hello = wire::Hello { features, instance, client: USER_AGENT_NAME, ..Default::default() };
+        let hello = wire::Hello { features, instance, slots: *slots, client: USER_AGENT_NAME, ..Default::default() };
         framed(out, |out| WorkerEvent::Hello(hello).write(out));
     }
 
@@ -69,7 +69,8 @@ impl Service for WorkerService {
             Ok(Some(ServerEvent::ResultAckBatch(batch))) => {
                 let Some(first) = batch.acks.first() else { return Event::Other };
                 let ack = |ack: &wire::ResultAck<'_>| {
-                    ack.ok.then(|| ReportAck { status: ack.outcome.into(), delay_ms: ack.applied_delay_ms })
+                    ack.ok
+                        .then(|| ReportAck { settled: Settled::of_status(ack.outcome), delay_ms: ack.applied_delay_ms })
                 };
                 (Key::Reports(first.task_id.into()), Reply::Reports(batch.acks.iter().map(ack).collect()))
             }
@@ -80,7 +81,10 @@ impl Service for WorkerService {
                 };
                 (Key::Leases(first.task_id.into()), Reply::Leases(batch.acks.iter().map(extended).collect()))
             }
-            Ok(Some(ServerEvent::Withdrawn(_))) => (Key::Withdrawn, Reply::Withdrawn),
+            // The client takes back one request at a time. The server serves a request that it does not list.
+            Ok(Some(ServerEvent::Withdrawn(withdrawn))) => {
+                return withdrawn.ready_ids.first().map_or(Event::Other, |id| Event::Refused(Key::Tasks(*id)));
+            }
             Ok(Some(ServerEvent::ServerError(error))) if error.ready_id > 0 => {
                 return Event::Refused(Key::Tasks(error.ready_id));
             }
@@ -106,9 +110,15 @@ impl Service for WorkerService {
 
 impl OpenStream<WorkerService> {
     /// Waits until tasks are ready, and claims up to `count` of them from the queues `commands`. Several queues are
-    /// served by priority. Returns `None` if the server refuses that or the stream ends. If the caller stops waiting,
-    /// the tasks return to their queues.
-    pub(crate) async fn claim(&self, commands: &[&str], count: usize, lease: Duration) -> Option<Vec<Task>> {
+    /// served by priority. Returns `None` if the server refuses that or the stream ends. When `enough` resolves, takes
+    /// the claim back: the result is then `None`, or the tasks that the server had claimed already.
+    pub(crate) async fn claim(
+        &self,
+        commands: &[&str],
+        count: usize,
+        lease: Duration,
+        enough: impl Future<Output = ()>,
+    ) -> Option<Vec<Task>> {
         let ready_id = self.numbers(1);
         let ready = wire::Ready {
             commands: commands.to_vec(),
@@ -118,27 +128,29 @@ impl OpenStream<WorkerService> {
             lease_ms: Some(lease.as_millis() as u64),
             ..Default::default()
         };
-        match self.ask(Key::Tasks(ready_id), FOREVER, |out| WorkerEvent::Ready(ready).write(out)).await {
+        let mut asking = pin!(self.ask(Key::Tasks(ready_id), FOREVER, |out| WorkerEvent::Ready(ready).write(out)));
+        let reply = tokio::select! {
+            biased;
+            reply = &mut asking => reply,
+            () = enough => {
+                self.send(|out| WorkerEvent::Withdraw(wire::Withdraw { ready_ids: vec![ready_id] }).write(out));
+                asking.await
+            }
+        };
+        match reply {
             Ok(Reply::Tasks(tasks)) => Some(tasks),
             _ => None,
         }
     }
 
-    /// Takes back all requests for tasks.
-    pub(crate) async fn withdraw(&self, longest: Duration) {
-        let all = wire::Withdraw::default();
-        // Without an answer, the stream has ended, and the requests with it.
-        let _ = self.ask(Key::Withdrawn, longest, |out| WorkerEvent::Withdraw(all).write(out)).await;
-    }
-
     /// Reports outcomes. Returns `None` for each refused one.
     pub(crate) async fn report(
         &self,
-        reports: &[&Report],
+        reports: &[Report<'_>],
         longest: Duration,
     ) -> Result<Vec<Option<ReportAck>>, NoReply> {
-        let key = Key::Reports(reports.first().map_or(String::new(), |report| report.task_id.clone()));
-        let results = wire::ResultBatch { results: reports.iter().map(|report| report.message()).collect() };
+        let key = Key::Reports(reports.first().map_or(String::new(), |report| report.task_id.into()));
+        let results = wire::ResultBatch { results: reports.iter().map(Report::message).collect() };
         match self.ask(key, longest, |out| WorkerEvent::ResultBatch(results).write(out)).await? {
             Reply::Reports(ack) if ack.len() == reports.len() => Ok(ack),
             _ => Err(NoReply { maybe_done: true }),
@@ -168,19 +180,25 @@ impl OpenStream<WorkerService> {
     }
 }
 
-impl Report {
+impl Report<'_> {
     fn message(&self) -> wire::Result<'_> {
         wire::Result {
-            task_id: &self.task_id,
-            lease_token: &self.lease_token,
+            task_id: self.task_id,
+            lease_token: self.lease_token,
             status: self.status,
-            result_json: self.result.as_ref().map_or(b"", |result| result.get().as_bytes()),
-            error: self.error.as_deref().unwrap_or_default(),
+            result_json: self.result.map_or(b"", |result| result.get().as_bytes()),
+            error: self.error.unwrap_or_default(),
+            error_type: self.error_type,
+            error_stack: self.error_stack,
             retryable: self.retryable.unwrap_or_default(),
             delay_ms: self.delay_seconds.map(|seconds| (seconds * 1000.0).round() as u64),
-            ..wire::Result::default()
+            artifacts: self.artifacts.iter().map(artifact).collect(),
         }
     }
+}
+
+fn artifact(NewArtifact { name, content_type, content, url }: &NewArtifact) -> wire::Artifact<'_> {
+    wire::Artifact { name, url, content, content_type }
 }
 
 fn task(task: wire::Task<'_>) -> Task {

@@ -1,6 +1,6 @@
-//! Runs the handler of one task and reports its outcome.
+//! Runs handlers: one call for one task, or for many. A call has one Tokio task, and no timer while all goes well.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
@@ -9,154 +9,130 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
-use crate::error::Error;
 use crate::key::jitter;
-use crate::outcome::{Outcome, Report, ReportAck, Settled};
 use crate::repeat::backoff;
 use crate::task::Task;
-use crate::worker::event::{AfterFailure, WorkerEvent};
-use crate::worker::job::{HandlerFuture, Job, Verdict};
-use crate::worker::leases::is_lost;
-use crate::worker::state::{Phase, WorkerState, count};
-use crate::worker::stop::{Signal, Stop};
+use crate::worker::failure::Verdict;
+use crate::worker::gatherer::Gathering;
+use crate::worker::handler::Work;
+use crate::worker::job::{Group, Job};
+use crate::worker::leases::Hold;
+use crate::worker::panics;
+use crate::worker::settle::{settle, settle_all};
+use crate::worker::state::{Many, Phase, QueueHandler, WorkerState};
+use crate::worker::stop::Stop;
 
 /// Time that a handler may continue after its lease was lost. Then the worker drops it at its next await point.
 const LEASE_LOSS_GRACE: Duration = Duration::from_secs(5);
 
+/// Starts the handlers for the tasks of a claim. `slots` has a permit for each task.
+pub(super) fn start(state: &Arc<WorkerState>, tasks: Vec<Task>, mut slots: OwnedSemaphorePermit) {
+    let received = Instant::now();
+    let tasks = tasks.into_iter().take(slots.num_permits());
+    let mut hold = |tasks: &mut dyn Iterator<Item = Task>| {
+        let group = Group::new(state.client.clone(), tasks, received);
+        let slots = slots.split(group.tasks().len()).expect("there is a permit for each task");
+        state.leases.hold(group, received, slots)
+    };
+    let mut together = BTreeMap::new();
+    for task in tasks {
+        match state.handlers.get_key_value(&task.command) {
+            Some((queue, QueueHandler::Many(many))) => together.entry(queue).or_insert((many, Vec::new())).1.push(task),
+            _ => drop(tokio::spawn(run_one(state.clone(), hold(&mut std::iter::once(task))))),
+        }
+    }
+    for (many, tasks) in together.into_values() {
+        let mut tasks = tasks.into_iter();
+        for gathering in many.gatherer.add(tasks.len(), |count| hold(&mut tasks.by_ref().take(count))) {
+            tokio::spawn(run_many(state.clone(), many.clone(), gathering));
+        }
+    }
+}
+
 /// Processes a task until the server has accepted its outcome, then frees its slot.
-pub(super) async fn run(state: Arc<WorkerState>, task: Arc<Task>, received: Instant, permit: OwnedSemaphorePermit) {
-    let stop = Arc::new(Signal::default());
-    let held = state.leases.hold(task.clone(), received, stop.clone());
-    let verdict = match state.handlers.get(&task.command) {
-        Some(handler) => {
-            let job = Job { task: task.clone(), client: state.client.clone(), stop: stop.clone() };
-            // A handler may also panic before it returns its future.
-            match catch_unwind(AssertUnwindSafe(|| handler(job))) {
-                Ok(work) => supervise(&state, work, &stop).await,
-                Err(panic) => Some(panicked(&*panic)),
-            }
+async fn run_one(state: Arc<WorkerState>, hold: Hold) {
+    let job = hold.group.job(0);
+    let verdict = match state.handlers.get(&job.task().command) {
+        Some(QueueHandler::One(handler)) => {
+            let ended = supervise(&state, std::slice::from_ref(&job), || handler(job.clone())).await;
+            ended.unwrap_or_else(|instead| instead)
         }
         // The worker did not ask for this queue.
-        None => Some(Verdict::Release),
+        _ => Verdict::Release,
     };
-    let is_given_back = matches!(verdict, Some(Verdict::Release));
-    settle(&state, &task, verdict).await;
-    state.leases.forget(held);
+    let is_given_back = matches!(verdict, Verdict::Release);
+    settle(&state, job, verdict).await;
     if is_given_back {
-        Box::pin(back_off(&state)).await;
+        Box::pin(back_off(&state, &[hold])).await;
     } else {
         state.releases_in_a_row.store(0, Ordering::Relaxed);
     }
-    drop(permit);
 }
 
-/// Keeps the slot of a released task occupied for a pause that grows with each consecutive release, because the next
-/// claim may return the same task immediately.
-async fn back_off(state: &WorkerState) {
+/// Processes the tasks of one call until the server has accepted their outcomes, then frees their slots.
+async fn run_many(state: Arc<WorkerState>, many: Arc<Many>, gathering: Gathering) {
+    let holds = many.gatherer.gather(gathering, state.reaches(Phase::Draining)).await;
+    let jobs: Vec<Job> = holds.iter().flat_map(|hold| hold.group.jobs()).collect();
+    let ended = supervise(&state, &jobs, || (many.handler)(&jobs)).await;
+    let verdicts = ended.unwrap_or_else(|instead| vec![instead; jobs.len()]);
+    let is_given_back = verdicts.iter().all(|verdict| matches!(verdict, Verdict::Release));
+    settle_all(&state, jobs, verdicts).await;
+    if is_given_back {
+        back_off(&state, &holds).await;
+    } else {
+        state.releases_in_a_row.store(0, Ordering::Relaxed);
+    }
+}
+
+/// Keeps the slots of released tasks occupied for a pause that grows with each consecutive release, because the next
+/// claim may return the same tasks immediately.
+async fn back_off(state: &WorkerState, holds: &[Hold]) {
+    holds.iter().for_each(Hold::end_leases);
     let releases = state.releases_in_a_row.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-    let mut phase = state.phase.subscribe();
     tokio::select! {
         () = sleep(backoff(releases, jitter())) => {}
-        _ = phase.wait_for(|phase| *phase > Phase::Working) => {}
+        () = state.reaches(Phase::Draining) => {}
     }
 }
 
-/// Runs a handler to its end. Returns `None` if its lease was lost and it did not stop in time.
-async fn supervise(state: &WorkerState, mut work: HandlerFuture, stop: &Signal) -> Option<Verdict> {
-    let work = std::future::poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
-        Ok(Poll::Ready(verdict)) => Poll::Ready(verdict),
-        Ok(Poll::Pending) => Poll::Pending,
-        Err(panic) => Poll::Ready(panicked(&*panic)),
+/// Runs the handler that `call` starts for `jobs`. If it panics, or the worker no longer waits for it, returns the
+/// verdict for all its tasks.
+async fn supervise<T>(state: &WorkerState, jobs: &[Job], call: impl FnOnce() -> Work<T>) -> Result<T, Verdict> {
+    // A handler may also panic before it returns its future.
+    let mut work = panics::catch(call)?;
+    let ended = std::future::poll_fn(|context| match panics::catch(|| work.as_mut().poll(context)) {
+        Ok(poll) => poll.map(Ok),
+        Err(failure) => Poll::Ready(Err(failure.into())),
     });
-    tokio::select! {
+    let verdict = tokio::select! {
         biased;
-        verdict = work => Some(verdict),
+        ended = ended => return ended,
         // A handler that returns at once never needs this.
-        verdict = async { Box::pin(give_up(state, stop)).await } => verdict,
-    }
+        verdict = async { Box::pin(give_up(state, jobs)).await } => verdict,
+    };
+    // A destructor of the handler may panic too.
+    panics::catch(|| drop(work))?;
+    Err(verdict)
 }
 
 /// Returns when the worker no longer waits for a handler.
-async fn give_up(state: &WorkerState, stop: &Signal) -> Option<Verdict> {
+async fn give_up(state: &WorkerState, jobs: &[Job]) -> Verdict {
     let lost = async {
-        stop.wait_for(|why| *why == Stop::LeaseLost).await;
+        for job in jobs {
+            job.held().stop.wait_for(|why| *why == Stop::LeaseLost).await;
+        }
         sleep(LEASE_LOSS_GRACE).await;
     };
-    let mut phase = state.phase.subscribe();
     let dropped = async {
-        let _ = phase.wait_for(|phase| *phase >= Phase::Stopping).await;
-        stop.raise(Stop::WorkerEnds);
-        let _ = phase.wait_for(|phase| *phase >= Phase::Dropping).await;
+        state.reaches(Phase::Stopping).await;
+        for job in jobs {
+            job.held().stop.raise(Stop::WorkerEnds);
+        }
+        state.reaches(Phase::Dropping).await;
     };
     tokio::select! {
         biased;
-        () = lost => None,
-        () = dropped => Some(Verdict::Release),
+        () = lost => Verdict::Lost,
+        () = dropped => Verdict::Release,
     }
-}
-
-fn panicked(panic: &(dyn std::any::Any + Send)) -> Verdict {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
-    Verdict::Report(Outcome::Retry { error: format!("the handler panicked: {text}"), delay: None })
-}
-
-/// Reports the outcome of an attempt and counts it. `verdict` is `None` if the lease was lost and the handler did not
-/// stop in time.
-async fn settle(state: &WorkerState, task: &Arc<Task>, verdict: Option<Verdict>) {
-    let counts = &state.counts;
-    let lost = |why: String| {
-        count(&counts.lost);
-        state.emit(&WorkerEvent::OutcomeLost { task: task.clone(), why });
-    };
-    let (error, next) = match verdict {
-        None => return lost("the lease was lost and the handler did not stop in time".into()),
-        Some(verdict @ (Verdict::Release | Verdict::Snooze(_))) => {
-            let delay = if let Verdict::Snooze(delay) = verdict { delay } else { Duration::ZERO };
-            // Boxed, because the future of an HTTP call is larger than everything else that a task needs.
-            match Box::pin(state.client.snooze(&task.id, &task.lease_token, delay)).await {
-                Ok(Settled::Cancelled) => ("stopped".into(), AfterFailure::Cancelled),
-                Ok(_) => return count(&counts.released),
-                Err(error) => return lost(error.to_string()),
-            }
-        }
-        Some(Verdict::Report(outcome)) => match report(state, task, outcome).await {
-            (None, Ok(_)) => return count(&counts.completed),
-            (Some(error), Ok(ack)) => {
-                let next = match ack.settled() {
-                    Settled::Requeued => AfterFailure::Retry(ack.delay()),
-                    Settled::Dead => AfterFailure::Dead,
-                    Settled::Cancelled => AfterFailure::Cancelled,
-                    Settled::Ended => AfterFailure::Failed,
-                };
-                (error, next)
-            }
-            (_, Err(error)) => return lost(error.to_string()),
-        },
-    };
-    count(if matches!(next, AfterFailure::Retry(_)) { &counts.retried } else { &counts.failed });
-    state.emit(&WorkerEvent::AttemptFailed { task: task.clone(), error, next });
-}
-
-/// Reports an outcome. If the server refuses it, for example because the result is too large, reports the refusal as
-/// the error of the attempt. Otherwise the task would be repeated after its lease and refused again. Returns the error
-/// of the attempt, if it failed, and the server's answer.
-async fn report(state: &WorkerState, task: &Task, outcome: Outcome) -> (Option<String>, Result<ReportAck, Error>) {
-    let send = |outcome| state.reports.send(Report::new(&task.id, &task.lease_token, outcome));
-    let (error, is_retried) = match &outcome {
-        Outcome::Completed(_) => (None, false),
-        Outcome::Failed(error) => (Some(error.clone()), false),
-        Outcome::Retry { error, .. } => (Some(error.clone()), true),
-    };
-    let answer = send(outcome).await;
-    let refused = answer.as_ref().err().filter(|error| !is_lost(error)).and_then(Error::problem);
-    let Some(problem) = refused else { return (error, answer) };
-    let error = format!("{}: {}", problem.code, problem.text());
-    // The next attempt may succeed if the error was the server's.
-    let instead = if is_retried || problem.status >= 500 {
-        Outcome::Retry { error: error.clone(), delay: None }
-    } else {
-        Outcome::Failed(error.clone())
-    };
-    (Some(error), send(instead).await)
 }

@@ -1,16 +1,27 @@
 //! Claims as many tasks as there are free slots. While no task is ready, the claim waits at the server.
+//!
+//! A worker that shuts down does not drop a claim, because its answer may be under way, and the tasks in it would stay
+//! leased. It withdraws a claim on a stream. HTTP cannot do that, so those claims wait only briefly. In both cases, the
+//! worker awaits the answer and releases its tasks.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api::Code;
 use api::v1::limits::COMMANDS_MAX;
-use tokio::time::Instant;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use crate::error::Error;
 use crate::key::jitter;
 use crate::repeat::backoff;
 use crate::routes::leases::Claim;
+use crate::task::Task;
 use crate::worker::attempt;
+use crate::worker::leases::is_lost;
 use crate::worker::state::{Phase, WorkerState};
 
 /// Default limit of tasks in a claim on the server, over HTTP.
@@ -18,8 +29,11 @@ const HTTP_CLAIM_MAX: usize = 10;
 /// The same limit over a stream.
 const STREAM_CLAIM_MAX: usize = 256;
 
-/// Time that a claim waits at the server.
-const CLAIM_WAIT: Duration = Duration::from_secs(20);
+/// Time that a claim over HTTP waits at the server.
+const CLAIM_WAIT: Duration = Duration::from_secs(2);
+
+/// Time limit for the answer to a claim after the shutdown has begun, and again for releasing its tasks.
+const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time that the claims of all groups wait together, if the queues do not fit into one claim.
 const ROUND_WAIT: Duration = Duration::from_millis(500);
@@ -43,7 +57,8 @@ fn claims(state: &WorkerState, commands: &[&str]) -> Vec<Claim> {
         groups => ROUND_WAIT.div_f64(groups as f64),
     };
     let claim = |group: &[&str]| {
-        let claim = Claim::of(group.iter().copied()).lease(state.lease).instance(&state.instance).wait(wait);
+        let claim = Claim::of(group.iter().copied()).lease(state.lease).wait(wait);
+        let claim = claim.instance(&state.identity.instance).slots(state.identity.slots);
         // Claim by priority, so that no queue starves another one of the same priority.
         if group.len() > 1 { claim.by_priority() } else { claim }
     };
@@ -55,7 +70,6 @@ fn claims(state: &WorkerState, commands: &[&str]) -> Vec<Claim> {
 /// # Errors
 /// The server refuses the claim.
 pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
-    let mut phase = state.phase.subscribe();
     let commands: Vec<&str> = state.handlers.keys().map(String::as_str).collect();
     let mut claims = claims(&state, &commands).into_iter().cycle();
     let groups = commands.len().div_ceil(COMMANDS_MAX);
@@ -64,53 +78,53 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
     loop {
         // After a failure, only an HTTP call shows at once whether the outage is over.
         let open_stream = state.stream.get().filter(|_| failures == 0 && commands.len() <= COMMANDS_MAX);
+        state.was_accepted.fetch_or(open_stream.is_some(), Ordering::Relaxed);
         let most = if open_stream.is_some() { STREAM_CLAIM_MAX } else { HTTP_CLAIM_MAX };
-        let mut permits = Vec::new();
-        tokio::select! {
-            permit = state.slots.clone().acquire_owned() => {
-                permits.push(permit.expect("the semaphore is never closed"));
-            }
-            _ = phase.wait_for(|phase| *phase > Phase::Working) => return Ok(()),
-        }
-        while permits.len() < most
-            && let Ok(permit) = state.slots.clone().try_acquire_owned()
-        {
-            permits.push(permit);
-        }
-        let mut request = claims.next().expect("a worker has a queue").count(permits.len().min(HTTP_CLAIM_MAX));
+        let slots = tokio::select! {
+            biased;
+            () = state.reaches(Phase::Draining) => return Ok(()),
+            slots = free_slots(&state, most) => slots,
+        };
+        let count = slots.num_permits();
+        let mut request = claims.next().expect("a worker has a queue").count(count.min(HTTP_CLAIM_MAX));
         let has_backlog = groups > 1 && empty_in_a_row < groups;
         if failures > 0 || has_backlog {
             // Without a wait, the server answers immediately. That shows that an outage is over, and keeps an empty
             // group of queues from delaying a busy one.
             request = request.wait(Duration::ZERO);
         }
-        let claiming = async {
+        let mut claiming = pin!(async {
             if let Some(open_stream) = open_stream
-                && let Some(tasks) = open_stream.claim(&commands, permits.len(), state.lease).await
+                && let Some(tasks) =
+                    open_stream.claim(&commands, count, state.lease, state.reaches(Phase::Draining)).await
             {
                 return Ok(tasks);
             }
-            state.client.claim_within(&request, OUTAGE_AFTER).await
-        };
+            if state.is_working() {
+                state.client.claim_within(&request, Some(OUTAGE_AFTER)).await
+            } else {
+                Ok(Vec::new())
+            }
+        });
         let claimed = tokio::select! {
             biased;
-            claimed = claiming => claimed,
-            // Dropping the call closes its connection, and the server takes back tasks that it cannot deliver.
-            _ = phase.wait_for(|phase| *phase > Phase::Working) => return Ok(()),
+            () = state.reaches(Phase::Draining) => {
+                if let Ok(Ok(tasks)) = timeout(LAST_ANSWER_TIMEOUT, claiming).await {
+                    give_back(&state, tasks).await;
+                }
+                return Ok(());
+            }
+            claimed = &mut claiming => claimed,
         };
         match claimed {
             Ok(tasks) => {
                 failures = 0;
                 empty_in_a_row = if tasks.is_empty() { groups.min(empty_in_a_row + 1) } else { 0 };
+                state.was_accepted.store(true, Ordering::Relaxed);
                 state.note_claim_result(None);
-                let received = Instant::now();
-                for (task, permit) in tasks.into_iter().zip(permits) {
-                    tokio::spawn(attempt::run(state.clone(), Arc::new(task), received, permit));
-                }
+                attempt::start(&state, tasks, slots);
             }
-            Err(error @ (Error::Refused(_) | Error::Unusable(_))) if !state.client.awaits_token(&error) => {
-                return Err(error);
-            }
+            Err(error) if ends_worker(&state, &error) => return Err(error),
             Err(error) => {
                 failures += 1;
                 // A single lost answer does not indicate an outage. The next attempt shows whether a server is
@@ -118,12 +132,47 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
                 if failures > 1 || matches!(error, Error::Unavailable(_)) {
                     state.note_claim_result(Some(error));
                 }
-                drop(permits);
+                drop(slots);
                 tokio::select! {
-                    () = tokio::time::sleep(backoff(failures, jitter())) => {}
-                    _ = phase.wait_for(|phase| *phase > Phase::Working) => return Ok(()),
+                    () = sleep(backoff(failures, jitter())) => {}
+                    () = state.reaches(Phase::Draining) => return Ok(()),
                 }
             }
         }
     }
+}
+
+/// Waits for a free slot, and takes up to `most`.
+async fn free_slots(state: &WorkerState, most: usize) -> OwnedSemaphorePermit {
+    let mut slots = state.slots.clone().acquire_owned().await.expect("the semaphore is never closed");
+    let more = state.slots.available_permits().min(most - 1);
+    // Another claimer may be faster.
+    if let Ok(more) = state.slots.clone().try_acquire_many_owned(more as u32) {
+        slots.merge(more);
+    }
+    slots
+}
+
+/// Whether the error of a claim shows a mistake in the settings of the worker. After they have worked, the worker
+/// outlasts a token that is being renewed and a proxy that is being reconfigured.
+fn ends_worker(state: &WorkerState, error: &Error) -> bool {
+    let was_accepted = state.was_accepted.load(Ordering::Relaxed);
+    let may_pass = state.client.may_pass(error) && (was_accepted || error.is(Code::TokenExpired));
+    matches!(error, Error::Refused(_) | Error::Unusable(_)) && !may_pass
+}
+
+/// Releases tasks that no handler has seen.
+async fn give_back(state: &Arc<WorkerState>, tasks: Vec<Task>) {
+    let mut releases = JoinSet::new();
+    for task in tasks {
+        let state = state.clone();
+        releases.spawn(async move {
+            match timeout(LAST_ANSWER_TIMEOUT, state.client.release(&task.id, &task.lease_token)).await {
+                Ok(Err(error)) if !is_lost(&error) => state.lose(&task, format!("cannot release the task: {error}")),
+                Ok(_) => {}
+                Err(_) => state.lose(&task, format!("cannot release the task within {LAST_ANSWER_TIMEOUT:?}")),
+            }
+        });
+    }
+    while releases.join_next().await.is_some() {}
 }

@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use crate::error::Error;
+use crate::error_detail::ErrorDetail;
 use crate::task::Task;
 
 /// An event of a running worker. See [`WorkerBuilder::on_event`](crate::WorkerBuilder::on_event).
@@ -64,16 +65,19 @@ impl fmt::Display for AfterFailure {
 }
 
 impl WorkerEvent {
-    pub(super) fn log(&self) {
+    pub(super) fn log(&self, detail: Option<&ErrorDetail>) {
         match self {
             WorkerEvent::AttemptFailed { task, error, next } => {
-                let Task { id, attempts, max_attempts, .. } = &**task;
+                let Task { id, command, attempts, max_attempts, .. } = &**task;
                 error!(
                     name: "worker.attempt_failed",
                     task = %id,
+                    queue = %command,
                     attempt = attempts,
                     of = max_attempts,
                     error,
+                    error_type = detail.map(ErrorDetail::error_type),
+                    stack = detail.map(ErrorDetail::stack),
                     %next,
                     "an attempt failed"
                 );
@@ -82,7 +86,7 @@ impl WorkerEvent {
                 error!(name: "worker.outcome_lost", task = %task.id, why, "the outcome of an attempt is lost");
             }
             WorkerEvent::CannotClaim { error } => {
-                warn!(name: "worker.cannot_claim", %error, "no server accepts claims");
+                error!(name: "worker.cannot_claim", %error, "no server accepts claims");
             }
             WorkerEvent::ClaimsAgain => info!(name: "worker.claims_again", "a server accepts claims again"),
         }

@@ -3,74 +3,65 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
-use crate::streams::{OpenStream, WorkerService};
-use crate::worker::leases::Lease;
+use crate::lock::lock;
+use crate::task::Task;
+use crate::worker::job::Job;
 use crate::worker::state::WorkerState;
 
-/// Limit of leases that are extended together, with one HTTP call each.
-const HTTP_GROUP_MAX: usize = 16;
 /// Limit of leases that are extended in one message of the stream.
-const STREAM_GROUP_MAX: usize = 1_000;
+const MESSAGE_LEASES_MAX: usize = 1_000;
 
-/// Limit of groups of leases that are extended concurrently.
-const GROUPS_MAX: usize = 4;
+/// Minimum time for the stream to answer. A missed answer ends the stream, and leases become very short towards the
+/// time limit of their attempt.
+const STREAM_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
-/// Number of checks within a third of a lease.
-const CHECKS: u32 = 4;
+/// Limit of concurrent HTTP calls. Each extends one lease.
+const CALLS_MAX: usize = 64;
 
-/// Minimum time between two checks.
-const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// Maximum time between two checks. It suits a lease of a second, which a queue may grant instead of a longer one.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
-
-/// Extends leases while the worker runs.
+/// Extends leases while the worker runs. Each lease has at most one extension in flight.
 pub(super) async fn run(state: Arc<WorkerState>) {
-    let mut checks = interval((state.lease / (3 * CHECKS)).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX));
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut groups = JoinSet::new();
+    let calls = Arc::new(Semaphore::new(CALLS_MAX));
+    let mut extensions = JoinSet::new();
     loop {
-        tokio::select! {
-            _ = checks.tick() => {}
-            Some(_) = groups.join_next() => continue,
-        }
-        if groups.len() >= GROUPS_MAX {
-            continue;
-        }
-        let open_stream = state.stream.opened();
-        let due =
-            state.leases.due(Instant::now(), if open_stream.is_some() { STREAM_GROUP_MAX } else { HTTP_GROUP_MAX });
-        if !due.is_empty() {
-            groups.spawn(extend(state.clone(), open_stream, due));
+        let due = tokio::select! {
+            due = state.leases.due() => due,
+            Some(_) = extensions.join_next() => continue,
+        };
+        for jobs in due.chunks(MESSAGE_LEASES_MAX) {
+            extensions.spawn(extend(state.clone(), jobs.to_vec(), calls.clone()));
         }
     }
 }
 
 /// Extends leases over the stream. Extends those that remain with one HTTP call each.
-async fn extend(state: Arc<WorkerState>, open_stream: Option<Arc<OpenStream<WorkerService>>>, due: Vec<(u64, Lease)>) {
+async fn extend(state: Arc<WorkerState>, due: Vec<Job>, calls: Arc<Semaphore>) {
     let sent = Instant::now();
-    let patience = due.iter().map(|(_, lease)| lease.length / 6).min().unwrap_or_default();
+    let patience = due.iter().map(|job| lock(&job.held().lease).length / 6).min().unwrap_or_default();
     let mut extended = Vec::new();
-    if let Some(open_stream) = open_stream {
-        let leases: Vec<_> = due.iter().map(|(_, lease)| (&*lease.task.id, &*lease.task.lease_token)).collect();
-        extended = open_stream.extend(&leases, state.lease, patience).await.unwrap_or_default();
+    if let Some(open_stream) = state.stream.opened() {
+        let leases: Vec<_> = due.iter().map(|job| (&*job.task().id, &*job.task().lease_token)).collect();
+        let longest = patience.max(STREAM_TIMEOUT_MIN);
+        extended = open_stream.extend(&leases, state.lease, longest).await.unwrap_or_default();
     }
     let mut answers = extended.into_iter();
-    let mut calls = JoinSet::new();
-    for (key, lease) in due {
+    let mut running = JoinSet::new();
+    for job in due {
         if let Some(Some(extended)) = answers.next() {
-            state.leases.on_extension(key, sent, Ok(extended));
+            state.leases.on_extension(&job, sent, Ok(extended));
             continue;
         }
+        let call = calls.clone().acquire_owned().await.expect("the semaphore is never closed");
         let state = state.clone();
-        calls.spawn(async move {
-            let sent = Instant::now();
-            let extension =
-                state.client.extend_within(&lease.task.id, &lease.task.lease_token, Some(state.lease), patience);
-            state.leases.on_extension(key, sent, extension.await);
+        running.spawn(async move {
+            let (sent, Task { id, lease_token, .. }) = (Instant::now(), job.task());
+            let extension = state.client.extend_within(id, lease_token, Some(state.lease), Some(patience)).await;
+            state.leases.on_extension(&job, sent, extension);
+            drop(call);
         });
     }
-    while calls.join_next().await.is_some() {}
+    while running.join_next().await.is_some() {}
 }

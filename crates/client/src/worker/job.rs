@@ -1,55 +1,79 @@
-//! What a handler receives and returns.
+//! What a handler receives.
 
-use std::pin::Pin;
-use std::sync::Arc;
+use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::Code;
-use serde::Serialize;
+use tokio::time::Instant;
 
+use crate::artifact::NewArtifact;
 use crate::client::Client;
 use crate::error::Error;
-use crate::outcome::{Outcome, RESULT_BYTES_MAX};
+use crate::lock::lock;
 use crate::task::Task;
+use crate::worker::lease::Lease;
 use crate::worker::stop::{Signal, Stop};
 
-/// The future of a running handler.
-pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Verdict> + Send>>;
+/// Tasks of one claim that go to the same call of a handler. They share one allocation.
+pub(super) struct Group {
+    client: Client,
+    tasks: Box<[HeldTask]>,
+}
 
-pub(super) type Handler = Arc<dyn Fn(Job) -> HandlerFuture + Send + Sync>;
+/// A task in progress.
+pub(super) struct HeldTask {
+    pub(super) task: Task,
+    pub(super) stop: Signal,
+    pub(super) lease: Mutex<Lease>,
+    pub(super) artifacts: Mutex<Vec<NewArtifact>>,
+}
 
-/// What the worker reports to the server after a handler has ended.
-#[derive(Debug)]
-pub(super) enum Verdict {
-    Report(Outcome),
-    /// Release the task.
-    Release,
-    /// Return the task for later.
-    Snooze(Duration),
+impl Group {
+    /// `received` is the time at which the answer to the claim arrived.
+    pub(super) fn new(client: Client, tasks: impl Iterator<Item = Task>, received: Instant) -> Arc<Group> {
+        let hold = |task: Task| HeldTask {
+            lease: Mutex::new(Lease::new(received, Duration::from_millis(task.lease_ms))),
+            task,
+            stop: Signal::default(),
+            artifacts: Mutex::default(),
+        };
+        Arc::new(Group { client, tasks: tasks.map(hold).collect() })
+    }
+
+    pub(super) fn tasks(&self) -> &[HeldTask] {
+        &self.tasks
+    }
+
+    pub(super) fn job(self: &Arc<Group>, index: usize) -> Job {
+        Job { group: self.clone(), index }
+    }
+
+    pub(super) fn jobs(self: &Arc<Group>) -> impl Iterator<Item = Job> {
+        (0..self.tasks.len()).map(|index| self.job(index))
+    }
 }
 
 /// The task of a handler, and the signal that asks the handler to stop.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Job {
-    pub(super) task: Arc<Task>,
-    pub(super) client: Client,
-    pub(super) stop: Arc<Signal>,
+    group: Arc<Group>,
+    index: usize,
 }
 
 impl Job {
     /// Returns the task.
     pub fn task(&self) -> &Task {
-        &self.task
+        &self.held().task
     }
 
     /// Returns the number of this attempt, from 1.
     pub fn attempt(&self) -> u32 {
-        self.task.attempts
+        self.task().attempts
     }
 
     /// Returns the worker's client, for example to create more tasks.
     pub fn client(&self) -> &Client {
-        &self.client
+        &self.group.client
     }
 
     /// Records the progress of this attempt, which clients see in the task. `percent` is 0 to 100.
@@ -57,91 +81,35 @@ impl Job {
     /// # Errors
     /// See [`Error`]. The handler can ignore an error.
     pub async fn progress(&self, percent: u8, text: &str) -> Result<(), Error> {
-        let Task { id, lease_token, lease_ms, .. } = &*self.task;
+        let Task { id, lease_token, lease_ms, .. } = self.task();
         // The worker extends the lease in time only if it keeps its length.
         let lease = Some(Duration::from_millis(*lease_ms));
-        self.client.report_progress(id, lease_token, lease, percent, text).await.map(|_| ())
+        self.client().report_progress(id, lease_token, lease, percent, text).await.map(|_| ())
+    }
+
+    /// Adds a file to the result. The worker sends it if the task completes. The task fails if its files exceed the
+    /// limits of the server, or about 9 MiB together.
+    pub fn attach(&self, artifact: NewArtifact) {
+        lock(&self.held().artifacts).push(artifact);
     }
 
     /// Returns why the handler should stop, or `None` if it should continue. For handlers that compute for a long time.
     pub fn should_stop(&self) -> Option<Stop> {
-        self.stop.get()
+        self.held().stop.get()
     }
 
     /// Waits until the handler should stop. For handlers that wait for other futures, in a `select!`.
     pub async fn stopped(&self) -> Stop {
-        self.stop.wait_for(|_| true).await
+        self.held().stop.wait_for(|_| true).await
+    }
+
+    pub(super) fn held(&self) -> &HeldTask {
+        &self.group.tasks[self.index]
     }
 }
 
-/// A failed attempt, returned by a handler. `?` converts any error into one that is retried.
-#[derive(Debug)]
-pub struct Failure(FailureKind);
-
-#[derive(Debug)]
-enum FailureKind {
-    Permanent(String),
-    Retry(String, Option<Duration>),
-    Release,
-    Snooze(Duration),
-}
-
-impl Failure {
-    /// The attempt failed. The server retries the task after the queue's backoff while attempts are left.
-    pub fn retry(error: impl Into<String>) -> Failure {
-        Failure(FailureKind::Retry(error.into(), None))
-    }
-
-    /// The attempt failed. The server retries the task after `delay` while attempts are left. With zero, it retries
-    /// immediately.
-    pub fn retry_after(delay: Duration, error: impl Into<String>) -> Failure {
-        Failure(FailureKind::Retry(error.into(), Some(delay)))
-    }
-
-    /// The task failed and is not retried.
-    pub fn permanent(error: impl Into<String>) -> Failure {
-        Failure(FailureKind::Permanent(error.into()))
-    }
-
-    /// Releases the task for another worker. The attempt does not count.
-    pub fn release() -> Failure {
-        Failure(FailureKind::Release)
-    }
-
-    /// Returns the task to its queue, from which workers get it after `delay`. The attempt does not count.
-    pub fn snooze(delay: Duration) -> Failure {
-        Failure(FailureKind::Snooze(delay))
-    }
-}
-
-impl<E: std::error::Error> From<E> for Failure {
-    fn from(error: E) -> Failure {
-        let mut text = error.to_string();
-        let mut cause = error.source();
-        while let Some(deeper) = cause {
-            text = format!("{text}: {deeper}");
-            cause = deeper.source();
-        }
-        Failure::retry(text)
-    }
-}
-
-/// Converts the return value of a handler.
-pub(super) fn verdict(returned: Result<impl Serialize, Failure>) -> Verdict {
-    match returned {
-        Ok(result) => Verdict::Report(match Outcome::completed(&result) {
-            // Servers refuse a request of this size before reading it, and may close the connection before the response
-            // arrives.
-            Ok(Outcome::Completed(result)) if result.get().len() > RESULT_BYTES_MAX => {
-                let (code, length) = (Code::ResultTooLarge.name(), result.get().len());
-                Outcome::Failed(format!("{code}: the result has {length} bytes, the limit is {RESULT_BYTES_MAX}"))
-            }
-            Ok(outcome) => outcome,
-            Err(why) => Outcome::Failed(format!("cannot serialize the result: {why}")),
-        }),
-        Err(Failure(FailureKind::Permanent(error))) => Verdict::Report(Outcome::Failed(error)),
-        Err(Failure(FailureKind::Retry(error, delay))) => Verdict::Report(Outcome::Retry { error, delay }),
-        Err(Failure(FailureKind::Release)) => Verdict::Release,
-        Err(Failure(FailureKind::Snooze(delay))) => Verdict::Snooze(delay),
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Job").field("task", self.task()).field("stop", &self.should_stop()).finish_non_exhaustive()
     }
 }

@@ -1,105 +1,157 @@
-//! The leases of all tasks in progress: which ones are due for an extension, and which ones are lost.
+//! The leases of all tasks in progress: finds those that are due for an extension, and notifies the handlers of lost
+//! ones.
 //!
-//! A lease counts as lost if the server says so, or if the worker could not extend it within nine tenths of its length.
-//! A worker without a connection must not assume that it still holds the task. The length counts from the receipt of
-//! the claim's answer, or from the sending of the last granted extension.
+//! The table knows the time of its next check, and nothing runs before it. So an idle worker does no work here, and one
+//! with short tasks checks their leases once in a third of a lease.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::Code;
-use tokio::time::Instant;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use crate::error::Error;
 use crate::lock::lock;
 use crate::outcome::Extended;
-use crate::task::Task;
-use crate::worker::stop::{Signal, Stop};
+use crate::worker::job::{Group, HeldTask, Job};
+use crate::worker::lease::{Lease, LeaseState};
+use crate::worker::stop::Stop;
 
 /// The leases of the tasks in progress.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Leases {
-    held: Mutex<LeaseTable>,
+    table: Mutex<LeaseTable>,
+    /// The next check is earlier than before.
+    rescheduled: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct LeaseTable {
-    next: u64,
-    leases: BTreeMap<u64, Lease>,
+    last_key: u64,
+    groups: BTreeMap<u64, Arc<Group>>,
+    next_check: Option<Instant>,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Lease {
-    pub(super) task: Arc<Task>,
-    pub(super) length: Duration,
-    since: Instant,
-    /// An extension is in flight.
-    is_extending: bool,
-    stop: Arc<Signal>,
+/// Tasks in progress. The worker extends their leases and keeps their slots until this value is dropped.
+pub(super) struct Hold {
+    pub(super) group: Arc<Group>,
+    leases: Arc<Leases>,
+    key: u64,
+    _slots: OwnedSemaphorePermit,
 }
 
 impl Leases {
-    /// Starts extending the lease of `task`. Returns the key for [`Leases::forget`].
-    pub(super) fn hold(&self, task: Arc<Task>, received: Instant, stop: Arc<Signal>) -> u64 {
-        let lease =
-            Lease { length: Duration::from_millis(task.lease_ms), task, since: received, is_extending: false, stop };
-        let mut held = lock(&self.held);
-        held.next += 1;
-        let key = held.next;
-        held.leases.insert(key, lease);
-        key
+    /// Starts extending the leases of `group`, which began at `received`.
+    pub(super) fn hold(self: &Arc<Leases>, group: Arc<Group>, received: Instant, slots: OwnedSemaphorePermit) -> Hold {
+        let first_check = group.tasks().iter().filter_map(|held| lock(&held.lease).next_check(received)).min();
+        let mut table = lock(&self.table);
+        table.last_key += 1;
+        let key = table.last_key;
+        table.groups.insert(key, group.clone());
+        if table.check_by(first_check) {
+            self.rescheduled.notify_one();
+        }
+        Hold { group, leases: self.clone(), key, _slots: slots }
     }
 
-    /// Stops extending the lease `key`.
-    pub(super) fn forget(&self, key: u64) {
-        lock(&self.held).leases.remove(&key);
-    }
-
+    /// The number of tasks in progress.
     pub(super) fn count(&self) -> usize {
-        lock(&self.held).leases.len()
+        lock(&self.table).groups.values().map(|group| group.tasks().len()).sum()
     }
 
-    /// Returns up to `most` leases to extend now. Notifies the handlers of expired leases.
-    pub(super) fn due(&self, now: Instant, most: usize) -> Vec<(u64, Lease)> {
-        let mut due = Vec::new();
-        for (key, lease) in &mut lock(&self.held).leases {
-            let age = now.saturating_duration_since(lease.since);
-            if age >= lease.length.mul_f64(0.9) {
-                lose(lease, "the worker could not extend it in time");
-            } else if age >= lease.length / 3 && !lease.is_extending && due.len() < most {
-                lease.is_extending = true;
-                due.push((*key, lease.clone()));
+    /// Waits for the next check, and returns the tasks whose leases the caller must extend. There may be none.
+    pub(super) async fn due(&self) -> Vec<Job> {
+        loop {
+            let next_check = lock(&self.table).next_check;
+            match next_check {
+                Some(time) if timeout_at(time, self.rescheduled.notified()).await.is_err() => break,
+                Some(_) => {}
+                None => self.rescheduled.notified().await,
             }
         }
+        self.check(Instant::now())
+    }
+
+    fn check(&self, now: Instant) -> Vec<Job> {
+        let mut table = lock(&self.table);
+        let (mut due, mut next_check) = (Vec::new(), None);
+        for group in table.groups.values() {
+            for (index, held) in group.tasks().iter().enumerate() {
+                let mut lease = lock(&held.lease);
+                match lease.check(now) {
+                    Some(LeaseState::Extending) => due.push(group.job(index)),
+                    Some(LeaseState::Lost) => lose(held, "the worker could not extend it in time"),
+                    Some(LeaseState::Held) | None => {}
+                }
+                next_check = next_check.into_iter().chain(lease.next_check(now)).min();
+            }
+        }
+        table.next_check = next_check;
         due
     }
 
-    pub(super) fn on_extension(&self, key: u64, sent: Instant, answer: Result<Extended, Error>) {
-        let mut held = lock(&self.held);
-        // The task may have ended in the meantime.
-        let Some(lease) = held.leases.get_mut(&key) else { return };
-        lease.is_extending = false;
+    /// Records the answer to an extension that was sent at `sent`.
+    pub(super) fn on_extension(&self, job: &Job, sent: Instant, answer: Result<Extended, Error>) {
+        let held = job.held();
+        let mut lease = lock(&held.lease);
         match answer {
             Ok(Extended { lease_ms, cancel_requested }) => {
-                lease.since = sent;
-                lease.length = Duration::from_millis(lease_ms);
+                *lease = Lease::new(sent, Duration::from_millis(lease_ms));
                 if cancel_requested {
-                    lease.stop.raise(Stop::Cancelled);
+                    held.stop.raise(Stop::Cancelled);
                 }
             }
-            Err(error) if is_lost(&error) => lose(lease, &error.to_string()),
-            // The next check retries until the lease expires.
-            Err(_) => {}
+            // The task has ended in the meantime, or its handler knows already.
+            Err(_) if lease.state == LeaseState::Lost => {}
+            Err(error) if is_lost(&error) => {
+                lease.state = LeaseState::Lost;
+                lose(held, &error.to_string());
+            }
+            // The next checks retry until the lease expires.
+            Err(_) => lease.state = LeaseState::Held,
         }
+        let next_check = lease.next_check(Instant::now());
+        // A check locks the table first.
+        drop(lease);
+        if lock(&self.table).check_by(next_check) {
+            self.rescheduled.notify_one();
+        }
+    }
+}
+
+impl LeaseTable {
+    /// Makes sure that there is a check by `time`. Returns true if that moves the next check.
+    fn check_by(&mut self, time: Option<Instant>) -> bool {
+        let is_earlier = time.is_some_and(|time| self.next_check.is_none_or(|next| time < next));
+        if is_earlier {
+            self.next_check = time;
+        }
+        is_earlier
+    }
+}
+
+impl Hold {
+    /// Stops extending the leases, but keeps the slots.
+    pub(super) fn end_leases(&self) {
+        if lock(&self.leases.table).groups.remove(&self.key).is_some() {
+            self.group.tasks().iter().for_each(|held| lock(&held.lease).state = LeaseState::Lost);
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.end_leases();
     }
 }
 
 /// Notifies a handler once that its lease is lost.
-fn lose(lease: &Lease, why: &str) {
-    if lease.stop.raise(Stop::LeaseLost) {
-        warn!(name: "worker.lease_lost", task = %lease.task.id, why, "a lease is lost");
+fn lose(held: &HeldTask, why: &str) {
+    if held.stop.raise(Stop::LeaseLost) {
+        warn!(name: "worker.lease_lost", task = %held.task.id, why, "a lease is lost");
     }
 }
 

@@ -4,13 +4,19 @@
 //! | module | purpose |
 //! |---|---|
 //! | `claim` | claims as many tasks as there are free slots; waits at the server while no task is ready |
-//! | `job` | what a handler receives and returns |
+//! | `job` | what a handler receives |
+//! | `failure` | what a handler returns |
+//! | `handler` | hides the types of the program's functions |
 //! | `middleware` | code that runs around every handler |
-//! | `attempt` | runs one handler and reports its outcome |
+//! | `gatherer` | collects the tasks for a handler of many tasks |
+//! | `attempt` | runs the handlers |
+//! | `panics` | turns a panic into a failure |
+//! | `settle` | reports and counts the outcomes of attempts |
+//! | `reports` | sends outcomes to the server in batches |
+//! | `lease` | when a lease is due or lost |
 //! | `leases` | the leases in progress; notifies a handler that lost its lease |
 //! | `heartbeats` | extends the leases |
 //! | `stop` | asks a handler to stop |
-//! | `reports` | sends outcomes to the server in batches |
 //! | `event` | events for the log and the program |
 //! | `instance` | the default name of the process |
 //! | `state` | what these parts share |
@@ -24,12 +30,18 @@
 mod attempt;
 mod claim;
 mod event;
+mod failure;
+mod gatherer;
+mod handler;
 mod heartbeats;
 mod instance;
 mod job;
+mod lease;
 mod leases;
 mod middleware;
+mod panics;
 mod reports;
+mod settle;
 mod state;
 mod stop;
 
@@ -46,16 +58,16 @@ use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::outcome::Outcome;
-use crate::streams::Stream;
-use crate::worker::job::{Handler, HandlerFuture, Verdict, verdict};
-use crate::worker::leases::Leases;
+use crate::streams::{Identity, Stream};
+use crate::worker::gatherer::Gatherer;
+use crate::worker::handler::{Handler, ManyHandler};
 use crate::worker::middleware::Middleware;
 use crate::worker::reports::Reports;
-use crate::worker::state::{Counts, OnEvent, Phase, WorkerState};
+use crate::worker::state::{Counts, Many, OnEvent, Phase, QueueHandler, WorkerState};
 
 pub use event::{AfterFailure, WorkerEvent};
-pub use job::{Failure, Job};
+pub use failure::Failure;
+pub use job::Job;
 pub use middleware::{Handled, Next};
 pub use state::Summary;
 pub use stop::Stop;
@@ -105,14 +117,28 @@ pub use stop::Stop;
 /// ```
 pub struct WorkerBuilder {
     client: Client,
-    handlers: BTreeMap<String, Handler>,
+    handlers: BTreeMap<String, AddedHandler>,
     middleware: Vec<Middleware>,
-    slots: usize,
+    slots: Option<u32>,
     lease: Duration,
     instance: String,
     drain: Duration,
     stop: Duration,
     on_event: OnEvent,
+}
+
+/// A handler as the program has added it.
+enum AddedHandler {
+    One(Handler),
+    Many { handler: ManyHandler, size: u32, wait: Duration },
+}
+
+/// Default number of slots.
+const SLOTS: u32 = 8;
+
+/// Converts a number of tasks to the range of slots.
+fn task_count(count: usize) -> u32 {
+    u32::try_from(count.clamp(1, Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX)
 }
 
 impl Client {
@@ -122,7 +148,7 @@ impl Client {
             client: self.clone(),
             handlers: BTreeMap::new(),
             middleware: Vec::new(),
-            slots: 8,
+            slots: None,
             lease: Duration::from_secs(30),
             instance: instance::of_this_process(),
             drain: Duration::from_secs(25),
@@ -133,10 +159,11 @@ impl Client {
 }
 
 impl WorkerBuilder {
-    /// Sets the number of tasks that the worker processes concurrently. Default: 8.
+    /// Sets the number of tasks that the worker processes concurrently. Default: 8, or the largest `size` of
+    /// [`WorkerBuilder::handle_many`] if that is more.
     #[must_use]
     pub fn slots(mut self, slots: usize) -> WorkerBuilder {
-        self.slots = slots.clamp(1, Semaphore::MAX_PERMITS);
+        self.slots = Some(task_count(slots));
         self
     }
 
@@ -148,7 +175,7 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets the name of this process, see [`Claim::instance`](crate::Claim::instance). Default: `HOST-PID`.
+    /// Sets the name of this process, see [`Claim::instance`](crate::Claim::instance). Default: `HOST:PID`.
     #[must_use]
     pub fn instance(mut self, name: &str) -> WorkerBuilder {
         self.instance = name.into();
@@ -188,24 +215,32 @@ impl WorkerBuilder {
         F: Fn(P, Job) -> W + Send + Sync + 'static,
         W: Future<Output = Result<R, Failure>> + Send + 'static,
     {
-        let handler = move |job: Job| -> HandlerFuture {
-            match job.task().payload::<P>() {
-                Ok(payload) => {
-                    let work = handler(payload, job);
-                    Box::pin(async move { verdict(work.await) })
-                }
-                Err(why) => {
-                    let text = format!("invalid payload: {why}");
-                    Box::pin(std::future::ready(Verdict::Report(Outcome::Failed(text))))
-                }
-            }
-        };
-        self.handlers.insert(command.into(), Arc::new(handler));
+        self.handlers.insert(command.into(), AddedHandler::One(handler::of_one(handler)));
+        self
+    }
+
+    /// Adds a handler that takes up to `size` tasks of the queue `command` at once, for example for one database
+    /// statement. After the first task, the worker waits up to `wait` for further ones. Each task occupies a slot, so
+    /// twice as many slots as `size` let the worker claim tasks during a call.
+    ///
+    /// The handler returns one result for each task, in their order, or a failure for all. A panic or another number of
+    /// results fails the attempts of all. A task whose payload does not match `P` fails alone, before the call.
+    #[must_use]
+    pub fn handle_many<P, R, F, W>(mut self, command: &str, size: usize, wait: Duration, handler: F) -> WorkerBuilder
+    where
+        P: DeserializeOwned,
+        R: Serialize,
+        F: Fn(Vec<(P, Job)>) -> W + Send + Sync + 'static,
+        W: Future<Output = Result<Vec<Result<R, Failure>>, Failure>> + Send + 'static,
+    {
+        let added = AddedHandler::Many { handler: handler::of_many(handler), size: task_count(size), wait };
+        self.handlers.insert(command.into(), added);
         self
     }
 
     /// Adds middleware, which runs around the handlers of all queues: for spans, metrics or error reports. It calls
-    /// [`Next::run`], or answers in the handler's place. The first middleware is the outermost.
+    /// [`Next::run`], or answers in the handler's place. The first middleware is the outermost. The tasks for a handler
+    /// of many tasks pass it one by one; those that it delays get a later call.
     #[must_use]
     pub fn around<F, W>(mut self, middleware: F) -> WorkerBuilder
     where
@@ -219,38 +254,47 @@ impl WorkerBuilder {
     /// Runs the worker until `until` resolves, then shuts it down in phases. If this future is dropped, the handlers
     /// are dropped too, and the worker releases their tasks if the runtime still runs.
     ///
+    /// The first worker of a process adds a panic hook, which records where handlers panic and then calls the previous
+    /// hook.
+    ///
     /// # Errors
     /// The server refuses the worker's claims. The worker still shuts down in phases.
     pub async fn run(self, until: impl Future<Output = ()>) -> Result<Summary, Error> {
         if self.handlers.is_empty() {
             return Err(Error::Unusable("the worker has no handler; add one with `handle`".into()));
         }
-        let slots = Arc::new(Semaphore::new(self.slots));
+        panics::install_hook();
+        let largest_call = self.handlers.values().map(AddedHandler::size).fold(SLOTS, u32::max);
+        let all = self.slots.unwrap_or(largest_call);
+        let slots = Arc::new(Semaphore::new(all as usize));
+        let handlers = self.handlers.into_iter().map(|(queue, added)| (queue, added.wrap(&self.middleware, all)));
+        let identity = Identity { instance: self.instance, slots: all };
         let (reports, pending) = Reports::new();
-        let stream = Stream::new(self.client.servers(), &self.instance);
+        let stream = Stream::new(self.client.servers(), identity.clone());
         stream.open().await;
         let state = Arc::new(WorkerState {
             client: self.client,
             stream: stream.clone(),
-            handlers: middleware::wrap(self.handlers, &self.middleware),
+            handlers: handlers.collect(),
             lease: self.lease,
-            instance: self.instance,
+            identity,
             slots: slots.clone(),
-            leases: Leases::default(),
+            leases: Arc::default(),
             reports,
             counts: Counts::default(),
             phase: watch::Sender::new(Phase::Working),
             on_event: self.on_event,
             cannot_claim: AtomicBool::new(false),
+            was_accepted: AtomicBool::new(false),
             releases_in_a_row: AtomicU32::new(0),
         });
         let _guard = ShutdownGuard(state.clone());
         // These tasks end when this future is dropped.
         let mut parts = JoinSet::new();
         parts.spawn(heartbeats::run(state.clone()));
-        parts.spawn(reports::run(state.client.clone(), stream.clone(), pending));
+        parts.spawn(reports::run(state.client.clone(), stream, pending));
         let mut claimers = JoinSet::new();
-        for _ in 0..claim::claimers(self.slots) {
+        for _ in 0..claim::claimers(all as usize) {
             claimers.spawn(claim::claim(state.clone()));
         }
         let refused = tokio::select! {
@@ -258,17 +302,13 @@ impl WorkerBuilder {
             ended = claimers.join_next() => Some(ended.expect("there is one").expect("a claimer does not panic")),
         };
         state.phase.send_replace(Phase::Draining);
-        while claimers.join_next().await.is_some() {}
-        if let Some(open_stream) = stream.opened() {
-            open_stream.withdraw(FINAL_REPORT_TIMEOUT).await;
-        }
-        let all = u32::try_from(self.slots).unwrap_or(u32::MAX);
         for (phase, longest) in [(Phase::Stopping, self.drain), (Phase::Dropping, self.stop)] {
             if timeout(longest, slots.acquire_many(all)).await.is_ok() {
                 break;
             }
             state.phase.send_replace(phase);
         }
+        while claimers.join_next().await.is_some() {}
         // Report or release the remaining tasks. If no server accepts that in time, the tasks become ready again when
         // their leases expire.
         let is_done = timeout(self.stop.max(FINAL_REPORT_TIMEOUT), slots.acquire_many(all)).await.is_ok();
@@ -279,6 +319,26 @@ impl WorkerBuilder {
         match refused {
             Some(Err(error)) => Err(error),
             Some(Ok(())) | None => Ok(summary),
+        }
+    }
+}
+
+impl AddedHandler {
+    /// The maximum number of tasks in a call.
+    fn size(&self) -> u32 {
+        match self {
+            AddedHandler::One(_) => 1,
+            AddedHandler::Many { size, .. } => *size,
+        }
+    }
+
+    fn wrap(self, middleware: &[Middleware], slots: u32) -> QueueHandler {
+        match self {
+            AddedHandler::One(handler) => QueueHandler::One(middleware::wrap(handler, middleware)),
+            AddedHandler::Many { handler, size, wait } => QueueHandler::Many(Arc::new(Many {
+                handler: middleware::wrap_many(handler, middleware),
+                gatherer: Gatherer::new(size.min(slots) as usize, wait),
+            })),
         }
     }
 }

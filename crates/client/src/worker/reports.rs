@@ -1,6 +1,6 @@
 //! Reports outcomes to the server. Outcomes that arrive during a call are sent together in the next one.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -10,11 +10,13 @@ use tokio::time::{Instant, sleep};
 use crate::client::Client;
 use crate::error::{Error, Problem};
 use crate::key::jitter;
-use crate::outcome::{Report, ReportAck};
+use crate::lock::lock;
+use crate::outcome::{Ending, Report, ReportAck};
 use crate::repeat::{Repeat, backoff};
 use crate::request::{CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
 use crate::streams::{OpenStream, Stream, WorkerService};
+use crate::worker::job::Job;
 
 /// Default limit of results in a batch on the server.
 const BATCH_MAX: usize = 100;
@@ -27,20 +29,38 @@ const CALLS_MAX: usize = 4;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Queue of outcomes to report. It never holds more entries than the worker has slots.
-#[derive(Debug)]
 pub(super) struct Reports(mpsc::UnboundedSender<PendingReport>);
 
-#[derive(Debug)]
 pub(super) struct PendingReport {
-    report: Report,
+    job: Job,
+    ending: Ending,
     /// Whether an earlier attempt may have had an effect.
     maybe_done: bool,
-    ack: oneshot::Sender<Result<ReportAck, Error>>,
+    waiter: Waiter,
+}
+
+/// A report with the server's answer.
+pub(super) struct Reported {
+    pub(super) job: Job,
+    pub(super) ending: Ending,
+    pub(super) answer: Result<ReportAck, Error>,
+}
+
+/// The receiver of an answer.
+enum Waiter {
+    One(oneshot::Sender<Reported>),
+    Many(Arc<Tally>),
+}
+
+/// The answers to the reports of one call of a handler. It sends them when the last report drops it.
+struct Tally {
+    reported: Mutex<Vec<Reported>>,
+    all: Option<oneshot::Sender<Vec<Reported>>>,
 }
 
 #[derive(Serialize)]
 struct BatchRequest<'a> {
-    results: Vec<&'a Report>,
+    results: Vec<Report<'a>>,
 }
 
 #[derive(Deserialize)]
@@ -61,12 +81,28 @@ impl Reports {
         (Reports(reports), pending)
     }
 
-    /// Reports an outcome and waits until the server accepts or refuses it, or the time limit is reached.
-    pub(super) async fn send(&self, report: Report) -> Result<ReportAck, Error> {
-        let (ack, settled) = oneshot::channel();
-        // The send fails only if the worker was dropped.
-        let _ = self.0.send(PendingReport { report, maybe_done: false, ack });
-        settled.await.unwrap_or_else(|_| Err(Error::Unknown("the worker was dropped".into())))
+    /// Reports an outcome and waits until the server accepts or refuses it, or the time limit is reached. Returns
+    /// `None` if the worker has ended.
+    pub(super) async fn send(&self, job: Job, ending: Ending) -> Option<Reported> {
+        let (waiter, reported) = oneshot::channel();
+        self.push(job, ending, Waiter::One(waiter));
+        reported.await.ok()
+    }
+
+    /// Does the same for many outcomes, and returns their answers in any order.
+    pub(super) async fn send_all(&self, endings: Vec<(Job, Ending)>) -> Vec<Reported> {
+        let (all, reported) = oneshot::channel();
+        let tally = Arc::new(Tally { reported: Mutex::new(Vec::with_capacity(endings.len())), all: Some(all) });
+        for (job, ending) in endings {
+            self.push(job, ending, Waiter::Many(tally.clone()));
+        }
+        drop(tally);
+        reported.await.expect("a tally sends its answers when it is dropped")
+    }
+
+    fn push(&self, job: Job, ending: Ending, waiter: Waiter) {
+        // The send fails only if the worker has ended.
+        let _ = self.0.send(PendingReport { job, ending, maybe_done: false, waiter });
     }
 }
 
@@ -91,7 +127,7 @@ pub(super) async fn run(
         }
         let mut bytes = 0;
         let fits = waiting.iter().take_while(|pending| {
-            bytes += pending.report.bytes();
+            bytes += pending.report().bytes();
             bytes <= BATCH_BYTES_MAX
         });
         let rest = waiting.split_off(fits.count().max(1));
@@ -116,7 +152,7 @@ async fn send_over_stream(
     mut batch: Vec<PendingReport>,
     longest: Duration,
 ) -> Vec<PendingReport> {
-    let reports: Vec<&Report> = batch.iter().map(|pending| &pending.report).collect();
+    let reports: Vec<Report<'_>> = batch.iter().map(PendingReport::report).collect();
     match open_stream.report(&reports, longest).await {
         Ok(answers) => {
             let settle = |(pending, ack): (PendingReport, Option<ReportAck>)| match ack {
@@ -146,8 +182,8 @@ async fn send_over_http(client: &Client, mut reports: Vec<PendingReport>) {
             match answer {
                 ReportStatus::Settled(ack) => each.done(Ok(ack)),
                 ReportStatus::Refused(error, maybe_done) if maybe_done || each.maybe_done => {
-                    let settled = client.settle(&each.report, error).await;
-                    each.done(settled.map(|_| ReportAck::default()));
+                    let settled = client.settle(&each.report(), error).await;
+                    each.done(settled.map(|settled| ReportAck { settled, delay_ms: 0 }));
                 }
                 ReportStatus::Refused(error, _) => each.done(Err(error)),
                 ReportStatus::Retry { maybe_done, error } => {
@@ -183,7 +219,7 @@ enum ReportStatus {
 }
 
 async fn send_once(client: &Client, reports: &[PendingReport], patience: Duration) -> Vec<ReportStatus> {
-    let batch = BatchRequest { results: reports.iter().map(|pending| &pending.report).collect() };
+    let batch = BatchRequest { results: reports.iter().map(PendingReport::report).collect() };
     let all = |error: &Error, maybe_done: bool| {
         reports.iter().map(|_| ReportStatus::Refused(error.clone(), maybe_done)).collect()
     };
@@ -206,7 +242,8 @@ async fn send_once(client: &Client, reports: &[PendingReport], patience: Duratio
             answers.extend(Box::pin(send_once(client, second, patience)).await);
             return answers;
         }
-        Err(error) if client.awaits_token(&error) => {
+        Err(error) if client.may_pass(&error) || error.problem().is_none() => {
+            let maybe_done = maybe_done || !error.is_definite();
             return reports.iter().map(|_| ReportStatus::Retry { maybe_done, error: error.clone() }).collect();
         }
         Err(error) => return all(&error, maybe_done),
@@ -221,8 +258,33 @@ async fn send_once(client: &Client, reports: &[PendingReport], patience: Duratio
 }
 
 impl PendingReport {
-    fn done(self, settled: Result<ReportAck, Error>) {
-        // The receiver is gone if the worker was dropped.
-        let _ = self.ack.send(settled);
+    fn report(&self) -> Report<'_> {
+        let task = self.job.task();
+        Report::new(&task.id, &task.lease_token, &self.ending)
+    }
+
+    fn done(self, answer: Result<ReportAck, Error>) {
+        let reported = Reported { job: self.job, ending: self.ending, answer };
+        match self.waiter {
+            // The receiver is gone if the runtime is shutting down.
+            Waiter::One(waiter) => drop(waiter.send(reported)),
+            Waiter::Many(tally) => lock(&tally.reported).push(reported),
+        }
+    }
+}
+
+impl Reported {
+    /// Whether the server has accepted a result.
+    pub(super) fn is_completed(&self) -> bool {
+        self.answer.is_ok() && self.ending.outcome.error().is_none()
+    }
+}
+
+impl Drop for Tally {
+    fn drop(&mut self) {
+        if let Some(all) = self.all.take() {
+            // The receiver is gone if the runtime is shutting down.
+            let _ = all.send(std::mem::take(&mut lock(&self.reported)));
+        }
     }
 }

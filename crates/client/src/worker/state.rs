@@ -6,13 +6,18 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
+use tracing::error;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::streams::{Stream, WorkerService};
+use crate::error_detail::ErrorDetail;
+use crate::streams::{Identity, Stream, WorkerService};
+use crate::task::Task;
 use crate::worker::event::WorkerEvent;
-use crate::worker::job::Handler;
+use crate::worker::gatherer::Gatherer;
+use crate::worker::handler::{Handler, ManyHandler};
 use crate::worker::leases::Leases;
+use crate::worker::panics;
 use crate::worker::reports::Reports;
 
 pub(super) type OnEvent = Box<dyn Fn(&WorkerEvent) + Send + Sync>;
@@ -42,35 +47,68 @@ pub(super) struct Counts {
     pub(super) lost: AtomicU64,
 }
 
+/// The handler of a queue, inside its middleware.
+pub(super) enum QueueHandler {
+    One(Handler),
+    Many(Arc<Many>),
+}
+
+/// A handler of many tasks, and the tasks that wait for its next call.
+pub(super) struct Many {
+    pub(super) handler: ManyHandler,
+    pub(super) gatherer: Gatherer,
+}
+
 /// The state that the parts of a running worker share.
 pub(super) struct WorkerState {
     pub(super) client: Client,
     pub(super) stream: Stream<WorkerService>,
-    pub(super) handlers: BTreeMap<String, Handler>,
+    pub(super) handlers: BTreeMap<String, QueueHandler>,
     pub(super) lease: Duration,
-    pub(super) instance: String,
+    pub(super) identity: Identity,
     pub(super) slots: Arc<Semaphore>,
-    pub(super) leases: Leases,
+    pub(super) leases: Arc<Leases>,
     pub(super) reports: Reports,
     pub(super) counts: Counts,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) on_event: OnEvent,
     /// Whether the worker is unable to claim tasks because no server accepts claims.
     pub(super) cannot_claim: AtomicBool,
+    /// Whether a server has ever accepted this worker.
+    pub(super) was_accepted: AtomicBool,
     /// Number of consecutive tasks that were released.
     pub(super) releases_in_a_row: AtomicU32,
 }
 
 impl WorkerState {
-    pub(super) fn emit(&self, event: &WorkerEvent) {
-        event.log();
-        (self.on_event)(event);
+    /// Waits until the shutdown has reached `phase`.
+    pub(super) async fn reaches(&self, phase: Phase) {
+        // The sender is in `self`.
+        let _ = self.phase.subscribe().wait_for(|current| *current >= phase).await;
+    }
+
+    pub(super) fn is_working(&self) -> bool {
+        *self.phase.borrow() == Phase::Working
+    }
+
+    /// `detail` belongs to the error of a failed attempt.
+    pub(super) fn emit(&self, event: &WorkerEvent, detail: Option<&ErrorDetail>) {
+        event.log(detail);
+        if let Err(panic) = panics::catch(|| (self.on_event)(event)) {
+            error!(name: "worker.on_event_panicked", ?panic, "the function for events has panicked");
+        }
+    }
+
+    /// Records that the server has not received the outcome of an attempt.
+    pub(super) fn lose(&self, task: &Task, why: String) {
+        count(&self.counts.lost);
+        self.emit(&WorkerEvent::OutcomeLost { task: Arc::new(task.clone()), why }, None);
     }
 
     /// Emits an event when servers stop or resume accepting claims. Concurrent claims emit it only once.
     pub(super) fn note_claim_result(&self, failure: Option<Error>) {
         if self.cannot_claim.swap(failure.is_some(), Ordering::Relaxed) != failure.is_some() {
-            self.emit(&failure.map_or(WorkerEvent::ClaimsAgain, |error| WorkerEvent::CannotClaim { error }));
+            self.emit(&failure.map_or(WorkerEvent::ClaimsAgain, |error| WorkerEvent::CannotClaim { error }), None);
         }
     }
 }

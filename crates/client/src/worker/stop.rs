@@ -11,7 +11,8 @@ use crate::lock::lock;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The lease has expired, or expires before the worker can extend it. Another worker may already have the task. The
-    /// handler should cause no further effects outside, and the server will most likely refuse its result.
+    /// handler should cause no further effects outside, and the server will most likely refuse its result. A lease also
+    /// ends with the time limit of the attempt.
     LeaseLost,
     /// A client asked to cancel the task. The handler may still complete it. With any other outcome, the task ends as
     /// cancelled.

@@ -191,7 +191,7 @@ async fn a_server_that_answers_is_quoted() {
     server.await.unwrap();
 }
 
-/// The client draws no conclusions from the answer of another kind of server, and does not retry a claim.
+/// The client draws no conclusions from the failure of another kind of server, and does not retry a claim.
 #[tokio::test]
 async fn a_stranger_in_between_is_not_believed() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -205,7 +205,7 @@ async fn a_stranger_in_between_is_not_believed() {
             asked += 1;
             let mut bytes = [0; 4096];
             let _ = stream.read(&mut bytes).await.unwrap();
-            let answer = "HTTP/1.1 409 Conflict\r\nContent-Length: 6\r\nConnection: close\r\n\r\n<html>";
+            let answer = "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\nConnection: close\r\n\r\n<html>";
             stream.write_all(answer.as_bytes()).await.unwrap();
             if asked == 2 {
                 return;
@@ -214,7 +214,7 @@ async fn a_stranger_in_between_is_not_believed() {
     });
     let client = Client::builder([url]).patience(Duration::from_millis(500)).build().unwrap();
     let error = client.claim(&Claim::of(["mail"])).await.expect_err("no codeq server answers");
-    assert!(!error.is_definite() && error.to_string().contains("409"), "{error}");
+    assert!(!error.is_definite() && error.to_string().contains("502"), "{error}");
     // The client retries a creation, whose outcome is also unknown.
     let error = client.create(NewTask::new("mail", &1).unwrap()).await.expect_err("no codeq server answers");
     assert!(!error.is_definite(), "{error}");

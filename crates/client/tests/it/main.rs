@@ -3,6 +3,11 @@
 mod between;
 mod calls;
 mod encrypted;
+mod failures;
+mod features;
+mod limits;
+mod many;
+mod stopping;
 mod streams;
 mod tokens;
 mod worker;

@@ -23,5 +23,14 @@ async fn a_refused_request_is_repeated_with_a_renewed_token() {
     client(2).create(task()).await.expect("the second try has the new token");
     let refused = client(usize::MAX).create(task()).await.expect_err("the token stays wrong");
     assert!(refused.is(Code::InvalidCredentials), "{refused}");
+
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let following = || Client::builder([server.url()]).token_file(token.path()).build();
+    assert!(following().expect_err("there is no token yet").to_string().ends_with("is empty"));
+    std::fs::write(&token, "old\n").unwrap();
+    let client = following().unwrap();
+    assert!(client.create(task()).await.is_err());
+    std::fs::write(&token, "new\n").unwrap();
+    client.create(task()).await.expect("the client reads the file again");
     server.stop().await;
 }

@@ -10,14 +10,14 @@ use tokio::sync::{Barrier, Notify, mpsc};
 
 use crate::between::Between;
 
-const LONG: Duration = Duration::from_secs(60);
+pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-async fn create(client: &Client, command: &str, payload: impl serde::Serialize) -> String {
+pub(crate) async fn create(client: &Client, command: &str, payload: impl serde::Serialize) -> String {
     let task = NewTask::new(command, &payload).expect("it is JSON").max_attempts(2);
     client.create(task).await.expect("it is created").task.id
 }
 
-async fn finished(client: &Client, id: &str) -> Finished {
+pub(crate) async fn finished(client: &Client, id: &str) -> Finished {
     client.finished(id, LONG).await.expect("the server answers").expect("it ends in time")
 }
 

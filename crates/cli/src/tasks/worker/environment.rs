@@ -31,18 +31,30 @@ impl TaskEnvironment {
     pub(super) fn of(task: &Task) -> io::Result<TaskEnvironment> {
         // Results can be larger than a variable may be.
         let dependencies = (!task.depends_on.is_empty()).then(|| write_dependencies(task)).transpose()?;
-        let text = |text: &str| (!text.is_empty()).then(|| OsString::from(text));
-        let scheduled_for = task.scheduled_for.map(rfc3339);
+        // No program can be started with a zero byte in its environment.
+        let text = |text: &str| (!text.is_empty()).then(|| OsString::from(text.replace('\0', " ")));
+        let time = |time: Option<SystemTime>| time.map(rfc3339).map(OsString::from);
+        let labels = (!task.labels.is_empty()).then(|| serde_json::to_string(&task.labels)).transpose()?;
         let variables = vec![
             ("CODEQ_TASK_ID", text(&task.id)),
             ("CODEQ_TASK_COMMAND", text(&task.command)),
             ("CODEQ_TASK_ATTEMPT", text(&task.attempts.to_string())),
+            ("CODEQ_TASK_MAX_ATTEMPTS", text(&task.max_attempts.to_string())),
+            ("CODEQ_TASK_PRIORITY", text(&task.priority.to_string())),
+            ("CODEQ_TASK_TENANT", text(&task.tenant_id)),
+            ("CODEQ_TASK_CREATED_AT", time(Some(task.created_at))),
             ("CODEQ_LEASE_TOKEN", text(&task.lease_token)),
             ("CODEQ_TASK_BATCH_ID", text(&task.batch_id)),
             ("CODEQ_TASK_DEPENDS_ON_FILE", dependencies.as_ref().map(|file| file.path().into())),
             ("CODEQ_TASK_SCHEDULE_ID", text(&task.schedule_id)),
-            ("CODEQ_TASK_SCHEDULED_FOR", scheduled_for.map(OsString::from)),
+            ("CODEQ_TASK_SCHEDULED_FOR", time(task.scheduled_for)),
             ("CODEQ_TASK_TRACEPARENT", text(&task.trace_parent)),
+            ("CODEQ_TASK_LABELS", labels.map(OsString::from)),
+            ("CODEQ_TASK_IDEMPOTENCY_KEY", text(&task.idempotency_key)),
+            ("CODEQ_TASK_EXPIRES_AT", time(task.expires_at)),
+            ("CODEQ_TASK_LAST_ERROR", text(&task.last_error)),
+            ("CODEQ_TASK_PROGRESS", task.progress.map(|percent| percent.to_string().into())),
+            ("CODEQ_TASK_PROGRESS_TEXT", text(&task.progress_text)),
         ];
         Ok(TaskEnvironment { variables, _dependencies: dependencies })
     }

@@ -37,8 +37,8 @@ use crate::tasks::worker::messages::Messages;
 use crate::tasks::worker::program::Program;
 use crate::tasks::worker::shutdown::{Shutdown, Signals};
 
-/// Time to return tasks to the server when the worker stops immediately.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time to return tasks to the server when the worker stops immediately. A claim over HTTP takes up to 2 s of it.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Subcommand)]
 pub(crate) enum WorkerCommand {
@@ -47,7 +47,8 @@ pub(crate) enum WorkerCommand {
     /// The program reads the payload from standard input. Its standard output becomes the result: a JSON object is
     /// stored unchanged, other text as {"output": …}. Its exit status determines the outcome: 0 completes the task; 65
     /// fails it permanently; 75 returns it to the queue without counting the attempt; any other status fails the
-    /// attempt, and the task is retried while attempts remain. The end of its standard error becomes the error message.
+    /// attempt, and the task is retried while attempts remain. The end of its standard error becomes the error message,
+    /// and all of it the stack.
     ///
     /// The worker extends the lease while the program runs. The program receives SIGTERM if the lease is lost, the task
     /// is cancelled or the worker stops.
@@ -56,8 +57,11 @@ pub(crate) enum WorkerCommand {
     /// second SIGINT or SIGTERM kills them and returns their tasks to the queue.
     ///
     /// Environment of the program: CODEQ_TASK_ID, CODEQ_TASK_COMMAND (the queue), CODEQ_TASK_ATTEMPT,
-    /// CODEQ_LEASE_TOKEN. If the task has them: CODEQ_TASK_BATCH_ID, CODEQ_TASK_DEPENDS_ON_FILE (a JSON file with the
-    /// results of its dependencies), CODEQ_TASK_SCHEDULE_ID, CODEQ_TASK_SCHEDULED_FOR, CODEQ_TASK_TRACEPARENT.
+    /// CODEQ_TASK_MAX_ATTEMPTS, CODEQ_TASK_PRIORITY, CODEQ_TASK_TENANT, CODEQ_TASK_CREATED_AT, CODEQ_LEASE_TOKEN. If
+    /// the task has them: CODEQ_TASK_BATCH_ID, CODEQ_TASK_DEPENDS_ON_FILE (a JSON file with the results of its
+    /// dependencies), CODEQ_TASK_SCHEDULE_ID, CODEQ_TASK_SCHEDULED_FOR, CODEQ_TASK_TRACEPARENT, CODEQ_TASK_LABELS (a
+    /// JSON object), CODEQ_TASK_IDEMPOTENCY_KEY, CODEQ_TASK_EXPIRES_AT, CODEQ_TASK_LAST_ERROR, CODEQ_TASK_PROGRESS,
+    /// CODEQ_TASK_PROGRESS_TEXT.
     #[command(after_help = "Examples:\n  \
         codeq worker run --queue mail --slots 4 -- ./send-mail\n  \
         codeq worker run --queue sums -- sh -c 'jq -r .path | xargs sha256sum'\n\n\
@@ -82,7 +86,7 @@ pub(crate) struct RunArgs {
     #[arg(long, default_value = "30s", value_parser = crate::duration::duration)]
     lease: Duration,
     /// Name of this worker process. The limit `max-consumers` of a queue counts processes with the same token by this
-    /// name. Default: HOST-PID.
+    /// name. Default: HOST:PID.
     #[arg(long, value_name = "NAME")]
     instance: Option<String>,
     /// Time that running programs have to finish when the worker stops. Then they receive SIGTERM.

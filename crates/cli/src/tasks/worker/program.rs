@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::tasks::worker::environment::TaskEnvironment;
 use crate::tasks::worker::guard::Guard;
-use crate::tasks::worker::stderr::StderrTail;
+use crate::tasks::worker::stderr::Stderr;
 
 /// Exit status for a task that can never succeed (from sysexits.h).
 const EX_DATAERR: i32 = 65;
@@ -81,7 +81,7 @@ impl Program {
         let mut stdout = child.stdout.take().expect(piped);
         let mut stderr = child.stderr.take().expect(piped);
         let mut printed = Stdout::default();
-        let mut errors = StderrTail::default();
+        let mut errors = Stderr::default();
         let streams = async {
             let feed = async {
                 // The write fails if the program does not read its input.
@@ -101,7 +101,7 @@ impl Program {
         };
         read_rest(&stdout, |piece| printed.add(piece));
         read_rest(&stderr, |piece| errors.add(piece));
-        let stderr_tail = errors.end();
+        errors.end();
         let status = status.map_err(|why| Failure::retry(format!("cannot wait for the program: {why}")))?;
         if status.success() {
             group.leave();
@@ -109,8 +109,8 @@ impl Program {
         match (status.code(), stopped) {
             (Some(0), _) => printed.result(),
             (_, Some(Stop::WorkerEnds)) | (Some(EX_TEMPFAIL), _) => Err(Failure::release()),
-            (Some(EX_DATAERR), _) => Err(Failure::permanent(reason(status, &stderr_tail))),
-            _ => Err(Failure::retry(reason(status, &stderr_tail))),
+            (Some(EX_DATAERR), _) => Err(failure(status, &errors).without_retry()),
+            _ => Err(failure(status, &errors)),
         }
     }
 
@@ -280,13 +280,18 @@ impl Stdout {
     }
 }
 
-fn reason(status: ExitStatus, stderr_tail: &str) -> String {
+/// The failure of a program that has ended with `status`. That status is its type.
+fn failure(status: ExitStatus, errors: &Stderr) -> Failure {
     let how = match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit status {code}"),
         (None, Some(signal)) => format!("ended by signal {signal}"),
         (None, None) => "ended".into(),
     };
-    if stderr_tail.is_empty() { how } else { format!("{how}: {stderr_tail}") }
+    let message = match errors.message() {
+        tail if tail.is_empty() => how.clone(),
+        tail => format!("{how}: {tail}"),
+    };
+    Failure::retry(message).with_type(&how).with_stack(&errors.stack())
 }
 
 #[cfg(test)]

@@ -1,0 +1,174 @@
+//! Operations on many tasks, which the server runs in the background.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::filter::TaskFilter;
+use crate::page::{Page, Paging};
+use crate::queues::queue_path;
+use crate::repeat::Repeat;
+use crate::request::{body, path_segment};
+
+const OPERATIONS: &str = "/v1/codeq/operations";
+
+/// The tasks and the speed of an operation.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Bulk {
+    filter: TaskFilter,
+    is_dry_run: bool,
+    rate_per_second: Option<u32>,
+}
+
+impl Bulk {
+    /// An operation on the tasks that `filter` selects.
+    pub fn of(filter: TaskFilter) -> Bulk {
+        Bulk { filter, ..Bulk::default() }
+    }
+
+    /// Only counts the tasks.
+    pub fn dry_run(self) -> Bulk {
+        Bulk { is_dry_run: true, ..self }
+    }
+
+    /// Limits the number of tasks per second. Default: the server's for the kind of operation.
+    pub fn rate_per_second(self, tasks: u32) -> Bulk {
+        Bulk { rate_per_second: Some(tasks), ..self }
+    }
+}
+
+/// An operation on many tasks.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Operation {
+    /// The id.
+    pub operation_id: String,
+    /// `dlq.redrive`, `dlq.purge`, `queue.purge` or `tasks.cancel`.
+    pub kind: String,
+    /// The state.
+    pub state: OperationState,
+    /// Whether it only counts the tasks.
+    pub dry_run: bool,
+    /// The number of tasks that it has examined.
+    pub processed: u64,
+    /// The number of tasks that it has changed.
+    pub changed: u64,
+    /// The number of tasks that it could not change.
+    pub skipped: u64,
+    /// The ids of some tasks that a dry run has found.
+    #[serde(default)]
+    pub sample_ids: Vec<String>,
+    /// Why it has failed. Empty otherwise.
+    #[serde(default)]
+    pub error: String,
+}
+
+/// The state of an [`Operation`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+pub enum OperationState {
+    /// The server works on it.
+    Running,
+    /// Stopped until it is resumed.
+    Stopped,
+    /// It has examined all tasks.
+    Succeeded,
+    /// It has ended with an error.
+    Failed,
+    /// A state unknown to this version.
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BulkRequest<'a> {
+    filter: BTreeMap<&'a str, Vec<&'a str>>,
+    dry_run: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rate_per_second: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    confirm: Option<&'a str>,
+}
+
+/// These calls require an administrator's token. Those that start an operation return before it has ended.
+impl Client {
+    /// Starts to cancel tasks.
+    ///
+    /// # Errors
+    /// See [`Error`]. The server refuses a filter without conditions.
+    pub async fn cancel_tasks(&self, bulk: &Bulk) -> Result<Operation, Error> {
+        self.start_operation("/v1/codeq/tasks/cancel", bulk, None).await
+    }
+
+    /// Starts to return dead letters to their queues, with new attempts.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn redrive_dead_letters(&self, bulk: &Bulk) -> Result<Operation, Error> {
+        self.start_operation("/v1/codeq/dlq/redrive", bulk, None).await
+    }
+
+    /// Starts to delete dead letters.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn purge_dead_letters(&self, bulk: &Bulk) -> Result<Operation, Error> {
+        self.start_operation("/v1/codeq/dlq/purge", bulk, Some("purge")).await
+    }
+
+    /// Starts to delete the ready and delayed tasks of the queue `command`.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn purge_queue(&self, command: &str, bulk: &Bulk) -> Result<Operation, Error> {
+        self.start_operation(&queue_path(command, "/purge"), bulk, Some(command)).await
+    }
+
+    /// Returns an operation with its progress.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn operation(&self, id: &str) -> Result<Operation, Error> {
+        self.ask(&self.get(&format!("{OPERATIONS}/{}", path_segment(id)))?).await
+    }
+
+    /// Lists operations, the newest first.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn operations(&self, paging: &Paging) -> Result<Page<Operation>, Error> {
+        self.page(OPERATIONS, "operations", &[], paging).await
+    }
+
+    /// Stops an operation.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn stop_operation(&self, id: &str) -> Result<Operation, Error> {
+        self.ask(&self.post(&format!("{OPERATIONS}/{}/stop", path_segment(id)), Bytes::new(), Repeat::Always)?).await
+    }
+
+    /// Continues a stopped operation.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn resume_operation(&self, id: &str) -> Result<Operation, Error> {
+        self.ask(&self.post(&format!("{OPERATIONS}/{}/resume", path_segment(id)), Bytes::new(), Repeat::Always)?).await
+    }
+
+    async fn start_operation(&self, path: &str, bulk: &Bulk, confirm: Option<&str>) -> Result<Operation, Error> {
+        let mut filter = BTreeMap::<_, Vec<_>>::new();
+        for (name, value) in bulk.filter.conditions()? {
+            filter.entry(*name).or_default().push(value.as_str());
+        }
+        let request = BulkRequest { filter, dry_run: bulk.is_dry_run, rate_per_second: bulk.rate_per_second, confirm };
+        self.ask(&self.post(path, body(&request), Repeat::IfDefinite)?).await
+    }
+}

@@ -1,0 +1,70 @@
+//! Tests what a task shows of the error that ended its attempt.
+
+use std::fmt;
+use std::num::ParseIntError;
+
+use codeq_client::{Failure, Job, Paging, TaskFilter};
+use codeq_testserver::TestServer;
+
+use crate::worker::{LONG, create};
+
+#[derive(Debug)]
+struct BadOrder(ParseIntError);
+
+impl fmt::Display for BadOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("bad order")
+    }
+}
+
+impl std::error::Error for BadOrder {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(&self.0)
+    }
+}
+
+async fn fail(how: String, _: Job) -> Result<f64, Failure> {
+    match &*how {
+        "panic" => panic!("no toner"),
+        "text" => Err(Failure::permanent("only a text")),
+        "nan" => Ok(f64::NAN),
+        _ => Ok(how.parse::<u8>().map_err(BadOrder)?.into()),
+    }
+}
+
+/// Errors and panics have a type and a stack, over HTTP and over a stream. A panic in `on_event` harms no task.
+#[tokio::test]
+async fn errors_carry_type_and_stack() {
+    for has_streams in ["false", "true"] {
+        let settings =
+            [("grpc.onHttpPort", has_streams), ("queue.backoff.policy", "fixed"), ("queue.backoff.base", "1ms")];
+        let server = TestServer::with(&settings).await;
+        let client = server.client();
+        let until = async {
+            let end =
+                async |how| client.ended(&create(&client, "print", how).await, LONG).await.unwrap().expect("it ends");
+
+            let error = end("12x").await;
+            assert_eq!(error.result.error, "bad order: invalid digit found in string");
+            assert_eq!(error.error_type, "it::failures::BadOrder");
+            assert!(error.error_stack.starts_with(&format!("bad order\n    at {}:", file!())), "{error:?}");
+            assert!(error.error_stack.contains("Caused by:\n    0: invalid digit found in string"), "{error:?}");
+            assert_eq!((&error.task.error_type, &error.task.error_stack), (&error.error_type, &error.error_stack));
+            let history = client.history(&error.task.id).await.unwrap();
+            assert_eq!(history.iter().filter(|entry| entry.error_type == error.error_type).count(), 2, "{history:?}");
+
+            let panic = end("panic").await;
+            assert_eq!((&*panic.result.error, &*panic.error_type), ("the handler panicked: no toner", "panic"));
+            assert!(panic.error_stack.starts_with(&format!("panicked at {}:", file!())), "{panic:?}");
+            let dead = client.dead_letters(&TaskFilter::new().id(&panic.task.id), &Paging::default()).await.unwrap();
+            assert_eq!(dead.items[0].error_type, "panic");
+
+            let text = end("text").await;
+            assert_eq!([&*text.result.error, &text.error_type, &text.error_stack], ["only a text", "", ""]);
+            assert_eq!(end("nan").await.result.error, "cannot serialize the result: JSON cannot hold the number NaN");
+        };
+        let worker = client.worker().handle("print", fail).on_event(|_| panic!("the function for events"));
+        assert_eq!(worker.run(until).await.expect("it runs").failed, 4);
+        server.stop().await;
+    }
+}

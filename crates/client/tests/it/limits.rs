@@ -1,0 +1,81 @@
+//! Tests that time limits hold, that waiting calls block no others, and that the refusal of a proxy is reported at once.
+
+use std::time::Duration;
+
+use codeq_client::{Client, Error, Failure, Job, NewTask};
+use codeq_testserver::TestServer;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::worker::{LONG, create, finished};
+
+/// Less than the response timeout, and enough for a busy machine.
+const SOON: Duration = Duration::from_secs(10);
+
+fn task() -> NewTask {
+    NewTask::new("mail", &1).expect("it is JSON")
+}
+
+async fn listen() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    (listener, url)
+}
+
+/// The server accepts connections and never answers.
+#[tokio::test]
+async fn a_frozen_server_does_not_extend_a_time_limit() {
+    let (_frozen, url) = listen().await;
+    let client = Client::builder([url]).patience(Duration::from_millis(200)).build().unwrap();
+    let calls = async {
+        tokio::join!(
+            client.create(task()),
+            client.create_all(std::iter::repeat_with(task).take(5_000)),
+            client.finished("some", Duration::from_millis(200)),
+        )
+    };
+    let (one, all, waited) = timeout(SOON, calls).await.expect("the calls end in time");
+    assert!(matches!((&one, &all[0]), (Err(Error::Unknown(_)), Err(Error::Unknown(_)))), "{one:?} {:?}", all[0]);
+    assert!(matches!(all[4_999], Err(Error::Unavailable(_))), "{:?}", all[4_999]);
+    assert!(matches!(waited, Ok(None)), "{waited:?}");
+}
+
+/// More calls wait for results than the client has connections. The same client runs the worker.
+#[tokio::test]
+async fn waits_for_results_block_no_other_call() {
+    let server = TestServer::with(&[("grpc.onHttpPort", "false")]).await;
+    let client = Client::builder([server.url()]).calls_max(2).build().unwrap();
+    let mut waits = JoinSet::new();
+    for number in 0..5 {
+        let (client, id) = (client.clone(), create(&client, "mail", number).await);
+        waits.spawn(async move { finished(&client, &id).await.result.value::<u32>().expect("a number") });
+    }
+    let worker = client.worker().handle("mail", |number: u32, _: Job| async move { Ok::<_, Failure>(number) });
+    let until = async { assert_eq!(waits.join_all().await.iter().sum::<u32>(), 10) };
+    timeout(LONG / 2, worker.run(until)).await.unwrap().unwrap();
+    server.stop().await;
+}
+
+/// A proxy answers in the server's place. The client does not repeat the request there, but tries another endpoint.
+#[tokio::test]
+async fn the_refusal_of_a_proxy_is_definite() {
+    let server = TestServer::start().await;
+    for status in [308, 401, 413] {
+        let (listener, url) = listen().await;
+        let proxy = tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let _ = stream.read(&mut [0; 4096]).await.unwrap();
+                let answer = format!("HTTP/1.1 {status} No\r\nContent-Length: 6\r\nConnection: close\r\n\r\n<html>");
+                stream.write_all(answer.as_bytes()).await.unwrap();
+            }
+        });
+        let error = timeout(SOON, Client::new(&url).unwrap().create(task())).await.unwrap().expect_err("it is refused");
+        assert_eq!((error.code(), error.is_definite()), ("unexpected_response", true), "{error}");
+        let elsewhere = Client::builder([url, server.url()]).build().unwrap().create(task()).await;
+        assert_eq!(elsewhere.is_ok(), status != 413, "{elsewhere:?}");
+        proxy.abort();
+    }
+    server.stop().await;
+}
