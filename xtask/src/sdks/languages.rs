@@ -1,6 +1,7 @@
 //! The SDKs and the commands that build, install and test them.
 
 use crate::programs::PYTHON;
+use crate::sdks::released::{self, Released};
 
 /// The pages of the manual that show all languages side by side: a producer and a worker.
 pub(super) const GUIDES: [&str; 2] = ["docs/use/producers.md", "docs/use/workers.md"];
@@ -36,6 +37,8 @@ pub(super) struct Sdk {
     pub(super) worker: &'static str,
     /// Command that runs the subject of the conformance scenarios.
     pub(super) subject: &'static str,
+    /// Its tests with the last release.
+    pub(super) released: Released,
 }
 
 /// Each SDK needs Python, which runs the conformance scenarios.
@@ -57,6 +60,7 @@ pub(super) const SDKS: &[Sdk] = &[
         producer: "",
         worker: "",
         subject: "./subject",
+        released: released::RUST,
     },
     Sdk {
         name: "java",
@@ -74,7 +78,7 @@ pub(super) const SDKS: &[Sdk] = &[
             (
                 "install",
                 "cp repository/codeq/codeq/*/codeq-*.jar codeq.jar
-                javac -Xlint:all -Werror -cp codeq.jar -d classes *.java",
+                javac -Xlint:all -Werror -cp codeq.jar -d classes *.java \"$SDKS\"/../bench/peers/sdks/java/*.java",
             ),
             ("readme", "java -cp codeq.jar Mail.java | grep 'sent to you@example.org'"),
             (
@@ -91,6 +95,7 @@ pub(super) const SDKS: &[Sdk] = &[
         producer: "java -cp codeq.jar:classes Producer",
         worker: "java -cp codeq.jar:classes MailWorker",
         subject: "java -cp ../sdks/java/target/classes:../sdks/java/target/test-classes codeq.conformance.Conformance",
+        released: released::JAVA,
     },
     Sdk {
         name: "typescript",
@@ -118,12 +123,18 @@ pub(super) const SDKS: &[Sdk] = &[
                     --typeRoots \"$SDK/node_modules/@types\" *.ts",
             ),
             ("readme", "node readme.js | grep you@example.org; node bullmq.js | grep ada@example.com"),
-            ("lint", "cd \"$SDK\"; npm run lint"),
+            (
+                "lint",
+                "cd \"$SDK\"; npm run lint
+                cd ../..; \"$SDK/node_modules/.bin/eslint\" --config \"$SDK/eslint.config.js\" \
+                    bench/peers/sdks/typescript",
+            ),
             ("tests", "cd \"$SDK\"; npm test"),
         ],
         producer: "node producer.js",
         worker: "node worker.js",
         subject: "node ../sdks/typescript/dist/conformance.js",
+        released: released::TYPESCRIPT,
     },
     Sdk {
         name: "python",
@@ -139,9 +150,9 @@ pub(super) const SDKS: &[Sdk] = &[
             ("tools", "venv/bin/pip install --quiet --no-compile \"$(echo dist/*.whl)[dev]\""),
             (
                 "lint",
-                "cd \"$SDK\"; tools=$OLDPWD/venv/bin
-                $tools/ruff check --config pyproject.toml . ../conformance
-                $tools/ruff format --check --config pyproject.toml --exclude '*.md' . ../conformance
+                "cd \"$SDK\"; tools=$OLDPWD/venv/bin; folders=(. ../conformance ../../bench/peers/sdks)
+                $tools/ruff check --config pyproject.toml \"${folders[@]}\"
+                $tools/ruff format --check --config pyproject.toml --exclude '*.md' \"${folders[@]}\"
                 $tools/mypy",
             ),
             ("tests", "cd \"$SDK\"; \"$OLDPWD/venv/bin/pytest\""),
@@ -149,6 +160,7 @@ pub(super) const SDKS: &[Sdk] = &[
         producer: "venv/bin/python producer.py",
         worker: "venv/bin/python worker.py",
         subject: "venv/bin/python ../sdks/python/conformance.py",
+        released: released::PYTHON,
     },
     Sdk {
         name: "go",
@@ -173,17 +185,17 @@ pub(super) const SDKS: &[Sdk] = &[
             ("readme", "bin/mail | grep 'sent to you@example.org'"),
             (
                 "lint",
-                "cd \"$SDK\"; test -z \"$(gofmt -l .)\"; go vet ./...
-                go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
-                for module in bench/peers deploy/monitoring/test; do
-                    cd \"$CHECKOUT/$module\"; test -z \"$(gofmt -l .)\"; go vet .
-                    go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 .
+                "for module in \"$SDK\"/{.,codeqotel,examples/sentry} \
+                    \"$CHECKOUT\"/{bench/peers,deploy/monitoring/test}; do
+                    cd \"$module\"; test -z \"$(gofmt -l .)\"; go vet ./...
+                    go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
                 done",
             ),
-            ("tests", "cd \"$SDK\"; go test ./..."),
+            ("tests", "for module in . codeqotel examples/sentry; do go -C \"$SDK/$module\" test ./...; done"),
         ],
         producer: "bin/producer",
         worker: "bin/worker",
         subject: "./subject",
+        released: released::GO,
     },
 ];

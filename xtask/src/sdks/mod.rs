@@ -1,23 +1,14 @@
 //! `cargo xtask sdks`: builds, installs and tests the SDKs as their users do.
 //!
-//! Each SDK is a row of `languages::SDKS`. Its steps are shell commands that run in an empty folder outside the
-//! checkout, with a server of their own:
-//!
-//! | variable | content |
-//! |---|---|
-//! | `SDK` | a copy of the SDK's files |
-//! | `CHECKOUT` | the checkout, for the Rust SDK, whose workspace builds it |
-//! | `PROFILE` | cargo's profile: `release` for measurements, otherwise `dev` |
-//! | `MEASURED` | the length of a measurement in seconds |
-//! | `CODEQ_ENDPOINTS` | the URL of the server |
-//! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH` |
-//!
-//! The folder contains the programs that the README of the SDK and the manual print. Languages run side by side.
+//! Each SDK is a row of `languages::SDKS`. Its steps are shell commands, which `site` runs. The conformance scenarios
+//! follow, and then the tests with the last release (`released`). Languages run side by side.
 
 mod languages;
+mod released;
+mod site;
 
 use std::path::Path;
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
@@ -26,11 +17,13 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::bench::machine;
-use crate::documents::blocks;
 use crate::programs::{self, Folder, Program, install};
-use crate::repository::{as_its_user, output, root};
+use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
 use crate::sdks::languages::{GUIDES, SDKS, Sdk};
+use crate::sdks::released::Released;
+use crate::sdks::site::{Site, Step, write_program};
+use crate::upgrade::RELEASES;
 
 #[derive(Args)]
 pub(crate) struct SdksArgs {
@@ -41,7 +34,7 @@ pub(crate) struct SdksArgs {
     /// Measure the workers instead, each for this number of seconds, and print a table.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "10")]
     measure: Option<u32>,
-    /// Leave out the conformance scenarios.
+    /// Run only the conformance scenarios that are fast and pass on a busy machine.
     #[arg(long)]
     quick: bool,
     /// Number of languages that run side by side.
@@ -51,13 +44,6 @@ pub(crate) struct SdksArgs {
 
 /// Most steps of a language wait for servers or the disk while another language compiles.
 const SIDE_BY_SIDE: usize = 3;
-
-/// Steps that download packages. They run a second time if they fail, because a registry may be out of reach for a
-/// moment.
-const DOWNLOADS: [&str; 5] = ["build", "install", "tools", "lint", "tests"];
-
-/// Time limit of a step, in seconds.
-const STEP_MAX: &str = "1200";
 
 /// Runs the worker of the manual in the background, then the producer, and stops the worker. A Java program exits with
 /// 143 after SIGTERM.
@@ -69,7 +55,15 @@ kill -TERM $worker
 wait $worker || test $? = 143";
 
 /// Runs the conformance scenarios.
-const CONFORMANCE: &str = "python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\"";
+const CONFORMANCE: &str =
+    "python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" --stops 200";
+
+/// Runs those that pass on a busy machine, side by side. A Java subject ends before optimised code would pay.
+const CONFORMANCE_QUICK: &str = "export JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1
+python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" --quick --jobs 3";
+
+/// Folder with the sources of the last release.
+const RELEASE: &str = "release";
 
 /// Measures the worker of an SDK.
 const MEASURE: &str =
@@ -99,12 +93,14 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     if let Some(seconds) = args.measure {
         return measure(&chosen, seconds, folder, &program);
     }
+    RELEASES.last().context("there is a release")?.extract(&folder.join(RELEASE))?;
+    let site = Site { folder, program: &program, measured: 0, is_quick: args.quick };
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
     let failures = std::thread::scope(|scope| {
         let job = || {
             let mut failures = Vec::new();
             while let Some(sdk) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                failures.extend(test(sdk, args.quick, folder, &program).with_context(|| sdk.name).err());
+                failures.extend(test(sdk, &site).with_context(|| sdk.name).err());
             }
             failures
         };
@@ -128,8 +124,9 @@ pub(crate) fn build_subjects(
     program: &Path,
 ) -> Result<Vec<(&'static str, Command)>> {
     copy_sdks(folder)?;
+    let site = Site { folder, program, measured: 0, is_quick: false };
     let build = |sdk: &Sdk| {
-        run_steps(sdk, build_steps(sdk), 0, folder, program).context(sdk.name)?;
+        site.run_steps(&site.today(sdk)?, build_steps(sdk))?;
         let mut command = Command::new("bash");
         command.args(["-c", &format!("exec {}", sdk.subject)]).current_dir(folder.join(sdk.name));
         Ok((sdk.name, command))
@@ -138,7 +135,7 @@ pub(crate) fn build_subjects(
 }
 
 /// The steps that are enough for the subject.
-fn build_steps(sdk: &Sdk) -> impl Iterator<Item = (&'static str, &'static str)> {
+fn build_steps(sdk: &Sdk) -> impl Iterator<Item = Step> {
     sdk.steps.iter().copied().filter(|(name, _)| ["build", "install"].contains(name))
 }
 
@@ -154,9 +151,10 @@ fn choose(languages: &[String]) -> Result<Vec<&'static Sdk>> {
     Ok(chosen)
 }
 
-/// Copies the files of the SDKs that git tracks or would add.
+/// Copies the files that git tracks or would add: the SDKs, and the benchmark that their linters also check.
 fn copy_sdks(folder: &Path) -> Result<()> {
-    let listed = output(Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard", "sdks"]))?;
+    let list = ["ls-files", "--cached", "--others", "--exclude-standard", "sdks", "bench/peers/sdks"];
+    let listed = output(Command::new("git").args(list))?;
     for file in listed.lines() {
         let to = folder.join(file);
         std::fs::create_dir_all(to.parent().context("a file is in a folder")?)?;
@@ -165,20 +163,33 @@ fn copy_sdks(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Tests an SDK. `quick`: without the conformance scenarios.
-fn test(sdk: &Sdk, quick: bool, folder: &Path, program: &Path) -> Result<()> {
+/// Tests an SDK, and its compatibility with the last release.
+fn test(sdk: &Sdk, site: &Site<'_>) -> Result<()> {
     let manual = (!sdk.producer.is_empty()).then_some(("manual", MANUAL));
-    let conformance = (!quick).then_some(("conformance", CONFORMANCE));
-    let steps = sdk.steps.iter().copied().chain(manual).chain(conformance);
-    run_steps(sdk, steps, 0, folder, program).map(drop)
+    let conformance = ("conformance", if site.is_quick { CONFORMANCE_QUICK } else { CONFORMANCE });
+    site.run_steps(&site.today(sdk)?, sdk.steps.iter().copied().chain(manual).chain([conformance]))?;
+
+    let Released { programs, sdk: released_sdk } = &sdk.released;
+    let scenarios = ("conformance", released::SCENARIOS);
+    let place = site.place(sdk, format!("{}-released-programs", sdk.name), programs.subject)?;
+    // Other documents have gained their programs since the release.
+    let is_released = |document: &str| GUIDES.contains(&document) || document.starts_with(sdk.folder);
+    for (document, file) in sdk.programs.iter().filter(|(document, _)| is_released(document)) {
+        write_program(sdk, &site.folder.join(RELEASE).join(document), &place.folder.join(file))?;
+    }
+    site.run_steps(&place, [("build", programs.build)].into_iter().chain(manual).chain([scenarios]))?;
+
+    let place = site.place(sdk, format!("{}-released-sdk", sdk.name), released_sdk.subject)?;
+    site.run_steps(&place, [("build", released_sdk.build), scenarios]).map(drop)
 }
 
 /// Measures the worker of each SDK, and the load generator's connections, which claim and complete one task at a time.
 fn measure(sdks: &[&Sdk], seconds: u32, folder: &Path, program: &Path) -> Result<()> {
     ensure!(seconds > 0, "a measurement needs at least one second");
+    let site = Site { folder, program, measured: seconds, is_quick: false };
     let mut rows = Vec::new();
     for sdk in sdks {
-        let printed = run_steps(sdk, build_steps(sdk).chain([("measure", MEASURE)]), seconds, folder, program)?;
+        let printed = site.run_steps(&site.today(sdk)?, build_steps(sdk).chain([("measure", MEASURE)]))?;
         rows.push(format!("| {} | {} |", sdk.title, printed.trim()));
     }
     let server = programs::start(program, &folder.join("data"), &["--raft=false"])?;
@@ -191,71 +202,4 @@ fn measure(sdks: &[&Sdk], seconds: u32, folder: &Path, program: &Path) -> Result
     println!("| `codeq bench` | {:.0} |", report["cyclesPerSecond"].as_f64().unwrap_or_default());
     println!("\n{}", machine()?);
     server.process.kill()
-}
-
-/// Runs steps of an SDK and returns the output of the last one. `measured`: the length of a measurement in seconds; 0
-/// for tests.
-fn run_steps(
-    sdk: &Sdk,
-    steps: impl Iterator<Item = (&'static str, &'static str)>,
-    measured: u32,
-    folder: &Path,
-    program: &Path,
-) -> Result<String> {
-    let here = folder.join(sdk.name);
-    write_programs(sdk, &here)?;
-    let server = programs::start(program, &here.join("data"), &["--raft=false"])?;
-    let path = std::env::var("PATH").unwrap_or_default();
-    let mut last = String::new();
-    for (name, script) in steps {
-        let begun = Instant::now();
-        let log = here.join(format!("{name}.log"));
-        let run = || -> Result<ExitStatus> {
-            let printed = std::fs::File::create(&log)?;
-            as_its_user(Command::new("timeout"))
-                .args(["--kill-after=5", STEP_MAX, "bash", "-euo", "pipefail", "-c", script])
-                .current_dir(&here)
-                .env("PATH", format!("{}:{path}", folder.join("bin").display()))
-                .env("SDKS", folder.join("sdks"))
-                .env("SDK", folder.join(sdk.folder))
-                .env("CHECKOUT", root())
-                .env("PROFILE", if measured == 0 { "dev" } else { "release" })
-                .env("MEASURED", measured.to_string())
-                .env("CODEQ_PROGRAM", program)
-                .env("CODEQ_ENDPOINTS", server.url())
-                .envs([("PRODUCER", sdk.producer), ("WORKER", sdk.worker), ("SUBJECT", sdk.subject)])
-                .stdin(Stdio::null())
-                .stderr(printed.try_clone()?)
-                .stdout(printed)
-                .status()
-                .context("cannot run timeout")
-        };
-        let mut status = run()?;
-        if !status.success() && DOWNLOADS.contains(&name) {
-            println!("{:10} {name:12} failed, trying again:\n{}", sdk.name, std::fs::read_to_string(&log)?);
-            status = run()?;
-        }
-        last = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
-        ensure!(status.success(), "step `{name}` failed: {status}\n{last}");
-        println!("{:10} {name:12} {:6.1} s", sdk.name, begun.elapsed().as_secs_f64());
-    }
-    server.process.kill()?;
-    Ok(last)
-}
-
-/// Writes the programs of the README and the manual as files.
-fn write_programs(sdk: &Sdk, here: &Path) -> Result<()> {
-    std::fs::create_dir_all(here)?;
-    for (document, file) in sdk.programs {
-        let blocks = blocks(document)?;
-        let printed: Vec<_> =
-            blocks.iter().filter(|block| block.language.split(' ').next() == Some(sdk.language)).collect();
-        let first = printed.first().with_context(|| format!("{document} has no block of language {}", sdk.language))?;
-        // The manual has one program per language, so that each one runs.
-        ensure!(!GUIDES.contains(document) || printed.len() == 1, "{document} has several blocks of {}", sdk.language);
-        let path = here.join(file);
-        std::fs::create_dir_all(path.parent().context("a file is in a folder")?)?;
-        std::fs::write(path, &first.text)?;
-    }
-    Ok(())
 }

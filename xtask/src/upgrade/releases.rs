@@ -36,19 +36,27 @@ impl Release {
         program.canonicalize().with_context(|| format!("cannot find {}", program.display()))
     }
 
-    fn build(&self, program: &Path) -> Result<()> {
+    /// Writes the sources of the release into `folder`.
+    ///
+    /// # Errors
+    /// Fails if the repository lacks the commit.
+    pub(crate) fn extract(&self, folder: &Path) -> Result<()> {
         let Release { version, commit, .. } = self;
         output(Command::new("git").args(["cat-file", "-e", &format!("{commit}^{{commit}}")])).with_context(|| {
-            format!(
-                "this clone lacks commit {commit} of version {version}; run `git fetch --unshallow`, or name built \
-                 programs with --released"
-            )
+            format!("this clone lacks commit {commit} of version {version}; run `git fetch --unshallow`")
         })?;
+        std::fs::create_dir_all(folder)?;
+        let archive = folder.join("source.tar");
+        output(Command::new("git").args(["archive", commit, "--output"]).arg(&archive))?;
+        output(Command::new("tar").arg("--extract").arg("--file").arg(&archive).arg("--directory").arg(folder))
+            .map(drop)
+    }
+
+    fn build(&self, program: &Path) -> Result<()> {
+        let Release { version, commit, .. } = self;
         println!("building version {version} from commit {commit}");
         let source = Folder::new(&format!("release-{commit}"))?;
-        let archive = source.within("source.tar");
-        output(Command::new("git").args(["archive", commit, "--output"]).arg(&archive))?;
-        output(Command::new("tar").arg("--extract").arg("--file").arg(&archive).arg("--directory").arg(&source.0))?;
+        self.extract(&source.0).context("cannot get the released sources; --released names built programs instead")?;
         let mut build = cargo();
         build.args(["build", "--locked", "--bin", "codeq"]).current_dir(&source.0);
         let status = build.env("CARGO_TARGET_DIR", source.within("target")).status().context("cannot run cargo")?;

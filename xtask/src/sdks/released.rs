@@ -1,0 +1,106 @@
+//! Compatibility with the last release: its programs with today's SDKs, and its SDKs with today's server.
+//!
+//! The runner and the scenarios are those of the release, because they state what it promised. Each pairing has a
+//! folder beside that of its language, whose steps have run before, and beside `release` with the released sources.
+
+/// Runs the scenarios of the release. With `QUICK`, only those that are fast and pass on a busy machine.
+pub(super) const SCENARIOS: &str = "\
+quick=(create create_many wait token outcomes dead_letter create_repeated)
+python3 ../release/sdks/conformance/run.py --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" \
+    ${QUICK:+\"${quick[@]/#/--only=}\"}";
+
+/// The subject of the release, built with some SDK.
+pub(super) struct Pairing {
+    /// Shell commands that build it.
+    pub(super) build: &'static str,
+    /// Command that runs it.
+    pub(super) subject: &'static str,
+}
+
+/// The two pairings of a language.
+pub(super) struct Released {
+    /// With today's SDK. The folder contains the programs of the release's README and manual, which are built too.
+    pub(super) programs: Pairing,
+    /// With the SDK of the release.
+    pub(super) sdk: Pairing,
+}
+
+/// Builds the subject with the crate `codeq-client` of the sources in the given folder.
+///
+/// The subject is a further member of a workspace that links to the members of the checkout. So cargo selects the
+/// features with which it has built the dependencies for the tests, and does not build them again.
+macro_rules! rust_subject {
+    ($sources:literal) => {
+        concat!(
+            "sources=",
+            $sources,
+            r#"
+            target=$(cd "$CHECKOUT"; realpath "${CARGO_TARGET_DIR:-target}")
+            mkdir -p examples/released/examples
+            ln -sf "$CHECKOUT"/{.cargo,compat,crates,tools,xtask} .; ln -sf "$CHECKOUT"/examples/* examples
+            cp "$CHECKOUT"/Cargo.{toml,lock} .
+            cp ../release/crates/client/examples/conformance.rs examples/released/examples/released.rs
+            printf '%s\n' '[package]' 'name = "released"' 'edition = "2024"' '[dependencies]' \
+                "codeq-client.path = '$sources/crates/client'" 'serde_json = "1"' \
+                'serde = { version = "1", default-features = false }' \
+                'tokio = { version = "1", features = ["rt-multi-thread"] }' > examples/released/Cargo.toml
+            cargo build --workspace --example released --target-dir "$target"
+            cp "$target/debug/examples/released" subject"#
+        )
+    };
+}
+
+pub(super) const RUST: Released = Released {
+    programs: Pairing { build: rust_subject!("$PWD"), subject: "./subject" },
+    sdk: Pairing { build: rust_subject!("$PWD/../release"), subject: "./subject" },
+};
+
+pub(super) const JAVA: Released = Released {
+    programs: Pairing {
+        build: "cp ../java/codeq.jar .
+            javac -cp codeq.jar -d classes *.java ../release/sdks/java/src/test/java/codeq/conformance/*.java",
+        subject: "java -XX:TieredStopAtLevel=1 -cp codeq.jar:classes codeq.conformance.Conformance",
+    },
+    sdk: Pairing {
+        build: "javac -d classes ../release/sdks/java/src/{main/java/codeq,test/java/codeq/conformance}/*.java",
+        subject: "java -XX:TieredStopAtLevel=1 -cp classes codeq.conformance.Conformance",
+    },
+};
+
+pub(super) const TYPESCRIPT: Released = Released {
+    programs: Pairing {
+        build: "cp ../typescript/package.json ../release/sdks/typescript/conformance.ts .
+            ln -sf ../typescript/node_modules .
+            \"$SDK/node_modules/.bin/tsc\" --strict --skipLibCheck --target es2022 --module nodenext --types node \
+                --typeRoots \"$SDK/node_modules/@types\" *.ts",
+        subject: "node conformance.js",
+    },
+    sdk: Pairing {
+        build: "cd ../release/sdks/typescript; ln -sf \"$SDK/node_modules\" .; node_modules/.bin/tsc --noCheck",
+        subject: "node ../release/sdks/typescript/dist/conformance.js",
+    },
+};
+
+pub(super) const PYTHON: Released = Released {
+    programs: Pairing {
+        build: "ln -sf ../python/venv .
+            venv/bin/python mail.py
+            PYTHONPATH=../release/sdks/python/examples venv/bin/python -c 'import shop'",
+        subject: "venv/bin/python ../release/sdks/python/conformance.py",
+    },
+    sdk: Pairing {
+        build: "../python/venv/bin/pip install --quiet --no-compile --no-build-isolation --target packages \
+            ../release/sdks/python",
+        subject: "env PYTHONPATH=packages python3 ../release/sdks/python/conformance.py",
+    },
+};
+
+pub(super) const GO: Released = Released {
+    programs: Pairing {
+        build: "cp -r ../go/go.* ../release/sdks/go/{conformance,examples/shop} .
+            go build -o bin/ ./...
+            go test ./shop",
+        subject: "bin/conformance",
+    },
+    sdk: Pairing { build: "go build -C ../release/sdks/go -o \"$PWD/subject\" ./conformance", subject: "./subject" },
+};

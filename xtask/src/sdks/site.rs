@@ -1,0 +1,131 @@
+//! Runs steps: shell commands in a folder outside the checkout, with a server of their own and these variables.
+//!
+//! | variable | content |
+//! |---|---|
+//! | `SDK` | a copy of the SDK's files |
+//! | `CHECKOUT` | the checkout, for the Rust SDK, whose workspace builds it |
+//! | `PROFILE` | cargo's profile: `release` for measurements, otherwise `dev` |
+//! | `MEASURED` | the length of a measurement in seconds |
+//! | `QUICK` | not empty with `--quick` |
+//! | `PRODUCER`, `WORKER`, `SUBJECT` | the commands that run these programs |
+//! | `CODEQ_ENDPOINTS` | the URL of the server |
+//! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH` |
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::documents::blocks;
+use crate::programs;
+use crate::repository::{as_its_user, root};
+use crate::sdks::languages::{GUIDES, Sdk};
+
+/// The name and the shell commands of a step.
+pub(super) type Step = (&'static str, &'static str);
+
+/// Steps that download packages. They run a second time if they fail, because a registry may be out of reach for a
+/// moment.
+const DOWNLOADS: [&str; 5] = ["build", "install", "tools", "lint", "tests"];
+
+/// Time limit of a step, in seconds.
+const STEP_MAX: &str = "1200";
+
+/// What the steps of all SDKs share.
+pub(super) struct Site<'a> {
+    /// Contains the copy of the SDKs and a folder for each [`Place`].
+    pub(super) folder: &'a Path,
+    /// The `codeq` binary.
+    pub(super) program: &'a Path,
+    /// Length of a measurement in seconds; 0 for tests.
+    pub(super) measured: u32,
+    pub(super) is_quick: bool,
+}
+
+/// A folder in which steps build and run one subject.
+pub(super) struct Place<'a> {
+    sdk: &'a Sdk,
+    name: String,
+    pub(super) folder: PathBuf,
+    subject: &'static str,
+}
+
+impl Site<'_> {
+    /// Creates an empty place.
+    pub(super) fn place<'a>(&self, sdk: &'a Sdk, name: String, subject: &'static str) -> Result<Place<'a>> {
+        let folder = self.folder.join(&name);
+        std::fs::create_dir_all(&folder)?;
+        Ok(Place { sdk, name, folder, subject })
+    }
+
+    /// Creates the place of today's SDK, with the programs of its README and the manual.
+    pub(super) fn today<'a>(&self, sdk: &'a Sdk) -> Result<Place<'a>> {
+        let place = self.place(sdk, sdk.name.into(), sdk.subject)?;
+        for (document, file) in sdk.programs {
+            write_program(sdk, &root().join(document), &place.folder.join(file))?;
+        }
+        Ok(place)
+    }
+
+    /// Runs steps with a server of their own, and returns the output of the last one.
+    pub(super) fn run_steps(&self, place: &Place<'_>, steps: impl IntoIterator<Item = Step>) -> Result<String> {
+        let server = programs::start(self.program, &place.folder.join("data"), &["--raft=false"])?;
+        let mut last = String::new();
+        for (name, script) in steps {
+            let begun = Instant::now();
+            let label = format!("{:28} {name:12}", place.name);
+            let log = place.folder.join(format!("{name}.log"));
+            let run = || -> Result<ExitStatus> {
+                let printed = std::fs::File::create(&log)?;
+                let mut command = self.shell(place, script);
+                command.env("CODEQ_ENDPOINTS", server.url()).stderr(printed.try_clone()?).stdout(printed);
+                command.status().context("cannot run timeout")
+            };
+            let mut status = run()?;
+            if !status.success() && DOWNLOADS.contains(&name) {
+                println!("{label} failed, trying again:\n{}", std::fs::read_to_string(&log)?);
+                status = run()?;
+            }
+            last = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
+            ensure!(status.success(), "step `{name}` of {} failed: {status}\n{last}", place.name);
+            println!("{label} {:6.1} s", begun.elapsed().as_secs_f64());
+        }
+        server.process.kill()?;
+        Ok(last)
+    }
+
+    /// Returns the command that runs the script of a step.
+    fn shell(&self, place: &Place<'_>, script: &str) -> Command {
+        let path = std::env::var("PATH").unwrap_or_default();
+        let mut command = as_its_user(Command::new("timeout"));
+        command
+            .args(["--kill-after=5", STEP_MAX, "bash", "-euo", "pipefail", "-c", script])
+            .current_dir(&place.folder)
+            .env("PATH", format!("{}:{path}", self.folder.join("bin").display()))
+            .env("SDKS", self.folder.join("sdks"))
+            .env("SDK", self.folder.join(place.sdk.folder))
+            .env("CHECKOUT", root())
+            .env("PROFILE", if self.measured == 0 { "dev" } else { "release" })
+            .env("MEASURED", self.measured.to_string())
+            .env("QUICK", if self.is_quick { "yes" } else { "" })
+            .env("CODEQ_PROGRAM", self.program)
+            .envs([("PRODUCER", place.sdk.producer), ("WORKER", place.sdk.worker), ("SUBJECT", place.subject)])
+            .stdin(Stdio::null());
+        command
+    }
+}
+
+/// Writes the first program of a document in the language of `sdk` to the file `path`.
+pub(super) fn write_program(sdk: &Sdk, document: &Path, path: &Path) -> Result<()> {
+    let name = document.to_string_lossy();
+    let blocks = blocks(&name)?;
+    let printed: Vec<_> =
+        blocks.iter().filter(|block| block.language.split(' ').next() == Some(sdk.language)).collect();
+    let first = printed.first().with_context(|| format!("{name} has no block of language {}", sdk.language))?;
+    // The manual has one program per language, so that each one runs.
+    let is_guide = GUIDES.iter().any(|guide| document.ends_with(guide));
+    ensure!(!is_guide || printed.len() == 1, "{name} has several blocks of {}", sdk.language);
+    std::fs::create_dir_all(path.parent().context("a file is in a folder")?)?;
+    Ok(std::fs::write(path, &first.text)?)
+}
