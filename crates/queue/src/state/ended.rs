@@ -60,6 +60,8 @@ pub(crate) struct EndedTasks {
     pub(crate) redrivable: IdMap<Redrivable>,
     /// Tasks that ended since the last freeze.
     pub(crate) recent: IdMap<UnsavedRecord>,
+    /// The size of the records that those tasks got at their end, in bytes.
+    pub(crate) recent_bytes: usize,
     /// Tasks that ended before the last freeze and are being saved.
     pub(crate) saving: IdMap<UnsavedRecord>,
     /// For encoding records.

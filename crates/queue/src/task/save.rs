@@ -13,11 +13,30 @@ use crate::types::task::Payload;
 
 /// Number of ended tasks in memory from which an early save is worth its syncs.
 const EARLY_SAVE_ENDED_MIN: usize = 16_384;
+/// The same for the size of their records, in bytes.
+const EARLY_SAVE_BYTES_MIN: usize = 4 << 20;
 /// An early save needs this number of ended tasks for each changed live task, whose rows a later save might not need,
 /// and for each new idempotency key, which can change any page of an index.
 const ENDED_PER_LIVE: usize = 8;
 /// The same for each changed queue, for which every save rewrites pages of the indexes.
 const ENDED_PER_QUEUE: usize = 256;
+
+/// Size from which a part of a save takes no further row, in bytes. Several parts can wait for the disk.
+const PART_BYTES_MAX: usize = 256 << 10;
+
+/// The limits of the rows that one call lists.
+struct Part {
+    rows_max: usize,
+    bytes_max: usize,
+}
+
+impl Part {
+    /// Returns whether the part, which consists of these lists, takes another row.
+    fn has_room(&self, lists: &[&Changes]) -> bool {
+        lists.iter().map(|list| list.len()).sum::<usize>() < self.rows_max
+            && lists.iter().map(|list| list.size()).sum::<usize>() < self.bytes_max
+    }
+}
 
 impl TaskStore {
     /// Returns whether a save frees the memory of many ended tasks, and writes little else. Their rows cost the same at
@@ -26,7 +45,8 @@ impl TaskStore {
         let ended = self.ended.recent.len();
         let changed = self.tasks.changed();
         let live = changed.tasks.len().saturating_sub(ended) + self.saves.keys.len();
-        ended >= EARLY_SAVE_ENDED_MIN.max(live * ENDED_PER_LIVE + changed.queues.len() * ENDED_PER_QUEUE)
+        let frees_much = ended >= EARLY_SAVE_ENDED_MIN || self.ended.recent_bytes >= EARLY_SAVE_BYTES_MIN;
+        frees_much && ended >= live * ENDED_PER_LIVE + changed.queues.len() * ENDED_PER_QUEUE
     }
 
     /// Begins a save. `save_features` adds the rows of the features, and their columns of the shard's row.
@@ -50,6 +70,7 @@ impl TaskStore {
             payloads: Vec::new(),
         };
         self.ended.saving = std::mem::take(&mut self.ended.recent);
+        self.ended.recent_bytes = 0;
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
@@ -64,19 +85,19 @@ impl TaskStore {
         self.saves.frozen = Some(frozen);
     }
 
-    /// Lists about `rows_max` more rows, and all rows that were written early. Deletions of redriven tasks come first
-    /// and insertions of live tasks last, so that a task that ended, was redriven and ended again is stored at its
-    /// final location.
+    /// Lists about `rows_max` more rows, fewer if they are large, and all rows that were written early. Deletions of
+    /// redriven tasks come first and insertions of live tasks last, so that a task that ended, was redriven and ended
+    /// again is stored at its final location.
     pub(crate) fn collect_rows(&mut self, rows_max: usize, changes: &mut Changes) -> bool {
         let mut frozen = self.saves.frozen.take().expect("a save is in progress");
-        let end = changes.len() + rows_max;
-        while changes.len() < end
+        let part = Part { rows_max: changes.len() + rows_max, bytes_max: changes.size() + PART_BYTES_MAX };
+        while part.has_room(&[changes])
             && let Some((table, slice, key)) = frozen.returned.next()
         {
             changes.delete(table, slice, key as i64);
             changes.delete(ARTIFACTS, slice, key as i64);
         }
-        while changes.len() < end
+        while part.has_room(&[changes])
             && let Some(key) = frozen.ended.next()
         {
             // A task that was redriven before the freeze is no longer among the ended ones.
@@ -89,7 +110,7 @@ impl TaskStore {
         }
         // Consecutive changes of one table are written together.
         let mut payloads = Changes::default();
-        while changes.len() + payloads.len() < end
+        while part.has_room(&[changes, &payloads])
             && let Some((key, saving)) = frozen.removed.next()
         {
             if saving.row {
@@ -101,7 +122,7 @@ impl TaskStore {
         }
         changes.append(payloads);
         // A task uses at most one idempotency key, so a deleted key is not inserted again.
-        while changes.len() < end
+        while part.has_room(&[changes])
             && let Some((scope, binding, window)) = frozen.keys.next()
         {
             changes.put(KEYS, 0, binding.task as i64, |row| {
@@ -111,22 +132,22 @@ impl TaskStore {
                 row.added_number(window.map(|window| window.0));
             });
         }
-        while changes.len() < end
+        while part.has_room(&[changes])
             && let Some(key) = frozen.freed_keys.next()
         {
             changes.delete(KEYS, 0, key as i64);
         }
-        while changes.len() < end
+        while part.has_room(&[changes])
             && let Some(queue) = frozen.queues.next()
         {
             self.collect_queue(queue, changes);
         }
-        while changes.len() < end
+        while part.has_room(&[changes])
             && let Some(owner) = frozen.tenants.next()
         {
             self.collect_tenant(owner, changes);
         }
-        while changes.len() + frozen.ready.len() + frozen.payload_rows.len() < end
+        while part.has_room(&[changes, &frozen.ready, &frozen.payload_rows])
             && let Some(key) = frozen.dirty.next()
         {
             self.collect_task(key, &mut frozen);

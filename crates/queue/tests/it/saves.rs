@@ -223,3 +223,24 @@ fn many_ended_tasks_start_a_save() {
     save(&mut shard, |_| ());
     assert!(!shard.machine.wants_save());
 }
+
+/// Goal: large tasks need little memory on their way to the checkpoint: parts are small, and ended tasks leave early.
+#[test]
+fn large_tasks_are_saved_in_small_parts_and_early() {
+    let mut shard = Shard::new(1 << 30);
+    let payload = vec![b'1'; 16 << 10];
+    let Op::Create(create) = create("mail") else { panic!("it is a creation") };
+    let large = Op::Create(Create { payload: &payload, ..create });
+    (0..600).for_each(|_| drop(shard.apply(&large)));
+    assert!(save(&mut shard, |_| ()).len() >= 600 / 16);
+
+    let result = format!("{{\"text\":\"{}\"}}", "x".repeat(16 << 10));
+    for _ in 0..600 {
+        let grant = claim(&mut shard, "w").expect("a task is ready");
+        shard.apply(&Op::Complete { lease: lease(&grant), result: result.as_bytes(), error: "" });
+    }
+    assert!(shard.machine.wants_save());
+    assert!(save(&mut shard, |_| ()).len() >= 600 / 16);
+    assert!(!shard.machine.wants_save());
+    assert_eq!(restored(&shard), (0, 600));
+}
