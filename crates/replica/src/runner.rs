@@ -537,7 +537,8 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
         Installed { index, term, took: now.mono - since }
     }
 
-    /// Completes the installation of a staged file, whose checkpoint has this state and these members. Returns its index.
+    /// Completes the installation of a staged file, whose checkpoint has this state and these members. Returns its
+    /// index.
     ///
     /// # Errors
     /// The disk failed. The node must stop.
