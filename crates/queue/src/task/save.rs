@@ -90,7 +90,8 @@ impl TaskStore {
     /// again is stored at its final location.
     pub(crate) fn collect_rows(&mut self, rows_max: usize, changes: &mut Changes) -> bool {
         let mut frozen = self.saves.frozen.take().expect("a save is in progress");
-        let part = Part { rows_max: changes.len() + rows_max, bytes_max: changes.size() + PART_BYTES_MAX };
+        let rows_max = changes.len().saturating_add(rows_max);
+        let part = Part { rows_max, bytes_max: changes.size() + PART_BYTES_MAX };
         while part.has_room(&[changes])
             && let Some((table, slice, key)) = frozen.returned.next()
         {
