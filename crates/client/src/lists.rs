@@ -15,6 +15,11 @@ use crate::task::{State, maybe_time, time};
 /// The largest number of groups that a server returns.
 const GROUPS_MAX: u32 = 200;
 
+/// Returns the parameters of a list that includes all acknowledged changes, so that a program finds what it has created.
+fn parameters_of(filter: &TaskFilter) -> Result<Vec<(&'static str, String)>, Error> {
+    Ok([filter.conditions()?, &[("consistency", "linearizable".into()), ("wait", "10s".into())]].concat())
+}
+
 /// Dead letters of one queue with similar errors.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -111,7 +116,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn dead_letter_groups(&self, filter: &TaskFilter) -> Result<Page<DeadLetterGroup>, Error> {
-        self.page("/v1/codeq/dlq/groups", "groups", filter.conditions()?, &Paging::first(GROUPS_MAX)).await
+        self.page("/v1/codeq/dlq/groups", "groups", &parameters_of(filter)?, &Paging::first(GROUPS_MAX)).await
     }
 
     /// Returns the changes of the task `id`, the oldest first.
@@ -131,7 +136,7 @@ impl Client {
     }
 
     async fn task_page(&self, path: &str, filter: &TaskFilter, paging: &Paging) -> Result<Page<TaskDetails>, Error> {
-        let mut parameters = filter.conditions()?.to_vec();
+        let mut parameters = parameters_of(filter)?;
         parameters.extend(filter.has_contents.then(|| ("include", "payload,result".into())));
         self.page(path, "tasks", &parameters, paging).await
     }

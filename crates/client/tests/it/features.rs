@@ -192,7 +192,10 @@ async fn receive(listener: &TcpListener) -> (HeaderMap, Vec<u8>) {
 #[tokio::test]
 async fn webhooks_are_checked_and_repeated() {
     let secret = "a secret of at least thirty-two bytes";
-    let server = TestServer::with(&[("webhook.targets", "127.0.0.0/8"), ("webhook.hmacSecret", secret)]).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, secret).unwrap();
+    let path = file.path().to_str().unwrap();
+    let server = TestServer::with(&[("webhook.targets", "127.0.0.0/8"), ("webhook.hmacSecret", path)]).await;
     let client = server.client();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/done", listener.local_addr().unwrap());
