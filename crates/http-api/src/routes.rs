@@ -250,7 +250,7 @@ mod tests {
             ("/v1/codeq/tasks/claim", "GET, HEAD, POST"),
             ("/healthz", "GET, HEAD"),
             ("/cluster/snapshot", "GET, HEAD, PUT"),
-            ("/v1/codeq/admin/topics/x", "GET, HEAD, PUT, DELETE"),
+            ("/v1/codeq/admin/topics/x", "GET, HEAD, PUT, PATCH, DELETE"),
             ("/cluster/tokens", "GET, HEAD, POST"),
             ("/cluster/members/node-a", "DELETE"),
         ] {

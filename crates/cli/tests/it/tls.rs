@@ -230,7 +230,7 @@ fn keys_are_fetched_from_trusted_servers() {
     let line = keys.wait_for("server.started");
     let addr = line.split("https://").nth(1).and_then(|rest| rest.split(',').next()).expect("it names the address");
 
-    let url = format!("https://{addr}/openapi.json");
+    let url = format!("https://{addr}/healthz");
     let issuer = [
         ("CODEQ_AUTH_PRODUCER_JWKS_URL", url.as_str()),
         ("CODEQ_AUTH_PRODUCER_JWKS_ISSUER", "id"),

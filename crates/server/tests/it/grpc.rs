@@ -1089,7 +1089,9 @@ async fn a_node_without_memory_closes_the_largest_connections() {
     use tokio::io::AsyncWriteExt;
 
     let directory = tempfile::tempdir().expect("a directory");
-    let server = Running::start(settings_in(directory.path())).await;
+    let mut settings = settings_in(directory.path());
+    (settings.limits.payload_bytes_max, settings.limits.body_bytes_max) = (1 << 20, 2 << 20);
+    let server = Running::start(settings).await;
     for _ in 0..5 {
         server.client().create(mail(&json!("x".repeat(1_000_000)))).await;
     }
