@@ -112,6 +112,8 @@ final class Attempts {
         if (!leases.finish(held)) {
             return; // The worker has ended the attempt without its handler.
         }
+        // The next claim need not wait for a result. Other outcomes can change which task is next.
+        boolean hasLeft = verdict.outcome() != null && verdict.outcome().result() != null && slots.leave();
         try {
             conclude(held, verdict);
             if (verdict.outcome() != null) {
@@ -121,7 +123,11 @@ final class Attempts {
                 slots.pause(Client.pause(releases.incrementAndGet()));
             }
         } finally {
-            slots.giveBack(1);
+            if (hasLeft) {
+                slots.reported();
+            } else {
+                slots.giveBack(1);
+            }
         }
     }
 

@@ -122,6 +122,8 @@ final class Claims {
             }
             firstAnswer.countDown();
             tasks.forEach(begin);
+            // Handlers that return at once free their slots for the next claim.
+            Thread.yield();
             empty = tasks.isEmpty() ? Math.min(empty + 1, groups.size()) : 0;
             if (failures > 0) {
                 slots.pause(Client.pause(failures));

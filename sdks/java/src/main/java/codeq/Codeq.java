@@ -162,19 +162,14 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             if (urls.isEmpty()) {
                 throw CodeqException.invalid("the client has no endpoint; pass at least one server URL");
             }
-            var client = http != null ? http : defaultHttp();
-            return new Codeq(client(new HttpTransport(client), urls), options(), null, ConcurrentHashMap.newKeySet());
+            var transport = http != null ? new HttpTransport(http) : new DirectTransport(HttpTransport.standard(), urls);
+            return new Codeq(client(transport, urls), options(), null, ConcurrentHashMap.newKeySet());
         }
 
         /** Returns a client for tests, which needs no server; see {@link Codeq#inMemory()}. */
         public TestCodeq inMemory() {
             var server = new MemoryServer();
             return new TestCodeq(server, client(server, List.of("memory")), options());
-        }
-
-        private static HttpClient defaultHttp() {
-            // No callback of the SDK blocks, so the thread that reads the sockets can run them without a handover.
-            return HttpClient.newBuilder().connectTimeout(Duration.ofSeconds(3)).executor(Runnable::run).build();
         }
 
         private Options options() {
@@ -306,6 +301,11 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     /** Returns the calls for dead letters. */
     public DeadLetters deadLetters() {
         return new DeadLetters(this);
+    }
+
+    /** Returns the calls for results that their webhooks have not accepted. */
+    public Deliveries deliveries() {
+        return new Deliveries(this);
     }
 
     /** Prepares a stream of events. */

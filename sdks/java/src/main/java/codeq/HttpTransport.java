@@ -19,6 +19,15 @@ import javax.net.ssl.SSLHandshakeException;
 
 /** Sends requests with the HTTP client of the JDK. */
 record HttpTransport(HttpClient http) implements Transport {
+    static final Duration CONNECT_TIME = Duration.ofSeconds(3);
+    static final String LATE = "the server did not answer in time";
+
+    /** Returns a transport with a client of its own. */
+    static HttpTransport standard() {
+        // No callback of the SDK blocks, so the thread that reads the sockets can run them without a handover.
+        return new HttpTransport(HttpClient.newBuilder().connectTimeout(CONNECT_TIME).executor(Runnable::run).build());
+    }
+
     @Override
     public Response send(Request request) throws IOException, InterruptedException {
         long end = System.nanoTime() + request.timeoutNanos();
@@ -65,17 +74,8 @@ record HttpTransport(HttpClient http) implements Transport {
         var builder = HttpRequest.newBuilder(URI.create(request.endpoint() + request.path()))
                 .version(HttpClient.Version.HTTP_1_1)
                 .timeout(Duration.ofNanos(Math.max(request.timeoutNanos(), 1)));
-        if (request.body() == null) {
-            builder.method(request.method(), BodyPublishers.noBody());
-        } else {
-            builder.method(request.method(), BodyPublishers.ofString(request.body())).header("Content-Type", "application/json");
-        }
-        // A server that is set up for codeQ's clients sends payloads as JSON text to the others.
-        builder.header("Codeq-Payload", "json").header("User-Agent", Identity.AGENT);
-        if (!request.token().isEmpty()) {
-            builder.header("Authorization", "Bearer " + request.token());
-        }
-        request.headers().forEach(builder::setHeader);
+        builder.method(request.method(), request.body() == null ? BodyPublishers.noBody() : BodyPublishers.ofString(request.body()));
+        request.allHeaders().forEach(builder::header);
         return builder.build();
     }
 
@@ -90,6 +90,6 @@ record HttpTransport(HttpClient http) implements Transport {
         }
         boolean isLate = failure instanceof HttpTimeoutException || failure instanceof TimeoutException
                 || failure.getCause() instanceof TimeoutException;
-        return new IOException(isLate ? "the server did not answer in time" : text, failure);
+        return new IOException(isLate ? LATE : text, failure);
     }
 }

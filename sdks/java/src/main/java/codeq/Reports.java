@@ -8,6 +8,8 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
 
 /** Reports the outcomes of attempts. Outcomes that arrive during a request are sent together in the next one. */
 final class Reports {
@@ -17,6 +19,7 @@ final class Reports {
 
     private final Client client;
     private final BlockingQueue<Report> waiting = new LinkedBlockingQueue<>();
+    private final Lock gathering = new ReentrantLock();
     private final List<Thread> threads = new ArrayList<>();
     private volatile boolean isClosed;
 
@@ -114,23 +117,9 @@ final class Reports {
         while (!isClosed) {
             var batch = new ArrayList<Report>();
             try {
-                batch.add(left != null ? left : waiting.take());
+                left = left != null ? fill(batch, left) : gather(batch);
             } catch (InterruptedException closing) {
                 return;
-            }
-            left = null;
-            int bytes = batch.get(0).outcome.bytes();
-            while (batch.size() < Call.ITEMS && left == null) {
-                var next = waiting.poll();
-                if (next == null) {
-                    break;
-                }
-                bytes += next.outcome.bytes();
-                if (bytes > Call.BYTES) {
-                    left = next;
-                } else {
-                    batch.add(next);
-                }
             }
             try {
                 send(batch);
@@ -144,6 +133,37 @@ final class Reports {
         if (left != null) {
             left.settled.complete(Settled.failed(closed()));
         }
+    }
+
+    /** Waits for an outcome, and continues as {@link #fill}. */
+    private Report gather(List<Report> batch) throws InterruptedException {
+        // If all idle threads waited at the queue, each would get one outcome and send a request for it.
+        gathering.lockInterruptibly();
+        try {
+            var first = waiting.take();
+            // Handlers that are about to return add their outcomes to this request.
+            Thread.yield();
+            return fill(batch, first);
+        } finally {
+            gathering.unlock();
+        }
+    }
+
+    /** Adds the waiting outcomes for one request to a batch. Returns the one that did not fit, or null. */
+    private Report fill(List<Report> batch, Report first) {
+        batch.add(first);
+        for (int bytes = first.outcome.bytes(); batch.size() < Call.ITEMS; ) {
+            var next = waiting.poll();
+            if (next == null) {
+                break;
+            }
+            bytes += next.outcome.bytes();
+            if (bytes > Call.BYTES) {
+                return next;
+            }
+            batch.add(next);
+        }
+        return null;
     }
 
     /** Reports outcomes, and repeats those that no server accepted. */

@@ -9,9 +9,13 @@ final class Slots {
     final int count;
     private final CountDownLatch stopping = new CountDownLatch(1);
     private int free;
+    /** The number of results that wait for the server without a slot, and its limit. */
+    private int reporting;
+    private final int mostReporting;
 
-    Slots(int count) {
+    Slots(int count, int mostReporting) {
         this.count = count;
+        this.mostReporting = mostReporting;
         free = count;
     }
 
@@ -28,6 +32,26 @@ final class Slots {
     synchronized void giveBack(int slots) {
         free += slots;
         notifyAll();
+    }
+
+    /**
+     * Frees the slot of a task whose result is not reported yet, unless too many results wait. After true, the caller
+     * calls {@link #reported} instead of {@link #giveBack}.
+     */
+    synchronized boolean leave() {
+        if (reporting == mostReporting) {
+            return false;
+        }
+        reporting++;
+        giveBack(1);
+        return true;
+    }
+
+    synchronized void reported() {
+        reporting--;
+        if (isStopping()) {
+            notifyAll();
+        }
     }
 
     /** Hands out no more slots. Returns false if that was so before. */
@@ -51,16 +75,20 @@ final class Slots {
         }
     }
 
-    /** Waits until all slots are free, and returns whether they are. An interrupted thread does not wait. */
+    /** Waits until a stopping worker has no task, and returns whether it is so. An interrupted thread does not wait. */
     synchronized boolean awaitIdle(Duration longest) {
         long end = System.nanoTime() + Client.nanos(longest);
         try {
-            while (free < count && end - System.nanoTime() > 0) {
+            while (!isIdle() && end - System.nanoTime() > 0) {
                 TimeUnit.NANOSECONDS.timedWait(this, end - System.nanoTime());
             }
         } catch (InterruptedException interruption) {
             Thread.currentThread().interrupt();
         }
-        return free == count;
+        return isIdle();
+    }
+
+    private boolean isIdle() {
+        return free == count && reporting == 0;
     }
 }

@@ -1,6 +1,7 @@
 package codeq;
 
 import java.io.IOException;
+import java.util.HashMap;
 import java.util.Map;
 import java.util.function.Consumer;
 
@@ -39,6 +40,22 @@ interface Transport {
             Map<String, String> headers) {
         Request(String method, String endpoint, String path, String body, String token, long timeoutNanos, boolean isBinary) {
             this(method, endpoint, path, body, token, timeoutNanos, isBinary, Map.of());
+        }
+
+        /** Returns the headers of the call with those of every request. */
+        Map<String, String> allHeaders() {
+            var all = new HashMap<String, String>();
+            // A server that is set up for codeQ's clients sends payloads as JSON text to the others.
+            all.put("Codeq-Payload", "json");
+            all.put("User-Agent", Identity.AGENT);
+            if (body != null) {
+                all.put("Content-Type", "application/json");
+            }
+            if (!token.isEmpty()) {
+                all.put("Authorization", "Bearer " + token);
+            }
+            all.putAll(headers);
+            return all;
         }
     }
 

@@ -253,7 +253,7 @@ public final class Worker implements AutoCloseable {
 
         /**
          * Adds a hook that the worker calls after the server has answered the report of an attempt, for example for
-         * metrics or an error tracker. Hooks run in the slot of the task, and the worker logs their exceptions.
+         * metrics or an error tracker. Slow hooks delay further tasks, and the worker logs their exceptions.
          */
         public Builder onAttempt(java.util.function.Consumer<JobAttempt> hook) {
             hooks.add(Objects.requireNonNull(hook));
@@ -296,7 +296,8 @@ public final class Worker implements AutoCloseable {
         codeq = options.codeq;
         grace = options.grace;
         ownExecutor = options.executor == null ? handlerThreads(count) : null;
-        slots = new Slots(count);
+        // A thread waits for each result, and the executor of the program may have no more threads than slots.
+        slots = new Slots(count, ownExecutor == null ? 0 : count);
         var instance = options.instance == null ? Identity.instance() : options.instance;
         claims = new Claims(options.client, slots, options.handlers.keySet(), options.lease, instance);
         int maxOverdue = Objects.requireNonNullElse(options.maxOverdue, ownExecutor == null ? 0 : DEFAULT_MAX_OVERDUE);

@@ -20,6 +20,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.logging.Logger;
+import java.util.regex.Pattern;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -219,6 +220,31 @@ class FaultTest {
                 connection.getOutputStream().write("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{".getBytes(StandardCharsets.UTF_8));
                 assertEquals(CodeqException.OUTCOME_UNKNOWN, call.get().code());
             }
+        }
+    }
+
+    @Test
+    void runsOneMoreTaskPerSlotWhileResultsAreUnconfirmed() throws Exception {
+        var reports = new CountDownLatch(2);
+        var proceed = new CompletableFuture<Void>();
+        try (var server = new MemoryHttp() {
+            @Override
+            Transport.Response treat(Transport.Request request, Transport.Response answer) {
+                if (request.path().contains("/results")) {
+                    Pattern.compile("taskId").matcher(request.body()).results().forEach(result -> reports.countDown());
+                    proceed.join();
+                }
+                return answer;
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            var tasks = List.of(codeq.create("a", 1), codeq.create("a", 2), codeq.create("a", 3));
+            var worker = codeq.worker().slots(1).handle("a", int.class, number -> number).start();
+            reports.await();
+            assertEquals(TaskState.READY, codeq.task(tasks.get(2).id()).state());
+            // No event shows that the worker has begun to stop.
+            proceed.completeOnTimeout(null, 100, TimeUnit.MILLISECONDS);
+            worker.close();
+            assertTrue(worker.summary().completed() >= 2, worker.summary().toString());
         }
     }
 

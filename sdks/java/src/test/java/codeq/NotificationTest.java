@@ -48,4 +48,26 @@ class NotificationTest {
             assertEquals(List.of("1a", "2b"), seen);
         }
     }
+
+    @Test
+    void listsAndRepeatsDeliveries() throws Exception {
+        var delivery = """
+                {"taskId": "t1", "command": "mail", "webhook": "https://example.org", "state": "FAILED", "tries": 5,
+                 "error": "status 500", "endedAt": "1970-01-01T00:00:00Z"}""";
+        var answers = Map.of(
+                "GET /v1/codeq/webhooks?command=mail&state=FAILED", "{\"webhooks\": [" + delivery + "]}",
+                "POST /v1/codeq/tasks/t1/redeliver?redirect=false", delivery);
+        try (var server = new MemoryHttp() {
+            @Override
+            Transport.Response treat(Transport.Request request, Transport.Response answer) {
+                var text = answers.get(request.method() + " " + request.path());
+                return text == null ? answer : new Transport.Response(200, text, false);
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            var failed = Deliveries.State.FAILED;
+            var expected = new Deliveries.Delivery("t1", "mail", "https://example.org", failed, 5, "status 500", Instant.EPOCH);
+            assertEquals(List.of(expected), codeq.deliveries().list("mail", failed).items());
+            assertEquals(expected, codeq.deliveries().redeliver("t1"));
+        }
+    }
 }
