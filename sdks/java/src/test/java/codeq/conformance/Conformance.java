@@ -96,7 +96,8 @@ public final class Conformance {
                 var created = createMany(limited, command);
                 return Map.of("tasks", created.stream().map(task -> task == null ? new Json.Raw("null") : task.id()).toList());
             case "await":
-                return await(codeq.task(command.task()), timeout);
+                // Reading the task is a call of its own, which needs time for an answer even with a short wait.
+                return await(codeq.within(timeout.plusSeconds(2)).task(command.task()), timeout);
             case "cancel":
                 return Map.of("state", codeq.task(command.task()).cancel().state());
             case "schedule":
