@@ -36,7 +36,7 @@ func (c *Client) DeadLetterGroups(ctx context.Context, filter Filter) (*DeadLett
 	if err := filter.check(); err != nil {
 		return nil, err
 	}
-	return fetch[DeadLetterGroups](ctx, c, get(deadLettersPath+"/groups?"+filter.query().withoutEmpty().Encode()))
+	return fetch[DeadLetterGroups](ctx, c, get(deadLettersPath+"/groups?"+filter.query().current().withoutEmpty().Encode()))
 }
 
 // Redrive returns a dead letter, or another ended task, to its queue with new attempts.

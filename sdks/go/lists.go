@@ -38,6 +38,12 @@ func (q query) withoutEmpty() url.Values {
 	return values
 }
 
+// current makes a search include all earlier changes. By default, a node can omit those of the last moment.
+func (q query) current() query {
+	q["consistency"], q["wait"] = []string{"linearizable"}, []string{"10s"}
+	return q
+}
+
 // list reads a page whose items are in the member of the answer with this name.
 func list[T any](ctx context.Context, client *Client, path, name string, parameters query, paging Paging) (*Page[T], error) {
 	parameters["cursor"] = []string{paging.Cursor}
@@ -112,7 +118,7 @@ func (c *Client) listTasks(ctx context.Context, path string, filter Filter, pagi
 	if err := filter.check(); err != nil {
 		return nil, err
 	}
-	parameters := filter.query()
+	parameters := filter.query().current()
 	parameters["include"] = []string{"payload,result"}
 	return list[*Task](ctx, c, path, "tasks", parameters, paging)
 }

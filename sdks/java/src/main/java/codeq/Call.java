@@ -15,6 +15,8 @@ final class Call {
     static final int ITEMS = 100;
     /** A quarter of the server's default limit for a request body. */
     static final int BYTES = 4 << 20;
+    /** Makes a search include all earlier changes. By default, a node can omit those of the last moment. */
+    static final Map<String, List<String>> CURRENT = Map.of("consistency", List.of("linearizable"), "wait", List.of("10s"));
     /** Longer than a server takes to report an unknown outcome. */
     private static final long ANSWER = Duration.ofSeconds(15).toNanos();
 

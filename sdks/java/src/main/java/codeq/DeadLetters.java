@@ -30,7 +30,7 @@ public final class DeadLetters {
 
     /** Groups dead letters by queue and error. */
     public Groups groups(TaskFilter filter) {
-        return codeq.send(Call.get(PATH + "/groups").query(filter.parameters()), Groups.class);
+        return codeq.send(Call.get(PATH + "/groups").query(filter.parameters()).query(Call.CURRENT), Groups.class);
     }
 
     /** Prepares an operation that returns dead letters to their queues. */

@@ -234,4 +234,20 @@ class ClientTest {
             assertTrue(Thread.interrupted());
         }
     }
+
+    @Test
+    void includesEarlierChangesInSearches() throws Exception {
+        try (var server = new MemoryHttp() {
+            @Override
+            Transport.Response treat(Transport.Request request, Transport.Response answer) {
+                boolean isCurrent = request.path().contains("consistency=linearizable") && request.path().contains("wait=10s");
+                return new Transport.Response(isCurrent ? 200 : 400, "{\"tasks\": [], \"groups\": []}", false);
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            var filter = TaskFilter.queues("mail");
+            assertEquals(List.of(), codeq.list(filter).items());
+            assertEquals(List.of(), codeq.deadLetters().list(filter).items());
+            assertEquals(List.of(), codeq.deadLetters().groups(filter).groups());
+        }
+    }
 }
