@@ -91,8 +91,8 @@ impl Builder {
     }
 
     /// Sets the response timeout, in addition to the time that a request asks the server to wait. Each attempt of a
-    /// call gets this time. Default: 15 s, which is longer than a server takes to report an unknown outcome, or the rest
-    /// of the [patience](Builder::patience) if that is shorter.
+    /// call gets this time. Default: 15 s, which is longer than a server takes to report an unknown outcome, or the
+    /// rest of the [patience](Builder::patience) if that is shorter.
     #[must_use]
     pub fn timeout(mut self, longest: Duration) -> Builder {
         self.timeout = Some(longest.min(TIMEOUT_MAX));
@@ -100,8 +100,8 @@ impl Builder {
     }
 
     /// Sets how long the client retries a call. Unless [`Builder::timeout`] is set, the call ends after this time also
-    /// if a server does not answer; only its last attempts get up to 0.5 s more. With zero, the client tries each server
-    /// once. Default: 30 s.
+    /// if a server does not answer; only its last attempts get up to 0.5 s more. With zero, the client tries each
+    /// server once. Default: 30 s.
     #[must_use]
     pub fn patience(mut self, longest: Duration) -> Builder {
         self.patience = longest;
@@ -117,7 +117,8 @@ impl Builder {
     }
 
     /// Adds a hook that can change each new task before the client sends it, for example to add a trace context or a
-    /// label. It runs in the caller's Tokio task, for single tasks, lists, producers and batches, but not for schedules.
+    /// label. It runs in the caller's Tokio task, for single tasks, lists, producers and batches, but not for
+    /// schedules.
     #[must_use]
     pub fn before_create(mut self, hook: impl Fn(NewTask) -> NewTask + Send + Sync + 'static) -> Builder {
         self.hooks.before.push(Arc::new(hook));

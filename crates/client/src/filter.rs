@@ -6,7 +6,8 @@ use std::time::SystemTime;
 use crate::error::Error;
 use crate::task::{State, rfc3339};
 
-/// Selects the tasks that meet all its conditions. Repeating `command`, `state`, `id` or `worker` allows several values.
+/// Selects the tasks that meet all its conditions. Repeating `command`, `state`, `id` or `worker` allows several
+/// values.
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct TaskFilter {

@@ -33,9 +33,9 @@
 //! **Limits.** The client limits concurrent calls ([`Builder::calls_max`]), the bytes of tasks that a producer has in
 //! flight, the tasks that a worker processes concurrently ([`WorkerBuilder::slots`]) and the size of a response.
 //!
-//! Reading order: `builder`, `request`, `client` (one call with its retries), `repeat` (when to retry), `error`, `task`,
-//! `outcome`, `routes` (one method per route), `producer`, `worker`, `streams`, `servers`, `connection`. Each further
-//! feature has a module with its types and its methods of [`Client`].
+//! Reading order: `builder`, `request`, `client` (one call with its retries), `repeat` (when to retry), `error`,
+//! `task`, `outcome`, `routes` (one method per route), `producer`, `worker`, `streams`, `servers`, `connection`. Each
+//! further feature has a module with its types and its methods of [`Client`].
 
 mod artifact;
 mod batches;

@@ -15,7 +15,8 @@ use crate::task::{State, maybe_time, time};
 /// The largest number of groups that a server returns.
 const GROUPS_MAX: u32 = 200;
 
-/// Returns the parameters of a list that includes all acknowledged changes, so that a program finds what it has created.
+/// Returns the parameters of a list that includes all acknowledged changes, so that a program finds what it has
+/// created.
 fn parameters_of(filter: &TaskFilter) -> Result<Vec<(&'static str, String)>, Error> {
     Ok([filter.conditions()?, &[("consistency", "linearizable".into()), ("wait", "10s".into())]].concat())
 }

@@ -46,8 +46,8 @@ pub(crate) enum RetryDecision {
 }
 
 impl AttemptError {
-    /// The response has an error status, but is not from a codeq server. A proxy that refuses or redirects a request has
-    /// not passed it on. After 502 or 504, it may have.
+    /// The response has an error status, but is not from a codeq server. A proxy that refuses or redirects a request
+    /// has not passed it on. After 502 or 504, it may have.
     pub(crate) fn foreign(url: &str, status: u16) -> AttemptError {
         let text = format!("{url}: status {status}, but the response is not from a codeq server");
         match status {

@@ -1,5 +1,5 @@
-//! The routes for single tasks, one method each: `create` for producers, `leases` for workers, `results` for waiting, and
-//! `tasks` for reading and changing. This file has what the methods of all routes share.
+//! The routes for single tasks, one method each: `create` for producers, `leases` for workers, `results` for waiting,
+//! and `tasks` for reading and changing. This file has what the methods of all routes share.
 
 pub(crate) mod create;
 pub(crate) mod leases;

@@ -1,4 +1,5 @@
-//! Tests that time limits hold, that waiting calls block no others, and that the refusal of a proxy is reported at once.
+//! Tests that time limits hold, that waiting calls block no others, and that the refusal of a proxy is reported at
+//! once.
 
 use std::time::Duration;
 

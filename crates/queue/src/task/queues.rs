@@ -95,8 +95,8 @@ impl TaskStore {
         Ok(owner)
     }
 
-    /// Removes a tenant that has no queue, no limits and no quota. The last tenant takes its number, so that the numbers
-    /// have no gaps. The only tenant stays, because it shows that the shard was used.
+    /// Removes a tenant that has no queue, no limits and no quota. The last tenant takes its number, so that the
+    /// numbers have no gaps. The only tenant stays, because it shows that the shard was used.
     ///
     /// No operation of a release before 0.4 may call this: the number of tenants decides about later operations.
     pub(super) fn remove_tenant_if_empty(&mut self, name: &str) {

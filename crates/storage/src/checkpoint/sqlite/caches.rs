@@ -1,5 +1,5 @@
-//! The sizes of SQLite's page caches. Each connection has its own cache: SQLite's limit for the whole process would need
-//! its memory statistics, which take a lock for every allocation.
+//! The sizes of SQLite's page caches. Each connection has its own cache: SQLite's limit for the whole process would
+//! need its memory statistics, which take a lock for every allocation.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
