@@ -8,6 +8,10 @@ import (
 	"time"
 )
 
+// delayDays is the default of the server's queue.maxDelay. The worker sends no longer delay, because the refusal would
+// replace the handler's error.
+const delayDays = 3650
+
 // A running attempt is what the context of a handler knows about it.
 type running struct {
 	task      *Task
@@ -101,6 +105,9 @@ func verdictOf(current *running, value any, err, ended error) verdict {
 	var failure *failure
 	isExplicit := errors.As(err, &failure)
 	if later := new(release); errors.As(err, &later) {
+		if invalid := checkDelay(later.delay, err); invalid != nil {
+			return failedVerdict(task, invalid, true)
+		}
 		return verdict{delay: later.delay}
 	} else if errors.Is(err, ErrRelease) || !isExplicit && errors.Is(ended, ErrStopping) {
 		return verdict{}
@@ -109,13 +116,26 @@ func verdictOf(current *running, value any, err, ended error) verdict {
 	if ended == ErrTimeout && !errors.Is(err, ErrTimeout) {
 		err = fmt.Errorf("%w: %w", ErrTimeout, err)
 	}
-	outcome := failedOutcome(task, err.Error(), !isExplicit || !failure.isPermanent)
-	outcome.cause = cause
-	if isExplicit && outcome.Retryable {
-		delay := seconds(failure.delay)
-		outcome.Delay = &delay
+	var delay *float64
+	if isExplicit && !failure.isPermanent {
+		if invalid := checkDelay(failure.delay, err); invalid != nil {
+			err = invalid
+		} else {
+			length := seconds(failure.delay)
+			delay = &length
+		}
 	}
-	return verdict{outcome: outcome, err: err}
+	found := failedVerdict(task, err, !isExplicit || !failure.isPermanent)
+	found.outcome.cause, found.outcome.Delay = cause, delay
+	return found
+}
+
+// checkDelay returns the handler's error with the reason why its delay is invalid, or nil for a valid delay.
+func checkDelay(delay time.Duration, err error) error {
+	if delay <= delayDays*24*time.Hour {
+		return nil
+	}
+	return fmt.Errorf("invalid delay %v, the maximum is %d days: %w", delay, delayDays, err)
 }
 
 func completion(current *running, value any) verdict {

@@ -115,6 +115,7 @@ func TestOverdueHandlersFreeTheirSlots(t *testing.T) {
 	hang := func() {
 		task := must(client.Wait(ctx, mustCreate(t, client, "hang", nil, codeq.AttemptTimeout(time.Second), codeq.MaxAttempts(1)).ID))
 		expect(t, task.Error, strings.Contains(task.Error, "the time for the attempt is over"), true)
+		expect(t, "type", task.ErrorType, "context.deadlineExceededError")
 		expect(t, "log", <-log.errors, "an attempt failed")
 	}
 	hang()
@@ -212,6 +213,23 @@ func TestWorkerOutlastsAnExpiredToken(t *testing.T) {
 		task := must(server.Client().Wait(context.Background(), mustCreate(t, server.Client(), "a", nil).ID))
 		expect(t, "state", task.State, codeq.Completed)
 	}
+}
+
+func TestEmptyTokenFileKeepsTheToken(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "token")
+	expect(t, "writing", os.WriteFile(file, []byte("first\n"), 0o600), nil)
+	var calls atomic.Int32
+	_, client := intercepted(t, func(writer http.ResponseWriter, request *http.Request, _ string, pass func()) {
+		expect(t, "token", request.Header.Get("Authorization"), "Bearer first")
+		if calls.Add(1) > 1 {
+			pass()
+			return
+		}
+		// The refusal makes the client read the file again.
+		expect(t, "writing", os.WriteFile(file, nil, 0o600), nil)
+		http.Error(writer, `{"code":"invalid_credentials","definite":true}`, http.StatusUnauthorized)
+	}, codeq.TokenFile(file))
+	mustCreate(t, client, "a", nil)
 }
 
 func TestTokenThatWasNeverGood(t *testing.T) {

@@ -76,3 +76,19 @@ func TestHandleMany(t *testing.T) {
 	expect(t, "result", must(codeq.Await[int](ctx, server.Client(), tasks[2].ID)), 24)
 	expect(t, "error", must(server.Client().Wait(ctx, tasks[3].ID)).Error, "three")
 }
+
+func TestTimeLimitSparesTheOtherTasksOfACall(t *testing.T) {
+	t.Parallel()
+	ctx, server, end := context.Background(), codeqtest.NewServer(), make(chan struct{})
+	client := server.Client()
+	limited := mustCreate(t, client, "a", 1, codeq.MaxAttempts(1), codeq.AttemptTimeout(3*time.Second))
+	other := mustCreate(t, client, "a", 2, codeq.MaxAttempts(1))
+	handle := func(ctx context.Context, _ []*codeq.Item[int]) error {
+		<-end
+		return ctx.Err()
+	}
+	server.Start(t, codeq.Logger(slog.New(new(logRecorder))), codeq.HandleMany("a", 2, time.Hour, handle))
+	expect(t, "the task with the limit", must(client.Wait(ctx, limited.ID)).State, codeq.Dead)
+	close(end)
+	expect(t, "the other task", must(client.Wait(ctx, other.ID)).State, codeq.Completed)
+}

@@ -38,7 +38,8 @@ func (q query) withoutEmpty() url.Values {
 	return values
 }
 
-// current makes a search include all earlier changes. By default, a node can omit those of the last moment.
+// current makes a search include all earlier changes. By default, a node can omit those of the last moment. It can
+// wait for that time before it answers, so only the first page of a list asks for this.
 func (q query) current() query {
 	q["consistency"], q["wait"] = []string{"linearizable"}, []string{"10s"}
 	return q
@@ -118,7 +119,10 @@ func (c *Client) listTasks(ctx context.Context, path string, filter Filter, pagi
 	if err := filter.check(); err != nil {
 		return nil, err
 	}
-	parameters := filter.query().current()
+	parameters := filter.query()
+	if paging.Cursor == "" {
+		parameters = parameters.current()
+	}
 	parameters["include"] = []string{"payload,result"}
 	return list[*Task](ctx, c, path, "tasks", parameters, paging)
 }

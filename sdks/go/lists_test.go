@@ -20,3 +20,12 @@ func TestSearchesIncludeEarlierChanges(t *testing.T) {
 	must(client.DeadLetters(ctx, codeq.Filter{}, codeq.Paging{}))
 	must(client.DeadLetterGroups(ctx, codeq.Filter{}))
 }
+
+func TestLaterPagesDoNotWait(t *testing.T) {
+	_, client := intercepted(t, func(writer http.ResponseWriter, request *http.Request, _ string, _ func()) {
+		expect(t, request.URL.String(), request.URL.Query().Has("consistency"), false)
+		writer.Write([]byte(`{"tasks": []}`))
+	})
+	must(client.Tasks(context.Background(), codeq.Filter{}, codeq.Paging{Cursor: "next"}))
+	must(client.DeadLetters(context.Background(), codeq.Filter{}, codeq.Paging{Cursor: "next"}))
+}

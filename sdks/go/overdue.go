@@ -32,7 +32,9 @@ func timeLimits(limit time.Duration) (deadline, overdue time.Duration) {
 func (w *Worker) giveUp(held *lease, reason error) {
 	if w.leases.markOverdue(held) {
 		defer w.freeOverdueSlot()
-		w.conclude(context.WithoutCancel(held.ctx), held, failedVerdict(held.task, fmt.Errorf("%w; the handler has not returned", reason), true))
+		found := failedVerdict(held.task, fmt.Errorf("%w; the handler has not returned", reason), true)
+		found.outcome.cause = causeOf(reason)
+		w.conclude(context.WithoutCancel(held.ctx), held, found)
 	}
 }
 

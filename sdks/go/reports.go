@@ -81,7 +81,11 @@ func (w *Worker) settle(task *Task, found verdict) Attempt {
 	var refusal *Error
 	if errors.As(answer.err, &refusal) && refusal.isAboutOutcome() {
 		err = errors.Join(err, refusal)
-		answer = w.tell(failedOutcome(task, string(refusal.Code)+": "+refusal.Message, found.outcome.Retryable || refusal.Status >= 500))
+		reason := string(refusal.Code) + ": " + refusal.Message
+		if found.outcome.Error != "" {
+			reason += ": " + found.outcome.Error
+		}
+		answer = w.tell(failedOutcome(task, reason, found.outcome.Retryable || refusal.Status >= 500))
 		if isLost(answer.err) {
 			// The server has failed the task itself.
 			return Attempt{Task: task, Outcome: OutcomeFailed, Err: err}
@@ -98,9 +102,29 @@ func (e *Error) isAboutOutcome() bool {
 	return e.Status != 0 && e.Status != http.StatusUnauthorized && e.isFinal() && !isLost(e)
 }
 
-// tell reports an outcome and waits until a server has accepted or refused it, or the time is over.
+// tell reports an outcome and waits until a server has accepted or refused it, or the time is over. It repeats the
+// outcome for as long as the server has no space for it. A sender that waited instead would delay the other outcomes.
 func (w *Worker) tell(outcome *outcome) settled {
 	report := &report{outcome: outcome, settled: make(chan settled, 1)}
+	for tries := 1; ; tries++ {
+		answer := w.submit(report)
+		var refusal *Error
+		if !errors.As(answer.err, &refusal) || refusal.Code != NoSpace {
+			return answer
+		}
+		if tries == 1 {
+			w.log.Error("an outcome is repeated until the server has space", "task", outcome.TaskID, "error", refusal)
+		}
+		select {
+		case <-time.After(max(refusal.retryAfter, pause(tries))):
+		case <-w.done:
+			return answer
+		}
+	}
+}
+
+// submit passes a report to the senders and waits for its answer.
+func (w *Worker) submit(report *report) settled {
 	select {
 	case w.reports <- report:
 	case <-w.done:
@@ -163,8 +187,9 @@ func (w *Worker) sendBatch(ctx context.Context, batch []*report) {
 		for place, answer := range w.sendOnce(ctx, batch, time.Until(end)) {
 			report, wait := batch[place], pause(tries)
 			var failure *Error
+			isOpen := errors.As(answer.err, &failure) && !failure.isSettled && !failure.isFinal() && failure.Code != NoSpace
 			switch {
-			case errors.As(answer.err, &failure) && !failure.isSettled && !failure.isFinal() && time.Now().Add(wait).Before(end):
+			case isOpen && time.Now().Add(wait).Before(end):
 				report.maybeDone = report.maybeDone || !failure.Definite
 				again = append(again, report)
 			case report.maybeDone && isLost(answer.err):
@@ -195,10 +220,14 @@ func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Dur
 		} `json:"results"`
 	}
 	call := post(tasksPath+"/batch/results", map[string]any{"results": items})
-	call.retryFor, call.ofWorker = max(longest, time.Millisecond), true
+	call.retryFor, call.ofWorker, call.endsAtNoSpace = max(longest, time.Millisecond), true, true
 	answer, err := w.client.do(ctx, call, &answers)
 	var failure *Error
-	isTooLarge := errors.As(err, &failure) && (failure.Status == http.StatusBadRequest || failure.Status == http.StatusRequestEntityTooLarge)
+	isTooLarge := errors.As(err, &failure) &&
+		(failure.Status == http.StatusBadRequest || failure.Status == http.StatusRequestEntityTooLarge || failure.Code == NoSpace)
+	for _, report := range batch {
+		report.maybeDone = report.maybeDone || answer.maybeDone
+	}
 	if isTooLarge && len(batch) > 1 {
 		// The server may accept fewer or smaller outcomes in a request. One outcome must not fail the others.
 		half := len(batch) / 2
@@ -208,8 +237,7 @@ func (w *Worker) sendOnce(ctx context.Context, batch []*report, longest time.Dur
 		failure = &Error{Code: OutcomeUnknown, Message: "the server returned a different number of results"}
 	}
 	all := make([]settled, len(batch))
-	for place, report := range batch {
-		report.maybeDone = report.maybeDone || answer.maybeDone
+	for place := range batch {
 		switch {
 		case failure != nil:
 			whole := *failure

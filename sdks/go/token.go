@@ -33,7 +33,7 @@ func TokenSource(source func(ctx context.Context) (string, error)) ClientOption 
 }
 
 // TokenFile sets a file that contains the token. The client reads it again every 10 s, and when the server refuses the
-// token. It is otherwise the same as [TokenSource].
+// token. While the file is empty, the previous token applies. It is otherwise the same as [TokenSource].
 func TokenFile(path string) ClientOption {
 	return func(c *Client) {
 		file := &tokenFile{path: path}
@@ -81,7 +81,10 @@ func (f *tokenFile) token(context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		f.text, f.read = string(text), time.Now()
+		// A program that rewrites the file leaves it empty for a moment.
+		if token := strings.TrimSpace(string(text)); token != "" {
+			f.text, f.read = token, time.Now()
+		}
 	}
 	return f.text, nil
 }

@@ -70,9 +70,9 @@ final class Attempts {
     /** Ends the attempt of an overdue handler. */
     private void giveUp(Leases.Lease held) {
         boolean isLost = held.job.cancelReason() == Job.CancelReason.LEASE_LOST && !held.job.isTimedOut();
-        var reason = isLost ? "the lease is lost" : Verdict.TIME_IS_OVER;
         try {
-            conclude(held, Verdict.unfinished(held.job, reason + "; the handler has not returned"));
+            conclude(held, isLost
+                    ? Verdict.unfinished(held.job, "the lease is lost; the handler has not returned") : Verdict.timedOut(held.job));
         } finally {
             leases.overdue.freeSlot();
         }
@@ -157,7 +157,9 @@ final class Attempts {
         if (refusal != null && refusal.isFinal() && refusal.status() != 401 && !refusal.isLeaseLost()) {
             error = error == null ? refusal : error;
             boolean isRetryable = verdict.outcome().isRetryable() || refusal.status() >= 500;
-            answer = reports.tell(Verdict.failed(task, refusal.getMessage(), isRetryable, null, error, Cause.NONE).outcome());
+            var own = verdict.outcome().error();
+            var reason = refusal.getMessage() + (own == null ? "" : ": " + own);
+            answer = reports.tell(Verdict.failed(task, reason, isRetryable, null, error, Cause.NONE).outcome());
             if (answer.failure() != null && answer.failure().isLeaseLost()) {
                 // The server has failed the task itself.
                 return new JobAttempt(task, Outcome.FAILED, error, duration);

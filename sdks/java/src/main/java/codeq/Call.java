@@ -15,7 +15,10 @@ final class Call {
     static final int ITEMS = 100;
     /** A quarter of the server's default limit for a request body. */
     static final int BYTES = 4 << 20;
-    /** Makes a search include all earlier changes. By default, a node can omit those of the last moment. */
+    /**
+     * Makes a search include all earlier changes. By default, a node can omit those of the last moment. It can wait for
+     * that time before it answers, so only the first page of a list asks for this.
+     */
     static final Map<String, List<String>> CURRENT = Map.of("consistency", List.of("linearizable"), "wait", List.of("10s"));
     /** Longer than a server takes to report an unknown outcome. */
     private static final long ANSWER = Duration.ofSeconds(15).toNanos();
@@ -28,6 +31,8 @@ final class Call {
     boolean isRepeatable = true;
     /** Whether the caller logs outages itself, and outlasts faults that would end the call of a producer. */
     boolean isOfWorker;
+    /** Whether the caller repeats the call after {@link CodeqException#NO_SPACE}. */
+    boolean endsAtNoSpace;
     /** Whether the answer is a file. */
     boolean isBinary;
     /** Whether the client should start no further attempt. */

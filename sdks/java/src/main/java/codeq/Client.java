@@ -79,7 +79,7 @@ final class Client {
                 failure = refusal;
             }
             failure.isMaybeDone = isMaybeDone;
-            if (failure.isFinal()) {
+            if (failure.isFinal() || call.endsAtNoSpace && failure.isNoSpace()) {
                 throw failure;
             }
             // The time for which the server held the request does not count.

@@ -393,9 +393,9 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     ListPage<Task> listTasks(String path, TaskFilter filter) {
         var query = filter.parameters();
-        query.putAll(Call.CURRENT);
         query.put("include", List.of("payload,result"));
-        return ListPage.read(this, path, query, Wire.Tasks.class, page -> page.tasks().stream().map(data -> new Task(this, data)).toList());
+        return ListPage.read(this, path, query, Call.CURRENT, Wire.Tasks.class,
+                page -> page.tasks().stream().map(data -> new Task(this, data)).toList());
     }
 
     Set<Worker> workers() {

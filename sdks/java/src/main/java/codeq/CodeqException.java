@@ -134,6 +134,10 @@ public class CodeqException extends RuntimeException {
         return status == 429 || status == 507 || isFinal();
     }
 
+    boolean isNoSpace() {
+        return code.equals(NO_SPACE);
+    }
+
     /** Returns whether the server refused the request because the lease has ended. */
     boolean isLeaseLost() {
         return switch (code) {

@@ -13,8 +13,10 @@ final class Credentials {
 
     private final Callable<String> source;
     private final boolean isRenewable;
-    /** The content of the token file, or null if it must be read. */
-    private String cached;
+    /** The last token that the file contained. */
+    private String cached = "";
+    /** Whether the file must be read, regardless of the age of {@link #cached}. */
+    private boolean isStale = true;
     private long cachedAt;
 
     private Credentials(Callable<String> source, boolean isRenewable) {
@@ -72,14 +74,19 @@ final class Credentials {
 
     /** Records that the server has refused the token. Returns whether a later request may have another one. */
     synchronized boolean refused() {
-        cached = null;
+        isStale = true;
         return isRenewable;
     }
 
     private synchronized String read(Path file) throws IOException {
-        if (cached == null || System.nanoTime() - cachedAt > FILE_AGE) {
-            cached = Files.readString(file);
-            cachedAt = System.nanoTime();
+        if (isStale || System.nanoTime() - cachedAt > FILE_AGE) {
+            var text = Files.readString(file);
+            // A program that rewrites the file leaves it empty for a moment.
+            isStale = text.isBlank();
+            if (!isStale) {
+                cached = text;
+                cachedAt = System.nanoTime();
+            }
         }
         return cached;
     }

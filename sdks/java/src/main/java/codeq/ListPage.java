@@ -22,10 +22,16 @@ public final class ListPage<T> {
 
     /** Reads the first page of a list. {@code items} takes the items from an answer of the type {@code type}. */
     static <A, T> ListPage<T> read(Codeq codeq, String path, Map<String, ?> query, Class<A> type, Function<A, List<T>> items) {
+        return read(codeq, path, query, Map.of(), type, items);
+    }
+
+    /** Reads the first page of a list with the further parameters {@code firstPage}, which later pages do not have. */
+    static <A, T> ListPage<T> read(
+            Codeq codeq, String path, Map<String, ?> query, Map<String, ?> firstPage, Class<A> type, Function<A, List<T>> items) {
         return new Function<String, ListPage<T>>() {
             @Override
             public ListPage<T> apply(String cursor) {
-                var call = Call.get(path).query(query).query(Wire.object("cursor", cursor));
+                var call = Call.get(path).query(query).query(cursor == null ? firstPage : Map.of("cursor", cursor));
                 var text = codeq.send(call, Json.Raw.class).text();
                 var found = items.apply(StandardJson.INSTANCE.read(text, type));
                 return new ListPage<>(List.copyOf(found), StandardJson.INSTANCE.read(text, Next.class).nextCursor(), this);

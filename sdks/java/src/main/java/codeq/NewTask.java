@@ -198,6 +198,6 @@ public final class NewTask {
 
     /** Converts to the unit of the API, with a precision of 1 ms. Returns null for null. */
     static Double seconds(Duration length) {
-        return length == null ? null : length.toMillis() / 1000.0;
+        return length == null ? null : (length.getSeconds() * 1000.0 + length.toMillisPart()) / 1000;
     }
 }

@@ -64,8 +64,9 @@ final class Reports {
         /** Whether an earlier attempt to report may have had an effect. */
         boolean isMaybeDone;
 
-        Report(Outcome outcome) {
+        Report(Outcome outcome, boolean isMaybeDone) {
             this.outcome = outcome;
+            this.isMaybeDone = isMaybeDone;
         }
     }
 
@@ -92,9 +93,31 @@ final class Reports {
         return isClosed;
     }
 
-    /** Reports an outcome and waits until a server has accepted or refused it, or the time is over. */
+    /**
+     * Reports an outcome and waits until a server has accepted or refused it, or the time is over. Repeats the outcome
+     * for as long as the server has no space for it. A sender that waited instead would delay the other outcomes.
+     */
     Settled tell(Outcome outcome) {
-        var report = new Report(outcome);
+        var report = new Report(outcome, false);
+        for (int tries = 1; ; tries++) {
+            var answer = submit(report);
+            var refusal = answer.failure();
+            if (refusal == null || !refusal.isNoSpace()) {
+                return answer;
+            }
+            if (tries == 1) {
+                var text = "the outcome of " + outcome.task().attemptName() + " is repeated until the server has space: ";
+                Worker.LOG.log(Level.ERROR, text + refusal.getMessage());
+            }
+            if (!Client.sleep(Math.max(TimeUnit.MILLISECONDS.toNanos(refusal.retryAfterMs), Client.pause(tries)))) {
+                return answer;
+            }
+            report = new Report(outcome, report.isMaybeDone);
+        }
+    }
+
+    /** Passes a report to the senders and waits for its answer. */
+    private Settled submit(Report report) {
         waiting.add(report);
         if (isClosed) {
             refuseWaiting();
@@ -178,7 +201,8 @@ final class Reports {
                 var report = batch.get(place);
                 var answer = answers.get(place);
                 var failure = answer.failure();
-                if (failure != null && !failure.isSettled && !failure.isFinal() && System.nanoTime() + pause - end < 0) {
+                boolean isOpen = failure != null && !failure.isSettled && !failure.isFinal() && !failure.isNoSpace();
+                if (isOpen && System.nanoTime() + pause - end < 0) {
                     report.isMaybeDone |= !failure.isDefinite();
                     again.add(report);
                 } else if (failure != null && report.isMaybeDone && failure.isLeaseLost()) {
@@ -200,6 +224,7 @@ final class Reports {
         try {
             var outcomes = batch.stream().map(report -> report.outcome.wire()).toList();
             var call = Call.post(Call.TASKS + "/batch/results", Map.of("results", outcomes)).ofWorker(end - System.nanoTime());
+            call.endsAtNoSpace = true;
             var answer = client.send(call, Wire.Items.class);
             var results = answer.value().results();
             if (results.size() == batch.size()) {
@@ -210,7 +235,9 @@ final class Reports {
         } catch (CodeqException refusal) {
             failure = refusal;
         }
-        if (batch.size() > 1 && (failure.status() == 400 || failure.status() == 413)) {
+        boolean isMaybeDone = failure.isMaybeDone;
+        batch.forEach(report -> report.isMaybeDone |= isMaybeDone);
+        if (batch.size() > 1 && (failure.status() == 400 || failure.status() == 413 || failure.isNoSpace())) {
             // The server may accept fewer or smaller outcomes in a request. One outcome must not fail the others.
             int half = batch.size() / 2;
             var answers = new ArrayList<>(sendOnce(batch.subList(0, half), end));
@@ -218,8 +245,6 @@ final class Reports {
             return answers;
         }
         failure.isSettled = true;
-        boolean isMaybeDone = failure.isMaybeDone;
-        batch.forEach(report -> report.isMaybeDone |= isMaybeDone);
         return java.util.Collections.nCopies(batch.size(), Settled.failed(failure));
     }
 

@@ -3,6 +3,7 @@ package codeq;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.TimeoutException;
 
 /**
  * What a handler has decided about its task.
@@ -13,14 +14,16 @@ import java.util.List;
  */
 record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
     static final Verdict RELEASE = new Verdict(null, Duration.ZERO, null);
-    static final String TIME_IS_OVER = "the time for the attempt is over";
 
+    private static final String TIME_IS_OVER = "the time for the attempt is over";
     /** The largest result that a server can be configured to accept. */
     private static final int RESULT_BYTES = 3 << 20;
     /** Shorter than any error text that a server refuses. */
     private static final int ERROR_LENGTH = 16 << 10;
     /** The number of causes in an error text. It also ends a cycle of causes. */
     private static final int CAUSES = 5;
+    /** The default of the server's {@code queue.maxDelay}. The refusal of a longer delay would replace the handler's error. */
+    private static final Duration LONGEST_DELAY = Duration.ofDays(3650);
 
     static Verdict returned(Job job, Object value) {
         var task = job.task();
@@ -44,6 +47,10 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
 
     static Verdict thrown(Job job, Throwable failure) {
         if (failure instanceof JobException choice) {
+            if (choice.delay != null && choice.delay.compareTo(LONGEST_DELAY) > 0) {
+                var reason = "invalid delay " + choice.delay + ", the maximum is " + LONGEST_DELAY.toDays() + " days: ";
+                return failed(job.task(), reason + describe(choice), true, null, choice, Cause.of(choice));
+            }
             return choice.kind == JobException.Kind.RELEASE
                     ? new Verdict(null, choice.delay, null)
                     : failed(job.task(), describe(choice), choice.kind == JobException.Kind.RETRY, choice.delay, choice, Cause.of(choice));
@@ -57,6 +64,13 @@ record Verdict(Reports.Outcome outcome, Duration delay, Throwable error) {
     static Verdict unfinished(Job job, String reason) {
         var place = job.where(reason);
         return failed(job.task(), reason, true, null, place, Cause.at(place));
+    }
+
+    /** Fails the attempt of a handler that has not returned within its time limit, with the place where it is. */
+    static Verdict timedOut(Job job) {
+        var timeout = new TimeoutException(TIME_IS_OVER + "; the handler has not returned");
+        timeout.setStackTrace(job.where(null).getStackTrace());
+        return failed(job.task(), timeout.getMessage(), true, null, timeout, Cause.of(timeout));
     }
 
     static Verdict failed(Task task, String reason, boolean isRetryable, Duration delay, Throwable error, Cause cause) {

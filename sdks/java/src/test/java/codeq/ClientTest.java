@@ -250,4 +250,19 @@ class ClientTest {
             assertEquals(List.of(), codeq.deadLetters().groups(filter).groups());
         }
     }
+
+    @Test
+    void waitsForEarlierChangesOnlyOnTheFirstPage() throws Exception {
+        try (var server = new MemoryHttp() {
+            @Override
+            Transport.Response treat(Transport.Request request, Transport.Response answer) {
+                boolean isFirst = !request.path().contains("cursor=");
+                var page = isFirst ? "{\"tasks\": [], \"nextCursor\": \"next\"}" : "{\"tasks\": []}";
+                return new Transport.Response(isFirst == request.path().contains("consistency=") ? 200 : 400, page, false);
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            assertEquals(List.of(), codeq.list(TaskFilter.queues("mail")).next().items());
+            assertEquals(List.of(), codeq.deadLetters().list(TaskFilter.queues("mail")).next().items());
+        }
+    }
 }

@@ -72,6 +72,7 @@ class FaultTest {
                     .consume("hang", int.class, number -> end.join()).handle("a", int.class, number -> number).start();
             var overdue = codeq.create(hanging).await();
             assertEquals("the time for the attempt is over; the handler has not returned", overdue.error());
+            assertEquals("java.util.concurrent.TimeoutException", overdue.errorType());
             assertTrue(overdue.errorStack().contains("CompletableFuture.join"), overdue.errorStack());
             assertEquals(7, codeq.create("a", 7).await(int.class));
             codeq.create(hanging).await();
@@ -177,6 +178,18 @@ class FaultTest {
             codeq.awaitIdle();
             assertEquals(List.of(TaskState.COMPLETED, TaskState.COMPLETED), codeq.tasks("a").stream().map(Task::state).toList());
         }
+    }
+
+    @Test
+    void keepsTheTokenWhileItsFileIsEmpty(@TempDir Path folder) throws Exception {
+        var file = Files.writeString(folder.resolve("token"), "first\n");
+        var credentials = Credentials.from(file);
+        assertEquals("first", credentials.token());
+        Files.writeString(file, "");
+        credentials.refused();
+        assertEquals("first", credentials.token());
+        Files.writeString(file, "second");
+        assertEquals("second", credentials.token());
     }
 
     @Test

@@ -88,4 +88,17 @@ class HookTest {
             assertEquals(List.of(TaskState.CANCELLED, TaskState.READY), codeq.tasks("a").stream().map(Task::state).toList());
         }
     }
+
+    @Test
+    void sparesTheOtherTasksOfACallAtATimeLimit() {
+        var end = new CountDownLatch(1);
+        try (var codeq = Codeq.inMemory()) {
+            var limited = codeq.create(NewTask.of("a", 1).maxAttempts(1).attemptTimeout(Duration.ofSeconds(3)));
+            var other = codeq.create(NewTask.of("a", 2).maxAttempts(1));
+            codeq.worker().handleMany("a", int.class, 2, Duration.ofHours(1), items -> end.await()).start();
+            assertEquals(TaskState.DEAD, limited.await().state());
+            end.countDown();
+            assertEquals(TaskState.COMPLETED, other.await().state());
+        }
+    }
 }

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
@@ -41,6 +42,15 @@ class OutcomeTest {
         var plain = failWith(JobException.fail("no"));
         assertNull(plain.errorType());
         assertNull(plain.errorStack());
+    }
+
+    @Test
+    void keepsTheMessageBesideAnInvalidDelay() {
+        var forever = ChronoUnit.FOREVER.getDuration();
+        var reason = "invalid delay " + forever + ", the maximum is 3650 days: ";
+        assertEquals(reason + "locked", failWith(JobException.retry(forever, "locked")).error());
+        assertEquals(reason + "the handler released the task", failWith(JobException.release(forever)).error());
+        assertEquals(List.of(0x1p63, 1.234), List.of(NewTask.seconds(forever), NewTask.seconds(Duration.ofMillis(1234))));
     }
 
     @Test
