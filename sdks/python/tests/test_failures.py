@@ -52,6 +52,14 @@ def endless_delay() -> None:
     raise Retry(after=float("inf"))
 
 
+def long_delay() -> None:
+    raise Retry("the file is locked", after=1e18)
+
+
+def past_delay() -> None:
+    raise Retry("the file was locked", after=-5)
+
+
 class Busy(Retry):
     def __init__(self) -> None:
         """Does not call the constructor of `Retry`."""
@@ -83,6 +91,8 @@ async def leave_in_a_task() -> None:
         (odd_file, "OSError: caf\\udce9"),
         (huge, "result_too_large"),
         (endless_delay, "invalid delay inf"),
+        (long_delay, "invalid delay 1e+18 s, the maximum is 3650 days: the file is locked"),
+        (past_delay, "the file was locked"),
         (own_retry, "no reason given"),
         (odd_artifact, "UnicodeEncodeError"),
         (leave, "SystemExit: 0"),

@@ -77,7 +77,7 @@ Start = Callable[..., Supervised]
 
 @pytest.fixture
 def start(server: Server, app: Codeq, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Start]:
-    queue = f"python.{request.node.name}"[:100]
+    queue = f"python.{request.node.name}"[:100].replace("[", ".").replace("]", "")
     environment = {"CODEQ_ENDPOINTS": server.url, "PYTHONPATH": str(Path(__file__).parents[1] / "src")}
 
     def start(*options: str, more: str = "", command: str = "-m codeq worker tasks:app") -> Supervised:
@@ -94,6 +94,27 @@ def start(server: Server, app: Codeq, tmp_path: Path, request: pytest.FixtureReq
 def has_ended(process: int) -> bool:
     status = subprocess.run(["ps", "-o", "stat=", "-p", str(process)], capture_output=True, text=True, check=False).stdout
     return status.strip()[:1] in ("", "Z")
+
+
+MANY = """
+@app.task_many(act.queue + ".many", size=3, linger=600)
+def many(ends: list[str]) -> list[str]:
+    while not os.path.exists(ends[0]):
+        time.sleep(0.05)
+    return [str(job.interruption and job.interruption.value) for job in current_job().group]
+"""
+
+
+@pytest.mark.parametrize("unit", ["processes", "slots"])
+def test_the_time_limit_of_a_task_spares_the_others_of_its_call(start: Start, app: Codeq, tmp_path: Path, unit: str) -> None:
+    worker = start(f"--{unit}", "1", more=MANY)
+    queue, end = f"{worker.queue}.many", tmp_path / "end"
+    unlimited = app.create(queue, str(end), max_attempts=1)
+    patient = app.create(queue, str(end), max_attempts=1, attempt_timeout=600)
+    limited = app.create(queue, str(end), max_attempts=1, attempt_timeout=3)
+    assert worker.ended(limited.id).state == "DEAD"
+    end.touch()
+    assert [worker.ended(task.id).result for task in (unlimited, patient)] == [{"value": "None"}] * 2
 
 
 def test_a_crash_a_hang_and_a_block_harm_no_other_task(start: Start) -> None:

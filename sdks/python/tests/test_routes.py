@@ -135,6 +135,24 @@ def test_lists_include_the_latest_changes(servers: Run) -> None:
         assert ["consistency=linearizable" in call.path for call in proxy.calls[1:]] == [True] * 3
 
 
+def test_only_the_first_page_waits_for_the_latest_changes(servers: Run, app: Codeq) -> None:
+    app.create_many("python.pages", range(120))
+    with servers.scene("pages"):
+        proxy = servers.proxy(servers.server, lambda _: PASS)
+        assert len(list(Codeq(proxy.url).find(queue="python.pages"))) == 120
+        assert {("cursor=" in call.path, "consistency=" in call.path) for call in proxy.calls} == {(False, True), (True, False)}
+
+
+def test_a_handle_has_the_warnings_and_wait_has_the_result(app: Codeq) -> None:
+    task = app.task("python.warned")(lambda: {"a": 1})
+    app.queues.set_policy(task.queue, Policy(max_attempts=2, priority_tiers=[0], dead_letter_topic_ref="dead"))
+    handle = task.options(max_attempts=9).create()
+    assert [warning.field for warning in handle.warnings] == ["maxAttempts"]
+    with app.worker():
+        assert (app.wait(handle.id, 50).result, app.get(handle.id).result) == ({"a": 1}, None)
+    assert [each.result for each in app.find(queue=task.queue, with_data=True)] == [{"a": 1}]
+
+
 def test_artifacts(app: Codeq) -> None:
     @app.task("python.files")
     def render() -> None:

@@ -24,6 +24,8 @@ ERROR_MAX = 1 << 16
 """Highest value of the server's `limits.maxErrorBytes`. The server truncates longer errors too."""
 LEASE_LOST = frozenset({"lease_lost", "not_in_progress", "not_owner", "task_not_found"})
 """The codes with which the server says that a worker no longer holds a task."""
+NO_SPACE = "no_space"
+"""The code with which the server refuses a large result while its disk is full. It still accepts small ones."""
 
 
 @dataclass(frozen=True)
@@ -69,6 +71,8 @@ class Report:
         self.delay = delay
         self.cause: dict[str, str] = {}
         """The members that describe the exception of a failed attempt."""
+        self.maybe_done = False
+        """Whether an earlier request with this report may have had an effect."""
         self._result = result
         head = b'{"taskId":%b,"leaseToken":%b' % (dump(task.id), dump(task.lease_token))
         if artifacts:
@@ -143,17 +147,19 @@ def release(calls: Calls, task: Task, delay: float) -> Flow[None]:
 
 
 def report(calls: Calls, reports: Sequence[Report]) -> Flow[list[Settled | Error]]:
-    """Reports the outcomes of attempts and returns what became of each task."""
+    """Reports the outcomes of attempts and returns what became of each task. The caller repeats a refusal with `NO_SPACE`."""
 
     def send(items: bytes, seconds: float) -> Flow[Answer]:
-        return calls.call(post("tasks/batch/results", b'{"results":[%b]}' % items, is_urgent=True), seconds, math.inf)
+        request = post("tasks/batch/results", b'{"results":[%b]}' % items, is_urgent=True, final_codes=[NO_SPACE])
+        return calls.call(request, seconds, math.inf)
 
     def read(item: dict[str, Any]) -> Settled:
         return Settled(item["result"]["status"], item["result"].get("delayMs", 0) / 1000)
 
-    results = yield from send_items([each.text for each in reports], send, read, REPORT_RETRY)
+    results = yield from send_items([each.text for each in reports], send, read, REPORT_RETRY, [NO_SPACE])
     for place, result in enumerate(results):
-        if isinstance(result, Refused) and result.maybe_done:
+        if isinstance(result, Refused) and (result.maybe_done or reports[place].maybe_done):
+            reports[place].maybe_done = True
             results[place] = yield from _settled(calls, reports[place], result)
     return results
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, TypeVar
 
 from .calls import Answer, Flow, Pause, pause
@@ -17,11 +17,16 @@ BATCH_BYTES_MAX = 8 << 20
 
 
 def send_items(
-    items: Sequence[bytes], post: Callable[[bytes, float], Flow[Answer]], read: Callable[[dict[str, Any]], T], retry_for: float
+    items: Sequence[bytes],
+    post: Callable[[bytes, float], Flow[Answer]],
+    read: Callable[[dict[str, Any]], T],
+    retry_for: float,
+    final_codes: Collection[str] = (),
 ) -> Flow[list[T | Error]]:
     """Sends items, and for up to `retry_for` seconds repeats those that the server cannot accept for now.
 
     `post` sends the items, joined by commas, within a number of seconds. `read` converts the answer to an accepted item.
+    An item that is answered with one of `final_codes` counts as refused.
     """
     until = time.monotonic() + retry_for
     results: dict[int, T | Error] = {}
@@ -35,17 +40,21 @@ def send_items(
             if isinstance(answer, dict):
                 results[place] = read(answer)
                 continue
-            error = results[place] = answer.as_error() if isinstance(answer, Problem) else answer
+            error = results[place] = _error(answer, final_codes) if isinstance(answer, Problem) else answer
             if maybe_done or not error.definite:
                 unsure.add(place)
             error.maybe_done = error.maybe_done or place in unsure
-            if isinstance(answer, Problem) and not answer.is_final():
+            if isinstance(answer, Problem) and not isinstance(error, Refused):
                 again.append(place)
                 rest = max(rest, answer.retry_after or 0, pause(tries))
         if not again or rest >= until - time.monotonic():
             return list(results.values())
         waiting = again
         yield Pause(rest)
+
+
+def _error(problem: Problem, final_codes: Collection[str]) -> Error:
+    return Refused(problem) if problem.code in final_codes else problem.as_error()
 
 
 def _send_once(
@@ -56,7 +65,7 @@ def _send_once(
         answer = yield from post(b",".join(items), max(until - time.monotonic(), 0))
         results = answer.json()["results"]
     except Refused as refusal:
-        if len(items) == 1 or refusal.problem.status not in (400, 404, 413):
+        if len(items) == 1 or refusal.problem.status not in (400, 404, 413, 507):
             return [(refusal, refusal.maybe_done)] * len(items)
         # The server may accept smaller requests, and one item must not fail the others.
         half = len(items) // 2

@@ -19,7 +19,7 @@ import math
 import random
 import threading
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Collection, Generator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import urlsplit
@@ -87,6 +87,8 @@ class Request(NamedTuple):
     """Whether the answer is returned as soon as its body begins."""
     may_redirect: bool = False
     """Whether a redirect is an answer instead of an error."""
+    final_codes: Collection[str] = ()
+    """Codes that fail the call with `Refused` although a later attempt may succeed, because the caller repeats it."""
 
 
 class Attempt(NamedTuple):
@@ -203,7 +205,7 @@ class Calls:
                 self._is_outage = False
                 return reply
             problem, why, is_definite = _failure(reply, self.endpoints[place])
-            if problem and problem.is_final():
+            if problem and (problem.is_final() or problem.code in request.final_codes):
                 refusal = Refused(problem)
                 refusal.maybe_done = maybe_done
                 raise refusal

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import inspect
 import logging
-import math
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from .attempts import Report
@@ -28,6 +28,8 @@ log = logging.getLogger("codeq")
 
 RESULT_MAX = 3 << 20
 """Highest value of the server's `limits.maxResultBytes`. A larger result is not sent."""
+DELAY_MAX = timedelta(days=3650)
+"""Default of the server's `queue.maxDelay`. A longer delay is not sent: the refusal would replace the function's error."""
 
 
 @dataclass
@@ -142,8 +144,11 @@ def _failed(job: Job, error: BaseException) -> Outcome:
     if not isinstance(error, (Release, Retry)):
         return failure(task, error)
     delay = None if error.after is None else seconds(error.after)
-    if delay is not None and not (isinstance(delay, (int, float)) and math.isfinite(delay)):
-        return failure(task, error, Report(task, error=f"{type(error).__name__}: invalid delay {delay!r}", retry=True))
+    if delay is not None:
+        if not (isinstance(delay, (int, float)) and delay <= DELAY_MAX.total_seconds()):
+            reason = f"invalid delay {delay!r} s, the maximum is {DELAY_MAX.days} days: {_text(error) or type(error).__name__}"
+            return failure(task, error, Report(task, error=reason, retry=True))
+        delay = max(delay, 0)
     if isinstance(error, Release):
         return Outcome(None, delay=delay or 0)
     return failure(task, error, Report(task, error=_text(error), retry=True, delay=delay))

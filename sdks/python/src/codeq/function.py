@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 from .convert import ItemParameters, Mismatch, Parameters
 from .errors import TaskFailed
 from .options import NewTask, TaskOptions
-from .task import Task
+from .task import ServerWarning, Task
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -166,6 +166,11 @@ class TaskHandle(Generic[R]):
     def id(self) -> str:
         """The id of the task."""
         return self.task.id
+
+    @property
+    def warnings(self) -> tuple[ServerWarning, ...]:
+        """What the server changed or ignored when it created the task."""
+        return self.task.warnings
 
     def result(self, timeout: float | None = None) -> R:
         """Waits for the result. Raises `TaskFailed` if the task fails, and `TimeoutError` after `timeout` seconds."""

@@ -44,6 +44,8 @@ class Http(Transport):
         self._process = os.getpid()
         self._idle: dict[str, deque[Connection]] = {}
         self._turns: dict[asyncio.AbstractEventLoop, Turns] = {}
+        self._has_worked = False
+        """Whether a server has accepted a request of a worker. A token that was never good is a mistake in the settings."""
         weakref.finalize(self, _close_all, self._idle)
 
     def send(self, attempt: Attempt) -> Answer | Missed:
@@ -85,7 +87,12 @@ class Http(Transport):
         reply = await arun(self._exchange(attempt, token, until))
         if self._needs_token(reply):
             last = await asyncio.to_thread(self._after_refusal, reply, token)
-            return last or await arun(self._exchange(attempt, self._tokens.current, until))
+            reply = last or await arun(self._exchange(attempt, self._tokens.current, until))
+        if attempt.request.is_urgent and isinstance(reply, Answer):
+            if self._has_worked and self._needs_token(reply):
+                # The source can have a good token again, so the worker waits as in an outage.
+                return Missed(f"the token is refused: {Problem.parse(reply.status, reply.body) or 'status 401'}", was_sent=False)
+            self._has_worked = self._has_worked or reply.status < 300
         return reply
 
     def read(self, step: Read) -> Answer | Missed:

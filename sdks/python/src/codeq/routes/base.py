@@ -38,9 +38,19 @@ class Routes:
         answer = yield from self._app._calls.call(Request(method, route, content, **fields))
         return answer.json() if answer.body else None
 
-    def _list(self, route: str, member: str, read: Callable[[Any], T], query: Mapping[str, object] | None = None) -> Listing[T]:
+    def _list(
+        self,
+        route: str,
+        member: str,
+        read: Callable[[Any], T],
+        query: Mapping[str, object] | None = None,
+        first_page: Mapping[str, object] | None = None,
+    ) -> Listing[T]:
+        """Returns a list. All its pages are read with `query`, and the first one also with `first_page`."""
+
         def page(cursor: str | None) -> Flow[tuple[list[T], str | None]]:
-            found = yield from self._send("GET", with_query(route, {**(query or {}), "cursor": cursor}))
+            own = {"cursor": cursor} if cursor else first_page or {}
+            found = yield from self._send("GET", with_query(route, {**(query or {}), **own}))
             return [read(each) for each in found[member]], found.get("nextCursor")
 
         return Listing(self._app, page)

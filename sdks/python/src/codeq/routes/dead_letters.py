@@ -48,8 +48,8 @@ class DeadLetters(Routes):
 
     def list(self, *, with_data: bool = False, **conditions: Unpack[Filter]) -> Listing[Task]:
         """Lists dead letters, the latest first. They have their payloads only `with_data`."""
-        query = parameters(conditions) | CURRENT | {"include": "payload" if with_data else None}
-        return self._list(path("dlq"), "tasks", Task.parse, query)
+        query = parameters(conditions) | {"include": "payload" if with_data else None}
+        return self._list(path("dlq"), "tasks", Task.parse, query, first_page=CURRENT)
 
     def _groups(self, *, limit: int | None = None, **conditions: Unpack[Filter]) -> Flow[DeadGroups]:
         """Returns the `limit` largest groups of dead letters."""

@@ -40,7 +40,10 @@ class Filter(TypedDict, total=False):
 RENAMED = {"queue": "command", "key": "idempotencyKey", "schedule": "scheduleId", "labels": "label"}
 
 CURRENT = {"consistency": "linearizable", "wait": "10s"}
-"""The parameters with which a list of tasks includes all earlier changes. Otherwise it can omit the last half second."""
+"""The parameters with which a list of tasks includes all earlier changes. Otherwise it can omit the last half second.
+
+The server can wait for that time before it answers, so only the first page of a list has them.
+"""
 
 
 def parameters(conditions: Mapping[str, Any]) -> dict[str, object]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
@@ -80,6 +80,9 @@ class Schedules(Routes):
         if (task.queue, name) in self._declared:
             raise ValueError(f"the queue {task.queue!r} already has the schedule {name!r}")
         self._declared[task.queue, name] = _members(task, timing)
+
+    def _has_declared(self, queues: Container[str]) -> bool:
+        return any(queue in queues for queue, _ in self._declared)
 
     def list(self, queue: str | None = None) -> Listing[Schedule]:
         """Lists all schedules, or those of a queue."""

@@ -75,7 +75,10 @@ class Tasks(Routes):
     """The methods of `Codeq` for tasks that exist."""
 
     def _get(self, task: str) -> Flow[Task]:
-        """Reads a task. Raises `Refused` with the code `task_not_found` if it does not exist."""
+        """Reads a task without its result, which `wait` reads.
+
+        Raises `Refused` with the code `task_not_found` if it does not exist.
+        """
         return Task.parse((yield from self._send("GET", path("tasks", task))))
 
     def _wait(self, task: str, timeout: float | None = None) -> Flow[Task]:
@@ -188,8 +191,8 @@ class Tasks(Routes):
         **conditions: Unpack[Filter],
     ) -> Listing[Task]:
         """Lists the tasks that meet the conditions. They have their payloads and results only `with_data`."""
-        query = parameters(conditions) | CURRENT | {"order": order, "include": "payload,result" if with_data else None}
-        return self._list(path("tasks"), "tasks", Task.parse, query)
+        query = parameters(conditions) | {"order": order, "include": "payload,result" if with_data else None}
+        return self._list(path("tasks"), "tasks", Task.parse, query, first_page=CURRENT)
 
     def history(self, task: str) -> Listing[HistoryEntry]:
         """Lists the changes of a task, the oldest first."""

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -82,7 +82,7 @@ class Attempts:
         self._app, self._functions, self._settings, self._runner, self._summary = app, functions, settings, runner, summary
         self.slots = Slots()
         self.open: set[asyncio.Task[None]] = set()
-        """One task for each call whose outcomes are not reported yet."""
+        """One task for each call whose outcomes are not reported yet, and for each such failure by a time limit."""
         self.calls: set[Call] = set()
         """The calls whose functions run."""
         self.last_claims: asyncio.Task[None] | None = None
@@ -103,9 +103,13 @@ class Attempts:
 
     def start(self, tasks: list[Task]) -> None:
         """Processes held tasks in one call, and then frees their slot."""
-        running = asyncio.create_task(self._process([self._held[id(task)] for task in tasks]))
+        self._begin(self._process([self._held[id(task)] for task in tasks]))
+
+    def _begin(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        running = asyncio.create_task(work)
         self.open.add(running)
         running.add_done_callback(self.open.discard)
+        return running
 
     def interrupt_all(self) -> None:
         """Tells the running functions that the worker stops."""
@@ -133,7 +137,9 @@ class Attempts:
 
     async def _process(self, group: list[Held]) -> None:
         slot = Occupied(self.slots)
-        outcomes = await self._call(group, slot)
+        jobs = [held.job for held in group]
+        call = Call(self._functions[jobs[0].task.queue], jobs, asyncio.get_running_loop().create_future(), slot.leave)
+        outcomes = await self._call(call, group)
         ended = time.monotonic()
         for held in group:
             held.interrupt = None
@@ -143,54 +149,57 @@ class Attempts:
         is_kept = must_rest or len(self.open) > self._settings.concurrency * (1 + UNREPORTED_PER_SLOT)
         if not is_kept:
             slot.leave()
-        settling = [self._settle(held, outcomes[place] if outcomes else None, ended) for place, held in enumerate(group)]
+        settling = [
+            call.timed_out.get(held.job) or self._settle(held, outcomes[place] if outcomes else None, ended)
+            for place, held in enumerate(group)
+        ]
         await (settling[0] if len(settling) == 1 else asyncio.gather(*settling))
         if is_kept:
             asyncio.get_running_loop().call_later(pause(self._releases) if must_rest else 0, slot.leave)
 
-    async def _call(self, group: list[Held], slot: Occupied) -> list[Outcome] | None:
-        """Runs the function. Returns `None` if it was aborted because its leases were lost."""
-        jobs = [held.job for held in group]
+    async def _call(self, call: Call, group: list[Held]) -> list[Outcome] | None:
+        """Runs the function. Returns `None` if it was aborted because each task has lost its lease or reached its time limit."""
+        jobs = call.jobs
         if self.last_claims:
             return [Outcome(None) for _ in jobs]
-        loop = asyncio.get_running_loop()
-        call = Call(self._functions[jobs[0].task.queue], jobs, loop.create_future(), slot.leave)
         try:
             self._runner.start(call)
         except Exception as error:
             log.exception("task %s is returned, because its function cannot be started", jobs[0].id)
-            slot.leave()
+            call.vacate()
             return [Outcome(None, error) for _ in jobs]
         for held in group:
             held.interrupt = lambda job, reason: self._interrupt(call, job, reason)
-        timer = None
-        if limited := [held for held in group if self._settings.time_limit or held.job.task.attempt_timeout]:
-            deadline, limit = min(map(self._deadline, limited))
-            timer = loop.call_later(deadline - time.monotonic(), self._time_out, call, limit)
+        timers = [self._set_timer(call, held) for held in group if self._settings.time_limit or held.job.task.attempt_timeout]
         self.calls.add(call)
         try:
             return await call.outcomes
         finally:
             self.calls.discard(call)
-            if timer:
+            for timer in timers:
                 timer.cancel()
 
-    def _deadline(self, held: Held) -> tuple[float, float]:
-        """Returns when an attempt fails, and the limit that is the reason."""
+    def _set_timer(self, call: Call, held: Held) -> asyncio.TimerHandle:
+        """Makes an attempt fail at the limit of the worker or at that of its task, whichever comes first."""
         own, of_task = self._settings.time_limit or math.inf, held.job.task.attempt_timeout or math.inf
-        return min((time.monotonic() + own, own), (held.received + of_task - min(of_task / 10, REPORT_MARGIN), of_task))
+        left_of_task = held.received + of_task - min(of_task / 10, REPORT_MARGIN) - time.monotonic()
+        left, limit = min((own, own), (left_of_task, of_task))
+        return asyncio.get_running_loop().call_later(left, self._time_out, call, held, limit)
 
-    def _time_out(self, call: Call, limit: float) -> None:
+    def _time_out(self, call: Call, held: Held, limit: float) -> None:
+        """Fails one attempt. The function continues for the other tasks of its call."""
         if not call.outcomes.done():
-            error = TimeLimitExceeded(f"the attempt has reached its time limit of {limit:g} s")
-            for job in call.jobs:
-                job.interrupt(Interruption.TIMED_OUT)
-            self._give_up(call, [failure(job.task, error) for job in call.jobs])
+            outcome = failure(held.job.task, TimeLimitExceeded(f"the attempt has reached its time limit of {limit:g} s"))
+            held.interrupt = None
+            call.timed_out[held.job] = self._begin(self._settle(held, outcome, time.monotonic()))
+            self._interrupt(call, held.job, Interruption.TIMED_OUT)
 
     def _interrupt(self, call: Call, job: Job, reason: Interruption) -> None:
         job.interrupt(reason)
         self._runner.interrupt(call, job, reason)
-        if reason is Interruption.LEASE_LOST and all(each.interruption is reason for each in call.jobs):
+        if len(call.timed_out) == len(call.jobs):
+            self._give_up(call, None)
+        elif all(each in call.timed_out or each.interruption is Interruption.LEASE_LOST for each in call.jobs):
             asyncio.get_running_loop().call_later(min(job.task.lease / 2, AFTER_LOSS), self._give_up, call, None)
 
     def _give_up(self, call: Call, outcomes: list[Outcome] | None) -> None:
@@ -226,7 +235,8 @@ class Attempts:
         settled, refusal = await self._reports.send(report), None
         if isinstance(settled, Refused) and settled.code not in attempts.LEASE_LOST and settled.problem.status != 401:
             # Without a report, the task would be repeated after its lease and refused again. The refusal becomes its error.
-            refusal, report = settled, Report(task, error=str(settled), retry=report.is_retry or settled.problem.status >= 500)
+            refusal, reason = settled, f"{settled}: {report.error}" if report.error else str(settled)
+            report = Report(task, error=reason, retry=report.is_retry or refusal.problem.status >= 500)
             failure(task, refusal, report)
             settled = await self._reports.send(report)
             if isinstance(settled, Refused) and settled.code in attempts.LEASE_LOST:

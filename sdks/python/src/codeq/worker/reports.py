@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from typing import TYPE_CHECKING
 
 from .. import attempts
 from ..attempts import Report, Settled
 from ..batching import BATCH_MAX, fitting
-from ..errors import Error, OutcomeUnknown
+from ..calls import pause
+from ..errors import Error, OutcomeUnknown, Refused
 from ..http.waiting import resolve
 
 if TYPE_CHECKING:
     from ..app import Codeq
+
+log = logging.getLogger("codeq")
 
 SENDERS_MAX = 4
 GATHER = 0.001
@@ -29,8 +33,20 @@ class Reports:
         self._senders: set[asyncio.Task[None]] = set()
         self._is_gathering = False
 
-    def send(self, report: Report) -> asyncio.Future[Settled | Error]:
-        """Returns the future answer of the server."""
+    async def send(self, report: Report) -> Settled | Error:
+        """Returns the answer of the server. Repeats the report for as long as the server has no space for it.
+
+        It waits here and not in a sender, which would delay the outcomes that the server accepts.
+        """
+        tries = 0
+        while isinstance(answer := await self._enqueue(report), Refused) and answer.code == attempts.NO_SPACE:
+            tries += 1
+            if tries == 1:
+                log.warning("task %s: the outcome is repeated until the server has space: %s", report.task_id, answer)
+            await asyncio.sleep(max(answer.problem.retry_after or 0, pause(tries)))
+        return answer
+
+    def _enqueue(self, report: Report) -> asyncio.Future[Settled | Error]:
         answer: asyncio.Future[Settled | Error] = asyncio.get_running_loop().create_future()
         self._unsent.append((report, answer))
         self._start_sender()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from ..execution import Outcome
@@ -21,6 +21,8 @@ class Call:
     outcomes: asyncio.Future[list[Outcome] | None]
     vacate: Callable[[], None]
     """The runner calls this once, when it can take another call in the place of this one."""
+    timed_out: dict[Job, asyncio.Task[None]] = field(default_factory=dict)
+    """The jobs that have reached their time limits, each with the report of its failure. Their `outcomes` are discarded."""
 
 
 class Runner(Protocol):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import logging
 import threading
 from collections.abc import Collection
@@ -35,6 +36,11 @@ CLAIM_END = 5.0
 """Time in seconds for which a stopping worker waits for the answers to its open claims."""
 REPORT_END = 5.0
 """Time in seconds for which it waits for the answers to its last reports."""
+SCHEDULE_ADVICE = (
+    "a worker with declared schedules needs a token that can both set schedules and claim tasks: give it a producer's token and "
+    "enable auth.allowProducerAsWorker at the server, or declare the schedules only in a producer, which calls "
+    "app.schedules.set_declared()"
+)
 
 
 class Worker:
@@ -165,6 +171,12 @@ class Worker:
             app.close()
         for task in (*helpers, *claimers):
             if task.done() and not task.cancelled() and (error := task.exception()):
+                if (
+                    isinstance(error, Refused)
+                    and error.problem.status in (401, 403)
+                    and app.schedules._has_declared(self._functions)
+                ):
+                    raise Refused(dataclasses.replace(error.problem, text=f"{error.problem.text}; {SCHEDULE_ADVICE}")) from error
                 raise error
         return self.summary
 
