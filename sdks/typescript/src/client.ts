@@ -174,8 +174,8 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
 
   /** Yields the tasks that `filter` selects, with their payloads, the newest first. */
   async *list(filter: TaskFilter = {}): AsyncGenerator<Task, void> {
-    const query = { ...filterQuery(filter), ...CURRENT, include: "payload" };
-    for await (const record of this.#routes.pages<TaskRecord>(pathOf("tasks"), "tasks", query)) yield new Task(this, record);
+    const query = { ...filterQuery(filter), include: "payload" };
+    for await (const record of this.#routes.pages<TaskRecord>(pathOf("tasks"), "tasks", query, CURRENT)) yield new Task(this, record);
   }
 
   /** Yields the changes of the task `id`, the oldest first. */

@@ -38,6 +38,8 @@ export class CodeqError extends Error {
   readonly taskId: string | undefined;
   /** The id of the request in the server's log. */
   readonly requestId: string | undefined;
+  /** The pause that the server asks for before a repetition. */
+  readonly retryAfterMs: number | undefined;
 
   constructor(code: string, message: string, members: Partial<Problem> & { cause?: unknown } = {}) {
     super(`${message} (${code})`, members.cause === undefined ? undefined : { cause: members.cause });
@@ -47,6 +49,7 @@ export class CodeqError extends Error {
     this.field = members.field;
     this.taskId = members.taskId;
     this.requestId = members.requestId;
+    this.retryAfterMs = members.retryAfterMs;
   }
 
   /** Converts a server's error response. `definite` is false if an earlier attempt of the call may have had an effect. */
@@ -63,8 +66,9 @@ export class CodeqError extends Error {
 
   /** Returns the members from which `CodeqError.of` makes an equal error. */
   toProblem(): Problem {
-    const { code, status, field, taskId, requestId, definite } = this;
-    return { code, detail: this.message.slice(0, -` (${code})`.length), status, field, taskId, requestId, definite };
+    const { code, status, field, taskId, requestId, definite, retryAfterMs } = this;
+    const detail = this.message.slice(0, -` (${code})`.length);
+    return { code, detail, status, field, taskId, requestId, definite, retryAfterMs };
   }
 }
 
@@ -197,17 +201,28 @@ export function isError(value: unknown): value is Error {
 
 /** Limit of the causes that the text of an error includes. A chain of causes can be a cycle. */
 const CAUSES_MAX = 8;
+/** Limit of the errors that the text of an `AggregateError` names. */
+const AGGREGATED_MAX = 5;
 
 /** Returns the message of an error and of its causes. Accepts any value, and never throws. */
 export function describe(error: unknown, causes = CAUSES_MAX): string {
   try {
     if (!isError(error)) return typeof error === "string" ? error : inspect(error);
     const kind = ["TypeError", "RangeError", "ReferenceError", "SyntaxError"].includes(error.name) ? `${error.name}: ` : "";
-    const own = kind + (error.message || error.name);
+    const own = kind + (causes === 0 ? error.message || error.name : messageOf(error));
     return error.cause === undefined || causes === 0 ? own : `${own}: ${describe(error.cause, causes - 1)}`;
   } catch {
     return "an error whose message cannot be read";
   }
+}
+
+/** Returns the message of an error without its causes. An `AggregateError` often has none, and then names its errors. */
+export function messageOf(error: Error): string {
+  const { message, name, errors } = error as Error & { errors?: unknown };
+  if (message || !Array.isArray(errors) || errors.length === 0) return message || name;
+  const texts = errors.slice(0, AGGREGATED_MAX).map((inner) => describe(inner, 0));
+  if (errors.length > AGGREGATED_MAX) texts.push(`and ${errors.length - AGGREGATED_MAX} more`);
+  return `${name}: ${texts.join("; ")}`;
 }
 
 /** Makes `instanceof` accept the errors of another copy of the package. A program can load both the CommonJS and the ESM build. */

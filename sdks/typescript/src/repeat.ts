@@ -20,6 +20,9 @@ export type Miss =
   /** A server answered with an error. */
   | { kind: "refused"; problem: Problem };
 
+/** The status with which a server says that it lacks memory or disk space. */
+export const NO_SPACE = 507;
+
 const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 2_000;
 
@@ -30,7 +33,7 @@ export function isDefinite(miss: Miss): boolean {
 
 /** Whether the same request would be refused again, regardless of the server's current state. */
 export function isFinal(problem: Problem): boolean {
-  return problem.definite && ![408, 429, 503, 507].includes(problem.status ?? 0);
+  return problem.definite && ![408, 429, 503, NO_SPACE].includes(problem.status ?? 0);
 }
 
 /** Whether the client repeats the request. `isIdempotent` says whether a repetition is harmless if the first attempt had an effect. */
@@ -46,7 +49,7 @@ export function isUnauthorized(miss: Miss): boolean {
 
 /** Whether every server of the cluster would give the same answer. */
 export function isAboutAll(miss: Miss): boolean {
-  return miss.kind === "refused" && (isFinal(miss.problem) || [429, 507].includes(miss.problem.status ?? 0));
+  return miss.kind === "refused" && (isFinal(miss.problem) || [429, NO_SPACE].includes(miss.problem.status ?? 0));
 }
 
 /**

@@ -32,6 +32,14 @@ export function withDetails(copy: Error, details: ErrorDetails): Error {
   return Object.defineProperty(copy, ORIGINAL, { value: details });
 }
 
+/** The types of failures that are no exception of the handler. */
+type FailureType = "HandlerTimeout" | "HandlerStartTimeout" | "HandlerCrash" | "HandlerKilled";
+
+/** Gives an error of the worker a type that says what happened. Its stack would tell the user nothing. */
+export function withType(error: Error, errorType: FailureType): Error {
+  return withDetails(error, { errorType });
+}
+
 /** Whether the error only says what happens to the task. A subclass also says why. */
 function isOutcome(error: Error): boolean {
   const isSubclass = Object.getPrototypeOf(error.constructor) !== Error;

@@ -118,6 +118,20 @@ test("lists have all pages, and a task can be edited", async () => {
   assert.deepEqual((await all(codeq.history(edited.id))).map(({ type }) => type), ["created", "edited"]);
 });
 
+test("only the first page of a list waits for earlier changes", async (t) => {
+  const asked: (string | null)[] = [];
+  const fake = await startFake(({ url = "" }, response) => {
+    const query = new URLSearchParams(url.split("?")[1]);
+    asked.push(query.get("consistency"));
+    response.end(JSON.stringify({ tasks: [], nextCursor: query.has("cursor") ? undefined : "next" }));
+  });
+  t.after(fake.stop);
+  await using client = new Codeq({ endpoints: fake.url });
+  await all(client.list());
+  await all(client.deadLetters.list());
+  assert.deepEqual(asked, ["linearizable", null, "linearizable", null]);
+});
+
 test("dead letters can be listed, redriven and purged", async () => {
   const { deadLetters, operations } = codeq;
   const worker = codeq.worker({ dying: () => { throw new Error("no paper"); } }, quiet);

@@ -100,6 +100,14 @@ test("a handler of many tasks decides on each", async () => {
   await assert.rejects((await codeq.create("short", 1)).result(), { reason: /must return a list of as many results/ });
 });
 
+test("a worker warns of a handler that waits for more tasks than it can get", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  await using codeq = new TestCodeq();
+  codeq.worker({ fitting: many(() => undefined, { size: 4 }), large: many(() => undefined, { size: 5 }) }, { concurrency: 4 });
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /queue large has the size 5, .* concurrency is 4/);
+});
+
 test("middleware runs around creations and handlers, and receives the outcomes", async () => {
   await using codeq = new TestCodeq();
   const steps: unknown[] = [];

@@ -41,8 +41,8 @@ export class DeadLetters {
 
   /** Yields the dead letters with their payloads, the latest first. */
   async *list(filter: DeadFilter = {}): AsyncGenerator<Task, void> {
-    const query = { ...filterQuery(filter), ...CURRENT, include: "payload" };
-    for await (const record of this.#routes.pages<TaskRecord>(pathOf("dlq"), "tasks", query)) yield this.#taskOf(record);
+    const query = { ...filterQuery(filter), include: "payload" };
+    for await (const record of this.#routes.pages<TaskRecord>(pathOf("dlq"), "tasks", query, CURRENT)) yield this.#taskOf(record);
   }
 
   /** Returns the largest groups. `partial` is true if they count only a part of the dead letters. */

@@ -41,11 +41,11 @@ export class Routes {
     return this.#send({ method: "POST", path, isIdempotent: false }, body);
   }
 
-  /** Yields the items of the list `member` from all pages. */
-  async *pages<Item>(path: string, member: string, query: Query = {}): AsyncGenerator<Item, void> {
+  /** Yields the items of the list `member` from all pages. Only the request for the first page has `firstQuery`. */
+  async *pages<Item>(path: string, member: string, query: Query = {}, firstQuery: Query = {}): AsyncGenerator<Item, void> {
     let cursor: string | undefined;
     do {
-      const page = await this.get<Record<string, unknown>>(path, { ...query, cursor });
+      const page = await this.get<Record<string, unknown>>(path, { ...query, ...(cursor === undefined ? firstQuery : { cursor }) });
       yield* page[member] as Item[];
       cursor = page.nextCursor as string | undefined;
     } while (cursor !== undefined);

@@ -1,30 +1,39 @@
 /** The program of a process or thread that runs one handler at a time. It is an ES module in both builds, to import both kinds. */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { parentPort, Worker as Thread } from "node:worker_threads";
 
 import { InterruptedError, type Interruption, PermanentError } from "../errors.js";
 import type { Handler, Job } from "../handlers.js";
 import { stringify } from "../json.js";
-import { type FromChild, sendError, type ToChild } from "./messages.js";
+import { type FromChild, type JobData, sendError, type ToChild, wrap } from "./messages.js";
+
+/** The argument of `process.kill` for this process and those that it has started. */
+const GROUP = process.platform === "win32" ? process.pid : -process.pid;
 
 /** Ends the process when its parent has gone. It runs in a thread, because the handler may block the event loop. */
 const WATCH_PARENT = `
-  const { workerData: parent } = require("node:worker_threads");
-  setInterval(() => process.ppid === parent || process.kill(process.pid, "SIGKILL"), 1000);`;
+  const { workerData: { parent, group } } = require("node:worker_threads");
+  setInterval(() => process.ppid === parent || process.kill(group, "SIGKILL"), 1000);`;
 
+/** The task whose handler has started the code that runs now. The code of the module itself has none. */
+const owners = new AsyncLocalStorage<JobData>();
+let running: JobData | undefined;
+let handler: Handler | undefined;
 let controller = new AbortController();
 let interruption: Interruption | undefined;
 
 function send(message: FromChild): void {
-  if (parentPort) parentPort.postMessage(message);
-  else process.send?.(message);
+  if (parentPort) parentPort.postMessage(wrap(message));
+  else process.send?.(wrap(message));
 }
 
 async function load(module: string, name: string): Promise<Handler> {
   const exported = (await import(module)) as Record<string, unknown> & { default?: Record<string, unknown> };
   // The exports of a CommonJS module are members of `default`.
-  const handler = [exported[name], exported.default?.[name]].find((value) => typeof value === "function");
-  if (!handler) throw new Error(`the module ${module} exports no function ${name}`);
-  return handler as Handler;
+  const found = [exported[name], exported.default?.[name]].find((value) => typeof value === "function");
+  if (!found) throw new Error(`the module ${module} exports no function ${name}`);
+  send({ type: "loaded" });
+  return found as Handler;
 }
 
 function resultJson(value: unknown): string {
@@ -38,7 +47,7 @@ function resultJson(value: unknown): string {
 async function run({ module, name, payload, job: data }: ToChild & { type: "run" }): Promise<void> {
   controller = new AbortController();
   interruption = undefined;
-  let isRunning = true;
+  running = data;
   const job: Job = {
     ...data,
     signal: controller.signal,
@@ -47,21 +56,29 @@ async function run({ module, name, payload, job: data }: ToChild & { type: "run"
     },
     // After the end of the handler, the worker would attribute a message to the next task.
     progress: (percent, text) => {
-      if (isRunning) send({ type: "progress", percent, text });
+      if (running === data) send({ type: "progress", percent, text });
       return Promise.resolve();
     },
     attach: (artifact) => {
-      if (isRunning) send({ type: "attach", artifact });
+      if (running === data) send({ type: "attach", artifact });
     },
   };
   const memoryBytes = (): number => (parentPort ? process.memoryUsage().heapUsed : process.memoryUsage.rss());
   try {
-    const handler = await load(module, name);
-    send({ type: "returned", json: resultJson(await handler(payload, job)), memoryBytes: memoryBytes() });
+    handler ??= await load(module, name);
+    send({ type: "returned", json: resultJson(await owners.run(data, handler, payload, job)), memoryBytes: memoryBytes() });
   } catch (error) {
     send({ type: "threw", error: sendError(error), memoryBytes: memoryBytes() });
   }
-  isRunning = false;
+  running = undefined;
+}
+
+/** Also receives unhandled rejections. The worker ends this process or thread, at once or after the running task. */
+function uncaught(thrown: unknown): void {
+  const owner = owners.getStore();
+  const error = sendError(thrown);
+  if (running && (owner ?? running) === running) send({ type: "uncaught", error });
+  else send({ type: "stray", error, owner: owner && { id: owner.id, queue: owner.queue } });
 }
 
 function receive(message: ToChild): void {
@@ -73,12 +90,17 @@ function receive(message: ToChild): void {
   controller.abort(new InterruptedError(message.reason));
 }
 
+process.on("uncaughtException", uncaught);
 if (parentPort) {
   parentPort.on("message", receive);
 } else {
   process.on("message", receive);
-  process.on("disconnect", () => process.exit());
-  // A terminal or a service manager signals all processes of a group. The worker decides when its handlers stop.
+  process.on("disconnect", () => {
+    // The application's listeners run first.
+    process.on("exit", () => process.kill(GROUP, "SIGKILL"));
+    process.exit();
+  });
+  // A service manager signals all processes of a service. The worker decides when its handlers stop.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
-  new Thread(WATCH_PARENT, { eval: true, workerData: process.ppid, execArgv: [], env: {} }).unref();
+  new Thread(WATCH_PARENT, { eval: true, workerData: { parent: process.ppid, group: GROUP }, execArgv: [], env: {} }).unref();
 }

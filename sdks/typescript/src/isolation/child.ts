@@ -4,11 +4,12 @@ import { join } from "node:path";
 import { Worker as Thread } from "node:worker_threads";
 
 import location from "../location.cjs";
-import { detailsOf, withDetails } from "../stacks.js";
-import type { FromChild, ToChild } from "./messages.js";
+import { withType } from "../stacks.js";
+import { type FromChild, type ToChild, unwrap } from "./messages.js";
 
 export interface Child {
   send(message: ToChild): void;
+  /** Also ends the processes that a process has started. */
   kill(): void;
 }
 
@@ -24,26 +25,45 @@ const LOADER_OPTION = /^(-r|--require|--import|--loader|--experimental-loader|-C
 const LOADER_FLAG = /^--(experimental-(strip|transform)-types|enable-source-maps|preserve-symlinks)$/;
 
 export function startProcess(listener: Listener): Child {
-  const child = fork(join(location.folder, PROGRAM), { execArgv: loaderOptions(), serialization: "advanced" });
-  child.on("message", (message: FromChild) => { listener.message(message); });
-  child.on("error", (cause) => { listener.ended(new Error("the process of the handler failed", { cause })); });
+  // A detached process leads a process group, which its own children join. Windows has no such groups.
+  const detached = process.platform !== "win32";
+  const child = fork(join(location.folder, PROGRAM), { execArgv: loaderOptions(), serialization: "advanced", detached });
+  child.on("message", (data) => { deliver(data, listener); });
+  child.on("error", (cause) => { listener.ended(crash("the process of the handler failed", { cause })); });
   child.on("exit", (status, signal) => {
-    listener.ended(new Error(`the process of the handler ended with ${signal ?? `status ${String(status)}`}`));
+    listener.ended(crash(`the process of the handler ended with ${signal ?? `status ${String(status)}`}`));
   });
   child.unref();
   child.channel?.unref();
-  return { send: (message) => child.send(message), kill: () => child.kill("SIGKILL") };
+  let target = child.pid !== undefined && detached ? -child.pid : child.pid;
+  const kill = (): void => {
+    try {
+      if (target !== undefined) process.kill(target, "SIGKILL");
+    } catch {
+      // All processes have ended.
+    }
+    // The system can give the number to another process.
+    target = undefined;
+  };
+  return { send: (message) => child.send(message), kill };
 }
 
 export function startThread(listener: Listener): Child {
   const thread = new Thread(join(location.folder, PROGRAM), { execArgv: loaderOptions() });
-  thread.on("message", (message: FromChild) => { listener.message(message); });
-  thread.on("error", (cause) => {
-    listener.ended(withDetails(new Error("the thread of the handler failed", { cause }), detailsOf(cause)));
-  });
-  thread.on("exit", (status) => { listener.ended(new Error(`the thread of the handler ended with status ${status}`)); });
+  thread.on("message", (data) => { deliver(data, listener); });
+  thread.on("error", (cause) => { listener.ended(crash("the thread of the handler failed", { cause })); });
+  thread.on("exit", (status) => { listener.ended(crash(`the thread of the handler ended with status ${status}`)); });
   thread.unref();
   return { send: (message) => { thread.postMessage(message); }, kill: () => void thread.terminate() };
+}
+
+function deliver(data: unknown, listener: Listener): void {
+  const message = unwrap(data);
+  if (message) listener.message(message);
+}
+
+function crash(text: string, options?: ErrorOptions): Error {
+  return withType(new Error(text, options), "HandlerCrash");
 }
 
 /** Other options, such as `--eval` and `--inspect`, belong to this process alone. */

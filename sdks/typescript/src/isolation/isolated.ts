@@ -3,20 +3,28 @@ import { isAbsolute } from "node:path";
 import { pathToFileURL } from "node:url";
 
 import { checkNames, checkNumber } from "../checks.js";
-import { CodeqError } from "../errors.js";
+import { CodeqError, InterruptedError, ReleaseError } from "../errors.js";
 import type { Handler, Job } from "../handlers.js";
 import { parse } from "../json.js";
+import { withDetails, withType } from "../stacks.js";
 import { TIMER_MAX_MS } from "../time.js";
 import { type Child, startProcess, startThread } from "./child.js";
-import { type FromChild, receiveError } from "./messages.js";
+import { type Ending, type FromChild, receiveError } from "./messages.js";
 
 export interface IsolationOptions {
   /** The name under which the module exports the handler. Default: `default`. */
   name?: string;
   /** A thread starts faster, but a crash of native code ends the whole process. Default: `process`. */
   mode?: "process" | "thread";
-  /** Kills a handler that runs longer, and fails its attempt. Default: no limit. */
+  /** Kills a handler that runs longer, and fails its attempt. The start and the import do not count. Default: no limit. */
   timeoutMs?: number;
+  /** Kills a process or thread that takes longer to start and to import the module. Default: 60 000. */
+  startMs?: number;
+  /**
+   * How long a task may continue after an uncaught exception of an earlier task in its process or thread. Then it returns
+   * to its queue, and the attempt does not count. Default: 600 000.
+   */
+  finishMs?: number;
   /** Kills a handler that still runs this long after its signal was aborted. Default: 2 000. */
   killMs?: number;
   /** Replaces a process whose resident memory, or a thread whose heap, is larger after a task. Default: no limit. */
@@ -43,9 +51,12 @@ export function isolated<H extends Handler = Handler>(
 
 function settingsOf(given: string | URL, options: IsolationOptions): Settings {
   const { name = "default", mode = "process", timeoutMs = Infinity, killMs = 2_000, memoryMaxBytes = Infinity } = options;
-  const settings = { name, mode, timeoutMs, killMs, memoryMaxBytes };
+  const { startMs = 60_000, finishMs = 600_000 } = options;
+  const settings = { name, mode, timeoutMs, startMs, finishMs, killMs, memoryMaxBytes };
   checkNames(options, settings);
   checkNumber("timeoutMs", timeoutMs, 1);
+  checkNumber("startMs", startMs, 1);
+  checkNumber("finishMs", finishMs, 0, TIMER_MAX_MS);
   checkNumber("killMs", killMs, 0, TIMER_MAX_MS);
   checkNumber("memoryMaxBytes", memoryMaxBytes, 1);
   if (!["process", "thread"].includes(mode)) throw new CodeqError("invalid_field", "mode must be process or thread", { field: "mode" });
@@ -68,9 +79,13 @@ class Runner {
   readonly #idle: Runner[];
   readonly #child: Child;
   #running: Running | undefined;
-  /** The time limit of the task or, between tasks, that of idleness. */
+  /** Whether the child has imported the module. Node.js never repeats an import that has failed. */
+  #isLoaded = false;
+  /** The time limit of the start, of the task or, between tasks, of idleness. */
   #limit: NodeJS.Timeout | undefined;
   #killing: NodeJS.Timeout | undefined;
+  /** Set after a stray exception: the running task is the child's last one. */
+  #finishing: NodeJS.Timeout | undefined;
 
   constructor(settings: Settings, idle: Runner[]) {
     this.#settings = settings;
@@ -82,15 +97,12 @@ class Runner {
   }
 
   run(payload: unknown, job: Job): Promise<unknown> {
-    const { module, name, timeoutMs } = this.#settings;
+    const { module, name } = this.#settings;
     const { id, queue, attempt, maxAttempts, createdAt, labels, batchId, dependsOn, scheduleId, scheduledFor, trace } = job;
     const data = { id, queue, attempt, maxAttempts, createdAt, labels, batchId, dependsOn, scheduleId, scheduledFor, trace };
     return new Promise((resolve, reject) => {
       this.#running = { job, resolve, reject };
-      clearTimeout(this.#limit);
-      if (timeoutMs <= TIMER_MAX_MS) {
-        this.#limit = setTimeout(() => { this.#kill(new Error(`the handler was killed after its time limit of ${timeoutMs} ms`)); }, timeoutMs);
-      }
+      this.#setLimit();
       job.signal.addEventListener("abort", this.#interrupt);
       try {
         job.signal.throwIfAborted();
@@ -101,28 +113,60 @@ class Runner {
     });
   }
 
+  #setLimit(): void {
+    const { mode, timeoutMs, startMs } = this.#settings;
+    const [limitMs, type, text] = this.#isLoaded
+      ? ([timeoutMs, "HandlerTimeout", `the handler was killed after its time limit of ${timeoutMs} ms`] as const)
+      : ([startMs, "HandlerStartTimeout", `the ${mode} of the handler did not import its module within ${startMs} ms (startMs)`] as const);
+    clearTimeout(this.#limit);
+    if (limitMs <= TIMER_MAX_MS) this.#limit = setTimeout(() => { this.#kill(withType(new Error(text), type)); }, limitMs);
+  }
+
   readonly #interrupt = (): void => {
-    const { interruption = "stopping", signal } = this.#running!.job;
+    const { interruption = "stopping" } = this.#running!.job;
     this.#child.send({ type: "interrupt", reason: interruption });
     // After the time limit, the next attempt can start at once.
-    this.#killing = setTimeout(() => { this.#kill(signal.reason); }, interruption === "timeout" ? 0 : this.#settings.killMs);
+    const killMs = interruption === "timeout" ? 0 : this.#settings.killMs;
+    this.#killing = setTimeout(() => { this.#kill(withType(new InterruptedError(interruption), "HandlerKilled")); }, killMs);
   };
 
   #receive(message: FromChild): void {
-    if (!this.#running) return;
-    const { job, resolve, reject } = this.#running;
-    try {
-      if (message.type === "progress") job.progress(message.percent, message.text).catch(() => undefined);
-      else if (message.type === "attach") job.attach(message.artifact);
-      else if (message.type === "returned") resolve(parse(message.json, true));
-      else reject(receiveError(message.error));
-    } catch (error) {
-      this.#kill(error);
+    if (message.type === "stray") {
+      this.#stray(message);
       return;
     }
-    if (message.type !== "returned" && message.type !== "threw") return;
+    if (!this.#running) return;
+    const { job } = this.#running;
+    try {
+      switch (message.type) {
+        case "loaded":
+          this.#isLoaded = true;
+          this.#setLimit();
+          break;
+        case "progress":
+          job.progress(message.percent, message.text).catch(() => undefined);
+          break;
+        case "attach":
+          job.attach(message.artifact);
+          break;
+        case "uncaught": {
+          const error = new Error(`the ${this.#settings.mode} of the handler failed`, { cause: receiveError(message.error) });
+          this.#kill(withDetails(error, message.error.details));
+          break;
+        }
+        default:
+          this.#end(this.#running, message);
+      }
+    } catch (error) {
+      this.#kill(error);
+    }
+  }
+
+  #end({ resolve, reject }: Running, ending: Ending): void {
+    if (ending.type === "returned") resolve(parse(ending.json, true));
+    else reject(receiveError(ending.error));
     this.#detach();
-    if (message.memoryBytes > this.#settings.memoryMaxBytes) {
+    if (!this.#isLoaded || this.#finishing || ending.memoryBytes > this.#settings.memoryMaxBytes) {
       this.#kill(undefined);
       return;
     }
@@ -130,9 +174,25 @@ class Runner {
     this.#limit = setTimeout(() => { this.#kill(undefined); }, IDLE_MAX_MS).unref();
   }
 
+  /** The running task needs a limit, because it may wait for the code that threw, for example that of a shared connection. */
+  #stray({ error, owner }: FromChild & { type: "stray" }): void {
+    const { mode, module, finishMs } = this.#settings;
+    const origin = owner ? `task ${owner.id} (${owner.queue}) threw after its end` : `${module} threw between tasks`;
+    console.error(`codeq: code of ${origin}, its ${mode} is replaced:`, error.details.errorStack ?? error.stack ?? error.message);
+    if (this.#running) this.#finishing ??= setTimeout(() => { this.#giveBack(); }, finishMs);
+    else this.#kill(undefined);
+  }
+
+  #giveBack(): void {
+    const text = `task ${this.#running!.job.id} returns to its queue, because it did not end within finishMs after a stray exception`;
+    console.error(`codeq: ${text}`);
+    this.#kill(new ReleaseError(text));
+  }
+
   #detach(): void {
     clearTimeout(this.#limit);
     clearTimeout(this.#killing);
+    clearTimeout(this.#finishing);
     this.#running?.job.signal.removeEventListener("abort", this.#interrupt);
     this.#running = undefined;
   }

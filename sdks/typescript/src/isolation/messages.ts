@@ -5,6 +5,7 @@ import {
   InterruptedError,
   type Interruption,
   isError,
+  messageOf,
   PermanentError,
   ReleaseError,
   RetryError,
@@ -21,7 +22,26 @@ export type ToChild =
 /** `memoryBytes` is the resident memory of a process, or the used heap of a thread. */
 export type Ending = ({ type: "returned"; json: string } | { type: "threw"; error: SentError }) & { memoryBytes: number };
 
-export type FromChild = Ending | { type: "progress"; percent: number; text: string | undefined } | { type: "attach"; artifact: NewArtifact };
+export type FromChild =
+  | Ending
+  /** The module is imported, and the first task starts. */
+  | { type: "loaded" }
+  | { type: "progress"; percent: number; text: string | undefined }
+  | { type: "attach"; artifact: NewArtifact }
+  /** The running task has failed with an uncaught exception. */
+  | { type: "uncaught"; error: SentError }
+  /** An uncaught exception does not belong to the running task. `owner` is the ended task whose code threw it. */
+  | { type: "stray"; error: SentError; owner: Pick<Job, "id" | "queue"> | undefined };
+
+/** The application can write to the same channel, for example `process.send("ready")` for a process manager. */
+export function wrap(message: FromChild): object {
+  return { codeqIsolation: message };
+}
+
+/** Returns `undefined` for a message of the application. */
+export function unwrap(data: unknown): FromChild | undefined {
+  return (data as { codeqIsolation?: FromChild } | null | undefined)?.codeqIsolation;
+}
 
 /** An error as data. A copied error would lose its class, which decides what happens to the task. */
 export interface SentError {
@@ -39,7 +59,7 @@ export function sendError(error: unknown): SentError {
   if (!isError(error)) return { kind: "other", name: "Error", message: describe(error), details };
   const name = error instanceof InterruptedError ? "AbortError" : error.name;
   const cause = error.cause === undefined ? undefined : describe(error.cause);
-  const sent = { name, message: error.message, details, stack: error.stack, cause };
+  const sent = { name, message: messageOf(error), details, stack: error.stack, cause };
   if (error instanceof RetryError) return { ...sent, kind: "retry", delayMs: error.delayMs };
   if (error instanceof ReleaseError) return { ...sent, kind: "release", delayMs: error.delayMs };
   return { ...sent, kind: error instanceof PermanentError ? "permanent" : "other" };

@@ -3,7 +3,7 @@ import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
 import { CodeqError, describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
 import { type Job, type NewArtifact, storedResult } from "../handlers.js";
-import { detailsOf } from "../stacks.js";
+import { detailsOf, withDetails, withType } from "../stacks.js";
 import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
 import type { Outcome } from "./reports.js";
@@ -16,6 +16,8 @@ const BEFORE_LIMIT_MS = 100;
 const RESULT_BYTES_MAX = 3 << 20;
 /** The same for all artifacts of a result, in Base64: the server's limit for bodies, less the result. */
 const ARTIFACT_BYTES_MAX = 12 << 20;
+/** The default of the server's `queue.maxDelay`. The server replaces the error of a report that has a longer delay. */
+const DELAY_DAYS_MAX = 3_650;
 
 /** How an attempt ended. */
 export type Verdict =
@@ -63,7 +65,7 @@ export class Attempt {
     this.#interruption = reason;
     const error = new InterruptedError(reason);
     (this.#controller ??= new AbortController()).abort(error);
-    if (reason === "timeout") this.end(failure("retry", error));
+    if (reason === "timeout") this.end(exception("retry", withType(error, "HandlerTimeout")));
     if (reason === "lease_lost") {
       clearTimeout(this.#timer);
       this.#timer = setTimeout(() => { this.end({ kind: "lost", error }); }, AFTER_LOSS_MS);
@@ -99,9 +101,14 @@ export class Attempt {
 
   #thrown(error: unknown): Verdict {
     try {
+      const delayMs = error instanceof RetryError || error instanceof ReleaseError ? error.delayMs : undefined;
+      if (delayMs !== undefined && delayMs > DELAY_DAYS_MAX * 86_400_000) {
+        const text = `invalid delay of ${delayMs} ms, the maximum is ${DELAY_DAYS_MAX} days`;
+        return exception("retry", withDetails(new Error(text, { cause: error }), detailsOf(error)));
+      }
       if (error instanceof ReleaseError) return { kind: "release", delayMs: error.delayMs > 0 ? error.delayMs : 0 };
       if (error instanceof PermanentError) return exception("failed", error);
-      if (error instanceof RetryError) return exception("retry", error, error.delayMs);
+      if (error instanceof RetryError) return exception("retry", error, delayMs && Math.max(delayMs, 0));
       if (this.#interruption === "lease_lost") return { kind: "lost", error: new InterruptedError("lease_lost") };
       // Functions that received the signal throw its reason, or an AbortError.
       const isInterrupted = error instanceof InterruptedError || (error as Partial<Error> | undefined)?.name === "AbortError";
@@ -163,7 +170,7 @@ function failure(kind: "failed" | "retry", error: Error): Verdict {
   return { kind: "outcome", outcome: { kind, error: describe(error) }, value: error };
 }
 
-/** The handler has thrown `error`. */
+/** The attempt fails with the type and the stack of `error`. */
 function exception(kind: "failed" | "retry", error: unknown, delayMs?: number): Verdict {
   return { kind: "outcome", outcome: { kind, error: describe(error), details: detailsOf(error), delayMs }, value: error };
 }

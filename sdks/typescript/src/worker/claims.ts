@@ -127,6 +127,6 @@ export class Claims {
       this.#isDisconnected = true;
       this.#worker.emit({ type: "disconnected", error });
     }
-    await sleep(pauseMs(failures), undefined, { signal }).catch(() => undefined);
+    await sleep(Math.max(pauseMs(failures), error.retryAfterMs ?? 0), undefined, { signal }).catch(() => undefined);
   }
 }

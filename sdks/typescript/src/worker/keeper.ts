@@ -64,6 +64,7 @@ export class LocalKeeper implements Keeper {
       headers: this.#headers,
       isIdempotent: false,
       isPatient: true,
+      isNoSpaceFinal: true,
       waitMs,
       retryMs: CLAIM_RETRY_MS,
       withdrawal: (isBrief ? this.#brief : this.#long).signal,

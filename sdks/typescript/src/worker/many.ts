@@ -24,6 +24,9 @@ interface Waiting<Payload, Result> extends Item<Payload> {
   reject: (error: unknown) => void;
 }
 
+/** The member of a handler with its `size`. Both builds of the package know it. */
+const SIZE = Symbol.for("codeq.ManySize");
+
 /**
  * Returns a handler that gathers tasks and passes them to `handle` together. An `Error` in the returned list counts as thrown
  * for its task. An error that `handle` throws counts for all.
@@ -59,10 +62,19 @@ export function many<Payload, Result = undefined>(
     }
   }
 
-  return (payload, job) =>
+  const gather: Handler<Payload, Promise<Result>> = (payload, job) =>
     new Promise((resolve, reject) => {
       gathered.push({ payload, job, resolve, reject });
       if (gathered.length >= size) void run();
       else if (gathered.length === 1) timer = setTimeout(() => void run(), waitMs);
     });
+  return Object.assign(gather, { [SIZE]: size });
+}
+
+/** Warns if `handler` waits for more tasks than its worker runs at once. */
+export function checkSize(queue: string, handler: object, concurrency: number): void {
+  const size = SIZE in handler ? Number(handler[SIZE]) : 0;
+  if (size <= concurrency) return;
+  const text = `the handler of the queue ${queue} has the size ${size}, but the worker's concurrency is ${concurrency}`;
+  process.emitWarning(`${text}, so each call waits for waitMs; raise concurrency or lower size`, "CodeqWarning");
 }

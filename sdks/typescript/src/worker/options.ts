@@ -4,6 +4,7 @@ import { CodeqError } from "../errors.js";
 import type { Handler } from "../handlers.js";
 import { instanceName } from "../identity.js";
 import { log, type WorkerEvent } from "./events.js";
+import { checkSize } from "./many.js";
 
 /** Options of a worker. */
 export interface WorkerOptions {
@@ -61,7 +62,7 @@ export function settingsOf(options: WorkerOptions): Settings {
 }
 
 /** Returns the handlers by queue, bound to their object. */
-export function handlersOf(owner: object, queues: readonly string[] = Object.keys(owner)): Map<string, Handler> {
+export function handlersOf(owner: object, concurrency: number, queues: readonly string[] = Object.keys(owner)): Map<string, Handler> {
   if (queues.length === 0) {
     const text = "the worker has no handler; pass one for each queue, or name the methods of a class in the option queues";
     throw new CodeqError("invalid_field", text, { field: "handlers" });
@@ -72,6 +73,7 @@ export function handlersOf(owner: object, queues: readonly string[] = Object.key
     if (typeof handler !== "function") {
       throw new CodeqError("invalid_field", `the handler of the queue ${queue} is not a function`, { field: `handlers.${queue}` });
     }
+    checkSize(queue, handler, concurrency);
     handlers.set(queue, (handler as Handler).bind(owner));
   }
   return handlers;

@@ -6,7 +6,7 @@ import { type Calls, post } from "../calls.js";
 import { batchLength } from "../creation.js";
 import { CodeqError, type ErrorDetails, type Problem } from "../errors.js";
 import { parse } from "../json.js";
-import { isFinal, pauseMs } from "../repeat.js";
+import { isFinal, NO_SPACE, pauseMs } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
 import { isLeaseLost } from "./leases.js";
 
@@ -16,6 +16,8 @@ const CALLS_MAX = 4;
 const RETRY_MS = 120_000;
 /** The longest error text that a server can be configured to keep. */
 const ERROR_LENGTH_MAX = 16_000;
+/** The longest message that precedes the reason of a refusal. The server's limit must leave room for the reason. */
+const REFUSED_LENGTH_MAX = 4_000;
 
 /** The outcome of an attempt. */
 export type Outcome =
@@ -39,6 +41,8 @@ interface Report {
   /** Whether an earlier attempt to report may have had an effect. */
   isMaybeDone: boolean;
   begun: number;
+  /** Whether the worker has warned that the server lacks space for it. */
+  isWarned?: boolean;
   resolve: (settled: Settled) => void;
   reject: (error: CodeqError) => void;
 }
@@ -64,6 +68,21 @@ export class Reports {
     });
   }
 
+  /** Fails the attempt whose outcome the server has refused. A failure keeps its message, type and stack. */
+  async tellRefusal(task: TaskRecord, outcome: Outcome, { status = 0, message }: CodeqError): Promise<Settled> {
+    const kind = outcome.kind === "retry" || status >= 500 || status === 401 ? "retry" : "failed";
+    if (outcome.kind !== "completed") {
+      const own = outcome.error.length > REFUSED_LENGTH_MAX ? `${outcome.error.slice(0, REFUSED_LENGTH_MAX)}...` : outcome.error;
+      try {
+        return await this.tell(task, { kind, error: `${own}; the server refused the report: ${message}`, details: outcome.details });
+      } catch (error) {
+        // The message or the stack itself can be the reason.
+        if (!isAboutContent(CodeqError.from(error))) throw error;
+      }
+    }
+    return this.tell(task, { kind, error: message });
+  }
+
   #send(): void {
     while (this.#running < CALLS_MAX && this.#waiting.length > 0) {
       const batch = this.#waiting.splice(0, batchLength(this.#waiting));
@@ -77,19 +96,21 @@ export class Reports {
 
   async #tellAll(batch: readonly Report[]): Promise<void> {
     let items: readonly Item[] = [];
-    let isMaybeDone = false;
+    let isMaybeDone: boolean;
     let failure: CodeqError | undefined;
     try {
       const body = `{"results":[${batch.map((report) => report.json).join(",")}]}`;
-      const call = post("/v1/codeq/tasks/batch/results", body, { retryMs: RETRY_MS, isPatient: true });
+      const call = post("/v1/codeq/tasks/batch/results", body, { retryMs: RETRY_MS, isPatient: true, isNoSpaceFinal: true });
       const called = await this.#calls.call<{ results: Item[] }>(call);
       items = called.body.results;
       isMaybeDone = called.isMaybeDone;
     } catch (error) {
       failure = CodeqError.from(error);
+      isMaybeDone = !failure.definite;
     }
+    for (const report of batch) report.isMaybeDone ||= isMaybeDone;
     // One outcome must not fail the others. The server may also accept only smaller batches.
-    if (batch.length > 1 && (failure?.status === 400 || failure?.status === 413)) {
+    if (batch.length > 1 && failure && (isAboutContent(failure) || failure.status === NO_SPACE)) {
       const half = Math.ceil(batch.length / 2);
       await Promise.all([this.#tellAll(batch.slice(0, half)), this.#tellAll(batch.slice(half))]);
       return;
@@ -100,20 +121,31 @@ export class Reports {
         report.resolve(item.result);
         continue;
       }
-      report.isMaybeDone ||= isMaybeDone || item?.definite === false;
-      report.tries += 1;
-      const wait = pauseMs(report.tries);
-      if (item && !isFinal(item) && performance.now() - report.begun + wait < RETRY_MS) {
-        setTimeout(() => {
-          this.#waiting.push(report);
-          this.#send();
-        }, wait);
-        continue;
-      }
+      report.isMaybeDone ||= item?.definite === false;
+      // The call has repeated the other failures of the whole request.
+      const problem = failure?.status === NO_SPACE ? failure.toProblem() : item;
+      if (problem && !isFinal(problem) && this.#repeat(report, problem)) continue;
       const error = failure ?? (item ? CodeqError.of(item) : new CodeqError("unavailable", "the answer lacks the result"));
       if (report.isMaybeDone && isLeaseLost(error)) await this.#check(report, error);
       else report.reject(error);
     }
+  }
+
+  /** Reports again after a pause, during which other reports pass. Returns false if the time is over. */
+  #repeat(report: Report, problem: Problem): boolean {
+    report.tries += 1;
+    const wait = Math.max(pauseMs(report.tries), problem.retryAfterMs ?? 0);
+    if (performance.now() - report.begun + wait >= RETRY_MS) return false;
+    if (problem.status === NO_SPACE && !report.isWarned) {
+      report.isWarned = true;
+      const text = `the report of task ${report.task} is repeated for up to ${RETRY_MS / 1000} s`;
+      process.emitWarning(`${text}: ${CodeqError.of(problem).message}`, "CodeqWarning");
+    }
+    setTimeout(() => {
+      this.#waiting.push(report);
+      this.#send();
+    }, wait);
+    return true;
   }
 
   /** Handles a refusal that may be caused by an earlier attempt to report the same outcome: checks what the task shows. */
@@ -131,6 +163,10 @@ export class Reports {
       reject(error);
     }
   }
+}
+
+function isAboutContent({ status }: CodeqError): boolean {
+  return status === 400 || status === 413;
 }
 
 function reportJson(taskId: string, leaseToken: string, outcome: Outcome): string {

@@ -75,7 +75,7 @@ export class Worker {
   constructor(owner: Owner, handlers: object, options: WorkerOptions) {
     this.#owner = owner;
     this.#settings = settingsOf(options);
-    this.#handlers = handlersOf(handlers, options.queues);
+    this.#handlers = handlersOf(handlers, this.#settings.concurrency, options.queues);
     this.#slots = new Slots(this.#settings.concurrency);
     this.#reports = new Reports(owner.calls);
     this.#keeper = keeperOf(owner.calls, this.#settings, (key, reason) => this.#attempts.get(key)?.interrupt(reason));
@@ -195,7 +195,7 @@ export class Worker {
     } catch (error) {
       // The error of the handler would otherwise appear nowhere.
       const hasFailed = verdict.kind === "outcome" && verdict.outcome.kind !== "completed";
-      this.#lost(job, hasFailed ? Object.assign(CodeqError.of(CodeqError.from(error).toProblem()), { cause: verdict.value }) : error);
+      this.#lost(job, hasFailed ? withCause(error, verdict.value) : error);
     }
   }
 
@@ -209,8 +209,8 @@ export class Worker {
       settled = await this.#reports.tell(task, outcome);
     } catch (refusal) {
       if (!(refusal instanceof CodeqError) || refusal.status === undefined || isLeaseLost(refusal)) throw refusal;
-      const kind = outcome.kind === "retry" || refusal.status >= 500 || refusal.status === 401 ? "retry" : "failed";
-      this.#failed(job, refusal, await this.#reports.tell(task, { kind, error: refusal.message }));
+      const error = outcome.kind === "completed" ? refusal : withCause(refusal, value);
+      this.#failed(job, error, await this.#reports.tellRefusal(task, outcome, refusal));
       return;
     }
     if (outcome.kind !== "completed") {
@@ -261,6 +261,11 @@ export class Worker {
     if (event.type !== "completed") notify(() => onEvent(event));
     for (const middleware of this.#owner.middleware) notify(() => middleware.onEvent?.(event));
   }
+}
+
+/** Returns a copy of the error of a call, which several reports can share, with a cause. */
+function withCause(error: unknown, cause: unknown): CodeqError {
+  return Object.assign(CodeqError.of(CodeqError.from(error).toProblem()), { cause });
 }
 
 /** Returns a keeper in a thread of its own, if such a thread can connect to the servers. */

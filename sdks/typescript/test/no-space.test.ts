@@ -1,0 +1,60 @@
+/** A worker outlasts a server that lacks memory or disk space. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { Codeq, type WorkerEvent } from "../src/index.js";
+import { startFake } from "./server.js";
+
+const PAUSE_MS = 300;
+const NO_SPACE = { status: 507, code: "no_space", detail: "memory is short", definite: true, retryAfterMs: PAUSE_MS };
+/** A timer can fire slightly early. */
+const isPaused = (times: number[]): boolean => times.slice(1).every((time, place) => time - times[place]! > PAUSE_MS - 20);
+
+for (const form of ["request", "item"] as const) {
+  test(`a worker repeats a claim and a result that the server has no space for, as ${form}`, { timeout: 120_000 }, async (t) => {
+    const warn = t.mock.method(process, "emitWarning", () => undefined);
+    const claims: number[] = [];
+    const refusals: number[] = [];
+    const accepted: string[] = [];
+    let isExtended = false;
+    const tasks = ["large", "small"].map((id) => ({ id, command: "mail", leaseToken: id, leaseMs: 9_000 }));
+    const fake = await startFake(({ url = "" }, response, body) => {
+      const answer = (value: object, status = 200): void => void response.writeHead(status).end(JSON.stringify(value));
+      if (url.includes("/claim")) {
+        if (claims.length === 3) return;
+        claims.push(performance.now());
+        if (claims.length < 3) answer(NO_SPACE, 507);
+        else answer({ tasks });
+      } else if (url.includes("/heartbeat")) {
+        isExtended ||= refusals.length > 0 && body.includes("large");
+        answer({ results: tasks.map(({ leaseMs }) => ({ leaseMs })) });
+      } else {
+        const { results } = JSON.parse(body) as { results: { taskId: string; status: string }[] };
+        // The large result gets space only after the small one has passed and its lease was extended.
+        const isRefused = (id: string): boolean => id === "large" && !(isExtended && accepted.length > 0);
+        const isFull = results.some(({ taskId }) => isRefused(taskId));
+        if (isFull && (form === "item" || results.length === 1)) refusals.push(performance.now());
+        if (isFull && form === "request") {
+          answer(NO_SPACE, 507);
+          return;
+        }
+        answer({ results: results.map(({ taskId, status }) => (isRefused(taskId) ? NO_SPACE : { result: { status } })) });
+        accepted.push(...results.map(({ taskId }) => taskId).filter((id) => !isRefused(id)));
+      }
+    });
+    t.after(fake.stop);
+    await using codeq = new Codeq({ endpoints: fake.url });
+    const stored = new Promise<void>((resolve) => {
+      codeq.use({ onEvent: (event) => { if (event.type === "completed" && event.job.id === "large") resolve(); } });
+    });
+    const events: WorkerEvent[] = [];
+    const worker = codeq.worker({ mail: () => "sent" }, { onEvent: (event) => events.push(event) });
+    await stored;
+    const texts = events.map((event) => (event.type === "disconnected" ? event.error.message : event.type));
+    assert.deepEqual(texts.slice(0, 2), ["memory is short (no_space)", "connected"]);
+    assert.deepEqual(await worker.stop(), { completed: 2, failed: 0, retried: 0, released: 0, lost: 0 });
+    assert(isPaused(claims) && isPaused(refusals), `claims at ${claims.join()}, reports at ${refusals.join()}`);
+    const warnings = warn.mock.calls.map((call) => call.arguments[0]);
+    assert.deepEqual(warnings, ["the report of task large is repeated for up to 120 s: memory is short (no_space)"]);
+  });
+}
