@@ -142,7 +142,8 @@ impl<'a> Nodes<'a> {
     pub(super) fn check_replicas(&self) -> Result<()> {
         let dump = |place: usize| {
             let mut command = Command::new(self.program(place));
-            printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)))
+            let dump = printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)));
+            dump.map(|dump| dump.lines().map(replicated_part).collect::<Vec<_>>().join("\n"))
         };
         let positions = |dump: &str| -> Vec<String> {
             dump.lines().filter(|line| line.starts_with("-- applied index")).map(str::to_owned).collect()
@@ -180,5 +181,16 @@ impl<'a> Nodes<'a> {
         let mut command = Command::new(self.program(place));
         command.args(arguments).env_clear().env("CODEQ_ENDPOINTS", self.cluster.addr(place).to_string());
         command
+    }
+}
+
+/// Returns the part of a dump's line in which all replicas agree. A member records the last confirmed operation of a
+/// channel only from its upgrade on, so that column and the row's checksum can differ until the next confirmation.
+fn replicated_part(line: &str) -> String {
+    match line.split(',').collect::<Vec<_>>()[..] {
+        [key, _checksum, received, sent, _confirmed] if key.starts_with("INSERT INTO channels ") => {
+            format!("{key},{received},{sent}")
+        }
+        _ => line.to_owned(),
     }
 }
