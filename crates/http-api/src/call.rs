@@ -54,8 +54,13 @@ impl Call {
         }
         // The parser does not validate values that it skips, so check the whole text first.
         let text = std::str::from_utf8(&self.body).map_err(|_| invalid_body("the body is not valid UTF-8"))?;
-        let parsed: Option<T> = serde_json::from_str(text)
-            .map_err(|error| invalid_body(format!("the body is not valid for this route: {error}")))?;
+        let parsed: Option<T> = serde_json::from_str(text).map_err(|error| {
+            if api::json::is_too_long(&error) {
+                let detail = format!("a list in the body has more than {} items", api::json::ITEMS_MAX);
+                return Box::new(Problem::new(Code::BatchTooLarge, detail));
+            }
+            invalid_body(format!("the body is not valid for this route: {error}"))
+        })?;
         let object = parsed.unwrap_or_default();
         self.check_names(&object)?;
         Ok(object)

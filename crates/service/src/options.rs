@@ -48,6 +48,9 @@ pub struct RequestedOptions<'a> {
 
 type Labels = BTreeMap<Box<str>, Box<str>>;
 
+/// More than any valid labels need. A longer text is not parsed, because its map would take ten times the memory.
+const LABELS_JSON_BYTES_MAX: usize = 64 << 10;
+
 /// A property that has members.
 pub enum Field<'a, T> {
     /// JSON that is not parsed yet, so that an error can name the property.
@@ -211,6 +214,9 @@ fn check_retry(retry: &TopicBackoff) -> ApiResult<OwnBackoff> {
 }
 
 fn read_labels(json: &str) -> ApiResult<Labels> {
+    if json.len() > LABELS_JSON_BYTES_MAX {
+        return Err(bad("labels", format!("labels has {} bytes; a task can have {LABELS_MAX} short ones", json.len())));
+    }
     serde_json::from_str(json).map_err(|_| bad("labels", "labels must be an object of strings"))
 }
 

@@ -7,11 +7,13 @@
 
 mod choice;
 mod depth;
+mod list;
 mod object;
 mod scalars;
 mod write;
 
 pub use depth::{DEPTH_MAX, is_too_deep};
+pub use list::{ITEMS_MAX, Item, is_too_long};
 pub use object::{Member, Object};
 pub use scalars::{Any, Int, Key, RawJson, Seconds, Text};
 pub use write::{Writer, append, to_vec, write_number, write_text};

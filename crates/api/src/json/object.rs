@@ -29,7 +29,6 @@ impl Member<'_> for Seconds {}
 impl Member<'_> for f64 {}
 impl Member<'_> for bool {}
 impl<'de> Member<'de> for &'de RawValue {}
-impl<'de, T: Deserialize<'de>> Member<'de> for Vec<T> {}
 
 impl<'de> Member<'de> for Any<'de> {
     fn read<A: MapAccess<'de>>(map: &mut A) -> Result<Option<Self>, A::Error> {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::value::RawValue;
 
-use crate::json::{Any, Int, Seconds, Text};
+use crate::json::{self, Any, Int, Seconds, Text};
 use crate::time::Time;
 use crate::v1::limits::{
     ARTIFACTS_MAX, ATTEMPT_SECONDS_MAX, BATCH_ITEMS_MAX, BATCH_TASKS_MAX, CLAIM_COUNT_MAX, COMMANDS_MAX,
@@ -581,4 +581,14 @@ fn new_task_without(generator: &mut SchemaGenerator, description: &str, fields: 
     }
     schema.insert("description".into(), description.into());
     schema
+}
+
+impl json::Item for CreateBody<'_> {}
+impl json::Item for ArtifactBody<'_> {}
+impl json::Item for HeartbeatItem<'_> {}
+
+impl json::Item for ResultBody<'_> {
+    fn inner_items(&self) -> usize {
+        self.artifacts.as_ref().map_or(0, Vec::len)
+    }
 }
