@@ -267,4 +267,10 @@ pub trait StateMachine: Sized + Send + 'static {
     fn wants_save(&self) -> bool {
         false
     }
+
+    /// Returns whether the leader must hold operations back until the next [`StateMachine::freeze`], because the state
+    /// changes faster than it is saved. If so, [`StateMachine::wants_save`] must return true too.
+    fn is_save_overdue(&self) -> bool {
+        false
+    }
 }

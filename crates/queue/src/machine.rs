@@ -327,6 +327,10 @@ impl StateMachine for QueueMachine {
         self.store.is_worth_saving()
     }
 
+    fn is_save_overdue(&self) -> bool {
+        self.store.is_save_overdue()
+    }
+
     fn freeze(&mut self) {
         self.store.freeze_state(|changes, shard_row| self.features.save(changes, shard_row));
     }

@@ -1037,10 +1037,12 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// progress, but at the latest [`BATCH_HELD_MAX`] after the last one. Operations that arrive until then make the
     /// entry larger. Each small entry would cost every member a sync and a message.
     ///
-    /// Returns `None` while [`UNAPPLIED_BYTES_MAX`] is reached. The next applied entry ends that.
+    /// Returns `None` while [`UNAPPLIED_BYTES_MAX`] is reached, until the next applied entry, and while a save is
+    /// overdue, until it begins.
     fn next_batch(&self) -> Option<Mono> {
         let held_until = if self.proposals.is_empty() { Mono(0) } else { self.last_batch + BATCH_HELD_MAX };
-        let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX;
+        let is_save_overdue = self.machine.as_ref().is_some_and(S::is_save_overdue);
+        let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX && !is_save_overdue;
         (!self.batch.is_empty() && self.stamper.is_some() && !self.is_swapping() && has_room).then_some(held_until)
     }
 

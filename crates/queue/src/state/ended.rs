@@ -62,6 +62,8 @@ pub(crate) struct EndedTasks {
     pub(crate) recent: IdMap<UnsavedRecord>,
     /// The size of the records that those tasks got at their end, in bytes.
     pub(crate) recent_bytes: usize,
+    /// The size of their payloads that the checkpoint contains, in bytes.
+    pub(crate) moved_bytes: usize,
     /// Tasks that ended before the last freeze and are being saved.
     pub(crate) saving: IdMap<UnsavedRecord>,
     /// For encoding records.

@@ -67,6 +67,7 @@ impl TaskStore {
         self.saves.ended.push(task.key);
         let record = Record::new(view, &mut self.ended.buffer);
         self.ended.recent_bytes += record.row().0.len();
+        self.ended.moved_bytes += if task.saving.payload { view.payload.len() } else { 0 };
         self.ended
             .recent
             .insert(task.key, UnsavedRecord { record, slice: slice.number, table, is_saved: false, contents });

@@ -21,6 +21,12 @@ const ENDED_PER_LIVE: usize = 8;
 /// The same for each changed queue, for which every save rewrites pages of the indexes.
 const ENDED_PER_QUEUE: usize = 256;
 
+/// Size of the stored payloads of ended tasks from which a save is worth its syncs in any case, in bytes. A save moves
+/// them to another table, and needs twice their size on the disk meanwhile.
+const MOVED_BYTES_MIN: usize = 8 << 20;
+/// The same size from which no further tasks should end until a save has begun.
+const MOVED_BYTES_MAX: usize = 24 << 20;
+
 /// Size from which a part of a save takes no further row, in bytes. Several parts can wait for the disk.
 const PART_BYTES_MAX: usize = 256 << 10;
 
@@ -46,7 +52,13 @@ impl TaskStore {
         let changed = self.tasks.changed();
         let live = changed.tasks.len().saturating_sub(ended) + self.saves.keys.len();
         let frees_much = ended >= EARLY_SAVE_ENDED_MIN || self.ended.recent_bytes >= EARLY_SAVE_BYTES_MIN;
-        frees_much && ended >= live * ENDED_PER_LIVE + changed.queues.len() * ENDED_PER_QUEUE
+        let writes_little_else = ended >= live * ENDED_PER_LIVE + changed.queues.len() * ENDED_PER_QUEUE;
+        (frees_much && writes_little_else) || self.ended.moved_bytes >= MOVED_BYTES_MIN
+    }
+
+    /// Returns whether tasks end faster than saves move their payloads.
+    pub(crate) fn is_save_overdue(&self) -> bool {
+        self.ended.moved_bytes >= MOVED_BYTES_MAX
     }
 
     /// Begins a save. `save_features` adds the rows of the features, and their columns of the shard's row.
@@ -71,6 +83,7 @@ impl TaskStore {
         };
         self.ended.saving = std::mem::take(&mut self.ended.recent);
         self.ended.recent_bytes = 0;
+        self.ended.moved_bytes = 0;
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);

@@ -244,3 +244,20 @@ fn large_tasks_are_saved_in_small_parts_and_early() {
     assert!(!shard.machine.wants_save());
     assert_eq!(restored(&shard), (0, 600));
 }
+
+/// Goal: ending tasks whose payloads are in the checkpoint first starts a save, and then holds further ends back.
+#[test]
+fn a_save_moves_a_limited_size_of_payloads() {
+    let mut shard = Shard::new(0);
+    let payload = vec![b'1'; 1 << 20];
+    let Op::Create(create) = create("mail") else { panic!("it is a creation") };
+    let large = Op::Create(Create { payload: &payload, ..create });
+    (0..24).for_each(|_| drop(shard.apply(&large)));
+    save(&mut shard, |_| ());
+    for ended in 1..=24 {
+        work(&mut shard);
+        assert_eq!((shard.machine.wants_save(), shard.machine.is_save_overdue()), (ended >= 8, ended == 24));
+    }
+    shard.machine.freeze();
+    assert!(!shard.machine.wants_save() && !shard.machine.is_save_overdue());
+}
