@@ -35,7 +35,7 @@ pub mod table;
 mod values;
 
 pub use build::{Configuration, LogFormat, LogSettings};
-pub use memory::page_cache_bytes;
+pub use memory::{batch_bytes, page_cache_bytes};
 pub use notice::{Notice, Refused};
 pub use sources::{Inputs, Reading};
 pub use values::{EffectiveValue, Origin, Values};

@@ -44,6 +44,11 @@ pub fn page_cache_bytes(budget: u64, shards: u64) -> u64 {
     (budget / 8 / shards).min(cluster::PAGE_CACHE_BYTES_MAX)
 }
 
+/// Returns the share of `budget` for the waiting tasks of one shard's batches.
+pub fn batch_bytes(budget: u64, shards: u64) -> u64 {
+    budget / 8 / shards
+}
+
 fn whole_mib(bytes: u64) -> u64 {
     bytes / MIB * MIB
 }

@@ -17,7 +17,7 @@ use crate::format::create::{is_creation, plain_creation};
 use crate::format::tables::SCHEMA;
 use crate::format::{codec, outcome_codec, version};
 use crate::read::query;
-use crate::rules::admission::Capacity;
+use crate::rules::admission::{Capacity, NodeLimits};
 use crate::rules::{cancel, claim, create, delete, edit, lease, policy, redrive};
 use crate::state::wait_keys::work_of;
 use crate::task::entry::earliest;
@@ -38,9 +38,7 @@ use crate::types::signal::Signal;
 pub struct QueueMachine {
     store: TaskStore,
     features: Features,
-    /// Limit of live tasks. 0 means no limit. Not replicated: it protects the leader's memory before an operation is
-    /// proposed.
-    live_tasks_max: u64,
+    node_limits: NodeLimits,
     /// The settings of this node. When it becomes leader, it makes them the settings of the shard. Not replicated.
     own_policy: Option<Policy>,
 }
@@ -48,7 +46,13 @@ pub struct QueueMachine {
 impl QueueMachine {
     /// Rejects creations before they are proposed if `live_tasks_max` tasks are live. 0 disables the limit.
     pub fn limit_live_tasks(&mut self, live_tasks_max: u64) {
-        self.live_tasks_max = live_tasks_max;
+        self.node_limits.live_tasks = live_tasks_max;
+    }
+
+    /// Rejects new tasks of batches before they are proposed if those that wait in memory have `bytes_max` bytes. 0
+    /// disables the limit.
+    pub fn limit_batch_memory(&mut self, bytes_max: u64) {
+        self.node_limits.batch_bytes = bytes_max;
     }
 
     /// Sets the maximum number of delays and leases that end at the start of an entry, at least 1. Default:
@@ -85,7 +89,7 @@ impl QueueMachine {
     }
 
     fn capacity(&self) -> Capacity<'_> {
-        Capacity::new(&self.store, self.live_tasks_max)
+        Capacity::new(&self.store, self.node_limits)
     }
 
     /// Runs the due phase or one operation. The store borrows the buffers of `effects` meanwhile, so that no transition
@@ -206,7 +210,7 @@ impl StateMachine for QueueMachine {
         let store = restore::restore(info, rows)?;
         let mut features = Features::default();
         features.restore(rows, store.ids())?;
-        Ok(QueueMachine { store, features, live_tasks_max: 0, own_policy: None })
+        Ok(QueueMachine { store, features, node_limits: NodeLimits::default(), own_policy: None })
     }
 
     fn renew(

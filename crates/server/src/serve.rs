@@ -243,10 +243,12 @@ fn bind_socket(listener: &mut Listener<Protocols>, data: &Data) -> Option<LocalS
 fn hooks(settings: &Settings, epochs: Arc<Epochs>, observers: Vec<Arc<dyn Observer>>) -> Hooks<QueueMachine> {
     let Settings { policy, limits, .. } = *settings;
     let payload_bytes = (limits.payload_cache_bytes / usize::from(settings.node.shards)) as u64;
+    let batch_bytes = limits.memory_budget.map_or(0, |budget| config::batch_bytes(budget, settings.node.shards.into()));
     Hooks {
         prepare: Box::new(move |machine: &mut QueueMachine| {
             machine.set_own_policy(policy);
             machine.limit_live_tasks(limits.live_tasks_max);
+            machine.limit_batch_memory(batch_bytes);
             machine.limit_payload_memory(payload_bytes);
             epochs.set(machine);
         }),

@@ -69,8 +69,9 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::Overloaded, "the task changed during the request; retry the request").retry_after(1000)
         }
         Rejection::TooManyTasks => {
-            Problem::new(Code::NoSpace, "the shard has reached limits.maxLiveTasks; retry after tasks have ended")
-                .retry_after(1000)
+            let detail = "the shard has reached limits.maxLiveTasks, or the share of memory.budget for the waiting \
+                          tasks of batches; retry after tasks have ended";
+            Problem::new(Code::NoSpace, detail).retry_after(1000)
         }
         Rejection::IsLeased => Problem::new(
             Code::AlreadyLeased,

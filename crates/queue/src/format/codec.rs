@@ -379,6 +379,12 @@ pub(crate) fn decode_outbox_op(bytes: &[u8]) -> Option<OutboxOp<'_>> {
     Some(op)
 }
 
+/// Like [`decode_claim`], for an operation on a batch.
+pub(crate) fn decode_batch_op(bytes: &[u8]) -> Option<BatchOp<'_>> {
+    let Op::Batch(op) = decode_kinds(bytes, &[BATCH])? else { return None };
+    Some(op)
+}
+
 fn decode_kinds<'a>(bytes: &'a [u8], kinds: &[u8]) -> Option<Op<'a>> {
     if kinds.contains(bytes.first()?) { decode(bytes).ok() } else { None }
 }

@@ -30,21 +30,29 @@ fn queue_refusal(store: &TaskStore, create: &Create<'_>) -> Option<Rejection> {
     checked.err().filter(|_| !store.is_repeat(queue, create))
 }
 
+/// The limits of this node for one shard. They protect its memory before an operation is proposed, and are not
+/// replicated. 0 means no limit.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct NodeLimits {
+    pub(crate) live_tasks: u64,
+    /// The size of the waiting tasks of the batches in memory, in bytes.
+    pub(crate) batch_bytes: u64,
+}
+
 /// The room for new tasks, as the leader sees it before it proposes an operation.
 pub(crate) struct Capacity<'a> {
     store: &'a TaskStore,
-    live_tasks_max: u64,
+    pub(crate) limits: NodeLimits,
 }
 
 impl<'a> Capacity<'a> {
-    /// `live_tasks_max` is this node's limit of live tasks. 0 means no limit.
-    pub(crate) fn new(store: &'a TaskStore, live_tasks_max: u64) -> Capacity<'a> {
-        Capacity { store, live_tasks_max }
+    pub(crate) fn new(store: &'a TaskStore, limits: NodeLimits) -> Capacity<'a> {
+        Capacity { store, limits }
     }
 
     /// Returns whether the shard has reached the limit of live tasks.
     pub(crate) fn is_full(&self) -> bool {
-        self.live_tasks_max > 0 && self.store.tasks().len() as u64 >= self.live_tasks_max
+        self.limits.live_tasks > 0 && self.store.tasks().len() as u64 >= self.limits.live_tasks
     }
 
     /// Returns whether any creation can be refused now.

@@ -16,12 +16,14 @@ use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, RESULTS_TABL
 use crate::features::batches::resident::Resident;
 use crate::features::batches::usage::Usage;
 use crate::features::feature::Feature;
+use crate::format::codec;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::{BATCH_REPORTS, BATCH_TASKS, BATCHES, DORMANT_BATCHES};
+use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::batch_limits::{BatchLimit, BatchLimits};
-use crate::types::batches::{BatchDuties, BatchId, BatchOf, IdlePage, Located};
+use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchOp, IdlePage, Located};
 use crate::types::rejection::Rejection;
 
 /// Maximum number of batches that become dormant at the start of an entry.
@@ -197,6 +199,16 @@ impl Feature for Batches {
 
     fn saved(&mut self) -> Option<Box<dyn Send>> {
         Some(Box::new(self.archive.saved()))
+    }
+
+    /// Refuses new tasks while many wait in memory. They can all start at once, and then exist three times.
+    fn refusal(&self, operation: &[u8], capacity: &Capacity<'_>) -> Option<Rejection> {
+        let bytes_max = capacity.limits.batch_bytes;
+        if bytes_max == 0 || (self.resident.usage().bytes as u64) < bytes_max {
+            return None;
+        }
+        let BatchOp::Add(added) = codec::decode_batch_op(operation)? else { return None };
+        (!added.tasks.is_empty()).then_some(Rejection::TooManyTasks)
     }
 
     /// Moves idle batches out of memory, and deletes closed ones whose time is over.
