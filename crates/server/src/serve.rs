@@ -19,7 +19,7 @@ use observe::live::times::TaskTimes;
 use observe::metrics::Metrics;
 use observe::traces::Traces;
 use queue::QueueMachine;
-use service::claim::give_back;
+use service::claim::{PayloadLoads, give_back};
 use service::epochs::Epochs;
 use service::parts::Parts;
 use service::shards::Shards;
@@ -93,6 +93,8 @@ impl Server {
             settings: settings.clone(),
             webhooks,
             waiting: Arc::default(),
+            brake: Arc::default(),
+            loads: Arc::new(PayloadLoads::new(settings.limits.pending_body_bytes_max)),
             workers: Arc::default(),
             live: Arc::new(live),
             feed,

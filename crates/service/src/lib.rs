@@ -38,6 +38,7 @@ mod writing;
 // What requests share.
 pub mod artifacts;
 pub mod binding;
+pub mod brake;
 pub mod caller;
 pub mod checks;
 pub mod cursor;

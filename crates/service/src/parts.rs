@@ -8,6 +8,8 @@ use observe::live::Live;
 use observe::workers::Workers;
 use tokio::sync::Notify;
 
+use crate::brake::Brake;
+use crate::claim::PayloadLoads;
 use crate::lifecycle::Lifecycle;
 use crate::shards::Shards;
 use crate::waiting::Waiting;
@@ -23,6 +25,10 @@ pub struct Parts {
     pub webhooks: Arc<Webhooks>,
     /// The requests that wait on this node.
     pub waiting: Arc<Waiting>,
+    /// Slows claims while failed attempts fill the memory.
+    pub brake: Arc<Brake>,
+    /// The payloads that claims are loading from the checkpoints.
+    pub loads: Arc<PayloadLoads>,
     /// The workers that use this node.
     pub workers: Arc<Workers>,
     /// The rates of the queues.

@@ -14,6 +14,15 @@ use crate::operations::Proposal;
 use crate::queries::Question;
 use crate::version_gate::VersionGate;
 
+/// A result of up to this size is accepted however full the disk is, in bytes.
+const SMALL_RESULT_BYTES: usize = 256;
+
+/// The disk space that larger results leave free, in bytes.
+const KEPT_FREE_BYTES: u64 = 32 << 20;
+
+/// On an almost full disk, a result is accepted if this many of its size fit.
+const RESULTS_THAT_FIT: u64 = 1_024;
+
 /// A node of the cluster that replicates the queues.
 pub type Node = Handle<QueueMachine>;
 
@@ -153,6 +162,27 @@ impl Shards {
         let Some(member) = self.node.lacks_room() else { return Ok(()) };
         let detail = format!(
             "the disk of member {member} is almost full (storage.diskLow); free disk space there to create tasks"
+        );
+        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(5_000)))
+    }
+
+    /// Checks that the disk has room for a result of `bytes` bytes. While new tasks are refused, the largest accepted
+    /// result shrinks with the free space, so that results cannot fill the disk, and small ones always end their tasks.
+    ///
+    /// # Errors
+    /// The disk is almost full, and the result is large.
+    pub fn check_disk_for_result(&self, bytes: usize) -> ApiResult<()> {
+        if bytes <= SMALL_RESULT_BYTES {
+            return Ok(());
+        }
+        let Some(member) = self.node.lacks_room() else { return Ok(()) };
+        let Some((free, _)) = self.node.disk_space() else { return Ok(()) };
+        if bytes as u64 <= free.saturating_sub(KEPT_FREE_BYTES) / RESULTS_THAT_FIT {
+            return Ok(());
+        }
+        let detail = format!(
+            "the disk of member {member} is too full for a result of {bytes} bytes; free disk space there, and send \
+             the result again"
         );
         Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(5_000)))
     }

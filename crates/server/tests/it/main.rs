@@ -44,6 +44,7 @@ mod routes;
 mod schedules;
 mod server;
 mod sessions;
+mod shortage;
 mod status;
 mod stopping;
 mod streams;

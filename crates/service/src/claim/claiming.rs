@@ -12,7 +12,9 @@ use observe::workers::{Process, Workers};
 use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
 
+use crate::brake::Brake;
 use crate::caller::Caller;
+use crate::claim::loads::PayloadLoads;
 use crate::claim::request::{ClaimRequest, ValidClaim};
 use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
@@ -40,6 +42,8 @@ pub struct Claiming {
     shards: Shards,
     limits: Limits,
     waiting: Arc<Waiting>,
+    brake: Arc<Brake>,
+    loads: Arc<PayloadLoads>,
     workers: Arc<Workers>,
     lifecycle: Arc<Lifecycle>,
 }
@@ -70,6 +74,8 @@ impl Claiming {
             shards: shards.clone(),
             limits: parts.settings.limits,
             waiting: parts.waiting.clone(),
+            brake: parts.brake.clone(),
+            loads: parts.loads.clone(),
             workers: parts.workers.clone(),
             lifecycle: parts.lifecycle.clone(),
         }
@@ -101,7 +107,7 @@ impl Claiming {
     /// Claims tasks. If none is ready, waits up to `wait` for one.
     ///
     /// # Errors
-    /// A shard is not available, or too many requests wait.
+    /// A shard is not available, too many requests wait, or claims are slowed.
     pub async fn claim(
         &self,
         claimant: Claimant<'_>,
@@ -116,7 +122,11 @@ impl Claiming {
         if !instance.is_empty() {
             self.shards.versions().supports("instance", Claim::INSTANCE_SINCE, warnings);
         }
-        let plan = self.plan(claimant, claim, None);
+        self.brake.check(&self.shards)?;
+        // Only a small budget of memory makes the size of the tasks matter.
+        let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
+        let can_exceed = usize::from(claim.count) * payload_bytes_max > pending_body_bytes_max;
+        let plan = self.plan(claimant, claim, can_exceed.then_some(pending_body_bytes_max));
         let (mut position, mut grants) = self.claim_now(&plan).await.map_err(unavailable)?;
         if grants.is_empty() && wait > Millis(0) {
             if self.lifecycle.is_draining() {
@@ -129,7 +139,7 @@ impl Claiming {
             (position, grants) = self.wait_on_all(&plan, wait.min(WAIT_MAX)).await.map_err(unavailable)?;
         }
         claim.warn_of_leases(&grants, warnings);
-        Ok((position, with_payloads(&self.shards, position, grants).await?))
+        Ok((position, with_payloads(&self.shards, &self.loads, position, grants).await?))
     }
 
     /// Claims at least one task for a stream, however long it takes, and at most `bytes_max` bytes of tasks. Problems
@@ -152,6 +162,9 @@ impl Claiming {
         let mut pause = PAUSE_MIN;
         let mut leader_lost_at = None;
         loop {
+            while self.brake.check(&self.shards).is_err() {
+                tokio::time::sleep(PAUSE_MAX).await;
+            }
             match self.wait_for_stream(&self.plan(claimant, &claim, Some(bytes_max))).await {
                 // The time of the claim is over.
                 Ok((_, grants)) if grants.is_empty() => {
@@ -161,7 +174,7 @@ impl Claiming {
                 }
                 // After an error, the tasks have returned to their queues.
                 Ok((position, grants)) => {
-                    if let Ok(grants) = with_payloads(&self.shards, position, grants).await {
+                    if let Ok(grants) = with_payloads(&self.shards, &self.loads, position, grants).await {
                         return (position, grants);
                     }
                 }

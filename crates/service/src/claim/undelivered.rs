@@ -10,6 +10,7 @@ use queue::op::{Credential, LeaseRef};
 use queue::outcome::Grant;
 use queue::{LeaseToken, Outcome, TaskId};
 
+use crate::claim::loads::PayloadLoads;
 use crate::error::after_effect;
 use crate::find::{is_whole, with_payload_at};
 use crate::multi_submit::MultiSubmit;
@@ -21,16 +22,18 @@ const DAMAGED_DELAY: Millis = Millis(30_000);
 
 /// Loads the payloads of the grants into memory. Delays the tasks whose payloads are damaged, and returns the others.
 /// After any other failure, releases all leases.
-pub(super) async fn with_payloads(shards: &Shards, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
+pub(super) async fn with_payloads(shards: &Shards, loads: &PayloadLoads, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
     if grants.iter().all(|grant| is_whole(&grant.task)) {
         return Ok(grants);
     }
     // Boxed, because most payloads are in memory, and the future of every claim contains this one.
-    Box::pin(load(shards, position, grants)).await
+    Box::pin(load(shards, loads, position, grants)).await
 }
 
-async fn load(shards: &Shards, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
+async fn load(shards: &Shards, loads: &PayloadLoads, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
     let mut guard = ReleaseOnDrop { shards, shard: position.shard, releases: releases(&grants) };
+    let stored = grants.iter().filter(|grant| !is_whole(&grant.task));
+    let _room = loads.reserve(stored.map(|grant| grant.task.payload.len()).sum()).await;
     let mut whole = Vec::with_capacity(grants.len());
     let mut delays = MultiSubmit::<AttemptEnd>::default();
     let mut damaged = None;

@@ -9,14 +9,16 @@ use api::v1::limits::PERCENT_MAX;
 use api::{ApiResult, Code, Problem};
 use base::Millis;
 use config::settings::Settings;
+use queue::failure::STACK_BYTES_MAX;
 use queue::op::LeaseRef;
 use queue::options::PROGRESS_BYTES_MAX;
 
 use crate::artifacts::{self, OfferedArtifact, Receiver};
+use crate::brake::Brake;
 use crate::caller::Caller;
 use crate::error::LegacyErrorText;
 use crate::operations::{self, AttemptEnd, Extension, Proposal, StoredArtifact};
-use crate::report::details::KeptDetails;
+use crate::report::details::{KeptDetails, message_of_retry};
 use crate::report::refusal::Refusal;
 use crate::report::request::{Heartbeat, Lease, Nack, Report, Subject, TaskResult};
 use crate::shards::Shards;
@@ -27,6 +29,7 @@ use crate::{checks, dialect};
 pub struct ReportChecks {
     pub(super) shards: Shards,
     pub(super) settings: Arc<Settings>,
+    pub(super) brake: Arc<Brake>,
 }
 
 /// A result that is not refused.
@@ -151,8 +154,10 @@ impl ReportChecks {
         Nack { delay, reason, details }: Nack<'a>,
         warnings: &Warnings,
     ) -> ApiResult<Proposal<'a, T>> {
-        let proposal = self.retry_after(lease, delay, reason, warnings)?;
-        Ok(KeptDetails::of_retry(&self.shards, details, warnings).add_to(proposal, reason, &self.shards))
+        let reason = message_of_retry(&self.shards, reason, warnings);
+        let proposal = self.retry_after(lease, delay, &reason, warnings)?;
+        self.brake.on_report(&self.shards, true);
+        Ok(KeptDetails::of_retry(&self.shards, details, warnings).add_to(proposal, &reason, &self.shards).into_owned())
     }
 
     fn retry_after<'a, T: From<AttemptEnd>>(
@@ -207,6 +212,10 @@ impl ReportChecks {
             _ => operations::complete(held, result.get_or_insert(dialect::default_result(caller)), error),
         };
         let artifacts = self.check_artifacts(caller, lease, sent.artifacts)?;
+        let contents = artifacts.iter().filter_map(|(_, content)| content.as_ref()).map(Vec::len).sum::<usize>();
+        let stack = details.stack.len().min(STACK_BYTES_MAX);
+        self.shards.check_disk_for_result(result.map_or(0, <[u8]>::len) + error.len() + stack + contents)?;
+        self.brake.on_report(&self.shards, false);
         if !artifacts.is_empty() {
             // With a directory, the log has only the URLs.
             let is_in_log = self.settings.artifacts.directory.is_none();

@@ -32,14 +32,14 @@ impl<'a> KeptDetails<'a> {
         KeptDetails { kind, stack: cut_middle(sent.stack, STACK_BYTES_MAX) }
     }
 
-    /// Returns the details of a failure after which the task may stay in memory. While a member lacks memory, the stack
+    /// Returns the details of a failure after which the task may stay in memory. While a member lacks room, the stack
     /// is reduced to the line that says how many bytes are missing.
     pub(super) fn of_retry(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
         let kept = KeptDetails::of_failure(shards, sent, warnings);
         if !kept.stack.is_empty()
-            && let Some(member) = shards.node().lacks_memory()
+            && let Some(shortage) = shortage(shards)
         {
-            warnings.add("errorStack", format!("the task does not keep errorStack, because {member} lacks memory"));
+            warnings.add("errorStack", format!("the task does not keep errorStack, because {shortage}"));
             return KeptDetails { stack: cut_middle(sent.stack, 0), ..kept };
         }
         kept
@@ -61,6 +61,23 @@ impl<'a> KeptDetails<'a> {
         let needs_both_ends = message.len() > REASON_BYTES_MAX && shards.node().behind(details_since()).is_none();
         if details.is_empty() && !needs_both_ends { report } else { report.with_details(details) }
     }
+}
+
+/// Returns the message of a failure after which the task may stay in memory. It is short while a member lacks room.
+pub(super) fn message_of_retry<'a>(shards: &Shards, sent: &'a str, warnings: &Warnings) -> Cow<'a, str> {
+    match (sent.len() > REASON_BYTES_MAX).then(|| shortage(shards)).flatten() {
+        Some(shortage) => {
+            warnings.add("reason", format!("the task keeps {REASON_BYTES_MAX} bytes of the error, because {shortage}"));
+            cut_middle(sent, REASON_BYTES_MAX)
+        }
+        None => sent.into(),
+    }
+}
+
+/// Says which member lacks memory or disk space, if one does.
+fn shortage(shards: &Shards) -> Option<String> {
+    let of_memory = shards.node().lacks_memory().map(|member| format!("{member} lacks memory"));
+    of_memory.or_else(|| shards.node().lacks_room().map(|member| format!("{member} lacks disk space")))
 }
 
 /// Returns the names of the fields that the worker has sent.
