@@ -131,10 +131,13 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
             run_bulk(&path, &args.bulk, &args.filter.pairs(), &[("confirm", confirm), ("states", states)])
         }
         QueueCommand::Delete(DeleteArgs { purge, target, .. }) => call(&target.call.endpoint, |client| async move {
-            if *purge {
-                purge_all(&client, target).await?;
+            let delete = || client.send(AnyRequest::delete(&target.path(""), Repeat::Always));
+            // The first try reveals any other obstacle before a task is purged.
+            match delete().await {
+                Err(error) if *purge && error.code() == "queue_not_empty" => purge_all(&client, target).await?,
+                deleted => return Ok(deleted.map(drop)?),
             }
-            client.send(AnyRequest::delete(&target.path(""), Repeat::Always)).await?;
+            delete().await?;
             Ok(())
         }),
     }
