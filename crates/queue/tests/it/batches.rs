@@ -1,5 +1,6 @@
 //! Batches at volume, over time and at their limits. `testdata/batches/` has the rules of single batches.
 
+use base::machine::{Admission, StateMachine};
 use base::{Index, Millis, ShardId};
 use queue::batches::record::Found;
 use queue::batches::{
@@ -336,4 +337,23 @@ fn batches_of_the_earlier_rules_are_adopted() {
     complete(&mut shard, "3");
     let last = claim(&mut shard, "w").unwrap();
     assert_eq!(shard.inputs(&last.task), [Some("2".into()), Some("3".into())]);
+}
+
+/// Goal: the leader proposes no further tasks of batches while those that wait fill their share of its memory.
+#[test]
+fn waiting_tasks_have_a_share_of_the_memory() {
+    let mut shard = adopted();
+    shard.machine.limit_batch_memory(10_000);
+    let payload = format!("\"{}\"", "x".repeat(10_000));
+    let large = NewPart { task: Create::new("acme", "work", payload.as_bytes()), ..task("", &["gate"]) };
+    let is_refused = |shard: &Shard| {
+        let operation = codec::encoded(&Op::Batch(BatchOp::Add(request(shard, 2, vec![task("a", &[])]))));
+        let admission = shard.machine.admit(&operation, &mut Vec::new());
+        matches!(admission, Admission::Refuse(Outcome::Rejected(Rejection::TooManyTasks)))
+    };
+    assert!(!is_refused(&shard));
+    create(&mut shard, 1, vec![task("gate", &[]), large]);
+    assert!(is_refused(&shard));
+    complete(&mut shard, "{}");
+    assert!(!is_refused(&shard));
 }
