@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::json::Object;
 use api::v1::NoBody;
-use api::{ApiResult, names};
+use api::{ApiResult, Code, Problem, names};
 use auth::Principal;
 use bytes::Bytes;
 use config::settings::Dialect;

@@ -347,7 +347,8 @@ fn waiting_tasks_have_a_share_of_the_memory() {
     let payload = format!("\"{}\"", "x".repeat(10_000));
     let large = NewPart { task: Create::new("acme", "work", payload.as_bytes()), ..task("", &["gate"]) };
     let is_refused = |shard: &Shard| {
-        let operation = codec::encoded(&Op::Batch(BatchOp::Add(request(shard, 2, vec![task("a", &[])]))));
+        let mut operation = Vec::new();
+        codec::encode(&Op::Batch(BatchOp::Add(request(shard, 2, vec![task("a", &[])]))), &mut operation);
         let admission = shard.machine.admit(&operation, &mut Vec::new());
         matches!(admission, Admission::Refuse(Outcome::Rejected(Rejection::TooManyTasks)))
     };

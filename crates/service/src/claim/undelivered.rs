@@ -22,7 +22,12 @@ const DAMAGED_DELAY: Millis = Millis(30_000);
 
 /// Loads the payloads of the grants into memory. Delays the tasks whose payloads are damaged, and returns the others.
 /// After any other failure, releases all leases.
-pub(super) async fn with_payloads(shards: &Shards, loads: &PayloadLoads, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
+pub(super) async fn with_payloads(
+    shards: &Shards,
+    loads: &PayloadLoads,
+    position: Position,
+    grants: Vec<Grant>,
+) -> ApiResult<Vec<Grant>> {
     if grants.iter().all(|grant| is_whole(&grant.task)) {
         return Ok(grants);
     }

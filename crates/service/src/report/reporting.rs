@@ -109,7 +109,8 @@ impl<T> Reports<T> {
 impl Reporting {
     /// Returns the service for a thread that uses `shards`.
     pub fn new(parts: &Parts, shards: &Shards) -> Reporting {
-        let checks = ReportChecks { shards: shards.clone(), settings: parts.settings.clone(), brake: parts.brake.clone() };
+        let checks =
+            ReportChecks { shards: shards.clone(), settings: parts.settings.clone(), brake: parts.brake.clone() };
         Reporting { checks, workers: parts.workers.clone() }
     }
 
