@@ -18,7 +18,7 @@ use crate::worker::handler::Work;
 use crate::worker::job::{Group, Job};
 use crate::worker::leases::Hold;
 use crate::worker::panics;
-use crate::worker::settle::{settle, settle_all};
+use crate::worker::settle::{settle, settle_all, with_time_limit};
 use crate::worker::state::{Many, Phase, QueueHandler, WorkerState};
 use crate::worker::stop::Stop;
 
@@ -60,6 +60,7 @@ async fn run_one(state: Arc<WorkerState>, hold: Hold) {
         // The worker did not ask for this queue.
         _ => Verdict::Release,
     };
+    let verdict = with_time_limit(&job, verdict);
     let is_given_back = matches!(verdict, Verdict::Release);
     settle(&state, job, verdict).await;
     if is_given_back {
@@ -75,6 +76,7 @@ async fn run_many(state: Arc<WorkerState>, many: Arc<Many>, gathering: Gathering
     let jobs: Vec<Job> = holds.iter().flat_map(|hold| hold.group.jobs()).collect();
     let ended = supervise(&state, &jobs, || (many.handler)(&jobs)).await;
     let verdicts = ended.unwrap_or_else(|instead| vec![instead; jobs.len()]);
+    let verdicts: Vec<_> = jobs.iter().zip(verdicts).map(|(job, verdict)| with_time_limit(job, verdict)).collect();
     let is_given_back = verdicts.iter().all(|verdict| matches!(verdict, Verdict::Release));
     settle_all(&state, jobs, verdicts).await;
     if is_given_back {

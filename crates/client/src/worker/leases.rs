@@ -83,6 +83,7 @@ impl Leases {
                 let mut lease = lock(&held.lease);
                 match lease.check(now) {
                     Some(LeaseState::Extending) => due.push(group.job(index)),
+                    Some(LeaseState::Lost) if lease.is_timed_out(now) => _ = held.stop.raise(Stop::LeaseLost),
                     Some(LeaseState::Lost) => lose(held, "the worker could not extend it in time"),
                     Some(LeaseState::Held) | None => {}
                 }
@@ -99,7 +100,7 @@ impl Leases {
         let mut lease = lock(&held.lease);
         match answer {
             Ok(Extended { lease_ms, cancel_requested }) => {
-                *lease = Lease::new(sent, Duration::from_millis(lease_ms));
+                *lease = lease.extended(sent, Duration::from_millis(lease_ms));
                 if cancel_requested {
                     held.stop.raise(Stop::Cancelled);
                 }

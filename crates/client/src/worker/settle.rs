@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::Code;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::artifact::NewArtifact;
 use crate::error::Error;
@@ -21,6 +22,25 @@ use crate::worker::state::{WorkerState, count};
 /// Limit for the artifacts of a result in a request, in bytes. With the largest result, they stay below the server's
 /// default limit for a request. A server may close the connection of a larger one before its response arrives.
 const ARTIFACTS_BYTES_MAX: usize = 12 << 20;
+
+/// The error of an attempt that has reached its time limit.
+const TIMED_OUT: &str = "the attempt has reached its time limit";
+
+/// Returns the verdict for the outcome of a handler. If the time limit has stopped it, the attempt fails with that cause.
+pub(super) fn with_time_limit(job: &Job, verdict: Verdict) -> Verdict {
+    if job.held().stop.get().is_none() || !lock(&job.held().lease).is_timed_out(Instant::now()) {
+        return verdict;
+    }
+    let (error, detail) = match verdict {
+        Verdict::Report(Ending { ref outcome, .. }) if outcome.error().is_none() => return verdict,
+        Verdict::Report(Ending { outcome, detail, .. }) => {
+            (format!("{TIMED_OUT}: {}", outcome.error().unwrap_or_default()), detail)
+        }
+        Verdict::Release | Verdict::Snooze(_) | Verdict::Lost => (TIMED_OUT.into(), None),
+    };
+    let detail = Some(Box::new(detail.unwrap_or_default().with_type("timeout")));
+    Verdict::Report(Ending { detail, ..Outcome::Retry { error, delay: None }.into() })
+}
 
 /// Settles one task.
 pub(super) async fn settle(state: &WorkerState, job: Job, verdict: Verdict) {
@@ -92,14 +112,18 @@ async fn release(state: &WorkerState, task: &Task, delay: Duration) {
 /// refused again.
 async fn conclude(state: &WorkerState, mut reported: Reported) {
     if let Some(problem) = reported.answer.as_ref().err().filter(|error| !is_lost(error)).and_then(Error::problem) {
-        let error = format!("{}: {}", problem.code, problem.text());
+        let cause = reported.ending.outcome.error().map(|cause| format!("; the attempt had failed: {cause}"));
+        // The size of the error may be the reason for the refusal.
+        let cause = cause.filter(|_| problem.code == Code::InvalidDelay.name());
+        let detail = reported.ending.detail.take().filter(|_| cause.is_some());
+        let error = format!("{}: {}{}", problem.code, problem.text(), cause.unwrap_or_default());
         // The next attempt may succeed if the error was the server's.
         let instead = if matches!(reported.ending.outcome, Outcome::Retry { .. }) || problem.status >= 500 {
             Outcome::Retry { error, delay: None }
         } else {
             Outcome::Failed(error)
         };
-        let Some(again) = state.reports.send(reported.job, instead.into()).await else { return };
+        let Some(again) = state.reports.send(reported.job, Ending { detail, ..instead.into() }).await else { return };
         reported = again;
     }
     let Reported { job, ending, answer } = reported;

@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::num::ParseIntError;
+use std::time::Duration;
 
-use codeq_client::{Failure, Job, Paging, TaskFilter};
+use codeq_client::{Failure, Job, NewTask, Paging, TaskFilter};
 use codeq_testserver::TestServer;
 
 use crate::worker::{LONG, create};
@@ -67,4 +68,25 @@ async fn errors_carry_type_and_stack() {
         assert_eq!(worker.run(until).await.expect("it runs").failed, 4);
         server.stop().await;
     }
+}
+
+/// A handler that the time limit stops fails its attempt with that cause, and the worker has lost nothing.
+#[tokio::test]
+async fn the_time_limit_is_reported() {
+    let server = TestServer::start().await;
+    let client = server.client();
+    let task = NewTask::new("print", &1).unwrap().max_attempts(1).attempt_timeout(Duration::from_secs(10));
+    let id = client.create(task).await.unwrap().task.id;
+    let wait = async |_: u32, job: Job| -> Result<(), Failure> {
+        job.stopped().await;
+        Err(Failure::permanent("stopped"))
+    };
+    let until = async {
+        let ended = client.ended(&id, LONG).await.unwrap().expect("it ends");
+        assert_eq!(ended.result.error, "the attempt has reached its time limit: stopped");
+        assert_eq!(ended.error_type, "timeout");
+    };
+    let summary = client.worker().handle("print", wait).run(until).await.expect("it runs");
+    assert_eq!((summary.failed, summary.lost), (1, 0));
+    server.stop().await;
 }
