@@ -17,7 +17,11 @@ const GROUPS_MAX: u32 = 200;
 
 /// Returns the parameters of a list that includes all acknowledged changes, so that a program finds what it has
 /// created.
-fn parameters_of(filter: &TaskFilter) -> Result<Vec<(&'static str, String)>, Error> {
+fn parameters_of(filter: &TaskFilter, paging: &Paging) -> Result<Vec<(&'static str, String)>, Error> {
+    // Each such request can wait half a second for the server's index. Later pages continue the first one.
+    if paging.cursor().is_some() {
+        return Ok(filter.conditions()?.to_vec());
+    }
     Ok([filter.conditions()?, &[("consistency", "linearizable".into()), ("wait", "10s".into())]].concat())
 }
 
@@ -117,7 +121,8 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn dead_letter_groups(&self, filter: &TaskFilter) -> Result<Page<DeadLetterGroup>, Error> {
-        self.page("/v1/codeq/dlq/groups", "groups", &parameters_of(filter)?, &Paging::first(GROUPS_MAX)).await
+        let paging = Paging::first(GROUPS_MAX);
+        self.page("/v1/codeq/dlq/groups", "groups", &parameters_of(filter, &paging)?, &paging).await
     }
 
     /// Returns the changes of the task `id`, the oldest first.
@@ -137,7 +142,7 @@ impl Client {
     }
 
     async fn task_page(&self, path: &str, filter: &TaskFilter, paging: &Paging) -> Result<Page<TaskDetails>, Error> {
-        let mut parameters = parameters_of(filter)?;
+        let mut parameters = parameters_of(filter, paging)?;
         parameters.extend(filter.has_contents.then(|| ("include", "payload,result".into())));
         self.page(path, "tasks", &parameters, paging).await
     }
