@@ -5,8 +5,11 @@ use std::borrow::Cow;
 /// Returns one line for a list: the type, unless the message repeats it, and the [`headline`] of the message.
 pub fn summary<'a>(kind: &str, message: &'a str) -> Cow<'a, str> {
     let line = headline(message).trim().lines().next().unwrap_or_default();
+    // Python names a class without its module.
+    let short_kind = kind.rsplit('.').next().unwrap_or_default();
     match line {
         _ if line.contains(kind) => line.into(),
+        _ if line.split_once(": ").is_some_and(|(first, _)| first == short_kind) => line.into(),
         "" => kind.to_owned().into(),
         _ => format!("{kind}: {line}").into(),
     }
@@ -102,6 +105,7 @@ mod tests {
         assert_eq!(summary("", "\ntwo\nlines"), "two");
         assert_eq!(summary("KeyError", "KeyError: 'x'"), "KeyError: 'x'");
         assert_eq!(summary("*fs.PathError", "open x: no such file"), "*fs.PathError: open x: no such file");
+        assert_eq!(summary("shop.Declined", "Declined: no"), "Declined: no");
         assert_eq!(summary("Timeout", ""), "Timeout");
     }
 }
