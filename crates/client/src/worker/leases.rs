@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::lock::lock;
 use crate::outcome::Extended;
 use crate::worker::job::{Group, HeldTask, Job};
-use crate::worker::lease::{Lease, LeaseState};
+use crate::worker::lease::LeaseState;
 use crate::worker::stop::Stop;
 
 /// The leases of the tasks in progress.
