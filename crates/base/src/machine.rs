@@ -268,7 +268,7 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
-    /// Returns whether the leader must hold operations back until the next [`StateMachine::freeze`], because the state
+    /// Returns whether the leader must hold operations back until the save in progress has ended, because the state
     /// changes faster than it is saved. If so, [`StateMachine::wants_save`] must return true too.
     fn is_save_overdue(&self) -> bool {
         false

@@ -284,6 +284,16 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shard_mut(shard).unload(fx)
     }
 
+    /// Returns whether the state of a shard changes faster than it is saved.
+    pub(crate) fn is_save_overdue(&self) -> bool {
+        self.shards.values().any(Shard::is_save_overdue)
+    }
+
+    /// Makes the operations of all shards wait, or ends that. Elections, replication and reads continue.
+    pub(crate) fn stall(&mut self, is_stalled: bool) {
+        self.shards.values_mut().for_each(|shard| shard.is_stalled = is_stalled);
+    }
+
     /// Drops the saved entries that all members have received since the last checkpoint. A node that is short of
     /// memory also keeps no more for a slow member than for an absent one. Call it with every tick.
     pub fn trim_logs(&mut self, is_short_of_memory: bool) {

@@ -27,6 +27,9 @@ use consensus::Message;
 /// Number of rows that one turn collects for a checkpoint. This takes about 0.2 ms.
 const ROWS_PER_TURN: usize = 512;
 
+/// The smallest size of the log behind a checkpoint in progress that stalls operations, in bytes.
+const STALL_BYTES_MIN: u64 = 16 << 20;
+
 /// When to write checkpoints, and which writes to sync.
 #[derive(Clone, Copy, Debug)]
 pub struct RunnerConfig {
@@ -397,6 +400,15 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             self.saving = Some(self.frozen.remove(&shard).unwrap_or_else(|| self.freeze(now, shard)));
         }
         self.collect(jobs);
+        self.replica.stall(self.is_outrun());
+    }
+
+    /// Returns whether so much waits behind the checkpoint in progress that operations must wait too. A checkpoint
+    /// needs its changes in memory, and twice on the disk.
+    fn is_outrun(&self) -> bool {
+        let written = self.wal.stats().bytes - self.log_bytes_at_checkpoint;
+        let written_max = (self.config.checkpoint_log_bytes / 2).saturating_mul(3).max(STALL_BYTES_MIN);
+        self.saving.is_some() && (written >= written_max || self.replica.is_save_overdue())
     }
 
     /// Begins a round of checkpoints if one is due or requested.

@@ -130,6 +130,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     /// Since when this node knows no leader.
     leaderless_since: Option<Mono>,
     unapplied_bytes: u64,
+    /// Operations wait, because the checkpoints lag.
+    pub(crate) is_stalled: bool,
     waiters: Waiters<S::Query, S::Outcome, C>,
     reads: Reads<UnconfirmedReply<S, C>>,
     catch_up: CatchUp,
@@ -195,6 +197,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             shared_until: Mono(0),
             leaderless_since: None,
             unapplied_bytes: 0,
+            is_stalled: false,
             waiters: Waiters::default(),
             reads: Reads::new(config.seed),
             catch_up: CatchUp::default(),
@@ -280,6 +283,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(crate) fn wants_checkpoint(&self) -> bool {
         self.group.wants_checkpoint() || self.machine.as_ref().is_some_and(S::wants_save)
+    }
+
+    pub(crate) fn is_save_overdue(&self) -> bool {
+        self.machine.as_ref().is_some_and(S::is_save_overdue)
     }
 
     pub(crate) fn is_behind(&self) -> bool {
@@ -1037,12 +1044,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// progress, but at the latest [`BATCH_HELD_MAX`] after the last one. Operations that arrive until then make the
     /// entry larger. Each small entry would cost every member a sync and a message.
     ///
-    /// Returns `None` while [`UNAPPLIED_BYTES_MAX`] is reached, until the next applied entry, and while a save is
-    /// overdue, until it begins.
+    /// Returns `None` while [`UNAPPLIED_BYTES_MAX`] is reached, until the next applied entry, and while the shard is
+    /// stalled.
     fn next_batch(&self) -> Option<Mono> {
         let held_until = if self.proposals.is_empty() { Mono(0) } else { self.last_batch + BATCH_HELD_MAX };
-        let is_save_overdue = self.machine.as_ref().is_some_and(S::is_save_overdue);
-        let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX && !is_save_overdue;
+        let has_room = self.unapplied_bytes < UNAPPLIED_BYTES_MAX && !self.is_stalled;
         (!self.batch.is_empty() && self.stamper.is_some() && !self.is_swapping() && has_room).then_some(held_until)
     }
 
