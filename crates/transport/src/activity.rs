@@ -143,6 +143,17 @@ impl Connections {
         }
     }
 
+    /// Closes the connections that have waited for a request for longer than `longest`.
+    pub(crate) fn close_idle(&self, longest: Duration) {
+        let now = self.clock.load(Ordering::Relaxed);
+        for connection in self.open.lock().values() {
+            let (state, since) = connection.get();
+            if state == ConnectionState::Idle && now.saturating_sub(since) > longest.as_millis() as u64 {
+                connection.close.give();
+            }
+        }
+    }
+
     /// Closes every connection after the requests that it serves, and waits until all are closed.
     pub(crate) async fn close_all(&self) {
         loop {

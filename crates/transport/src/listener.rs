@@ -107,7 +107,14 @@ impl<P: Copy + Send + Sync + 'static> Listener<P> {
                 drop(running);
             })?;
         }
-        let acceptor = Acceptor { threads, open, connections_max: options.connections_max, times_full: 0, stopped };
+        let acceptor = Acceptor {
+            threads,
+            open,
+            connections_max: options.connections_max,
+            idle_max: options.header_timeout,
+            times_full: 0,
+            stopped,
+        };
         spawn("codeq-accept".into(), async move {
             acceptor.accept(self).await;
             drop(running);
@@ -172,6 +179,8 @@ struct Acceptor<P> {
     threads: Vec<UnboundedSender<(Detached, P)>>,
     open: Arc<OpenConnections>,
     connections_max: usize,
+    /// Time for which a connection may be idle while the maximum is reached.
+    idle_max: Duration,
     /// How often the maximum was reached.
     times_full: u64,
     stopped: watch::Receiver<bool>,
@@ -215,7 +224,8 @@ impl<P: Copy> Acceptor<P> {
         }
     }
 
-    /// Waits while the maximum number of connections is open. The operating system queues further ones meanwhile.
+    /// Waits while the maximum number of connections is open. The operating system queues further ones meanwhile, and
+    /// idle ones make room for them.
     async fn wait_for_room(&mut self) {
         let max = self.connections_max;
         if self.open.count() < max {
@@ -227,6 +237,7 @@ impl<P: Copy> Acceptor<P> {
             tracing::warn!(event = "http.connections_full", times, "{max} connections are open; further ones wait");
         }
         while self.open.count() >= max && !*self.stopped.borrow() {
+            self.open.of_threads.lock().iter().for_each(|connections| connections.close_idle(self.idle_max));
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

@@ -1,5 +1,6 @@
 //! Limits on concurrent requests and tasks: a request over a limit is refused definitely, and has no effect.
 
+use base::Millis;
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -134,6 +135,7 @@ async fn live_tasks_are_limited() {
 async fn connections_are_limited() {
     let mut few = settings();
     few.http.connections_max = 2;
+    few.http.header_timeout = Millis(60_000);
     let server = Running::start(few).await;
     let client = server.client();
     let request = client.request("GET", "/healthz", None);
@@ -154,5 +156,18 @@ async fn connections_are_limited() {
     assert!(late.is_silent());
     open.pop();
     assert_eq!(late.answer().await.status, 200);
+    server.stop().await;
+}
+
+/// Goal: connections that send nothing keep no health check out.
+#[tokio::test]
+async fn idle_connections_make_room() {
+    let mut few = settings();
+    (few.http.connections_max, few.http.header_timeout) = (2, Millis(1_000));
+    let server = Running::start(few).await;
+    let client = server.client();
+    let mut silent = [client.connect().await, client.connect().await];
+    client.get("/livez").await.expect(200);
+    silent[0].closed().await;
     server.stop().await;
 }
