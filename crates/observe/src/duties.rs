@@ -18,6 +18,9 @@ pub enum CallKind {
     TaskResult,
 }
 
+/// Maximum number of counts of calls. Further queues are counted as `other`.
+const COUNTS_MAX: usize = 10_000;
+
 /// Numbers for the metrics.
 #[derive(Default)]
 pub struct CallCounts {
@@ -28,7 +31,12 @@ pub struct CallCounts {
 impl CallCounts {
     /// Counts a call, and returns the number of such calls.
     pub fn add(&self, kind: CallKind, command: &Arc<str>, is_delivered: bool) -> u64 {
-        *self.calls.lock().entry((kind, command.clone(), is_delivered)).and_modify(|count| *count += 1).or_insert(1)
+        let mut calls = self.calls.lock();
+        let mut key = (kind, command.clone(), is_delivered);
+        if calls.len() >= COUNTS_MAX && !calls.contains_key(&key) {
+            key.1 = "other".into();
+        }
+        *calls.entry(key).and_modify(|count| *count += 1).or_insert(1)
     }
 
     /// Returns the finished calls: kind, queue, outcome and number.
@@ -71,5 +79,19 @@ impl LastBackup {
     pub fn age(&self) -> Option<Millis> {
         let last = self.0.load(Ordering::Relaxed);
         (last > 0).then(|| Millis(now().saturating_sub(last)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn further_queues_are_counted_together() {
+        let counts = CallCounts::default();
+        let add = |number: usize| counts.add(CallKind::TaskResult, &number.to_string().into(), true);
+        assert!((0..=COUNTS_MAX).all(|number| add(number) == 1));
+        assert_eq!([add(0), add(COUNTS_MAX + 1)], [2, 2]);
+        assert_eq!(counts.calls().len(), COUNTS_MAX + 1);
     }
 }
