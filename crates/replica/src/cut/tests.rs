@@ -256,3 +256,15 @@ fn a_pause_is_limited() {
     cluster.exchange(1);
     assert_eq!(cluster.numbers(FOLLOWER), [2, 0, 2]);
 }
+
+/// Goal: operations wait during a stall, and are applied after it.
+#[test]
+fn a_stall_holds_operations_back() {
+    let mut cluster = Cluster::new();
+    cluster.replicas[LEADER].stall(true);
+    cluster.exchange(1);
+    assert_eq!(cluster.numbers(LEADER), [0, 0, 0]);
+    cluster.replicas[LEADER].stall(false);
+    cluster.settle();
+    assert_eq!(cluster.numbers(FOLLOWER), [1, 1, 1]);
+}
