@@ -1,7 +1,6 @@
 //! Three nodes, each with a limit of memory and a small file system of its own.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::Result;
 use serde_json::json;
@@ -9,6 +8,7 @@ use serde_json::json;
 use crate::disks::Disk;
 use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::programs::Folder;
+use crate::soak::cap::MemoryCap;
 
 /// The node that is killed.
 pub(super) const KILLED: usize = 0;
@@ -36,7 +36,7 @@ pub(super) struct CappedCluster {
     /// Declared first, so that the nodes end before their disks are unmounted.
     pub(super) cluster: Cluster,
     pub(super) disks: Vec<Disk>,
-    memory_bytes: u64,
+    caps: [MemoryCap; NODES],
     /// Holds the disks and the backups.
     _folder: Folder,
 }
@@ -56,7 +56,8 @@ impl CappedCluster {
         for (place, disk) in disks.iter().enumerate() {
             cluster.keeps_data_in(place, disk.folder().join("data"));
         }
-        let mut nodes = CappedCluster { cluster, disks, memory_bytes, _folder: folder };
+        let caps = NAMES.map(|name| MemoryCap::new(name, memory_bytes));
+        let mut nodes = CappedCluster { cluster, disks, caps, _folder: folder };
         (0..NODES).try_for_each(|place| nodes.spawn(place))?;
         nodes.cluster.start_all()?;
         Ok(nodes)
@@ -85,10 +86,8 @@ impl CappedCluster {
         self.cluster.start_all()
     }
 
-    /// An allocation beyond the limit ends the node, as the limit of a container does.
     fn spawn(&mut self, place: usize) -> Result<()> {
-        let mut command = Command::new("prlimit");
-        command.arg(format!("--data={}", self.memory_bytes)).arg(self.cluster.program());
+        let mut command = self.caps[place].command(self.cluster.program());
         self.cluster.arguments(&mut command, place);
         self.cluster.spawn_as(place, command)
     }
