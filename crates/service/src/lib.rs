@@ -53,6 +53,7 @@ pub mod wire;
 
 // State of the whole server.
 pub mod lifecycle;
+pub mod loads;
 pub mod parts;
 pub mod waiting;
 pub mod webhooks;

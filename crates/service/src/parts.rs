@@ -9,8 +9,8 @@ use observe::workers::Workers;
 use tokio::sync::Notify;
 
 use crate::brake::Brake;
-use crate::claim::PayloadLoads;
 use crate::lifecycle::Lifecycle;
+use crate::loads::PayloadLoads;
 use crate::shards::Shards;
 use crate::waiting::Waiting;
 use crate::webhooks::Webhooks;

@@ -26,7 +26,8 @@ const ARTIFACTS_BYTES_MAX: usize = 12 << 20;
 /// The error of an attempt that has reached its time limit.
 const TIMED_OUT: &str = "the attempt has reached its time limit";
 
-/// Returns the verdict for the outcome of a handler. If the time limit has stopped it, the attempt fails with that cause.
+/// Returns the verdict for the outcome of a handler. If the time limit has stopped it, the attempt fails with that
+/// cause.
 pub(super) fn with_time_limit(job: &Job, verdict: Verdict) -> Verdict {
     if job.held().stop.get().is_none() || !lock(&job.held().lease).is_timed_out(Instant::now()) {
         return verdict;

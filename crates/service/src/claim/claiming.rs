@@ -14,11 +14,11 @@ use queue::outcome::Grant;
 
 use crate::brake::Brake;
 use crate::caller::Caller;
-use crate::claim::loads::PayloadLoads;
 use crate::claim::request::{ClaimRequest, ValidClaim};
 use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
 use crate::lifecycle::Lifecycle;
+use crate::loads::PayloadLoads;
 use crate::operations;
 use crate::parts::Parts;
 use crate::shards::Shards;

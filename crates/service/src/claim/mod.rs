@@ -4,11 +4,9 @@
 //! [`Claiming::claim_until_served`] submits it. Leases that do not reach their worker are released at once.
 
 mod claiming;
-mod loads;
 mod request;
 mod undelivered;
 
 pub use claiming::{Claimant, Claiming};
-pub use loads::PayloadLoads;
 pub use request::{ClaimRequest, ValidClaim, check_instance};
 pub use undelivered::{give_back, release};

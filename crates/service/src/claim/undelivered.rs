@@ -10,9 +10,9 @@ use queue::op::{Credential, LeaseRef};
 use queue::outcome::Grant;
 use queue::{LeaseToken, Outcome, TaskId};
 
-use crate::claim::loads::PayloadLoads;
 use crate::error::after_effect;
 use crate::find::{is_whole, with_payload_at};
+use crate::loads::PayloadLoads;
 use crate::multi_submit::MultiSubmit;
 use crate::operations::{self, AttemptEnd};
 use crate::shards::Shards;

@@ -17,7 +17,7 @@ impl PayloadLoads {
     }
 
     /// Waits for room for `bytes`. A claim that needs more than all the room gets all of it.
-    pub(super) async fn reserve(&self, bytes: usize) -> SemaphorePermit<'_> {
+    pub(crate) async fn reserve(&self, bytes: usize) -> SemaphorePermit<'_> {
         let kib = u32::try_from(bytes >> 10).unwrap_or(u32::MAX).min(self.kib_max);
         self.room.acquire_many(kib).await.expect("the semaphore is never closed")
     }
