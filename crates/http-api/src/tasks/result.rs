@@ -160,7 +160,7 @@ pub(crate) async fn refuse_unread(
         return problem;
     }
     let lease = Lease::new(id, None, &worker.subject);
-    let report = reporting.check().refused_result::<AttemptEnd>(&worker.tenant, lease, problem.clone(), false);
+    let report = reporting.check().refused_result::<AttemptEnd>(&worker.tenant, lease, problem.clone(), None);
     let refused = reporting.submit(&worker.tenant, report).await.err();
     refused.filter(|refused| refused.code == problem.code).unwrap_or(problem)
 }

@@ -161,3 +161,16 @@ async fn dead_letters_are_grouped_by_what_failed() {
     }
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_refused_delay_keeps_the_error() {
+    let server = Running::open().await;
+    let client = server.client();
+    let [id, _] = leased(&client, 2).await;
+    let failure = json!({"status": "FAILED", "retryable": true, "error": "no toner", "delaySeconds": 4e9});
+    client.post(&format!("/tasks/{id}/result"), failure).await.problem(400, "invalid_delay");
+    let task = client.task(&id).await;
+    let error = text(&task, "lastError");
+    assert!(error.starts_with("invalid_delay: ") && error.ends_with("; the attempt had failed: no toner"), "{error}");
+    server.stop().await;
+}

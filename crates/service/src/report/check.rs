@@ -90,6 +90,7 @@ impl ReportChecks {
     ) -> Report<'a, T> {
         let is_failure = sent.status == "FAILED";
         let is_retryable = is_failure && sent.retryable;
+        let retried = is_retryable.then_some(sent.error);
         match self.check_result(caller, lease, sent) {
             Ok(ValidResult { proposal, result, artifacts, details }) => {
                 let mut report = self.report(lease, Ok(proposal), LegacyErrorText::Results);
@@ -101,23 +102,23 @@ impl ReportChecks {
                 }
                 Report { result, artifacts, details, ..report }
             }
-            Err(problem) => self.refused_result(caller.tenant(), lease, problem, is_retryable),
+            Err(problem) => self.refused_result(caller.tenant(), lease, problem, retried),
         }
     }
 
-    /// Returns the report for a result with this `problem`.
+    /// Returns the report for a result with this `problem`. `retried`: the error of a failure that may be retried.
     pub fn refused_result<'a, T: From<AttemptEnd>>(
         &self,
         tenant: &'a str,
         lease: Lease<'a>,
         problem: Box<Problem>,
-        is_retryable: bool,
+        retried: Option<&str>,
     ) -> Report<'a, T> {
         let refusal = match Refusal::of(problem) {
             Ok(refusal) => refusal,
             Err(problem) => return self.report(lease, Err(problem), LegacyErrorText::Results),
         };
-        let proposal = refusal.proposal(lease.of_tenant(tenant), is_retryable);
+        let proposal = refusal.proposal(lease.of_tenant(tenant), retried);
         let mut report = self.report(lease, Ok(proposal), LegacyErrorText::Results);
         report.subject.refusal = Some(refusal);
         report.subject.fails = lease.attempt().map(|attempt| (attempt, T::from as _));

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use api::{Code, Problem};
 use cluster::Freshness;
+use queue::failure::cut_middle;
+use queue::history::REASON_BYTES_MAX;
 use queue::op::LeaseRef;
 use queue::{State, TaskId};
 
@@ -34,16 +36,20 @@ impl Refusal {
         if OF_CONTENT.contains(&problem.code) { Ok(Refusal(problem)) } else { Err(problem) }
     }
 
-    /// Returns the operation that ends the attempt. `is_retryable`: the worker reported a failure that may be retried.
+    /// Returns the operation that ends the attempt. `retried`: the error of a reported failure that may be retried.
     pub(super) fn proposal<T: From<AttemptEnd>>(
         &self,
         lease: LeaseRef<'_>,
-        is_retryable: bool,
+        retried: Option<&str>,
     ) -> Proposal<'static, T> {
         let error = format!("{}: {}", self.0.code.name(), self.0.detail);
-        let proposal =
-            if is_retryable { operations::nack(lease, None, &error) } else { operations::fail(lease, None, &error) };
-        proposal.into_owned()
+        match retried {
+            Some(cause) => {
+                let error = format!("{error}; the attempt had failed: {}", cut_middle(cause, REASON_BYTES_MAX));
+                operations::nack(lease, None, &error).into_owned()
+            }
+            None => operations::fail(lease, None, &error).into_owned(),
+        }
     }
 
     /// Logs the refusal after its operation was applied.
