@@ -139,7 +139,8 @@ fn one_member_without_memory_stops_new_tasks() {
 fn connections_leave_descriptors_for_storage() {
     const LIMIT: u64 = 400;
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let flags = ["--http-threads", "1", "--storage-segment-bytes", "1MiB"];
+    // The idle connections stay open for this time.
+    let flags = ["--http-threads", "1", "--storage-segment-bytes", "1MiB", "--http-header-timeout", "1m"];
     let limits = format!("ulimit -Sn 100 && ulimit -Hn {LIMIT}");
     let (mut server, addr) = Codeq::serve_after(&limits, &shown(folder.path()), &flags);
     assert!(server.output.contains("http.connections_reduced"), "{}", server.output);
