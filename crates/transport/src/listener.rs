@@ -23,6 +23,10 @@ use crate::footprint::largest_beyond;
 use crate::handler::Handler;
 use crate::options::Options;
 
+/// Number of connections that the operating system queues for a port, unless its own limit is lower. With the standard
+/// library's 128, clients that connect at once wait a second for the repetition of their first packet.
+const BACKLOG: i32 = 4_096;
+
 /// The bound ports of a server, each with its [`Handler::Port`].
 pub struct Listener<P> {
     ports: Vec<(std::net::TcpListener, P)>,
@@ -66,6 +70,7 @@ impl<P: Copy + Send + Sync + 'static> Listener<P> {
     /// The operating system cannot bind the address.
     pub fn bind(&mut self, addr: SocketAddr, port: P) -> io::Result<SocketAddr> {
         let listener = std::net::TcpListener::bind(addr)?;
+        rustix::net::listen(&listener, BACKLOG)?;
         listener.set_nonblocking(true)?;
         let addr = listener.local_addr()?;
         self.ports.push((listener, port));

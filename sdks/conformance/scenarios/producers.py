@@ -15,7 +15,7 @@ from harness import (
     until,
 )
 
-from .catalog import scenario
+from .catalog import scenario, timed_scenario
 from .steps import returns, work
 
 SESSION_KEY = re.compile(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)")
@@ -100,7 +100,7 @@ def wait(run: Run) -> None:
     expect_equal((reply.get("state"), reply.get("result")), ("COMPLETED", {"sum": 3}), "result")
 
 
-@scenario
+@timed_scenario
 def many_waits(run: Run) -> None:
     """Creates and works tasks while 400 calls wait for results."""
     subject = run.subject()

@@ -171,3 +171,14 @@ async fn idle_connections_make_room() {
     silent[0].closed().await;
     server.stop().await;
 }
+
+/// Goal: the operating system queues hundreds of connections that the server does not accept yet.
+#[tokio::test]
+async fn many_connections_can_wait() {
+    let mut few = settings();
+    (few.http.connections_max, few.http.header_timeout) = (1, Millis(60_000));
+    let server = Running::start(few).await;
+    let connect = |_| std::net::TcpStream::connect_timeout(&server.addr(), std::time::Duration::from_secs(20));
+    drop((0..300).map(connect).collect::<Result<Vec<_>, _>>().expect("all are queued"));
+    server.stop().await;
+}
