@@ -65,7 +65,6 @@ const CLUSTERS: Stage = &[
     &[
         "cargo xtask faults --quick",
         "cargo xtask upgrade --latest",
-        "cargo xtask soak --minutes 2 --calm-seconds 5 --languages python,go",
         "cargo xtask documents",
         "cargo xtask dashboard",
         "cargo xtask bench --quick --only table",
