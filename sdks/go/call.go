@@ -110,6 +110,8 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 		wait := max(failure.retryAfter, pause(tries-len(c.endpoints)+1))
 		if hasOtherWay {
 			wait = 0
+		} else if failure.isLoss() && time.Now().Before(end) {
+			wait = pauseAfterLoss(tries, len(c.endpoints), failure.retryAfter)
 		}
 		next := time.Now().Add(wait)
 		isOver = isOver || !failure.Definite && !call.repeatable || wait > 0 && (next.After(end) || isLimited && next.After(deadline))
@@ -138,6 +140,23 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 func pause(tries int) time.Duration {
 	whole := min(firstPause<<min(max(tries-1, 0), 10), longestPause)
 	return whole - time.Duration(rand.Int64N(int64(whole)/2+1))
+}
+
+// pauseAfterLoss returns the pause after a number of failed connections or unknown outcomes. The first atOnce ones have
+// none, because a node holds a request while the cluster elects a leader.
+func pauseAfterLoss(losses, atOnce int, named time.Duration) time.Duration {
+	if losses <= atOnce {
+		return 0
+	}
+	return max(pause(losses-atOnce), named)
+}
+
+// itemPause returns the pause before an item of a batch is sent again, after a number of failed attempts.
+func itemPause(failure *Error, tries int) time.Duration {
+	if failure.isUnknown() {
+		return pauseAfterLoss(tries, 1, failure.retryAfter)
+	}
+	return max(pause(tries), failure.retryAfter)
 }
 
 // sleep waits. It returns false if ctx ended before.

@@ -123,9 +123,18 @@ func (w *Worker) claim(ctx, answers, base context.Context) error {
 			if (failures > 1 || !errors.Is(err, OutcomeUnknown)) && w.claims.isCut.CompareAndSwap(false, true) {
 				w.log.Error("no server accepts claims", "error", err)
 			}
-			sleep(ctx, pause(failures))
+			sleep(ctx, w.claimPause(err, failures))
 		}
 	}
+}
+
+// claimPause returns the pause after a number of failed claims. The call has already repeated a claim that was not sent.
+func (w *Worker) claimPause(err error, failures int) time.Duration {
+	var failure *Error
+	if errors.As(err, &failure) && failure.isUnknown() {
+		return pauseAfterLoss(failures, len(w.client.endpoints), failure.retryAfter)
+	}
+	return pause(failures)
 }
 
 // isRefusal reports whether an error of a claim ends the worker. A token that was never good is a mistake in the

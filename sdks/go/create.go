@@ -183,9 +183,9 @@ func (c *Client) createAll(ctx context.Context, items []*creation, outage *Error
 			return &Error{Code: Unavailable, Message: text, Definite: true, cause: failure.cause}
 		}
 		left = slices.DeleteFunc(left, func(item *creation) bool { return item.task != nil || item.err.isFinal() })
-		wait := pause(tries)
+		var wait time.Duration
 		for _, item := range left {
-			wait = max(wait, item.err.retryAfter)
+			wait = max(wait, itemPause(item.err, tries))
 		}
 		if len(left) > 0 && (time.Now().Add(wait).After(end) || !sleep(ctx, wait)) {
 			break

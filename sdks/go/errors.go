@@ -103,6 +103,16 @@ func (e *Error) isFinal() bool {
 	return true
 }
 
+// isUnknown reports whether the outcome is unknown, as after the loss of a leader, and no server asks for a pause.
+func (e *Error) isUnknown() bool {
+	return !e.Definite && e.Status != 429 && e.Status != 503 && e.Status != 507
+}
+
+// isLoss reports whether the connection has failed or the outcome is unknown.
+func (e *Error) isLoss() bool {
+	return e.isUnknown() || e.Code == Unavailable && e.Status == 0 && !e.isLocal
+}
+
 // isAboutAll reports whether every server of the cluster would give the same answer.
 func (e *Error) isAboutAll() bool {
 	return e.Status == 429 || e.Status == 507 || e.Status != 0 && e.isFinal()

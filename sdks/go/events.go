@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
-// streamSilence is the time without data after which a stream counts as broken. The server sends a comment every 15 s.
-const streamSilence = 45 * time.Second
+const (
+	// streamSilence is the time without data after which a stream counts as broken. The server sends a comment every 15 s.
+	streamSilence = 45 * time.Second
+	// streamStable is the time after which a connection counts as a success. Shorter ones lead to growing pauses.
+	streamStable = time.Second
+)
 
 // An EventFilter selects events. The zero value selects all new ones.
 type EventFilter struct {
@@ -50,17 +54,24 @@ func (c *Client) Events(ctx context.Context, filter EventFilter, receive func(Ev
 		response, failure := c.send(connection, c.endpoints[place%len(c.endpoints)], &call, nil)
 		var err error
 		if failure == nil {
-			tries = 0
+			opened := time.Now()
 			err = readEvents(response.Body, &filter.After, watchdog, receive)
 			response.Body.Close()
+			if time.Since(opened) >= streamStable {
+				tries = 1
+			}
 		} else if failure.isFinal() || failure.isLocal && tries > len(c.endpoints) {
 			err = failure
 		}
 		watchdog.Stop()
 		cut()
+		wait := pause(tries)
+		if failure == nil || failure.isLoss() {
+			wait = pauseAfterLoss(tries, len(c.endpoints), 0)
+		}
 		if err != nil {
 			return err
-		} else if !sleep(ctx, pause(tries)) {
+		} else if !sleep(ctx, wait) {
 			return context.Cause(ctx)
 		}
 	}

@@ -206,8 +206,21 @@ type extension struct {
 	CancelRequested bool  `json:"cancelRequested"`
 }
 
-// extend extends the leases of a batch. If that fails, the next check repeats it.
+// extend extends the leases of a batch. It repeats those with an unknown outcome once. If that fails, the next check
+// repeats it.
 func (w *Worker) extend(ctx context.Context, batch []*lease) {
+	if unknown := w.extendOnce(ctx, batch); len(unknown) > 0 {
+		w.extendOnce(ctx, unknown)
+	}
+	w.leases.mutex.Lock()
+	defer w.leases.mutex.Unlock()
+	for _, held := range batch {
+		held.isAsking = false
+	}
+}
+
+// extendOnce sends one request. It returns the leases whose extension has an unknown outcome.
+func (w *Worker) extendOnce(ctx context.Context, batch []*lease) (unknown []*lease) {
 	beats, shortest := make([]heartbeat, len(batch)), batch[0].length
 	for place, held := range batch {
 		beats[place] = heartbeat{held.task.ID, held.task.LeaseToken, seconds(w.lease)}
@@ -222,7 +235,6 @@ func (w *Worker) extend(ctx context.Context, batch []*lease) {
 	w.leases.mutex.Lock()
 	defer w.leases.mutex.Unlock()
 	for place, held := range batch {
-		held.isAsking = false
 		if place >= len(answers.Results) {
 			continue
 		}
@@ -238,8 +250,11 @@ func (w *Worker) extend(ctx context.Context, batch []*lease) {
 			if held.isIgnored {
 				go w.giveUp(held, ErrLeaseLost)
 			}
+		case item.err().isUnknown():
+			unknown = append(unknown, held)
 		}
 	}
+	return unknown
 }
 
 // isLost reports whether the server refused a request because the lease has ended.

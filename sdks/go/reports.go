@@ -184,14 +184,19 @@ func (w *Worker) sendBatch(ctx context.Context, batch []*report) {
 	end := time.Now().Add(reportRetry)
 	for tries := 1; len(batch) > 0; tries++ {
 		var again []*report
+		var longest time.Duration
 		for place, answer := range w.sendOnce(ctx, batch, time.Until(end)) {
-			report, wait := batch[place], pause(tries)
+			report := batch[place]
 			var failure *Error
 			isOpen := errors.As(answer.err, &failure) && !failure.isSettled && !failure.isFinal() && failure.Code != NoSpace
+			var wait time.Duration
+			if isOpen {
+				wait = itemPause(failure, tries)
+			}
 			switch {
 			case isOpen && time.Now().Add(wait).Before(end):
 				report.maybeDone = report.maybeDone || !failure.Definite
-				again = append(again, report)
+				again, longest = append(again, report), max(longest, wait)
 			case report.maybeDone && isLost(answer.err):
 				report.settled <- w.checkEarlier(ctx, report, answer)
 			default:
@@ -199,9 +204,7 @@ func (w *Worker) sendBatch(ctx context.Context, batch []*report) {
 			}
 		}
 		batch = again
-		if len(batch) > 0 {
-			sleep(ctx, pause(tries))
-		}
+		sleep(ctx, longest)
 	}
 }
 

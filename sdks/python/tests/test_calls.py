@@ -64,14 +64,21 @@ def test_requests_that_may_have_had_an_effect_are_repeated_only_if_idempotent(
     for is_idempotent, repeats in [(True, repeats_idempotent), (False, repeats_other)]:
         steps, outcome = play(Request("POST", "/", b"", is_idempotent), [first, OK])
         assert (outcome is OK) == repeats, (first, is_idempotent)
-        assert len(steps) == (3 if repeats else 1)
+        assert steps.count(0) == (2 if repeats else 1)
 
 
-def test_other_servers_are_tried_before_a_pause() -> None:
-    steps, outcome = play(Request("GET", "/"), [NOT_SENT, NOT_SENT, NOT_SENT, OK], endpoints=3)
-    assert steps[:3] == [0, 1, 2]
-    assert 0.02 <= steps[3] <= 0.05
-    assert (steps[4], outcome) == (0, OK)
+@pytest.mark.parametrize("loss", [NOT_SENT, LOST, Answer(504, b'{"code":"outcome_unknown"}')])
+@pytest.mark.parametrize("attempts", [[0, 0], [0, 1, 2, 0]])
+def test_each_server_and_one_more_attempt_are_tried_before_a_pause(loss: Reply, attempts: list[int]) -> None:
+    steps, outcome = play(Request("GET", "/"), [loss] * (len(attempts) + 1) + [OK], endpoints=len(attempts) - 1)
+    *at_once, first_pause, _, second_pause, _ = steps
+    assert (at_once, outcome) == (attempts, OK)
+    assert 0.025 <= first_pause <= 0.05 <= second_pause <= 0.1
+
+
+def test_the_time_named_with_an_unknown_outcome_applies_only_to_later_attempts() -> None:
+    assert play(Request("GET", "/"), [problem(504, False), problem(504, False), OK]) == ([0, 0, 0.7, 0], OK)
+    assert play(Request("GET", "/"), [problem(503, True), OK]) == ([0, 0.7, 0], OK)
 
 
 def test_a_full_cluster_is_asked_again_after_the_time_it_named() -> None:

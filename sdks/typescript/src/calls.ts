@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
 import { CodeqError, describe, type Problem } from "./errors.js";
 import { type JsonSettings, parse } from "./json.js";
-import { isAboutAll, isDefinite, isRepeated, isUnauthorized, type Miss, NO_SPACE, pauseMs } from "./repeat.js";
+import { isAboutAll, isDefinite, isLoss, isRepeated, isUnauthorized, type Miss, NO_SPACE, pauseAfterLossMs, pauseMs } from "./repeat.js";
 import { within } from "./time.js";
 import { checkToken, expireToken, type Token } from "./token.js";
 import type { Warning } from "./warnings.js";
@@ -99,18 +99,15 @@ export class Calls {
         this.#isOutage = false;
         return { body: tried.body, answer: tried.answer, isReplayed: tried.answer.isReplayed && !isMaybeDone, isMaybeDone };
       }
+      // Another call may have switched to the next server already.
+      if (!isAboutAll(tried) && this.#preferred === place) this.#preferred = (place + 1) % servers;
       const isAgain = this.#isRepeated(tried, call, tries);
       if (tried.kind === "refused") {
         said = tried.problem;
         if (!isAgain) throw CodeqError.of(said, said.definite && !isMaybeDone);
       }
       isMaybeDone ||= !isDefinite(tried) && call.method !== "GET";
-      const isElsewhere = !isAboutAll(tried);
-      // Another call may have switched to the next server already.
-      if (isElsewhere && this.#preferred === place) this.#preferred = (place + 1) % servers;
-      const named = tried.kind === "refused" ? (tried.problem.retryAfterMs ?? 0) : 0;
-      // Try the other servers before pausing.
-      const wait = isElsewhere && tries < servers ? 0 : Math.max(named, pauseMs(Math.max(tries - servers, 0) + 1));
+      const wait = this.#pauseMs(tried, tries, end);
       const why = tried.kind === "refused" ? tried.problem.code : tried.why;
       const isOver = performance.now() + wait >= end && (wait > 0 || (end > begun && !call.isPatient));
       if (!isAgain || isOver) {
@@ -163,6 +160,16 @@ export class Calls {
     return Math.min(whole, Math.max(waitMs > 0 ? left + ANSWER_MIN_MS : left, ANSWER_MIN_MS));
   }
 
+  /** Returns the pause after `tries` failed attempts of a call whose time ends at `end`. */
+  #pauseMs(miss: Miss, tries: number, end: number): number {
+    const servers = this.endpoints.length;
+    // Try the other servers before pausing.
+    if (tries < servers && !isAboutAll(miss)) return 0;
+    const named = miss.kind === "refused" ? (miss.problem.retryAfterMs ?? 0) : 0;
+    if (isLoss(miss) && performance.now() < end) return pauseAfterLossMs(tries, servers, named);
+    return Math.max(named, pauseMs(Math.max(tries - servers, 0) + 1));
+  }
+
   #isRepeated(miss: Miss, call: Call, tries: number): boolean {
     if (this.#isClosed || call.withdrawal?.aborted) return false;
     if (call.isNoSpaceFinal && miss.kind === "refused" && miss.problem.status === NO_SPACE) return false;
@@ -213,7 +220,7 @@ export function missOf({ url }: Endpoint, { status, body, location }: Answer): M
   // A smaller request can pass.
   if (status === 413) return { kind: "refused", problem: { status, code: "unexpected_response", detail: why, definite: true } };
   // With these statuses, a proxy has not passed on the request.
-  if (status === 408 || status === 429) return { kind: "not-sent", why };
+  if (status === 408 || status === 429) return { kind: "not-sent", why, isBusy: true };
   if (status >= 300 && status < 500) return { kind: "not-sent", why, isLasting: true, proxyStatus: status };
   return { kind: "lost", why };
 }

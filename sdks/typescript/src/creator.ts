@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Calls, post } from "./calls.js";
 import { batchLength, type Draft, traceHeaders } from "./creation.js";
 import { CodeqError, type Problem } from "./errors.js";
-import { isFinal, pauseMs } from "./repeat.js";
+import { isFinal, itemPauseMs } from "./repeat.js";
 import { type SessionKey, Sessions } from "./session.js";
 import type { TaskRecord, Trace } from "./task.js";
 import type { Warning } from "./warnings.js";
@@ -142,12 +142,12 @@ export class Creator {
       const deferred: Deferred[] = [];
       const obstacle = await this.#request(open, tries === 1 ? retryMs : Math.max(end - performance.now(), 1), deferred);
       if (deferred.length === 0) return obstacle;
-      const wait = Math.max(pauseMs(tries), ...deferred.map(({ problem }) => problem.retryAfterMs ?? 0));
+      const wait = Math.max(...deferred.map(({ problem }) => itemPauseMs(problem, tries)));
       if (obstacle || performance.now() + wait >= end) {
         for (const { pending, problem } of deferred) this.#end(pending, { error: CodeqError.of(problem, !pending.isMaybeDone) });
         return obstacle ?? CodeqError.of(deferred[0]!.problem);
       }
-      await sleep(wait);
+      if (wait > 0) await sleep(wait);
       open = deferred.map(({ pending }) => pending);
     }
   }

@@ -8,13 +8,16 @@
  * | server cannot accept it (408, 429, 503, 507) | repeat after the time that the server named | same |
  * | sent, but no usable answer; 504 | repeat | fail, the outcome is unknown |
  * | refused | fail | same |
+ *
+ * A node holds a request while the cluster elects a leader. So after a failed connection or an unknown outcome, the first
+ * pause comes only when each server has failed, and then one more attempt.
  */
 import type { Problem } from "./errors.js";
 
 /** Why an attempt failed. */
 export type Miss =
   /** No server got the request. A lasting obstacle, such as an untrusted certificate, needs a change of the settings. */
-  | { kind: "not-sent"; why: string; isLasting?: boolean; proxyStatus?: number }
+  | { kind: "not-sent"; why: string; isLasting?: boolean; isBusy?: boolean; proxyStatus?: number }
   /** The request was sent, but no usable answer arrived. */
   | { kind: "lost"; why: string }
   /** A server answered with an error. */
@@ -42,6 +45,17 @@ export function isRepeated(miss: Miss, isIdempotent: boolean): boolean {
   return miss.kind !== "refused" || !isFinal(miss.problem);
 }
 
+/** Whether the server does not know the outcome, as after the loss of a leader, and does not ask for a pause. */
+export function isUnknown({ definite, status = 0 }: Pick<Problem, "definite" | "status">): boolean {
+  return !definite && ![429, 503, NO_SPACE].includes(status);
+}
+
+/** Whether the connection has failed or the outcome is unknown. */
+export function isLoss(miss: Miss): boolean {
+  if (miss.kind === "not-sent") return !miss.isLasting && !miss.isBusy;
+  return miss.kind === "lost" || isUnknown(miss.problem);
+}
+
 /** Whether a server or a proxy has refused the token. */
 export function isUnauthorized(miss: Miss): boolean {
   return miss.kind === "refused" ? miss.problem.status === 401 : miss.kind === "not-sent" && miss.proxyStatus === 401;
@@ -58,4 +72,15 @@ export function isAboutAll(miss: Miss): boolean {
  */
 export function pauseMs(tries: number, chance = Math.random()): number {
   return Math.min(PAUSE_MIN_MS * 2 ** Math.max(tries - 1, 0), PAUSE_MAX_MS) * (1 - chance / 2);
+}
+
+/** Returns the pause after `losses` failed connections or unknown outcomes. The first `atOnce` ones have none. */
+export function pauseAfterLossMs(losses: number, atOnce: number, namedMs = 0): number {
+  return losses <= atOnce ? 0 : Math.max(pauseMs(losses - atOnce), namedMs);
+}
+
+/** Returns the pause before an item of a batch is sent again, after `tries` failed attempts. */
+export function itemPauseMs(problem: Problem, tries: number): number {
+  const namedMs = problem.retryAfterMs ?? 0;
+  return isUnknown(problem) ? pauseAfterLossMs(tries, 1, namedMs) : Math.max(pauseMs(tries), namedMs);
 }

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import math
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 from urllib.parse import quote
@@ -126,6 +128,19 @@ def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int
 
 def extend(calls: Calls, tasks: Sequence[Task], lease: float, limit: float) -> Flow[list[Extended | Error]]:
     """Extends the leases of claimed tasks within `limit` seconds. Raises `Error` if the request as a whole fails."""
+    until = time.monotonic() + limit
+    answers = yield from _extend_once(calls, tasks, lease, limit)
+    unknown = [place for place, answer in enumerate(answers) if isinstance(answer, OutcomeUnknown)]
+    if unknown:
+        # If this fails too, the next check of the leases repeats it.
+        with suppress(Error):
+            again = yield from _extend_once(calls, [tasks[place] for place in unknown], lease, until - time.monotonic())
+            for place, answer in zip(unknown, again, strict=True):
+                answers[place] = answer
+    return answers
+
+
+def _extend_once(calls: Calls, tasks: Sequence[Task], lease: float, limit: float) -> Flow[list[Extended | Error]]:
     beats = [{"taskId": task.id, "leaseToken": task.lease_token, "extendSeconds": lease} for task in tasks]
     answer = yield from calls.call(post("tasks/batch/heartbeat", dump({"heartbeats": beats}), is_urgent=True), limit / 2, limit)
     items = answer.json()["results"]

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, TypeVar
 
-from .calls import Answer, Flow, Pause, pause
+from .calls import Answer, Flow, Pause, pause, pause_after_loss
 from .errors import Error, OutcomeUnknown, Problem, Refused
 
 T = TypeVar("T")
@@ -46,11 +46,13 @@ def send_items(
             error.maybe_done = error.maybe_done or place in unsure
             if isinstance(answer, Problem) and not isinstance(error, Refused):
                 again.append(place)
-                rest = max(rest, answer.retry_after or 0, pause(tries))
+                named = answer.retry_after or 0
+                rest = max(rest, pause_after_loss(tries, 1, named) if answer.is_unknown() else max(pause(tries), named))
         if not again or rest >= until - time.monotonic():
             return list(results.values())
         waiting = again
-        yield Pause(rest)
+        if rest:
+            yield Pause(rest)
 
 
 def _error(problem: Problem, final_codes: Collection[str]) -> Error:

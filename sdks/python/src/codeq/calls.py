@@ -9,6 +9,9 @@ A call is a *flow*: a generator that yields what to do next, such as an `Attempt
 | server cannot accept it (429, 503, 507) | repeat after the time that the server named | same |
 | sent, but no usable answer; 504 | repeat | fail with `OutcomeUnknown` |
 | refused | fail with `Refused` | same |
+
+A node holds a request while the cluster elects a leader. So after a failed connection or an unknown outcome, the first pause
+comes only when each server has failed, and then one more attempt.
 """
 
 from __future__ import annotations
@@ -151,6 +154,11 @@ def pause(tries: int) -> float:
     return float(min(PAUSES[0] * 2 ** min(tries - 1, 10), PAUSES[1]) * random.uniform(0.5, 1))
 
 
+def pause_after_loss(losses: int, at_once: int, named: float = 0) -> float:
+    """Returns the pause after `losses` failed connections or unknown outcomes. The first `at_once` ones have none."""
+    return 0 if losses <= at_once else max(pause(losses - at_once), named)
+
+
 def read_endpoint(text: str) -> str:
     """Returns the URL of a server from `host:port` or a URL. Raises `ValueError` if it is neither."""
     url = (text if "://" in text else f"http://{text}").strip().rstrip("/")
@@ -219,10 +227,17 @@ class Calls:
             if not is_about_all and not is_hung_up and self._preferred == place:
                 self._preferred = (place + 1) % count
             now = time.monotonic()
+            if tries == 1:
+                # The time for which the server held the request does not count.
+                until += min(now - begun, request.wait)
             left = min(until, end) - now
-            # Try the other servers before pausing.
             named = (problem.retry_after or 0) if problem else 0
-            rest = 0.0 if tries < count and not is_about_all else max(pause(max(tries - count, 0) + 1), named)
+            if tries < count and not is_about_all:
+                rest = 0.0  # Try the other servers before pausing.
+            elif left > 0 and _is_loss(reply, problem):
+                rest = pause_after_loss(tries, count, named)
+            else:
+                rest = max(pause(max(tries - count, 0) + 1), named)
             is_over = now >= end or (rest and rest >= left) or len(hopeless) == count or is_hung_up
             if is_over or not (is_definite or request.is_idempotent):
                 raise _given_up(why, said, maybe_done)
@@ -255,6 +270,11 @@ def _failure(reply: Answer | Missed, url: str) -> tuple[Problem | None, str, boo
     if reply.status >= 500 or reply.status in (404, 408, 429):
         return None, why, reply.status < 500
     return Problem(reply.status, "unexpected_response", why, definite=True), why, True
+
+
+def _is_loss(reply: Answer | Missed, problem: Problem | None) -> bool:
+    """Whether the connection has failed or the outcome is unknown."""
+    return problem.is_unknown() if problem else isinstance(reply, Missed) or reply.status >= 500
 
 
 def _given_up(why: str, said: Problem | None, maybe_done: bool) -> Error:

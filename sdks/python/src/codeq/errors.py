@@ -123,6 +123,10 @@ class Problem:
         """Whether the same request would be refused again, regardless of the server's current state."""
         return self.definite and self.status not in (408, 429, 503, 507)
 
+    def is_unknown(self) -> bool:
+        """Whether the server does not know the outcome, as after the loss of a leader, and does not ask for a pause."""
+        return not self.definite and self.status not in (429, 503, 507)
+
     def __str__(self) -> str:
         return f"{self.text} ({self.code}{f', field {self.field}' if self.field else ''})"
 

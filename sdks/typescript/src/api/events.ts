@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type Calls, missOf, unanswered } from "../calls.js";
 import { type Endpoint, Missed } from "../endpoint.js";
 import { CodeqError, describe, type ErrorDetails } from "../errors.js";
-import { isFinal, type Miss, pauseMs } from "../repeat.js";
+import { isFinal, isLoss, type Miss, pauseAfterLossMs, pauseMs } from "../repeat.js";
 import type { State } from "../task.js";
 import type { Operation } from "./operations.js";
 import { pathOf, withQuery } from "./routes.js";
@@ -47,6 +47,8 @@ export interface EventOptions {
 
 /** The server sends a comment after 15 s without an event. */
 const SILENCE_MAX_MS = 45_000;
+/** Time after which a connection counts as a success. Shorter ones lead to growing pauses. */
+const STABLE_MS = 1_000;
 
 /** @internal Yields events until the signal is aborted or the client is closed. Throws if no server answers for the client's `retryMs`. */
 export async function* events(calls: Calls, { queue, after, signal, ...filter }: EventOptions): AsyncGenerator<StreamEvent, void> {
@@ -64,10 +66,12 @@ export async function* events(calls: Calls, { queue, after, signal, ...filter }:
       if (opened.kind !== "refused" && isLate) throw unanswered(opened, false);
     } else {
       failedSince = undefined;
-      tries = 1;
+      const openedAt = performance.now();
       yield* read(opened, position);
+      if (performance.now() - openedAt >= STABLE_MS) tries = 1;
     }
-    if (!isOver()) await sleep(pauseMs(tries), undefined, { signal }).catch(() => undefined);
+    const wait = "kind" in opened && !isLoss(opened) ? pauseMs(tries) : pauseAfterLossMs(tries, calls.endpoints.length);
+    if (wait > 0 && !isOver()) await sleep(wait, undefined, { signal }).catch(() => undefined);
   }
 }
 

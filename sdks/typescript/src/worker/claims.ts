@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 import { CodeqError } from "../errors.js";
-import { pauseMs } from "../repeat.js";
+import { isUnknown, pauseAfterLossMs, pauseMs } from "../repeat.js";
 import type { TaskRecord } from "../task.js";
 import type { WorkerEvent } from "./events.js";
 import type { Claim, Keeper } from "./keeper.js";
@@ -32,6 +32,8 @@ export interface Claimant {
   readonly draining: AbortSignal;
   /** Whether a refused token may be followed by another one. */
   readonly isTokenRenewed: boolean;
+  /** The number of the client's endpoints. */
+  readonly servers: number;
   /** Receives a task together with one slot. */
   start(task: TaskRecord): void;
   emit(event: WorkerEvent): void;
@@ -114,7 +116,7 @@ export class Claims {
   }
 
   async #failed(error: CodeqError, failures: number): Promise<void> {
-    const { draining: signal, isTokenRenewed } = this.#worker;
+    const { draining: signal, isTokenRenewed, servers } = this.#worker;
     if (signal.aborted) return;
     const { status = 503, code } = error;
     const isRenewing = status === 401 && isTokenRenewed && (this.#wasAccepted || code === "token_expired");
@@ -127,6 +129,8 @@ export class Claims {
       this.#isDisconnected = true;
       this.#worker.emit({ type: "disconnected", error });
     }
-    await sleep(Math.max(pauseMs(failures), error.retryAfterMs ?? 0), undefined, { signal }).catch(() => undefined);
+    const named = error.retryAfterMs ?? 0;
+    const wait = isUnknown(error) ? pauseAfterLossMs(failures, servers, named) : Math.max(pauseMs(failures), named);
+    if (wait > 0) await sleep(wait, undefined, { signal }).catch(() => undefined);
   }
 }

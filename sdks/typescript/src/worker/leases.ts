@@ -7,6 +7,7 @@
  */
 import { type Calls, post } from "../calls.js";
 import { CodeqError, type Interruption, type Problem } from "../errors.js";
+import { isUnknown } from "../repeat.js";
 import type { TaskRecord } from "../task.js";
 
 /** Limit of leases in a request. */
@@ -112,19 +113,29 @@ export class Leases {
 
   async #extend(leases: readonly Lease[], sent: number): Promise<void> {
     for (const lease of leases) lease.isAsking = true;
-    const shortest = Math.min(...leases.map((lease) => lease.lengthMs));
     try {
-      const extendSeconds = this.#leaseMs / 1000;
-      const heartbeats = leases.map(({ task, token }) => ({ taskId: task, leaseToken: token, extendSeconds }));
-      const times = { retryMs: shortest / 6, timeoutMs: Math.max(shortest / 3, ANSWER_MIN_MS), isPatient: true };
-      const call = post("/v1/codeq/tasks/batch/heartbeat", JSON.stringify({ heartbeats }), times);
-      const items = (await this.#calls.call<{ results: Item[] }>(call)).body.results;
-      for (const [place, lease] of leases.entries()) this.#answered(lease, sent, items[place]);
+      const unknown = await this.#ask(leases, sent);
+      if (unknown.length > 0) await this.#ask(unknown, performance.now());
     } catch {
       // The next check repeats the request until the leases expire.
     } finally {
       for (const lease of leases) lease.isAsking = false;
     }
+  }
+
+  /** Sends one request. Returns the leases whose extension has an unknown outcome. */
+  async #ask(leases: readonly Lease[], sent: number): Promise<Lease[]> {
+    const shortest = Math.min(...leases.map((lease) => lease.lengthMs));
+    const extendSeconds = this.#leaseMs / 1000;
+    const heartbeats = leases.map(({ task, token }) => ({ taskId: task, leaseToken: token, extendSeconds }));
+    const times = { retryMs: shortest / 6, timeoutMs: Math.max(shortest / 3, ANSWER_MIN_MS), isPatient: true };
+    const call = post("/v1/codeq/tasks/batch/heartbeat", JSON.stringify({ heartbeats }), times);
+    const items = (await this.#calls.call<{ results: Item[] }>(call)).body.results;
+    for (const [place, lease] of leases.entries()) this.#answered(lease, sent, items[place]);
+    return leases.filter((_, place) => {
+      const item = items[place];
+      return item?.code !== undefined && isUnknown(item);
+    });
   }
 
   #answered(lease: Lease, sent: number, item: Item | undefined): void {

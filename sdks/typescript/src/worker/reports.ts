@@ -6,7 +6,7 @@ import { type Calls, post } from "../calls.js";
 import { batchLength } from "../creation.js";
 import { CodeqError, type ErrorDetails, type Problem } from "../errors.js";
 import { parse } from "../json.js";
-import { isFinal, NO_SPACE, pauseMs } from "../repeat.js";
+import { isFinal, itemPauseMs, NO_SPACE } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
 import { isLeaseLost } from "./leases.js";
 
@@ -62,9 +62,7 @@ export class Reports {
   tell({ id: task, leaseToken = "" }: TaskRecord, outcome: Outcome): Promise<Settled> {
     return new Promise((resolve, reject) => {
       const json = reportJson(task, leaseToken, outcome);
-      this.#waiting.push({ task, outcome, json, tries: 0, isMaybeDone: false, begun: performance.now(), resolve, reject });
-      // Outcomes of the same turn of the event loop share a request.
-      if (this.#waiting.length === 1) setImmediate(() => { this.#send(); });
+      this.#enqueue({ task, outcome, json, tries: 0, isMaybeDone: false, begun: performance.now(), resolve, reject });
     });
   }
 
@@ -81,6 +79,12 @@ export class Reports {
       }
     }
     return this.tell(task, { kind, error: message });
+  }
+
+  #enqueue(report: Report): void {
+    this.#waiting.push(report);
+    // Outcomes of the same turn of the event loop share a request.
+    if (this.#waiting.length === 1) setImmediate(() => { this.#send(); });
   }
 
   #send(): void {
@@ -131,20 +135,18 @@ export class Reports {
     }
   }
 
-  /** Reports again after a pause, during which other reports pass. Returns false if the time is over. */
+  /** Reports again. Other reports pass during a pause. Returns false if the time is over. */
   #repeat(report: Report, problem: Problem): boolean {
     report.tries += 1;
-    const wait = Math.max(pauseMs(report.tries), problem.retryAfterMs ?? 0);
+    const wait = itemPauseMs(problem, report.tries);
     if (performance.now() - report.begun + wait >= RETRY_MS) return false;
     if (problem.status === NO_SPACE && !report.isWarned) {
       report.isWarned = true;
       const text = `the report of task ${report.task} is repeated for up to ${RETRY_MS / 1000} s`;
       process.emitWarning(`${text}: ${CodeqError.of(problem).message}`, "CodeqWarning");
     }
-    setTimeout(() => {
-      this.#waiting.push(report);
-      this.#send();
-    }, wait);
+    if (wait > 0) setTimeout(() => { this.#enqueue(report); }, wait);
+    else this.#enqueue(report);
     return true;
   }
 

@@ -124,6 +124,7 @@ export class Worker {
       slots: this.#slots,
       draining: signal,
       isTokenRenewed: typeof this.#owner.calls.settings.token === "function",
+      servers: this.#owner.calls.endpoints.length,
       start: (task) => void this.#work(task),
       emit: (event) => { this.#emit(event); },
       refused: (error) => {

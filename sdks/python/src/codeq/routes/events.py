@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from ..calls import Answer, Flow, Pause, Read, Request, Stream, pause
+from ..calls import Answer, Flow, Pause, Read, Request, Stream, pause_after_loss
 from .base import path, with_query
 
 if TYPE_CHECKING:
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 
 SILENCE_MAX = 45.0
 """Time in seconds after which a silent stream counts as broken. The server sends a comment every 15 s."""
+STABLE_AFTER = 1.0
+"""Time in seconds after which a connection counts as a success. Shorter ones lead to growing pauses."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +45,9 @@ class Changes:
         self._after = after
         self._stream: Stream | None = None
         self._rest = b""
+        self._opened_at = 0.0
+        self._losses = 0
+        """Number of connections that have ended since the last stable one began."""
 
     def __iter__(self) -> Iterator[Change]:
         with closing(self):
@@ -64,13 +70,15 @@ class Changes:
         if self._stream is None:
             route = with_query(path("events"), {**self._query, "after": self._after})
             answer = yield from self._app._calls.call(Request("GET", route, is_stream=True))
-            self._stream = answer.stream
+            self._stream, self._opened_at = answer.stream, time.monotonic()
             return self._parse(answer.body)
         reply = yield Read(self._stream, SILENCE_MAX)
         if isinstance(reply, Answer):
             return self._parse(reply.body)
         self.close()
-        yield Pause(pause(1))
+        self._losses = 1 if time.monotonic() - self._opened_at >= STABLE_AFTER else self._losses + 1
+        if rest := pause_after_loss(self._losses, len(self._app._calls.endpoints)):
+            yield Pause(rest)
         return []
 
     def _parse(self, received: bytes) -> list[Change]:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from .. import attempts
-from ..calls import Hangup, pause
+from ..calls import Hangup, pause, pause_after_loss
 from ..errors import Error, OutcomeUnknown, Refused
 from ..function import Many, TaskFunction
 from ..hooks import Event, emit
@@ -96,6 +96,7 @@ class Claims:
             if not count:
                 return
             calls: list[list[Task]] = []
+            rest = 0.0
             try:
                 # After a failure, a claim without a wait shows at once that the outage is over.
                 wait = 0 if failures else self._wait()
@@ -109,6 +110,7 @@ class Claims:
                 raise
             except Error as error:
                 failures += 1
+                rest = pause(failures) if error.definite else pause_after_loss(failures, len(self._app._calls.endpoints))
                 # A single lost answer is not an outage. The next attempt shows whether a server is available.
                 if failures > 1 or not isinstance(error, OutcomeUnknown):
                     self._note_outage(error)
@@ -116,9 +118,9 @@ class Claims:
                 self._slots.give(count - len(calls))
             for tasks in calls:
                 self._start(tasks)
-            if failures:
+            if rest:
                 with contextlib.suppress(asyncio.TimeoutError):
-                    await asyncio.wait_for(self._ended.wait(), pause(failures))
+                    await asyncio.wait_for(self._ended.wait(), rest)
 
     def _wait(self) -> float:
         if len(self._groups) > 1:

@@ -112,11 +112,15 @@ final class Claims {
             // Without a wait, the answer shows at once that an outage is over, or that another group may have tasks.
             boolean isWaiting = hasWorked && failures == 0 && empty >= groups.size() - 1;
             List<Wire.TaskData> tasks = List.of();
+            long pause = 0;
             try {
                 tasks = claim(count, isWaiting ? Math.max(WAIT.toMillis() / groups.size(), 10) : 0);
                 failures = 0;
             } catch (CodeqException failure) {
                 noteFailure(failure, ++failures);
+                // The call has already repeated a claim that was not sent.
+                pause = failure.isUnknown()
+                        ? Client.pauseAfterLoss(failures, client.endpoints.size(), failure.retryAfterMs) : Client.pause(failures);
             } finally {
                 slots.giveBack(count - tasks.size());
             }
@@ -125,8 +129,8 @@ final class Claims {
             // Handlers that return at once free their slots for the next claim.
             Thread.yield();
             empty = tasks.isEmpty() ? Math.min(empty + 1, groups.size()) : 0;
-            if (failures > 0) {
-                slots.pause(Client.pause(failures));
+            if (pause > 0) {
+                slots.pause(pause);
             }
         }
     }

@@ -97,6 +97,8 @@ final class Client {
             boolean hasOtherWay = tries < endpoints.size() && !failure.isAboutAll() || tries == 1 && failure.status() == 401;
             if (hasOtherWay) {
                 pause = 0;
+            } else if (failure.isLoss() && System.nanoTime() - end < 0) {
+                pause = pauseAfterLoss(tries, endpoints.size(), failure.retryAfterMs);
             }
             long next = System.nanoTime() + pause;
             boolean isOver = !failure.isDefinite() && !call.isRepeatable || next - deadline >= 0 || pause > 0 && next - end > 0
@@ -209,6 +211,22 @@ final class Client {
     static long pause(int tries) {
         long whole = Math.min(FIRST_PAUSE << Math.min(Math.max(tries - 1, 0), 10), LONGEST_PAUSE);
         return whole - ThreadLocalRandom.current().nextLong(whole / 2 + 1);
+    }
+
+    /**
+     * Returns the pause after a number of failed connections or unknown outcomes. The first {@code atOnce} ones have none,
+     * because a node holds a request while the cluster elects a leader.
+     */
+    static long pauseAfterLoss(int losses, int atOnce, long namedMs) {
+        return losses <= atOnce ? 0 : Math.max(pause(losses - atOnce), Duration.ofMillis(namedMs).toNanos());
+    }
+
+    /** Returns the pause before an item of a batch is sent again, after a number of failed attempts. */
+    static long itemPause(CodeqException failure, int tries) {
+        if (failure.isUnknown()) {
+            return pauseAfterLoss(tries, 1, failure.retryAfterMs);
+        }
+        return Math.max(pause(tries), Duration.ofMillis(failure.retryAfterMs).toNanos());
     }
 
     /** Waits. Returns false, and leaves the thread interrupted, if it was interrupted. */

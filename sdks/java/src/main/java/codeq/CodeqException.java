@@ -129,6 +129,16 @@ public class CodeqException extends RuntimeException {
         return isDefinite && !isLocal && status != 0 && status != 408 && status != 429 && status != 503 && status != 507;
     }
 
+    /** Returns whether the outcome is unknown, as after the loss of a leader, and no server asks for a pause. */
+    boolean isUnknown() {
+        return !isDefinite && status != 429 && status != 503 && status != 507;
+    }
+
+    /** Returns whether the connection has failed or the outcome is unknown. */
+    boolean isLoss() {
+        return isUnknown() || status == 0 && !isLocal;
+    }
+
     /** Returns whether every server of the cluster would give the same answer. */
     boolean isAboutAll() {
         return status == 429 || status == 507 || isFinal();

@@ -139,8 +139,10 @@ final class Creations {
             for (int tries = 1; !left.isEmpty(); tries++) {
                 sendOnce(left, end);
                 left.removeIf(item -> item.task != null || item.error.isFinal());
-                long asked = left.stream().mapToLong(item -> item.error.retryAfterMs * 1_000_000).max().orElse(0);
-                long pause = Math.max(Client.pause(tries), asked);
+                long pause = 0;
+                for (var item : left) {
+                    pause = Math.max(pause, Client.itemPause(item.error, tries));
+                }
                 long next = System.nanoTime() + pause;
                 if (left.isEmpty() || outage != null || next - end > 0 || next - deadline >= 0 || !Client.sleep(pause)) {
                     return;

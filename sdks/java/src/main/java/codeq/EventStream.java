@@ -10,6 +10,8 @@ import java.util.function.Predicate;
 public final class EventStream {
     /** The time without data after which a stream counts as broken. The server sends a comment every 15 s. */
     private static final Duration SILENCE = Duration.ofSeconds(45);
+    /** The time after which a connection counts as a success. Shorter ones lead to growing pauses. */
+    private static final Duration STABLE = Duration.ofSeconds(1);
 
     private final Client client;
     private List<String> queues = List.of();
@@ -66,6 +68,8 @@ public final class EventStream {
             var call = Call.get("/v1/codeq/events").query(Wire.object("command", queues, "type", types, "after", after));
             call.timeout = SILENCE.toNanos();
             var parser = new Parser(receive);
+            long opened = System.nanoTime();
+            boolean isLoss = true;
             try {
                 client.stream(connection, call, parser);
             } catch (End end) {
@@ -77,9 +81,11 @@ public final class EventStream {
                 if (failure.isFinal() || failure.isLocal && failures >= client.endpoints.size()) {
                     throw failure;
                 }
+                isLoss = failure.isLoss();
             }
-            failures = parser.hasData ? 0 : failures + 1;
-            Thread.sleep(Client.pause(failures) / 1_000_000);
+            failures = parser.hasData && System.nanoTime() - opened >= STABLE.toNanos() ? 1 : failures + 1;
+            long pause = isLoss ? Client.pauseAfterLoss(failures, client.endpoints.size(), 0) : Client.pause(failures);
+            Thread.sleep(pause / 1_000_000);
         }
     }
 

@@ -223,26 +223,32 @@ final class Leases {
         }
     }
 
-    /** Extends the leases of a batch. If that fails, the next check repeats it. */
+    /** Extends the leases of a batch. Repeats those with an unknown outcome once. If that fails, the next check repeats it. */
     private void extend(List<Lease> batch) {
-        long sent = System.nanoTime();
-        List<Wire.Item> answers = List.of();
         try {
-            answers = ask(batch);
+            var unknown = extendOnce(batch);
+            if (!unknown.isEmpty()) {
+                extendOnce(unknown);
+            }
         } catch (RuntimeException | Error failure) {
             Worker.LOG.log(Level.ERROR, "cannot extend " + batch.size() + " leases", failure);
         } finally {
-            apply(batch, answers, sent);
+            synchronized (this) {
+                batch.forEach(lease -> lease.isAsking = false);
+            }
         }
     }
 
-    private synchronized void apply(List<Lease> batch, List<Wire.Item> answers, long sent) {
-        for (int place = 0; place < batch.size(); place++) {
+    /** Sends one request. Returns the leases whose extension has an unknown outcome. */
+    private List<Lease> extendOnce(List<Lease> batch) {
+        long sent = System.nanoTime();
+        return apply(batch, ask(batch), sent);
+    }
+
+    private synchronized List<Lease> apply(List<Lease> batch, List<Wire.Item> answers, long sent) {
+        var unknown = new ArrayList<Lease>();
+        for (int place = 0; place < Math.min(batch.size(), answers.size()); place++) {
             var lease = batch.get(place);
-            lease.isAsking = false;
-            if (place >= answers.size()) {
-                continue;
-            }
             var answer = answers.get(place);
             if (answer.ok()) {
                 lease.since = sent;
@@ -257,8 +263,11 @@ final class Leases {
                     lease.overdueAt = sent;
                     watch(lease);
                 }
+            } else if (answer.code() != null && answer.failure().isUnknown()) {
+                unknown.add(lease);
             }
         }
+        return unknown;
     }
 
     private List<Wire.Item> ask(List<Lease> batch) {

@@ -196,15 +196,17 @@ final class Reports {
         for (int tries = 1; !batch.isEmpty(); tries++) {
             var again = new ArrayList<Report>();
             var answers = sendOnce(batch, end);
-            long pause = Client.pause(tries);
+            long longest = 0;
             for (int place = 0; place < batch.size(); place++) {
                 var report = batch.get(place);
                 var answer = answers.get(place);
                 var failure = answer.failure();
                 boolean isOpen = failure != null && !failure.isSettled && !failure.isFinal() && !failure.isNoSpace();
+                long pause = isOpen ? Client.itemPause(failure, tries) : 0;
                 if (isOpen && System.nanoTime() + pause - end < 0) {
                     report.isMaybeDone |= !failure.isDefinite();
                     again.add(report);
+                    longest = Math.max(longest, pause);
                 } else if (failure != null && report.isMaybeDone && failure.isLeaseLost()) {
                     report.settled.complete(checkEarlier(report, answer));
                 } else {
@@ -212,7 +214,7 @@ final class Reports {
                 }
             }
             batch = again;
-            if (!batch.isEmpty() && !Client.sleep(pause)) {
+            if (!batch.isEmpty() && !Client.sleep(longest)) {
                 return;
             }
         }
