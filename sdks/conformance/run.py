@@ -20,6 +20,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import FrameType
 
+from failover import measure_failover
 from harness import STOPS, Failure, Run
 from measurement import measure
 from scenarios import SCENARIOS, TIMED
@@ -36,6 +37,7 @@ def main() -> int:
     parser.add_argument("--stops", type=int, default=STOPS, help=f"number of stops in the scenario stop_busy (default: {STOPS})")
     parser.add_argument("--list", action="store_true", help="list the scenarios and exit")
     parser.add_argument("--measure", type=float, metavar="SECONDS", help="print the tasks per second of the worker")
+    parser.add_argument("--measure-failover", type=int, metavar="KILLS", help="print the gaps that kills of the leader cause")
     options = parser.parse_args()
     if options.list:
         for name, scenario in SCENARIOS.items():
@@ -45,6 +47,8 @@ def main() -> int:
         parser.error("the option --subject is required")
     if options.jobs < 1 or options.stops < 1:
         parser.error("--jobs and --stops must be at least 1")
+    if options.measure_failover is not None and options.measure_failover < 1:
+        parser.error("--measure-failover must be at least 1")
     program = shutil.which(options.program)
     if program is None:
         parser.error(f"cannot find the program {options.program!r}; pass its path with --program")
@@ -62,6 +66,10 @@ def main() -> int:
             run = new_run()
             with run.scene("measure"):
                 print(round(measure(run, options.measure)))
+            return 0
+        if options.measure_failover:
+            for line in measure_failover(new_run(), options.measure_failover):
+                print(line, flush=True)
             return 0
         names = options.only or [name for name in SCENARIOS if not (options.quick and name in TIMED)]
         passed = play_all([new_run() for _ in range(options.jobs)], names)
