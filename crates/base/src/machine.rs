@@ -170,6 +170,15 @@ pub trait StateMachine: Sized + Send + 'static {
     /// This version does not know the operation.
     fn apply(&mut self, operation: &[u8], effects: &mut Effects<Self>) -> Result<Self::Outcome, UnknownOperation>;
 
+    /// Applies an operation whose outcome no client of this node waits for, as on a follower. State and effects must be
+    /// those of [`StateMachine::apply`].
+    ///
+    /// # Errors
+    /// This version does not know the operation.
+    fn follow(&mut self, operation: &[u8], effects: &mut Effects<Self>) -> Result<(), UnknownOperation> {
+        self.apply(operation, effects).map(drop)
+    }
+
     /// Returns the first program version, major and minor, that can apply this operation. A node refuses it while a
     /// member runs an older version, because that member would have to stop.
     fn since(operation: &[u8]) -> (u32, u32) {

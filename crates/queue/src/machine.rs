@@ -115,7 +115,7 @@ impl QueueMachine {
         let Features { bulk, subscriptions, schedules, observers } = &mut self.features;
         match op {
             Op::Create(op) => create::create(store, op, observers),
-            Op::Claim(op) => Ok(Outcome::Claimed(claim::claim(store, op, observers))),
+            Op::Claim(op) => Ok(Outcome::Claimed(claim::grants(store, op, observers))),
             Op::Extend { lease, length } => lease::extend(store, lease, *length),
             Op::Release { lease } => lease::release(store, lease, Millis(0), observers),
             Op::Snooze { lease, delay } => lease::release(store, lease, *delay, observers),
@@ -256,6 +256,17 @@ impl StateMachine for QueueMachine {
         let op = codec::decode(operation)?;
         self.store.begin_op(&op);
         Ok(self.with_effects(effects, |machine| machine.apply_op(&op).unwrap_or_else(Outcome::Rejected)))
+    }
+
+    fn follow(&mut self, operation: &[u8], effects: &mut Effects<Self>) -> Result<(), UnknownOperation> {
+        let op = codec::decode(operation)?;
+        self.store.begin_op(&op);
+        self.with_effects(effects, |machine| match &op {
+            // The outcome of a claim copies all its tasks.
+            Op::Claim(op) => claim::claim(&mut machine.store, op, &mut machine.features.observers, |_, _| {}),
+            op => drop(machine.apply_op(op)),
+        });
+        Ok(())
     }
 
     fn newest() -> (u32, u32) {

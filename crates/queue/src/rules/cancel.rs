@@ -45,5 +45,5 @@ pub(crate) fn cancel(
         return Ok(Outcome::CancelRequested(Box::new(store.view(store.tasks().get(slot)))));
     }
     let view = store.finish(slot, &Ending::Cancelled { reason }, observer);
-    Ok(Outcome::Cancelled(view))
+    Ok(Outcome::Cancelled(view.into()))
 }

@@ -1,9 +1,11 @@
 //! Leases ready tasks to a worker.
 
+use std::sync::Arc;
+
 use base::Millis;
 
 use crate::rules::lease::lease_bounds;
-use crate::state::task::{Lease, LeaseDetails};
+use crate::state::task::{Lease, LeaseDetails, Slot};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::selection::Selection;
@@ -15,11 +17,39 @@ use crate::types::outcome::Grant;
 use crate::types::signal::Signal;
 use crate::types::task_state::State;
 
+/// A task that a claim has leased.
+pub(crate) struct Leased {
+    slot: Slot,
+    token: LeaseToken,
+    length: Millis,
+}
+
+/// The names of a claim, which its leases share.
+struct Holder {
+    worker: Arc<str>,
+    instance: Arc<str>,
+}
+
+/// Applies a claim and returns its tasks.
+pub(crate) fn grants(store: &mut TaskStore, op: &Claim<'_>, observer: &mut impl TaskObserver) -> Vec<Grant> {
+    let mut grants = Vec::with_capacity(usize::from(op.count).min(store.tasks().len()));
+    claim(store, op, observer, |store, Leased { slot, token, length }| {
+        grants.push(Grant { task: store.view(store.tasks().get(slot)), token, length });
+    });
+    grants
+}
+
 /// Leases ready tasks until the claim has its number or its size, or finds no further task.
-pub(crate) fn claim(store: &mut TaskStore, claim: &Claim<'_>, observer: &mut impl TaskObserver) -> Vec<Grant> {
-    let mut grants = Vec::new();
+pub(crate) fn claim(
+    store: &mut TaskStore,
+    claim: &Claim<'_>,
+    observer: &mut impl TaskObserver,
+    mut on_leased: impl FnMut(&TaskStore, Leased),
+) {
+    let holder = Holder { worker: claim.worker.into(), instance: claim.instance.into() };
+    let mut count = 0;
     let mut room = claim.bytes_max.unwrap_or(u64::MAX);
-    while grants.len() < usize::from(claim.count) {
+    while count < claim.count {
         let Some(selection) = store.next_for(claim) else { break };
         if store.selected(&selection).has_expired(store.clocks().schedule) {
             // The due phase has reached its limit before this task.
@@ -33,21 +63,21 @@ pub(crate) fn claim(store: &mut TaskStore, claim: &Claim<'_>, observer: &mut imp
         // A ready task does not change, so this is the time at which it became ready.
         let waited = store.clocks().schedule - store.selected(&selection).updated_at;
         let size = store.selected(&selection).size();
-        if size > room && !grants.is_empty() {
+        if size > room && count > 0 {
             break;
         }
         room = room.saturating_sub(size);
-        let grant = grant(store, &selection, claim);
-        let (tenant, command) = (grant.task.tenant.clone(), grant.task.command.clone());
+        let leased = lease(store, &selection, claim, &holder);
+        let queue = store.tasks().queue(selection.queue);
+        let (tenant, command) = (queue.tenant.clone(), queue.command.clone());
         store.signal(Signal::Claimed { tenant, command, waited });
-        grants.push(grant);
+        on_leased(store, leased);
+        count += 1;
     }
-    grants
 }
 
-fn grant(store: &mut TaskStore, selection: &Selection, claim: &Claim<'_>) -> Grant {
+fn lease(store: &mut TaskStore, selection: &Selection, claim: &Claim<'_>, holder: &Holder) -> Leased {
     let worker = claim.worker;
-    let instance = claim.instance;
     let attempt = store.selected(selection).attempts + 1;
     let token = store.next_lease_token(attempt);
     let max_run = store.queue_policy(selection.queue).and_then(|policy| policy.max_run);
@@ -57,10 +87,10 @@ fn grant(store: &mut TaskStore, selection: &Selection, claim: &Claim<'_>) -> Gra
     let deadline = store.clocks().lease + length;
     let until = store.clocks().schedule + length;
     let latest = limit.map(|limit| store.clocks().lease + limit);
-    let details = LeaseDetails { instance: instance.into(), latest }.stored();
+    let details = LeaseDetails { instance: holder.instance.clone(), latest }.stored();
     let LeaseToken { index, suffix, .. } = token;
     let since = Some(store.clocks().schedule);
-    let lease = Lease { worker: worker.into(), index, suffix, deadline, until, since, details };
+    let lease = Lease { worker: holder.worker.clone(), index, suffix, deadline, until, since, details };
     let slot = store.become_leased(selection, lease);
     let (from, to) = (Some(State::Ready), Some(State::Leased));
     store.note(
@@ -68,5 +98,5 @@ fn grant(store: &mut TaskStore, selection: &Selection, claim: &Claim<'_>) -> Gra
         HistoryKind::Claimed,
         &HistoryNote { from, to, worker, attempt, lease: Some(length), ..HistoryNote::default() },
     );
-    Grant { task: store.view(store.tasks().get(slot)), token, length }
+    Leased { slot, token, length }
 }

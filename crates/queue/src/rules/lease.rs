@@ -119,7 +119,7 @@ pub(crate) fn release(
     if task.cancel_requested || task.has_expired(store.clocks().schedule) {
         let reason = if task.cancel_requested { store.cancel_reason(slot) } else { EXPIRED.into() };
         let view = store.finish(slot, &Ending::Cancelled { reason: &reason }, observer);
-        return Ok(Outcome::Cancelled(view));
+        return Ok(Outcome::Cancelled(view.into()));
     }
     let worker = task.lease().map(|lease| lease.worker.clone()).unwrap_or_default();
     let attempt = task.attempts;

@@ -21,6 +21,9 @@ use crate::types::signal::Signal;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
 
+/// Number of signals that are searched for earlier events of an entry.
+const JOINED_WITHIN: usize = 16;
+
 /// Details of a change for the history of a task.
 #[derive(Default)]
 pub(crate) struct HistoryNote<'a> {
@@ -115,21 +118,30 @@ impl TaskStore {
         }
     }
 
-    /// Emits the events since the previous call.
+    /// Emits the events since the previous call. They join the entry's earlier events if those are among the last
+    /// signals, which saves an allocation and the observers' work for each operation.
     pub(super) fn flush_events(&mut self) {
         let count = std::mem::take(&mut self.events.count);
-        if count > 0 {
-            self.effects.signals.push(Signal::Events(EntryEvents {
-                shard: self.ids.shard,
-                index: self.entry.index,
-                term: self.entry.term,
-                at: self.clocks.schedule,
-                first: self.events.place,
-                count,
-                bytes: std::mem::take(&mut self.events.bytes),
-            }));
-            self.events.place += count;
+        if count == 0 {
+            return;
         }
+        let (shard, index) = (self.ids.shard, self.entry.index);
+        let earlier = self.effects.signals.iter_mut().rev().take(JOINED_WITHIN).find_map(|signal| match signal {
+            Signal::Events(events) => Some(events),
+            _ => None,
+        });
+        match earlier.filter(|earlier| (earlier.shard, earlier.index) == (shard, index)) {
+            Some(earlier) => {
+                earlier.count += count;
+                earlier.bytes.append(&mut self.events.bytes);
+            }
+            None => {
+                let (term, at, first) = (self.entry.term, self.clocks.schedule, self.events.place);
+                let bytes = std::mem::take(&mut self.events.bytes);
+                self.effects.signals.push(Signal::Events(EntryEvents { shard, index, term, at, first, count, bytes }));
+            }
+        }
+        self.events.place += count;
     }
 
     /// Adds an event for a deleted task.

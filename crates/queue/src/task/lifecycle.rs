@@ -201,7 +201,7 @@ impl TaskStore {
         let attempts = task.attempts;
         if task.cancel_requested {
             let reason = self.cancel_reason(slot);
-            return AttemptEnd::Cancelled(self.finish(slot, &Ending::Cancelled { reason: &reason }, observer));
+            return AttemptEnd::Cancelled(self.finish(slot, &Ending::Cancelled { reason: &reason }, observer).into());
         }
         if attempts >= task.max_attempts || task.has_expired(self.clocks.schedule) {
             let error = if error.is_empty() { MAX_ATTEMPTS } else { error };
@@ -258,12 +258,7 @@ impl TaskStore {
     }
 
     /// Ends a task. The task leaves memory, and its record is kept until the retention time ends.
-    pub(crate) fn finish(
-        &mut self,
-        slot: Slot,
-        ending: &Ending<'_>,
-        observer: &mut impl TaskObserver,
-    ) -> Box<TaskView> {
+    pub(crate) fn finish(&mut self, slot: Slot, ending: &Ending<'_>, observer: &mut impl TaskObserver) -> TaskView {
         let from = self.tasks.get(slot).state();
         let now = self.clocks.schedule;
         let ran = self.tasks.get(slot).lease().and_then(|lease| Some(now - lease.since?));
@@ -325,7 +320,7 @@ impl TaskStore {
         }
         let slice = self.retain(&task, &view, contents);
         observer.on_ended(&view, slice, &mut self.context());
-        Box::new(view)
+        view
     }
 
     /// Deletes a task without a record.

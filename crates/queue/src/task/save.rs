@@ -82,6 +82,8 @@ impl TaskStore {
             payloads: Vec::new(),
         };
         self.ended.saving = std::mem::take(&mut self.ended.recent);
+        // Under a steady load as many tasks end again, and each growth of the table would move them all.
+        self.ended.recent.reserve(self.ended.saving.len().min(2 * EARLY_SAVE_ENDED_MIN));
         self.ended.recent_bytes = 0;
         self.ended.moved_bytes = 0;
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
