@@ -36,8 +36,13 @@ test("a schedule from its creation to its end @quick", async ({ dashboard, clust
   await dialog.getByLabel("Time between two runs").fill("often");
   await expect(dialog.getByRole("button", { name: /^Save.*Write an interval/ })).toBeVisible();
   await dialog.getByLabel("Time between two runs").fill("12h");
+  await dialog.getByRole("button", { name: "Skip the run" }).click();
+  await dialog.getByLabel("End", { exact: true }).fill("2020-01-01T00:00:00Z");
   await dialog.getByRole("button", { name: "Save" }).click();
-  await expect(dashboard.getByRole("region", { name: "State", exact: true })).toContainText("Every 12 h");
+  await expect(dashboard.getByRole("region", { name: "State", exact: true })).toContainText(
+    /Every 12 h.*no further run/,
+  );
+  await expect(dashboard.getByRole("region", { name: "Details" })).toContainText("Overlapping runs");
   await expect(dashboard.getByRole("region", { name: "Task of each run" })).toContainText("12345678901234567890");
 
   await dashboard.getByRole("button", { name: "Delete" }).click();

@@ -19,6 +19,10 @@ type NewSchedule struct {
 	Interval time.Duration
 	// Missed is what happens to runs that were due during an outage: "once", "all" or "skip". Default: "once".
 	Missed string
+	// Overlap is what happens to a run while the task of the last one has not ended: "allow" or "skip". Default: "allow".
+	Overlap string
+	// StartAt and EndAt limit the runs to a period. The zero time is no limit.
+	StartAt, EndAt time.Time
 	// Task is the task to create. It cannot have a delay, a start time, an idempotency key or ExpiresAt.
 	Task NewTask
 }
@@ -31,7 +35,11 @@ type Schedule struct {
 	TimeZone        string  `json:"timeZone"`
 	IntervalSeconds float64 `json:"intervalSeconds"`
 	Missed          string  `json:"missed"`
+	Overlap         string  `json:"overlap"`
 	Paused          bool    `json:"paused"`
+	// StartAt and EndAt are zero if they are not set.
+	StartAt time.Time `json:"startAt"`
+	EndAt   time.Time `json:"endAt"`
 	// Runs is the number of runs so far.
 	Runs     int64         `json:"runs"`
 	LastRun  *ScheduleRun  `json:"lastRun"`
@@ -59,12 +67,21 @@ func (c *Client) SetSchedule(ctx context.Context, schedule NewSchedule) (*Schedu
 	}
 	task.Queue = ""
 	body := struct {
-		Cron     string    `json:"cron,omitempty"`
-		TimeZone string    `json:"timeZone,omitempty"`
-		Interval float64   `json:"intervalSeconds,omitempty"`
-		Missed   string    `json:"missed,omitempty"`
-		Task     *wireTask `json:"task"`
-	}{schedule.Cron, schedule.TimeZone, seconds(schedule.Interval), schedule.Missed, task}
+		Cron     string     `json:"cron,omitempty"`
+		TimeZone string     `json:"timeZone,omitempty"`
+		Interval float64    `json:"intervalSeconds,omitempty"`
+		Missed   string     `json:"missed,omitempty"`
+		Overlap  string     `json:"overlap,omitempty"`
+		StartAt  *time.Time `json:"startAt,omitempty"`
+		EndAt    *time.Time `json:"endAt,omitempty"`
+		Task     *wireTask  `json:"task"`
+	}{schedule.Cron, schedule.TimeZone, seconds(schedule.Interval), schedule.Missed, schedule.Overlap, nil, nil, task}
+	if !schedule.StartAt.IsZero() {
+		body.StartAt = &schedule.StartAt
+	}
+	if !schedule.EndAt.IsZero() {
+		body.EndAt = &schedule.EndAt
+	}
 	return fetch[Schedule](ctx, c, write(http.MethodPut, schedulePath(schedule.Task.Queue, schedule.Name), body))
 }
 

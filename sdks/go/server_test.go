@@ -146,6 +146,13 @@ func TestSchedules(t *testing.T) {
 	expect(t, "queue", must(client.RunSchedule(ctx, queue, "often")).Queue, queue)
 	expect(t, "next runs", len(must(client.ResumeSchedule(ctx, queue, "often")).NextRuns), 5)
 	expect(t, "interval", must(client.Schedule(ctx, queue, "often")).IntervalSeconds, 1)
+	start := time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
+	limited := must(client.SetSchedule(ctx, codeq.NewSchedule{
+		Name: "often", Cron: "@daily", Overlap: "skip", StartAt: start, EndAt: start.AddDate(0, 0, 1), Task: codeq.NewTask{Queue: queue},
+	}))
+	expect(t, "overlap", limited.Overlap, "skip")
+	expect(t, "runs in the period", len(limited.NextRuns), 2)
+	expect(t, "period", limited.EndAt.Sub(limited.StartAt), 24*time.Hour)
 	expect(t, "schedules", len(must(client.Schedules(ctx, queue, codeq.Paging{})).Items), 1)
 	expect(t, "deletion", client.DeleteSchedule(ctx, queue, "often"), nil)
 }

@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::repeat::Repeat;
 use crate::request::{body, path_segment};
 use crate::routes::optional;
-use crate::task::{NewTask, Task, seconds, time};
+use crate::task::{NewTask, Task, rfc3339, seconds, time};
 
 const SCHEDULES: &str = "/v1/codeq/schedules";
 
@@ -43,6 +43,12 @@ pub struct NewSchedule {
     #[serde(skip_serializing_if = "Option::is_none")]
     time_zone: Option<String>,
     missed: Missed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overlap: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    start_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    end_at: Option<String>,
 }
 
 impl NewSchedule {
@@ -59,7 +65,17 @@ impl NewSchedule {
     }
 
     fn new(name: &str, cron: Option<String>, interval_seconds: Option<f64>, task: NewTask) -> NewSchedule {
-        NewSchedule { name: name.into(), task, cron, interval_seconds, time_zone: None, missed: Missed::Once }
+        NewSchedule {
+            name: name.into(),
+            task,
+            cron,
+            interval_seconds,
+            time_zone: None,
+            missed: Missed::Once,
+            overlap: None,
+            start_at: None,
+            end_at: None,
+        }
     }
 
     /// Sets the time zone of the cron expression, such as `Europe/Berlin`. Default: UTC.
@@ -74,6 +90,24 @@ impl NewSchedule {
     pub fn missed(mut self, missed: Missed) -> NewSchedule {
         self.missed = missed;
         self
+    }
+
+    /// Skips each run while the task of the last one has not ended.
+    #[must_use]
+    pub fn skip_overlap(self) -> NewSchedule {
+        NewSchedule { overlap: Some("skip"), ..self }
+    }
+
+    /// Sets the time before which the schedule does not run.
+    #[must_use]
+    pub fn start_at(self, time: SystemTime) -> NewSchedule {
+        NewSchedule { start_at: Some(rfc3339(time)), ..self }
+    }
+
+    /// Sets the time after which the schedule does not run.
+    #[must_use]
+    pub fn end_at(self, time: SystemTime) -> NewSchedule {
+        NewSchedule { end_at: Some(rfc3339(time)), ..self }
     }
 }
 
@@ -97,7 +131,7 @@ pub struct Schedule {
     pub missed: Missed,
     /// Whether it is paused.
     pub paused: bool,
-    /// The next runs. Empty if it is paused.
+    /// The next runs. Empty if it is paused or has ended.
     pub next_runs: Vec<Run>,
     /// The number of runs so far.
     pub runs: u64,

@@ -35,7 +35,7 @@ use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
 use queue::policy::{LeaseBounds, Retention};
 use queue::queue_policy::{OwnBackoff, OwnLease, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits};
-use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule};
+use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, Timetable};
 use queue::search::Filter;
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{
@@ -212,7 +212,7 @@ enum Step {
         tenant: u8,
         command: u8,
         how: u8,
-        every: u8,
+        times: Timetable<Every>,
         missed: u8,
     },
     /// Takes the steps of the due schedules. `twice`: a second leader proposes the same steps.
@@ -316,8 +316,8 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(which, limit, twice)| Step::Meet { which, limit, twice }),
         3 => (any::<u16>(), 0..4u8, bool::weighted(0.2))
             .prop_map(|(which, how, late)| Step::Call { which, how, late }),
-        1 => (0..2u8, 0..3u8, 0..8u8, 1..4u8, 0..3u8)
-            .prop_map(|(tenant, command, how, every, missed)| Step::Schedule { tenant, command, how, every, missed }),
+        1 => (0..2u8, 0..3u8, 0..8u8, timetable(), 0..3u8)
+            .prop_map(|(tenant, command, how, times, missed)| Step::Schedule { tenant, command, how, times, missed }),
         2 => any::<bool>().prop_map(|twice| Step::Drive { twice }),
         2 => (0..6u8, 0..6u8).prop_map(|(which, what)| Step::Upkeep { which, what }),
         2 => (0..2u8, 0..3u8, 0..8u8, collection::vec((0..4u8, 0..4u8, bool::weighted(0.2)), 0..4), any::<bool>())
@@ -354,6 +354,17 @@ fn options() -> impl Strategy<Value = TaskMetadata> {
             ..TaskMetadata::default()
         },
     )
+}
+
+/// The times of a schedule. Its start and its end lie within the time that a case takes.
+fn timetable() -> impl Strategy<Value = Timetable<Every>> {
+    let soon = |most: u64| proptest::option::weighted(0.3, (0..most).prop_map(|s| ScheduleTime(START + s * 1_000)));
+    (1..4u64, soon(20), soon(60), any::<bool>()).prop_map(|(every, start, end, skips_overlap)| Timetable {
+        slots: Every(Millis(every * 2_000)),
+        start,
+        end,
+        skips_overlap,
+    })
 }
 
 /// A policy of a queue with some of its fields, mostly with limits that the other steps reach.
@@ -812,10 +823,10 @@ impl World {
                 let end = CallbackEnd { id, is_delivered: *how > 1, reason: "200", ended_at, record: &record };
                 self.apply(&Op::Callback(CallbackOp::End(end)), joined)
             }
-            Step::Schedule { tenant, command, how, every, missed } => {
+            Step::Schedule { tenant, command, how, times, missed } => {
                 let (tenant, command) = (TENANTS[usize::from(*tenant)], COMMANDS[usize::from(*command)]);
                 let of = ScheduleName { tenant, command, name: "s" };
-                let rule = (u64::from(*every) * 2_000).to_string();
+                let rule = record::rule(*times);
                 let (missed, _) = Missed::NAMES[usize::from(*missed)];
                 let webhook = if *how == 0 { "http://a/" } else { "" };
                 let task = Create { priority: 4, webhook, ..Create::new(tenant, command, b"1") };
@@ -833,8 +844,8 @@ impl World {
                 let due = Query::DueSchedules { after: None, limit: 2 };
                 let (queue::Answer::Schedules(page), _) = self.shard.query(&due) else { return Ok(()) };
                 for schedule in &page.found {
-                    let every = Every(Millis(schedule.rule.parse().expect("the rule is an interval")));
-                    let step = schedule.step(&every, page.now).expect("a due schedule has a step");
+                    let times = record::timetable(&schedule.rule);
+                    let step = schedule.step(&times, page.now).expect("a due schedule has a step");
                     for _ in 0..1 + u8::from(*twice) {
                         self.apply(&Op::Schedule(ScheduleOp::Step(step)), joined)?;
                     }

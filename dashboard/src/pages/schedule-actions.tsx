@@ -105,6 +105,11 @@ const MISSED = [
   { value: "skip", text: "None" },
 ] as const;
 
+const OVERLAP = [
+  { value: "allow", text: "Run" },
+  { value: "skip", text: "Skip the run" },
+] as const;
+
 const ZONES = ["UTC", ...Intl.supportedValuesOf("timeZone").filter((zone) => zone !== "UTC")];
 
 /** Members of the task that the form has fields for. */
@@ -126,6 +131,9 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
   const [every, setEvery] = useState(schedule?.intervalSeconds === undefined ? "" : timeText(schedule.intervalSeconds));
   const [timeZone, setTimeZone] = useState(schedule?.timeZone ?? "UTC");
   const [missed, setMissed] = useState(schedule?.missed ?? "once");
+  const [overlap, setOverlap] = useState<"allow" | "skip">(schedule?.overlap ?? "allow");
+  const [startAt, setStartAt] = useState(schedule?.startAt ?? "");
+  const [endAt, setEndAt] = useState(schedule?.endAt ?? "");
   const [payload, setPayload] = useState(memberText(task, "payload") ?? "{}");
   const [priority, setPriority] = useState(String(Number(schedule?.task.priority ?? 0)));
   const maxAttempts = schedule?.task.maxAttempts;
@@ -148,6 +156,9 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
     kind === "cron" ? ` --cron ${quoted(cron.trim())}` : ` --every ${every}`,
     timeZone === "UTC" ? "" : ` --time-zone ${quoted(timeZone)}`,
     missed === "once" ? "" : ` --missed ${missed}`,
+    overlap === "allow" ? "" : " --overlap skip",
+    startAt === "" ? "" : ` --start-at ${quoted(startAt)}`,
+    endAt === "" ? "" : ` --end-at ${quoted(endAt)}`,
     Number(priority) === 0 ? "" : ` --priority ${priority}`,
     attempts === "" ? "" : ` --max-attempts ${attempts}`,
   ].join("");
@@ -172,7 +183,9 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
           ...others.map((member) => `${JSON.stringify(member)}:${memberText(task, member) ?? "null"}`),
         ];
         const rule = kind === "cron" ? { cron: cron.trim() } : { intervalSeconds: seconds };
-        const body = `{"task":{${members.join()}},${JSON.stringify({ ...rule, timeZone, missed }).slice(1)}`;
+        const set = Object.entries({ overlap: overlap === "skip" ? overlap : "", startAt, endAt });
+        const fields = { ...rule, timeZone, missed, ...Object.fromEntries(set.filter(([, value]) => value !== "")) };
+        const body = `{"task":{${members.join()}},${JSON.stringify(fields).slice(1)}`;
         await request<Schedule>("PUT", routeOf({ command, name }), { body });
         if (then === undefined) go(to(["schedules", command, name]));
         else then();
@@ -217,6 +230,14 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
       <div class="field">
         <span>Missed runs to make up for after an outage</span>
         <Choice label="Missed runs" value={missed} options={MISSED} onChange={setMissed} />
+      </div>
+      <div class="field">
+        <span>While the task of the last run has not ended</span>
+        <Choice label="Overlap" value={overlap} options={OVERLAP} onChange={setOverlap} />
+      </div>
+      <div class="pair">
+        <Field label="Start" value={startAt} onInput={setStartAt} placeholder="Now" hint="As in 2030-01-31T08:00:00Z" />
+        <Field label="End" value={endAt} onInput={setEndAt} placeholder="Never" />
       </div>
       <PayloadField value={payload} onInput={setPayload} rows={5} />
       <div class="pair">

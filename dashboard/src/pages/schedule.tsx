@@ -119,6 +119,8 @@ function Content({ schedule, task, tasks }: Loaded): JSX.Element {
           {timeZone !== "UTC" && ` in ${timeZone}`}
           {schedule.paused ? (
             ". It is paused and creates no tasks."
+          ) : schedule.nextRuns.length === 0 ? (
+            ". It has no further run."
           ) : (
             <>
               . The next run is <Time at={schedule.nextRuns[0]?.at} reachable />.
@@ -154,6 +156,17 @@ function Content({ schedule, task, tasks }: Loaded): JSX.Element {
                 <Fact name="Time zone">{timeZone}</Fact>
                 <Fact name="Runs so far">{count(schedule.runs)}</Fact>
                 <Fact name="After an outage">{MISSED[schedule.missed]}</Fact>
+                {schedule.overlap !== undefined && <Fact name="Overlapping runs">Skipped</Fact>}
+                {schedule.startAt !== undefined && (
+                  <Fact name="Start">
+                    <Time at={schedule.startAt} reachable />
+                  </Fact>
+                )}
+                {schedule.endAt !== undefined && (
+                  <Fact name="End">
+                    <Time at={schedule.endAt} reachable />
+                  </Fact>
+                )}
                 {schedule.lastSkipped !== undefined && (
                   <Fact name="Last left out">
                     <Time at={schedule.lastSkipped.from} reachable /> to <Time at={schedule.lastSkipped.to} reachable />

@@ -39,6 +39,9 @@ def test_a_worker_sets_the_declared_schedules(app: Codeq) -> None:
     assert app.schedules.run("python.tick", "nightly").schedule == "nightly"
     assert not app.schedules.resume("python.tick", "often").paused
     assert app.schedules.set("often", tick.prepare(), every=timedelta(hours=1)).every == 3600
+    start = datetime(2100, 1, 1, tzinfo=timezone.utc)
+    limited = app.schedules.set("often", tick.prepare(), cron="@daily", overlap="skip", start_at=start, end_at=start)
+    assert (limited.overlap, limited.end_at, [run.at for run in limited.next_runs]) == ("skip", start, [start])
     app.schedules.delete("python.tick", "often")
     with pytest.raises(Refused, match="not_found"):
         app.schedules.get("python.tick", "often")

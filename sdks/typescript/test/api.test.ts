@@ -53,6 +53,9 @@ test("a schedule creates tasks that know their time", async () => {
   await codeq.schedules.set("tick", "often", null, { intervalMs: 1_000 });
   const job = await new Promise<Job>((resolve) => codeq.worker({ tick: (_, given) => { resolve(given); } }));
   assert.deepEqual([job.scheduleId, job.scheduledFor instanceof Date], ["often", true]);
+  const startAt = new Date("2100-01-01T00:00:00Z");
+  const limited = await codeq.schedules.set("tick", "often", null, { cron: "@daily", overlap: "skip", startAt, endAt: startAt });
+  assert.deepEqual([limited.overlap, limited.nextRuns.map(({ at }) => at)], ["skip", [startAt.toISOString()]]);
   await codeq.schedules.delete("tick", "often");
   assert.deepEqual((await all(codeq.schedules.list())).map(({ name }) => name), ["daily"]);
   await assert.rejects(codeq.schedules.get("tick", "often"), { status: 404 });

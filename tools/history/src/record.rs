@@ -377,8 +377,8 @@ pub enum ScheduleCall {
     Set {
         /// Its name.
         name: Name,
-        /// Time between two slots in ms.
-        every: u64,
+        /// When it runs.
+        times: Timetable,
         /// Digest of its other properties.
         rest: Digest,
         /// The tasks that it creates.
@@ -423,8 +423,21 @@ pub struct ScheduleStep {
     pub run: Option<u64>,
     /// The first and the last of the slots that it skips.
     pub skipped: Option<(u64, u64)>,
-    /// The next slot.
-    pub next: u64,
+    /// The next slot. `None`: the schedule ends.
+    pub next: Option<u64>,
+}
+
+/// When a schedule runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Timetable {
+    /// Time between two slots in ms.
+    pub every: u64,
+    /// No slot is earlier.
+    pub start: Option<u64>,
+    /// No slot is later.
+    pub end: Option<u64>,
+    /// Whether a slot is skipped while the task of the last run has not ended.
+    pub skips_overlap: bool,
 }
 
 /// An operation on a batch.
@@ -582,6 +595,8 @@ pub struct Slots {
     pub paused: bool,
     /// The next slot, if the server has found it.
     pub next: Option<u64>,
+    /// Whether the server has found that there is none.
+    pub ended: bool,
 }
 
 /// The creation of a task.

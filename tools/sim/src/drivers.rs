@@ -4,16 +4,17 @@
 //! The leader also changes schedules, as clients do. After the heal it deletes all schedules. Sometimes it
 //! proposes a step twice, as two leaders do.
 
-use base::{Index, Millis, ShardId};
+use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::bulk::steps::Ahead;
 use queue::bulk::{BulkId, BulkKind, Operation};
 use queue::op::Create;
-use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SetSchedule};
+use queue::schedules::{Every, Missed, ScheduleName, ScheduleOp, SetSchedule, Timetable};
 use queue::webhooks::{Callback, CallbackEnd, CallbackOp, CallbacksOf};
 use queue::{Answer, Op, Outcome, Query};
 
 use crate::options::Options;
 use crate::process::Process;
+use crate::record::{rule, timetable};
 use crate::request::{Response, ResponseBody};
 use crate::world::World;
 
@@ -167,18 +168,18 @@ impl World {
 
     /// Takes the due steps of schedules.
     fn run_schedules(&mut self, n: usize, shard: ShardId) {
-        if self.healed.is_none() && self.rng.one_in(10 * self.options.shards) {
-            self.change_schedule(n);
-        }
         let due = Query::DueSchedules { after: None, limit: DUE_MAX };
         let Some(Answer::Schedules(page)) = self.process(n).query(shard, &due) else { return };
+        if self.healed.is_none() && self.rng.one_in(10 * self.options.shards) {
+            self.change_schedule(n, page.now);
+        }
         for schedule in &page.found {
             if self.healed.is_some() {
                 self.propose_op(n, shard, &Op::Schedule(ScheduleOp::Remove(schedule.id())));
                 continue;
             }
-            let every = Every(Millis(schedule.rule.parse().expect("the rule is an interval")));
-            let Some(step) = schedule.step(&every, page.now) else { continue };
+            let Some(step) = schedule.step(&timetable(&schedule.rule), page.now) else { continue };
+            self.reach_if(&[(step.next.is_none(), "schedule-ended")]);
             self.reach(if step.skipped.is_some() { "schedule-missed" } else { "schedule" });
             for _ in 0..1 + u64::from(self.rng.one_in(8)) {
                 self.propose_op(n, shard, &Op::Schedule(ScheduleOp::Step(step)));
@@ -187,12 +188,15 @@ impl World {
     }
 
     /// Creates, pauses, resumes or deletes a schedule of any queue.
-    fn change_schedule(&mut self, n: usize) {
+    fn change_schedule(&mut self, n: usize, now: ScheduleTime) {
         let (tenant, command, shard) = self.some_queue();
         let rng = &mut self.rng;
         let name = ["s0", "s1"][rng.below(2) as usize];
         let what = rng.below(8);
-        let rule = ((1 + rng.below(5)) * 1_000).to_string();
+        let slots = Every(Millis((1 + rng.below(5)) * 1_000));
+        // Whole seconds, so that some are slots themselves.
+        let mut soon = |most| rng.one_in(3).then(|| ScheduleTime((now.0 / 1_000 + rng.below(most)) * 1_000));
+        let rule = rule(Timetable { slots, start: soon(10), end: soon(30), skips_overlap: rng.one_in(2) });
         let (missed, _) = Missed::NAMES[rng.below(Missed::NAMES.len() as u64) as usize];
         let tenant = &*tenant;
         let command = &*command;

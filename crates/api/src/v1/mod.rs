@@ -16,8 +16,8 @@ pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardUsage, TenantQuota};
 pub use requests::{
     AddTasksBody, ArtifactBody, BatchBody, BatchTask, CallbackTask, CallbacksBody, CancelBody, ClaimBatchBody,
     ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody, CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody,
-    HeartbeatBody, HeartbeatItem, MissedRuns, NackBody, NoBody, PartBody, PauseBody, RedriveAttempts, RedriveBody,
-    ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, ScheduleBody, ScheduledTask, SignInBody,
-    SubscribeBody,
+    HeartbeatBody, HeartbeatItem, MissedRuns, NackBody, NoBody, OverlappingRuns, PartBody, PauseBody, RedriveAttempts,
+    RedriveBody, ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, ScheduleBody, ScheduledTask,
+    SignInBody, SubscribeBody,
 };
 pub use topic::{TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};

@@ -351,6 +351,15 @@ json_object! {
         /// What happens to runs that were due while the cluster was down.
         #[schemars(with = "Option<MissedRuns>")]
         missed: Text<'a> = "missed",
+        /// What happens to a run while the task of the last one has not ended.
+        #[schemars(with = "Option<OverlappingRuns>")]
+        overlap: Text<'a> = "overlap",
+        /// No run is earlier.
+        #[schemars(with = "Option<Time>")]
+        start_at: Text<'a> = "startAt",
+        /// No run is later.
+        #[schemars(with = "Option<Time>")]
+        end_at: Text<'a> = "endAt",
         /// The task to create.
         #[schemars(with = "ScheduledTask")]
         task: &'a RawValue = "task",
@@ -506,6 +515,16 @@ json_enum! {
         Once = "once",
         /// It creates a task for each.
         All = "all",
+        /// It creates no task.
+        Skip = "skip",
+    }
+}
+
+json_enum! {
+    /// What a schedule does with a run while the task of the last one has not ended.
+    pub enum OverlappingRuns {
+        /// It creates the task.
+        Allow = "allow",
         /// It creates no task.
         Skip = "skip",
     }

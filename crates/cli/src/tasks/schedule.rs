@@ -1,7 +1,7 @@
 //! `codeq schedule`: creates tasks at the times of a cron expression or at an interval.
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Client, Missed, NewSchedule, NewTask, Repeat, path_segment};
@@ -86,6 +86,15 @@ pub(crate) struct SetArgs {
     /// What to do with runs that were missed during an outage.
     #[arg(long, value_enum, default_value_t = MissedRuns::Once)]
     missed: MissedRuns,
+    /// What to do with a run while the task of the last one has not ended.
+    #[arg(long, value_parser = ["allow", "skip"], default_value = "allow")]
+    overlap: String,
+    /// Time before which the schedule does not run (RFC 3339).
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    start_at: Option<SystemTime>,
+    /// Time after which the schedule does not run (RFC 3339).
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    end_at: Option<SystemTime>,
     #[command(flatten)]
     options: TaskOptionArgs,
 }
@@ -112,6 +121,7 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
                     _ if schedule.get("blocked").is_some() => {
                         format!("blocked: {}", cell(&schedule["blocked"], "code"))
                     }
+                    _ if schedule["nextRuns"][0].is_null() => "ended".into(),
                     _ => cell(&schedule["nextRuns"][0], "local"),
                 };
                 let [command, name, zone, runs] =
@@ -152,10 +162,15 @@ impl ScheduleArgs {
 async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     let ScheduleArgs { command, name, .. } = &args.target;
     let task = args.options.add_to(NewTask::new(command, &read_json(&args.payload)?)?);
-    let schedule = match (&args.cron, args.every) {
+    let mut schedule = match (&args.cron, args.every) {
         (Some(cron), _) => NewSchedule::cron(name, cron, task),
         (None, every) => NewSchedule::every(name, every.unwrap_or_default(), task),
     };
+    if args.overlap == "skip" {
+        schedule = schedule.skip_overlap();
+    }
+    let schedule = args.start_at.into_iter().fold(schedule, NewSchedule::start_at);
+    let schedule = args.end_at.into_iter().fold(schedule, NewSchedule::end_at);
     let missed = match args.missed {
         MissedRuns::Once => Missed::Once,
         MissedRuns::All => Missed::All,
@@ -164,6 +179,11 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     let body = serde_json::to_vec(&schedule.time_zone(&args.time_zone).missed(missed)).map_err(anyhow::Error::from)?;
     print_warnings(&client.send(AnyRequest::put(&args.target.path("")).body(body)).await?);
     show(client, &args.target).await
+}
+
+fn time(text: &str) -> Result<SystemTime, &'static str> {
+    let ms = api::time::parse(text).ok_or("a time has the form 2026-01-31T23:59:59Z")?;
+    Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms))
 }
 
 fn change_state(target: &ScheduleArgs, what: &str) -> ExitCode {
@@ -203,6 +223,9 @@ fn rows(schedule: &Value) -> Vec<Vec<String>> {
         row("task", schedule["task"].to_string()),
         row("runs", cell(schedule, "runs")),
     ];
+    for (field, name) in [("overlap", "overlap"), ("startAt", "start"), ("endAt", "end")] {
+        rows.extend(schedule.get(field).map(|_| row(name, cell(schedule, field))));
+    }
     if let Some(last) = schedule.get("lastRun") {
         rows.push(row("last run", format!("{} as {}", run(last), cell(last, "taskId"))));
     }
@@ -214,6 +237,8 @@ fn rows(schedule: &Value) -> Vec<Vec<String>> {
     }
     if schedule["paused"] == true {
         rows.push(row("next run", "paused".into()));
+    } else if schedule["nextRuns"][0].is_null() {
+        rows.push(row("next run", "none".into()));
     }
     rows.extend(schedule["nextRuns"].as_array().into_iter().flatten().map(|next| row("next run", run(next))));
     rows

@@ -38,6 +38,10 @@ impl<'a, O: TaskObserver> TaskControl<'a, O> {
         create::create(self.store, create, self.observer)
     }
 
+    pub(super) fn is_live(&self, tenant: &str, task: TaskKey) -> bool {
+        self.store.live(tenant, task).is_some()
+    }
+
     /// Redrives, cancels or deletes one task. Returns false if `op` is rejected, or is another operation.
     pub(super) fn change(&mut self, op: &Op<'_>) -> bool {
         match op {

@@ -39,7 +39,7 @@ pub(crate) struct Schedules {
     /// Schedules by row, in the order of their creation.
     all: BTreeMap<u64, TaskSchedule>,
     rows: BTreeMap<ScheduleKey, u64>,
-    /// Schedules that are not paused, by the time at which they need a leader.
+    /// Schedules that are neither paused nor ended, by the time at which they need a leader.
     due: BTreeSet<DuePlace>,
     /// Rows of the checkpoint that are outdated.
     changed: BTreeSet<u64>,
@@ -50,7 +50,7 @@ impl Schedules {
     fn insert(&mut self, row: u64, schedule: TaskSchedule) {
         self.rows.insert(schedule.key(), row);
         if !schedule.is_paused {
-            self.due.insert((schedule.next.due(), row));
+            self.due.extend(schedule.next.due().map(|time| (time, row)));
         }
         self.all.insert(row, schedule);
     }
@@ -69,7 +69,9 @@ impl Schedules {
     fn take(&mut self, row: u64) -> TaskSchedule {
         let schedule = self.all.remove(&row).expect("it was found");
         self.rows.remove(&schedule.key());
-        self.due.remove(&(schedule.next.due(), row));
+        if let Some(time) = schedule.next.due() {
+            self.due.remove(&(time, row));
+        }
         self.changed.insert(row);
         schedule
     }
@@ -192,7 +194,14 @@ impl Schedules {
             return Err(Rejection::RecordChanged);
         }
         let mut outcome = Outcome::Done;
-        if let Some(slot) = step.run {
+        let overlapped =
+            schedule.last.filter(|(_, task)| step.skips_overlap && tasks.is_live(&schedule.tenant, task.key));
+        let mut skipped = step.skipped;
+        if let (Some(slot), Some((last, _))) = (step.run, overlapped) {
+            // All slots since the last run form one range.
+            let earlier = schedule.skipped.filter(|(first, _)| *first > last).or(step.skipped);
+            skipped = Some((earlier.map_or(slot, |(first, _)| first), slot));
+        } else if let Some(slot) = step.run {
             let schedule = schedule.clone();
             let task = schedule.task();
             let create = Create {
@@ -208,8 +217,8 @@ impl Schedules {
             schedule.runs += 1;
             schedule.last = Some((slot, created.id));
         }
-        schedule.next = Next::At(step.next);
-        schedule.skipped = step.skipped.or(schedule.skipped);
+        schedule.next = step.next.map_or(Next::Ended, Next::At);
+        schedule.skipped = skipped.or(schedule.skipped);
         self.put_schedule(row, schedule, tasks.context().index);
         Ok(outcome)
     }

@@ -7,6 +7,7 @@ use base::codec::{Malformed, Reader, Write};
 use base::rows::{RowReader, RowWriter, Value};
 
 use crate::format::create::{decode_creation, encoded_creation};
+use crate::format::fields::flag;
 use crate::types::create::Create;
 use crate::types::id::TaskId;
 use crate::types::schedules::{Missed, Next, ScheduleName, ScheduleOp, ScheduleStep, SetSchedule, TaskSchedule};
@@ -27,8 +28,12 @@ pub(crate) fn put(schedule: &TaskSchedule, row: &mut RowWriter<'_>) {
     row.text(&schedule.request);
     row.value(Value::Blob(&schedule.task));
     row.number(u64::from(schedule.is_paused));
-    row.number(schedule.next.due().0);
-    row.number(u64::from(matches!(schedule.next, Next::At(_))));
+    row.number(schedule.next.due().unwrap_or_default().0);
+    row.number(match schedule.next {
+        Next::After(_) => 0,
+        Next::At(_) => 1,
+        Next::Ended => 2,
+    });
     row.number(schedule.version);
     row.number(schedule.runs);
     row.maybe_number(schedule.last.map(|(slot, _)| slot.0));
@@ -48,8 +53,12 @@ pub(crate) fn read(r: &mut RowReader<'_>, id: impl Fn(u64) -> TaskId) -> Result<
     decode_creation(&task)?;
     let is_paused = r.number()? != 0;
     let next = ScheduleTime(r.number()?);
-    let is_found = r.number()? != 0;
-    let next = if is_found { Next::At(next) } else { Next::After(next) };
+    let next = match r.number()? {
+        0 => Next::After(next),
+        1 => Next::At(next),
+        2 => Next::Ended,
+        _ => return Err(Malformed),
+    };
     let version = r.number()?;
     let runs = r.number()?;
     let last = r.maybe_number()?.map(ScheduleTime).zip(r.maybe_number()?.map(id));
@@ -79,6 +88,7 @@ const PAUSE: u8 = 1;
 const RESUME: u8 = 2;
 const REMOVE: u8 = 3;
 const STEP: u8 = 4;
+const CONDITIONAL_STEP: u8 = 5;
 
 fn put_name(of: &ScheduleName<'_>, bytes: &mut Vec<u8>) {
     [of.tenant, of.command, of.name].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
@@ -86,6 +96,13 @@ fn put_name(of: &ScheduleName<'_>, bytes: &mut Vec<u8>) {
 
 fn name<'a>(r: &mut Reader<'a>) -> Result<ScheduleName<'a>, Malformed> {
     Ok(ScheduleName { tenant: r.text()?, command: r.text()?, name: r.text()? })
+}
+
+impl ScheduleStep<'_> {
+    /// Returns the next slot if the step has the form of version 0.3.
+    pub(crate) fn plain_next(&self) -> Option<ScheduleTime> {
+        self.next.filter(|_| !self.skips_overlap)
+    }
 }
 
 impl<'a> ScheduleOp<'a> {
@@ -107,13 +124,18 @@ impl<'a> ScheduleOp<'a> {
                 put_name(of, bytes);
             }
             ScheduleOp::Step(step) => {
-                bytes.put_u8(STEP);
+                bytes.put_u8(if step.plain_next().is_some() { STEP } else { CONDITIONAL_STEP });
                 put_name(&step.of, bytes);
                 bytes.put_varint(step.version);
                 bytes.put_option(step.run.map(|slot| slot.0));
                 bytes.put_option(step.skipped.map(|(first, _)| first.0));
                 bytes.put_option(step.skipped.map(|(_, last)| last.0));
-                bytes.put_varint(step.next.0);
+                if let Some(next) = step.plain_next() {
+                    bytes.put_varint(next.0);
+                } else {
+                    bytes.put_option(step.next.map(|slot| slot.0));
+                    bytes.put_u8(step.skips_overlap.into());
+                }
             }
         }
     }
@@ -129,12 +151,13 @@ impl<'a> ScheduleOp<'a> {
             })),
             kind @ (PAUSE | RESUME) => ScheduleOp::Pause { of: name(r)?, is_paused: kind == PAUSE },
             REMOVE => ScheduleOp::Remove(name(r)?),
-            STEP => ScheduleOp::Step(ScheduleStep {
+            kind @ (STEP | CONDITIONAL_STEP) => ScheduleOp::Step(ScheduleStep {
                 of: name(r)?,
                 version: r.varint()?,
                 run: r.option()?.map(ScheduleTime),
                 skipped: r.option()?.map(ScheduleTime).zip(r.option()?.map(ScheduleTime)),
-                next: ScheduleTime(r.varint()?),
+                next: if kind == STEP { Some(r.varint()?) } else { r.option()? }.map(ScheduleTime),
+                skips_overlap: kind == CONDITIONAL_STEP && flag(r)?,
             }),
             _ => return Err(Malformed),
         })

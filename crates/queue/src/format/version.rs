@@ -212,6 +212,7 @@ impl ScheduleOp<'_> {
     fn since(&self) -> Version {
         match self {
             ScheduleOp::Set(set) => set.task.since().max(V0_3),
+            ScheduleOp::Step(step) if step.plain_next().is_none() => V0_4,
             ScheduleOp::Pause { .. } | ScheduleOp::Remove(_) | ScheduleOp::Step(_) => V0_3,
         }
     }

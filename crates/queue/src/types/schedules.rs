@@ -59,13 +59,16 @@ pub enum Next {
     After(ScheduleTime),
     /// With this slot.
     At(ScheduleTime),
+    /// Nowhere: its last slot has passed.
+    Ended,
 }
 
 impl Next {
     /// Returns the time at which the schedule needs a leader.
-    pub(crate) fn due(self) -> ScheduleTime {
+    pub(crate) fn due(self) -> Option<ScheduleTime> {
         match self {
-            Next::After(time) | Next::At(time) => time,
+            Next::After(time) | Next::At(time) => Some(time),
+            Next::Ended => None,
         }
     }
 }
@@ -163,8 +166,10 @@ pub struct ScheduleStep<'a> {
     pub run: Option<ScheduleTime>,
     /// The first and the last of the slots before that are skipped.
     pub skipped: Option<(ScheduleTime, ScheduleTime)>,
-    /// The next slot.
-    pub next: ScheduleTime,
+    /// The next slot. `None`: the schedule ends.
+    pub next: Option<ScheduleTime>,
+    /// Whether `run` is skipped too if the task of the last run has not ended.
+    pub skips_overlap: bool,
 }
 
 /// The times at which a schedule runs.
@@ -190,6 +195,37 @@ impl Slots for Every {
     }
 }
 
+/// The slots of a schedule from its start to its end, and whether its runs may overlap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timetable<S> {
+    /// All slots, also those before the start and after the end.
+    pub slots: S,
+    /// No slot is earlier.
+    pub start: Option<ScheduleTime>,
+    /// No slot is later.
+    pub end: Option<ScheduleTime>,
+    /// Whether a slot is skipped while the task of the last run has not ended.
+    pub skips_overlap: bool,
+}
+
+impl<S> Timetable<S> {
+    /// Returns the timetable in which all of these slots run.
+    pub fn of(slots: S) -> Timetable<S> {
+        Timetable { slots, start: None, end: None, skips_overlap: false }
+    }
+}
+
+impl<S: Slots> Slots for Timetable<S> {
+    fn after(&self, time: ScheduleTime) -> Option<ScheduleTime> {
+        let before_start = ScheduleTime(self.start.map_or(0, |start| start.0.saturating_sub(1)));
+        self.slots.after(time.max(before_start)).filter(|slot| self.end.is_none_or(|end| *slot <= end))
+    }
+
+    fn until(&self, time: ScheduleTime) -> Option<ScheduleTime> {
+        self.slots.until(self.end.map_or(time, |end| end.min(time))).filter(|slot| Some(*slot) >= self.start)
+    }
+}
+
 impl TaskSchedule {
     /// Returns what identifies the schedule in its shard.
     pub fn id(&self) -> ScheduleName<'_> {
@@ -201,18 +237,16 @@ impl TaskSchedule {
         (self.tenant.clone(), self.command.clone(), self.name.clone())
     }
 
-    /// Returns the step that is due at the time `now`. `None` if there is none, or if the schedule has no further slot.
-    pub fn step(&self, slots: &impl Slots, now: ScheduleTime) -> Option<ScheduleStep<'_>> {
-        let of = self.id();
-        let version = self.version;
+    /// Returns the step that is due at the time `now`, if there is one.
+    pub fn step(&self, slots: &Timetable<impl Slots>, now: ScheduleTime) -> Option<ScheduleStep<'_>> {
         let first = match self.next {
-            Next::At(slot) if slot > now => return None,
-            Next::At(slot) => slot,
-            Next::After(time) => slots.after(time)?,
+            Next::At(slot) if slot <= now => Some(slot),
+            Next::At(_) | Next::Ended => return None,
+            Next::After(time) => slots.after(time),
         };
-        if first > now {
-            return Some(ScheduleStep { of, version, run: None, skipped: None, next: first });
-        }
+        let (of, version) = (self.id(), self.version);
+        let step = ScheduleStep { of, version, run: None, skipped: None, next: first, skips_overlap: false };
+        let Some(first) = first.filter(|first| *first <= now) else { return Some(step) };
         let before = |slot: ScheduleTime| {
             let before = (slot > first).then(|| slots.until(ScheduleTime(slot.0 - 1)));
             before.flatten().filter(|before| *before >= first)
@@ -225,8 +259,8 @@ impl TaskSchedule {
             Missed::All => std::iter::successors(Some(last), |slot| before(*slot)).take(MISSED_RUNS_MAX).last(),
         };
         let last_skipped = run.map_or(Some(last), before);
-        let next = slots.after(run.unwrap_or(last))?;
-        Some(ScheduleStep { of, version, run, skipped: last_skipped.map(|last| (first, last)), next })
+        let (skipped, next) = (last_skipped.map(|last| (first, last)), slots.after(run.unwrap_or(last)));
+        Some(ScheduleStep { run, skipped, next, skips_overlap: slots.skips_overlap, ..step })
     }
 }
 
@@ -313,10 +347,10 @@ mod tests {
     /// seconds.
     fn check(missed: Missed, next: Next, now: u64, expected: Option<(Option<u64>, Option<(u64, u64)>, u64)>) {
         let schedule = schedule(missed, next);
-        let step = schedule.step(&Every(Millis(10_000)), ScheduleTime(now * 1_000));
+        let step = schedule.step(&Timetable::of(Every(Millis(10_000))), ScheduleTime(now * 1_000));
         let found = step.map(|step| {
             let skipped = step.skipped.map(|(first, last)| (first.0 / 1_000, last.0 / 1_000));
-            (step.run.map(|slot| slot.0 / 1_000), skipped, step.next.0 / 1_000)
+            (step.run.map(|slot| slot.0 / 1_000), skipped, step.next.expect("it has no end").0 / 1_000)
         });
         assert_eq!(found, expected, "{missed:?} {next:?} at {now}");
     }
@@ -336,10 +370,10 @@ mod tests {
         check(Missed::Skip, at(20), 3_605, Some((Some(3_600), Some((20, 3_590)), 3_610)));
         check(Missed::All, at(20), 55, Some((Some(20), None, 30)));
         check(Missed::All, at(20), 3_605, Some((Some(2_610), Some((20, 2_600)), 2_620)));
-        let daily = Every(Millis(86_400_000));
+        let daily = Timetable::of(Every(Millis(86_400_000)));
         let skipping = schedule(Missed::Skip, at(86_400));
         let late = skipping.step(&daily, ScheduleTime(86_461_000)).expect("a slot is due");
         assert_eq!((late.run, late.skipped), (None, Some((ScheduleTime(86_400_000), ScheduleTime(86_400_000)))));
-        assert_eq!(late.next, ScheduleTime(2 * 86_400_000));
+        assert_eq!(late.next, Some(ScheduleTime(2 * 86_400_000)));
     }
 }

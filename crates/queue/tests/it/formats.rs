@@ -214,6 +214,8 @@ fn operations() {
     let callback = CallbackId { task: TaskKey(300), ending: 2 };
     let schedule = ScheduleName { tenant: "acme", command: "mail", name: "nightly" };
     let slot = ScheduleTime(1_767_225_600_000);
+    let step =
+        ScheduleStep { of: schedule, version: 1, run: None, skipped: None, next: Some(slot), skips_overlap: false };
     let ended = CallbackEnd { id: callback, is_delivered: true, reason: "200", ended_at: Index(99), record };
     let mut nack = Vec::new();
     codec::encode(&Op::Nack { lease: lease(Credential::Token(token)), delay: None, reason: "busy" }, &mut nack);
@@ -353,13 +355,12 @@ fn operations() {
         Op::Schedule(ScheduleOp::Pause { of: schedule, is_paused: false }),
         Op::Schedule(ScheduleOp::Remove(schedule)),
         Op::Schedule(ScheduleOp::Step(ScheduleStep {
-            of: schedule,
             version: 300,
             run: Some(slot),
             skipped: Some((slot, slot)),
-            next: slot,
+            ..step
         })),
-        Op::Schedule(ScheduleOp::Step(ScheduleStep { of: schedule, version: 1, run: None, skipped: None, next: slot })),
+        Op::Schedule(ScheduleOp::Step(step)),
         Op::Create(Create { options: batch_options(), ..mail() }),
         Op::Batch(BatchOp::Add(add_tasks())),
         Op::Batch(BatchOp::Cancel { tenant: "acme", id: [7; 16] }),
@@ -386,6 +387,8 @@ fn operations() {
         Op::Retry { lease: lease(Credential::Token(token)), delay: Millis(300), reason: "busy" },
         Op::Create(mail().in_session(SessionKey { session: [7; 16], sequence: 300, floor: 299 })),
         Op::ReportWithDetails { details: ErrorDetails { kind: "KeyError", stack: "at x" }, report: &nack },
+        Op::Schedule(ScheduleOp::Step(ScheduleStep { run: Some(slot), skips_overlap: true, ..step })),
+        Op::Schedule(ScheduleOp::Step(ScheduleStep { next: None, ..step })),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {

@@ -21,7 +21,7 @@ use queue::outbox::OutboxOp;
 use queue::outcome::{Outcome, Query, Rejection, State, TaskView};
 use queue::policy::{LeaseBounds, Retention};
 use queue::queue_policy::{QueuePolicy, Rate, TenantLimits};
-use queue::schedules::{Every, Missed, Next, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule};
+use queue::schedules::{Every, Missed, Next, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, Timetable};
 use queue::subscriptions::{Mode, Subscribe, Subscription, SubscriptionOp};
 use queue::webhooks::{CallbackEnd, CallbackId, CallbackOp, CallbacksOf, Resend};
 use queue::{Answer, Backoff, BackoffPolicy, LeaseToken, Op, Payload, TaskId, TaskKey};
@@ -445,8 +445,8 @@ impl Script {
             };
             let mut has_moved = false;
             for schedule in &page.found {
-                let every = Every(Millis(schedule.rule.parse().expect("the rule is an interval")));
-                let mut step = schedule.step(&every, page.now).expect("a due schedule has a step");
+                let times = sim::record::timetable(&schedule.rule);
+                let mut step = schedule.step(&times, page.now).expect("a due schedule has a step");
                 step.version -= u64::from(stale);
                 for _ in 0..1 + u64::from(twice) {
                     let applied = self.apply(&Op::Schedule(ScheduleOp::Step(step)));
@@ -566,6 +566,7 @@ impl Script {
                 let next = match schedule.next {
                     Next::At(slot) => format!("next at {}", at(slot)),
                     Next::After(time) => format!("next after {}", at(time)),
+                    Next::Ended => "ended".into(),
                 };
                 let paused = if schedule.is_paused { ", paused" } else { "" };
                 let last = schedule.last.map(|(slot, task)| format!(", last {} as {}", at(slot), self.name(task)));
@@ -942,17 +943,21 @@ impl goldenscript::Runner for Script {
                 self.apply(&Op::Subscription(SubscriptionOp::Remove { tenant, id })) + &self.subscriptions()
             }
             "subscriptions" => self.subscriptions(),
-            // schedule QUEUE NAME every=D [tenant=T] [missed=once|all|skip] [payload=JSON] [priority=N]: creates or
-            // replaces a schedule
+            // schedule QUEUE NAME every=D [tenant=T] [missed=once|all|skip] [payload=JSON] [priority=N] [start=D]
+            // [end=D] [overlap=skip]: creates or replaces a schedule. Start and end count from the start of the script
             "schedule" => {
                 let (command, name) = (args.next_pos().ok_or("which queue?")?, args.next_pos().ok_or("which name?")?);
-                let every = millis(args.take_key("every").ok_or("how often?")?)?.0.to_string();
+                let slots = Every(millis(args.take_key("every").ok_or("how often?")?)?);
+                let mut time = |name| args.take_key(name).map(|text| millis(text).map(|ms| ScheduleTime(START) + ms));
+                let (start, end) = (time("start").transpose()?, time("end").transpose()?);
+                let skips_overlap = args.take_key("overlap") == Some("skip");
+                let rule = sim::record::rule(Timetable { slots, start, end, skips_overlap });
                 let tenant = args.take_key("tenant").unwrap_or("acme");
                 let payload = args.take_key("payload").unwrap_or("{}").as_bytes();
                 let priority = args.take_key("priority").unwrap_or("0").parse()?;
                 let task = Create { priority, ..Create::new(tenant, command, payload) };
                 let missed = Missed::from_name(args.take_key("missed").unwrap_or("once")).ok_or("once, all or skip")?;
-                let set = SetSchedule { name, rule: &every, missed, request: "{}", task };
+                let set = SetSchedule { name, rule: &rule, missed, request: "{}", task };
                 self.apply(&Op::Schedule(ScheduleOp::Set(Box::new(set))))
             }
             // schedule-pause, schedule-resume, schedule-delete QUEUE NAME
@@ -1129,6 +1134,6 @@ scripts! {
     retention { slices, live_tasks_stay, keyed, discard, discard_own }
     checkpoint { restart_everywhere, born_and_ended_between, payload_memory }
     webhooks { callbacks, redriven, deleted, resent, subscriptions }
-    schedules { slots, missed, changes, full }
+    schedules { slots, missed, changes, full, period, overlap }
     batches { callbacks, dependencies, open, cancel, shards }
 }

@@ -55,6 +55,40 @@ async fn each_run_creates_a_task() {
     server.stop().await;
 }
 
+/// Goal: a schedule runs from its start to its end, and skips a run while the task of the last one has not ended.
+#[tokio::test]
+async fn a_schedule_has_a_period_and_can_avoid_overlaps() {
+    let own = settings();
+    let clock = own.node.clock.clone();
+    let server = Running::start(own).await;
+    let client = server.client();
+    let mut body = json!({"cron": "CRON_TZ=Asia/Tokyo 0/30 * * * Sunday-Saturday", "task": {"payload": 1}});
+    let schedule = put(&client, "report/x", &body).await.expect(201);
+    assert_eq!((&schedule["cron"], &schedule["timeZone"]), (&json!("0-59/30 * * * SUN-SAT"), &json!("Asia/Tokyo")));
+    let [_, first, second, last, _] = [0, 1, 2, 3, 4].map(|run| schedule["nextRuns"][run]["at"].clone());
+    (body["startAt"], body["endAt"], body["overlap"]) = (first.clone(), last.clone(), json!("skip"));
+    let schedule = put(&client, "report/x", &body).await.expect(200);
+    assert_eq!((&schedule["nextRuns"][0]["at"], &schedule["nextRuns"][3]), (&first, &Value::Null));
+    assert_eq!((&schedule["startAt"], &schedule["endAt"], &schedule["overlap"]), (&first, &last, &json!("skip")));
+    let until = async |pointer: &str, time: &Value| {
+        let wait = async { while get(&client, "report/x").await.pointer(pointer) != Some(time) {} };
+        tokio::time::timeout(std::time::Duration::from_secs(30), wait).await.expect(pointer);
+    };
+
+    clock.advance(Millis(3_600_000));
+    until("/lastRun/at", &first).await;
+    clock.advance(Millis(1_800_000));
+    until("/lastSkipped/to", &second).await;
+    let task = claim(&client).await;
+    let result = format!("/tasks/{}/result", task["id"].as_str().expect("an id"));
+    client.post(&result, json!({"status": "COMPLETED", "leaseToken": task["leaseToken"]})).await.expect(200);
+    clock.advance(Millis(7_200_000));
+    assert_eq!(claim(&client).await["scheduledFor"], last);
+    let schedule = get(&client, "report/x").await;
+    assert_eq!((&schedule["runs"], &schedule["nextRuns"]), (&json!(2), &json!([])));
+    server.stop().await;
+}
+
 /// Goal: schedules are changed, paused, run, listed and deleted, and survive a restart. The same request again changes
 /// nothing.
 #[tokio::test]
@@ -110,6 +144,10 @@ async fn impossible_schedules_are_refused() {
         (json!({"cron": "0 0 * * *", "timeZone": "Mars", "task": task}), "invalid_schedule", "timeZone"),
         (json!({"intervalSeconds": 0, "task": task}), "invalid_schedule", "intervalSeconds"),
         (json!({"intervalSeconds": 60, "missed": "some", "task": task}), "invalid_schedule", "missed"),
+        (json!({"intervalSeconds": 60, "overlap": "wait", "task": task}), "invalid_schedule", "overlap"),
+        (json!({"intervalSeconds": 60, "startAt": "tomorrow", "task": task}), "invalid_schedule", "startAt"),
+        (json!({"cron": "TZ=UTC @daily", "timeZone": "Asia/Tokyo", "task": task}), "invalid_schedule", "timeZone"),
+        (json!({"cron": "@every 1m", "intervalSeconds": 60, "task": task}), "invalid_schedule", "cron"),
         (json!({"task": task}), "invalid_schedule", "cron"),
         (json!({"intervalSeconds": 60}), "invalid_body", "task"),
         (json!({"intervalSeconds": 60, "task": {}}), "invalid_body", "task.payload"),

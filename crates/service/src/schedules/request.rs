@@ -4,17 +4,23 @@ use api::json::{Object, Seconds, Text};
 use api::v1::{CreateBody, ScheduleBody};
 use api::{ApiResult, Code, Problem};
 use queue::schedules::{Missed, TASK_BYTES_MAX};
+use queue::version::Version;
 
 use crate::caller::Caller;
 use crate::create::check_outside_batch;
 use crate::dialect;
 use crate::error::{MapField, invalid_body};
+use crate::schedules::cron::{self, Stated};
+use crate::schedules::invalid;
 use crate::schedules::rule::RuleText;
+use crate::warnings::Warnings;
 
 /// The fields of a schedule. The values of its task are not checked yet.
 pub struct ScheduleFields<'a> {
     /// The rule as the state machine stores it.
     pub(super) rule: String,
+    /// The first version that can read it.
+    pub(super) since: Version,
     pub(super) missed: Missed,
     /// The task as the client has written it.
     pub(super) json: &'a str,
@@ -22,11 +28,7 @@ pub struct ScheduleFields<'a> {
 }
 
 pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody<'a>) -> ApiResult<ScheduleFields<'a>> {
-    let rule = RuleText {
-        cron: body.cron.as_ref().map(|cron| cron.trim().to_owned()),
-        interval_ms: body.interval.map(|Seconds(ms)| ms.max(0) as u64),
-        time_zone: body.time_zone.as_deref().unwrap_or("UTC").to_owned(),
-    };
+    let rule = read_rule(body, caller.warnings)?;
     rule.parse()?;
     let missed = Missed::from_name(body.missed.as_deref().unwrap_or(Missed::Once.name()));
     let missed = missed.ok_or_else(|| invalid("missed", "missed must be once, all or skip"))?;
@@ -38,8 +40,38 @@ pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody
         return Err(Box::new(Problem::new(Code::PayloadTooLarge, detail).field("task")));
     }
     task.command = Some(Text(command.into()));
+    let since = rule.since();
     let rule = serde_json::to_string(&rule).expect("texts and numbers are JSON values");
-    Ok(ScheduleFields { rule, missed, json, task })
+    Ok(ScheduleFields { rule, since, missed, json, task })
+}
+
+fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText> {
+    if body.cron.is_some() && body.interval.is_some() {
+        return Err(invalid("cron", "set either cron or intervalSeconds"));
+    }
+    let stated = body.cron.as_deref().map(|text| cron::read(text, warnings)).transpose()?;
+    let Stated { cron, interval, time_zone } = stated.unwrap_or_default();
+    // Clients send UTC as their default.
+    let own_zone = body.time_zone.as_deref().filter(|zone| *zone != "UTC");
+    if time_zone.zip(own_zone).is_some_and(|(one, other)| !one.eq_ignore_ascii_case(other)) {
+        return Err(invalid("timeZone", "timeZone differs from the zone in the cron expression; remove one of them"));
+    }
+    let time = |field: &str, text: &Option<Text<'_>>| {
+        let malformed = || invalid(field, format!("{field} must be a time such as 2026-01-31T23:59:59Z"));
+        text.as_deref().map(|text| api::time::parse(text).ok_or_else(malformed)).transpose()
+    };
+    Ok(RuleText {
+        cron,
+        interval_ms: interval.map(|ms| ms.0).or(body.interval.map(|Seconds(ms)| ms.max(0) as u64)),
+        time_zone: time_zone.or(own_zone).unwrap_or("UTC").to_owned(),
+        start_ms: time("startAt", &body.start_at)?,
+        end_ms: time("endAt", &body.end_at)?,
+        skips_overlap: match body.overlap.as_deref() {
+            None | Some("allow") => false,
+            Some("skip") => true,
+            Some(_) => return Err(invalid("overlap", "overlap must be allow or skip")),
+        },
+    })
 }
 
 fn parse_task<'a>(caller: Caller<'_>, json: &'a str) -> ApiResult<CreateBody<'a>> {
@@ -65,8 +97,4 @@ fn check_task(task: &CreateBody<'_>, command: &str) -> ApiResult<()> {
         return Err(invalid("task.expiresAt", "tasks of later runs would have expired already; use expiresInSeconds"));
     }
     Ok(())
-}
-
-pub(super) fn invalid(field: &str, detail: &str) -> Box<Problem> {
-    Box::new(Problem::new(Code::InvalidSchedule, detail).field(field))
 }

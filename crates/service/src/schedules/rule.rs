@@ -6,17 +6,16 @@ use api::v1::limits::INTERVAL_SECONDS_MAX;
 use api::{ApiResult, Code, Problem};
 use base::{Millis, ScheduleTime};
 use croner::Cron;
-use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use queue::schedules::{Every, Slots};
+use queue::schedules::{Every, Slots, Timetable};
+use queue::version::{V0_3, V0_4, Version};
 use serde::{Deserialize, Serialize};
+
+use crate::schedules::{cron, invalid};
 
 /// Range of intervals: 1 s to 366 days.
 const INTERVAL: (Millis, Millis) = (Millis(1_000), Millis(INTERVAL_SECONDS_MAX * 1_000));
-
-/// Maximum length of a cron expression in bytes.
-const CRON_BYTES_MAX: usize = 200;
 
 /// 4960-01-01. The parser's library searches up to the year 5000. All combinations of date and weekday occur in the 40
 /// years before it, so a search from here finds out quickly that an expression matches no date.
@@ -34,9 +33,18 @@ pub(crate) struct RuleText {
     pub(crate) interval_ms: Option<u64>,
     /// The name of the time zone in the IANA database.
     pub(crate) time_zone: String,
+    /// The start, in ms since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) start_ms: Option<u64>,
+    /// The end, in ms since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) end_ms: Option<u64>,
+    /// See [`Timetable::skips_overlap`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) skips_overlap: bool,
 }
 
-/// A parsed rule.
+/// The slots of a cron expression or an interval.
 #[derive(Debug)]
 pub struct Rule {
     when: When,
@@ -49,53 +57,44 @@ enum When {
     Every(Every),
 }
 
-fn invalid(field: &str, detail: String) -> Box<Problem> {
-    Box::new(Problem::new(Code::InvalidSchedule, detail).field(field))
-}
-
 impl RuleText {
+    /// Returns the first version that can read the rule.
+    pub(crate) fn since(&self) -> Version {
+        let RuleText { cron: _, interval_ms: _, time_zone: _, start_ms, end_ms, skips_overlap } = self;
+        if start_ms.is_some() || end_ms.is_some() || *skips_overlap { V0_4 } else { V0_3 }
+    }
+
     /// Parses the rule.
     ///
     /// # Errors
     /// The rule is invalid, or never has a slot.
-    pub(crate) fn parse(&self) -> ApiResult<Rule> {
+    pub(crate) fn parse(&self) -> ApiResult<Timetable<Rule>> {
         let unknown = |_| {
             let name: String = self.time_zone.chars().take(80).collect();
             invalid("timeZone", format!("unknown time zone {name:?}; use a name such as Europe/Berlin or UTC"))
         };
         let zone = TimeZone::get(&self.time_zone).map_err(unknown)?;
         let when = match (&self.cron, self.interval_ms) {
-            (Some(cron), None) => When::Cron(Box::new(read_cron(cron)?)),
+            (Some(text), None) => When::Cron(Box::new(cron::parse(text)?)),
             (None, Some(ms)) if (INTERVAL.0..=INTERVAL.1).contains(&Millis(ms)) => When::Every(Every(Millis(ms))),
             (None, Some(_)) => {
-                return Err(invalid("intervalSeconds", "intervalSeconds must be from 1 to 31622400".into()));
+                return Err(invalid("intervalSeconds", "intervalSeconds must be from 1 to 31622400"));
             }
-            _ => return Err(invalid("cron", "set either cron or intervalSeconds".into())),
+            _ => return Err(invalid("cron", "set either cron or intervalSeconds")),
         };
         let rule = Rule { when, zone };
         if rule.after(LATE).is_none() {
             let cron = self.cron.as_deref().unwrap_or_default();
             return Err(invalid("cron", format!("the cron expression {cron:?} matches no date")));
         }
-        Ok(rule)
+        let (start, end) = (self.start_ms.map(ScheduleTime), self.end_ms.map(ScheduleTime));
+        let times = Timetable { slots: rule, start, end, skips_overlap: self.skips_overlap };
+        if start.is_some() && times.after(ScheduleTime(0)).is_none() {
+            let field = if end.is_some() { "endAt" } else { "startAt" };
+            return Err(invalid(field, "the schedule has no run between its start and its end"));
+        }
+        Ok(times)
     }
-}
-
-/// Parses a cron expression with five fields, or six with seconds.
-fn read_cron(text: &str) -> ApiResult<Cron> {
-    if text.len() > CRON_BYTES_MAX {
-        return Err(invalid("cron", format!("a cron expression has at most {CRON_BYTES_MAX} bytes")));
-    }
-    let parser = CronParser::builder()
-        .seconds(Seconds::Optional)
-        .year(Year::Disallowed)
-        .fixed_time_rule(FixedTimeRule::NoWildcard)
-        .build();
-    parser.parse(text).map_err(|why| {
-        let why = why.to_string();
-        let why = why.trim_end_matches('.');
-        invalid("cron", format!("invalid cron expression {text:?}: {why}; an example is \"30 2 * * 1-5\""))
-    })
 }
 
 /// Returns the problem of a schedule whose rule this version cannot read.
@@ -106,7 +105,7 @@ pub fn unreadable() -> Box<Problem> {
 impl Rule {
     /// Parses the rule of a stored schedule. A member with another version may have accepted one that this version
     /// cannot read.
-    pub fn stored(text: &str) -> Option<Rule> {
+    pub fn stored(text: &str) -> Option<Timetable<Rule>> {
         serde_json::from_str::<RuleText>(text).ok()?.parse().ok()
     }
 
@@ -162,7 +161,7 @@ mod tests {
     use super::*;
 
     fn rule(cron: &str, time_zone: &str) -> RuleText {
-        RuleText { cron: Some(cron.into()), interval_ms: None, time_zone: time_zone.into() }
+        RuleText { cron: Some(cron.into()), time_zone: time_zone.into(), ..RuleText::default() }
     }
 
     fn time_of(text: &str) -> ScheduleTime {
@@ -171,7 +170,7 @@ mod tests {
 
     /// Checks the slots after a time, in local time. The search backwards must find the same slots.
     fn check(cron: &str, time_zone: &str, after: &str, expected: &[&str]) {
-        let rule = rule(cron, time_zone).parse().expect("it is valid");
+        let rule = rule(cron, time_zone).parse().expect("it is valid").slots;
         let first = rule.after(time_of(after)).expect("there is a slot");
         let slots: Vec<ScheduleTime> =
             std::iter::successors(Some(first), |slot| rule.after(*slot)).take(expected.len()).collect();
@@ -253,7 +252,7 @@ mod tests {
 
     #[test]
     fn impossible_rules_are_refused_with_their_field() {
-        let every = |ms| RuleText { cron: None, interval_ms: Some(ms), time_zone: "UTC".into() };
+        let every = |ms| RuleText { cron: None, interval_ms: Some(ms), ..rule("", "UTC") };
         for (text, field) in [
             (rule("0 0 30 2 *", "UTC"), "cron"),
             (rule("61 * * * *", "UTC"), "cron"),
@@ -263,6 +262,7 @@ mod tests {
             (rule(&"1,".repeat(200), "UTC"), "cron"),
             (rule("0 0 * * *", "Europe/Atlantis"), "timeZone"),
             (rule("0 0 * * *", ""), "timeZone"),
+            (RuleText { start_ms: Some(60_001), end_ms: Some(119_999), ..every(60_000) }, "endAt"),
             (every(999), "intervalSeconds"),
             (every(u64::MAX), "intervalSeconds"),
             (RuleText { interval_ms: Some(1_000), ..rule("0 0 * * *", "UTC") }, "cron"),

@@ -12,6 +12,7 @@ use config::settings::{Names, Settings};
 use queue::Rejection;
 use queue::op::{Create, ReadyAt};
 use queue::schedules::{ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, TaskSchedule, scheduled};
+use queue::version::V0_3;
 
 use crate::caller::Caller;
 use crate::create::{Creating, NewTask, OwnValues, TraceContext};
@@ -20,7 +21,8 @@ use crate::error::MapField;
 use crate::filter::visible_queues;
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
-use crate::schedules::request::{self, ScheduleFields, invalid};
+use crate::schedules::invalid;
+use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::view::to_api;
 use crate::shards::Shards;
 use crate::writing::{apply, refusal};
@@ -91,7 +93,11 @@ impl Schedules {
         let task = NewTask::of_body(&fields.task, caller.warnings)
             .and_then(|task| self.creating.check(caller, task, &TraceContext::default()))
             .map_err(|problem| problem.map_field("task"))?;
-        let ScheduleFields { rule, missed, json, .. } = fields;
+        let ScheduleFields { rule, since, missed, json, .. } = fields;
+        // The operation itself does not show what its rule needs.
+        if *since > V0_3 {
+            self.shards.versions().require(*since)?;
+        }
         Ok(NewSchedule(SetSchedule { name: of.name.name, rule, missed: *missed, request: json, task }))
     }
 

@@ -2,8 +2,8 @@
 
 use api::Problem;
 use api::v1::resources::{Blocked, LastRun, NextRun, Schedule, SkippedRuns};
-use base::Millis;
-use queue::schedules::{Next, Slots, TaskSchedule};
+use base::{Millis, ScheduleTime};
+use queue::schedules::{Next, Slots, TaskSchedule, Timetable};
 
 use crate::schedules::rule::{Rule, RuleText, unreadable};
 use crate::wire;
@@ -16,7 +16,7 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
     let text: RuleText = serde_json::from_str(&schedule.rule).unwrap_or_default();
     // A member with another version may have accepted a rule that this one cannot read.
     let rule = text.parse().ok();
-    let blocked = if rule.is_some() { blocked } else { Some(unreadable()) };
+    let blocked = if rule.is_some() { blocked.filter(|_| schedule.next != Next::Ended) } else { Some(unreadable()) };
     Schedule {
         name: schedule.name.to_string(),
         command: schedule.command.to_string(),
@@ -24,6 +24,9 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
         interval_seconds: text.interval_ms.map(|ms| wire::seconds(Millis(ms))),
         time_zone: text.time_zone,
         missed: schedule.missed.name(),
+        overlap: text.skips_overlap.then_some("skip"),
+        start_at: text.start_ms.map(ScheduleTime).map(wire::time),
+        end_at: text.end_ms.map(ScheduleTime).map(wire::time),
         paused: schedule.is_paused,
         task: serde_json::from_str(&schedule.request).expect("the task was valid JSON when it arrived"),
         next_runs: rule
@@ -33,7 +36,7 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
         runs: schedule.runs,
         last_run: schedule.last.map(|(slot, task)| LastRun {
             at: wire::time(slot),
-            local: rule.as_ref().map(|rule| rule.local(slot)),
+            local: rule.as_ref().map(|rule| rule.slots.local(slot)),
             task_id: task.to_string(),
         }),
         last_skipped: schedule.skipped.map(|(from, to)| SkippedRuns { from: wire::time(from), to: wire::time(to) }),
@@ -43,11 +46,12 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
     }
 }
 
-fn next_runs(rule: &Rule, next: Next) -> Vec<NextRun> {
+fn next_runs(rule: &Timetable<Rule>, next: Next) -> Vec<NextRun> {
     let first = match next {
         Next::At(slot) => Some(slot),
         Next::After(time) => rule.after(time),
+        Next::Ended => None,
     };
     let slots = std::iter::successors(first, |slot| rule.after(*slot)).take(NEXT_RUNS);
-    slots.map(|slot| NextRun { at: wire::time(slot), local: rule.local(slot) }).collect()
+    slots.map(|slot| NextRun { at: wire::time(slot), local: rule.slots.local(slot) }).collect()
 }

@@ -1,5 +1,5 @@
 /** Schedules: tasks that the server creates at the times of a cron expression, or at an interval. */
-import { checkNames, seconds } from "../checks.js";
+import { checkDate, checkNames, seconds } from "../checks.js";
 import { taskFields, withPayload } from "../creation.js";
 import type { Handlers, PayloadOf, ResultOf } from "../handlers.js";
 import type { CreateOptions, Task, TaskRecord } from "../task.js";
@@ -8,6 +8,12 @@ import { pathOf, type Routes } from "./routes.js";
 export type ScheduleOptions = ({ cron: string; timeZone?: string } | { intervalMs: number }) & {
   /** Which runs the server makes up for after an outage. Default: `once`. */
   missed?: "once" | "all" | "skip";
+  /** What happens to a run while the task of the last one has not ended. Default: `allow`. */
+  overlap?: "allow" | "skip";
+  /** No run is earlier. */
+  startAt?: Date;
+  /** No run is later. */
+  endAt?: Date;
   /** Options of each task. */
   task?: Omit<CreateOptions, "delayMs" | "runAt" | "expiresAt" | "idempotencyKey" | "idempotencyMode" | "trace">;
 };
@@ -20,6 +26,9 @@ export interface Schedule {
   timeZone: string;
   intervalSeconds?: number;
   missed: "once" | "all" | "skip";
+  overlap?: "skip";
+  startAt?: string;
+  endAt?: string;
   paused: boolean;
   task: { payload: unknown } & Record<string, unknown>;
   /** The number of runs so far. */
@@ -33,8 +42,16 @@ export interface Schedule {
   updatedAt: string;
 }
 
-const OPTIONS = { cron: true, timeZone: true, intervalMs: true, missed: true, task: true };
-const MISTAKES = { pattern: "cron", every: "intervalMs", intervalSeconds: "intervalMs", tz: "timeZone", timezone: "timeZone" };
+const OPTIONS = { cron: true, timeZone: true, intervalMs: true, missed: true, overlap: true, startAt: true, endAt: true, task: true };
+const MISTAKES = {
+  pattern: "cron",
+  every: "intervalMs",
+  intervalSeconds: "intervalMs",
+  tz: "timeZone",
+  timezone: "timeZone",
+  startDate: "startAt",
+  endDate: "endAt",
+};
 
 export class Schedules<H = Handlers> {
   readonly #routes: Routes;
@@ -55,7 +72,11 @@ export class Schedules<H = Handlers> {
   ): Promise<Schedule> {
     checkNames(options, OPTIONS, MISTAKES);
     const { cron, timeZone, intervalMs }: { cron?: string; timeZone?: string; intervalMs?: number } = options;
-    const rest = JSON.stringify({ cron, timeZone, intervalSeconds: seconds("intervalMs", intervalMs, 1_000), missed: options.missed ?? "once" });
+    const { missed = "once", overlap, startAt, endAt } = options;
+    checkDate("startAt", startAt, "invalid_schedule");
+    checkDate("endAt", endAt, "invalid_schedule");
+    const intervalSeconds = seconds("intervalMs", intervalMs, 1_000);
+    const rest = JSON.stringify({ cron, timeZone, intervalSeconds, missed, overlap, startAt, endAt });
     const task = withPayload(taskFields(options.task ?? {}), payload, this.#routes.calls.settings);
     return this.#routes.set("PUT", pathOf("schedules", queue, name), `${rest.slice(0, -1)},"task":${task}}`);
   }

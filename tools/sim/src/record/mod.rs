@@ -18,5 +18,6 @@ pub use calls::call;
 pub(crate) use calls::{entry, read};
 pub use names::Names;
 pub(crate) use outcomes::outcomes;
+pub use schedules::{rule, timetable};
 pub use translate::Translate;
 pub(crate) use translate::position;

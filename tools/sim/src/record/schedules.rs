@@ -1,17 +1,39 @@
-//! Translates schedules.
+//! Translates schedules, and defines the text of their rules in tests.
 
+use base::{Millis, ScheduleTime};
 use history::record as judged;
-use queue::schedules::{Next, ScheduleOp, TaskSchedule};
+use queue::schedules::{Every, Next, ScheduleOp, TaskSchedule, Timetable};
 
 use crate::record::names::Names;
 use crate::record::translate::Translate;
+
+/// Returns the rule of a schedule in tests. The server's rules are in the crate `service`.
+pub fn rule(Timetable { slots, start, end, skips_overlap }: Timetable<Every>) -> String {
+    let [start, end] = [start, end].map(|time| time.map_or_else(String::new, |time| time.0.to_string()));
+    format!("{},{start},{end},{}", slots.0.0, u8::from(skips_overlap))
+}
+
+/// The inverse of [`rule`].
+pub fn timetable(rule: &str) -> Timetable<Every> {
+    let fields: Vec<Option<u64>> = rule.split(',').map(|field| field.parse().ok()).collect();
+    let [Some(every), start, end, overlap] = fields[..] else { unreachable!("{rule:?} is not the rule of a test") };
+    let [start, end] = [start, end].map(|time| time.map(ScheduleTime));
+    Timetable { slots: Every(Millis(every)), start, end, skips_overlap: overlap == Some(1) }
+}
+
+impl Translate<judged::Timetable> for Timetable<Every> {
+    fn translate(&self, names: &mut Names) -> judged::Timetable {
+        let (start, end) = (self.start.translate(names), self.end.translate(names));
+        judged::Timetable { every: self.slots.0.0, start, end, skips_overlap: self.skips_overlap }
+    }
+}
 
 impl Translate<judged::ScheduleCall> for ScheduleOp<'_> {
     fn translate(&self, names: &mut Names) -> judged::ScheduleCall {
         match self {
             ScheduleOp::Set(set) => judged::ScheduleCall::Set {
                 name: set.name.translate(names),
-                every: set.rule.parse().expect("the rule of a simulated schedule is its interval"),
+                times: timetable(set.rule).translate(names),
                 rest: format!("{} {}", set.missed.name(), set.request).as_str().translate(names),
                 create: set.task.translate(names),
             },
@@ -48,6 +70,7 @@ impl Translate<judged::Slots> for TaskSchedule {
             version: self.version,
             paused: self.is_paused,
             next: if let Next::At(slot) = self.next { Some(slot.0) } else { None },
+            ended: self.next == Next::Ended,
         }
     }
 }

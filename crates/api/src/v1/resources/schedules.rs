@@ -26,12 +26,22 @@ pub struct Schedule {
     /// Which runs the server makes up for after an outage.
     #[schemars(extend("enum" = ["once", "all", "skip"]))]
     pub missed: &'static str,
+    /// Present if a run is skipped while the task of the last one has not ended.
+    #[schemars(extend("enum" = ["skip"]))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overlap: Option<&'static str>,
+    /// No run is earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_at: Option<Time>,
+    /// No run is later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end_at: Option<Time>,
     /// Whether the schedule is paused.
     pub paused: bool,
     /// A `NewTask` without `command`, `runAt`, `delaySeconds`, `expiresAt` and `idempotencyKey`.
     #[schemars(extend("type" = "object"))]
     pub task: Box<RawValue>,
-    /// The next five runs. A paused schedule has none.
+    /// The next five runs. A schedule that is paused or has ended has none.
     pub next_runs: Vec<NextRun>,
     /// The number of runs so far.
     pub runs: u64,

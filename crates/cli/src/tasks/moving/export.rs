@@ -19,7 +19,7 @@ use crate::tasks::moving::source_task::RawObject;
 use crate::tasks::pages::Pages;
 
 /// The fields of a schedule beside its task.
-const RULE: [&str; 4] = ["cron", "intervalSeconds", "timeZone", "missed"];
+const RULE: [&str; 7] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "startAt", "endAt"];
 
 #[derive(Args)]
 pub(crate) struct ExportArgs {

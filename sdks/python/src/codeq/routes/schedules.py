@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from ..calls import Flow
-from ..options import NewTask, seconds
+from ..options import NewTask, seconds, timestamp
 from ..task import ServerWarning, Task
 from .base import Listing, Routes, both, named, path, read
 
@@ -29,6 +29,12 @@ class Timing(TypedDict, total=False):
     """The zone of `cron`, such as `Europe/Berlin`. Default: UTC."""
     missed: Literal["once", "all", "skip"]
     """Which runs the server makes up for after an outage. Default: `once`."""
+    overlap: Literal["allow", "skip"]
+    """What happens to a run while the task of the last one has not ended. Default: `allow`."""
+    start_at: datetime
+    """No run is earlier."""
+    end_at: datetime
+    """No run is later."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,6 +68,9 @@ class Schedule:
     next_runs: tuple[Run, ...] = ()
     cron: str | None = None
     every: float | None = named("intervalSeconds", default=None)
+    overlap: str = "allow"
+    start_at: datetime | None = None
+    end_at: datetime | None = None
     last_run: Run | None = None
     blocked: Blocked | None = None
     warnings: tuple[ServerWarning, ...] = ()
@@ -139,4 +148,6 @@ def _members(task: NewTask, timing: Timing) -> dict[str, object]:
     del members["command"]
     every = seconds(timing["every"]) if "every" in timing else None
     times = {"cron": timing.get("cron"), "intervalSeconds": every, "timeZone": timing.get("time_zone")}
-    return {"task": members, "missed": timing.get("missed"), **times}
+    bounds = {"startAt": timing.get("start_at"), "endAt": timing.get("end_at")}
+    period = {name: timestamp(time) for name, time in bounds.items() if time is not None}
+    return {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}

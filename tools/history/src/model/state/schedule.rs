@@ -1,6 +1,6 @@
 //! A schedule, and its slots that have passed.
 
-use crate::record::{Create, Digest, Name};
+use crate::record::{Create, Digest, Name, Timetable};
 
 /// Tenant, queue and name.
 pub(crate) type ScheduleKey = (Name, Name, Name);
@@ -9,18 +9,21 @@ pub(crate) type ScheduleKey = (Name, Name, Name);
 pub(crate) struct ScheduleState {
     pub(crate) create: Create,
     pub(crate) rest: Digest,
-    /// Time between two slots in ms.
-    pub(crate) every: u64,
+    pub(crate) times: Timetable,
     pub(crate) paused: bool,
     pub(crate) version: u64,
     /// All slots up to this time ran or were skipped.
     pub(crate) done: u64,
     pub(crate) next: Option<u64>,
+    pub(crate) ended: bool,
+    /// The key of the task of the last run.
+    pub(crate) last: Option<u64>,
 }
 
 impl ScheduleState {
-    /// Returns the first slot that has neither run nor been skipped.
+    /// Returns the first slot that has neither run nor been skipped. It may be after the end.
     pub(crate) fn first(&self) -> u64 {
-        self.next.unwrap_or((self.done / self.every + 1) * self.every)
+        let Timetable { every, start, .. } = self.times;
+        self.next.unwrap_or(start.unwrap_or(0).max(self.done + 1).next_multiple_of(every))
     }
 }

@@ -47,12 +47,31 @@ public final class Schedules {
             wire.put("missed", missed.name().toLowerCase(Locale.ROOT));
             return this;
         }
+
+        /** Skips each run while the task of the last one has not ended. */
+        public Times skipOverlap() {
+            wire.put("overlap", "skip");
+            return this;
+        }
+
+        /** Sets the time before which the schedule does not run. */
+        public Times startAt(Instant time) {
+            wire.put("startAt", time.toString());
+            return this;
+        }
+
+        /** Sets the time after which the schedule does not run. */
+        public Times endAt(Instant time) {
+            wire.put("endAt", time.toString());
+            return this;
+        }
     }
 
     /** A schedule as a server returned it. It has either {@code cron} or {@code intervalSeconds}. */
     public record Schedule(
             @WireName("command") String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
-            long runs, Run lastRun, List<Run> nextRuns, List<ServerWarning> warnings) {
+            String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
+            List<ServerWarning> warnings) {
         /** Replaces absent warnings with an empty list. */
         public Schedule {
             warnings = Wire.list(warnings);

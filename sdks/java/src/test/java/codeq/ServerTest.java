@@ -104,6 +104,10 @@ class ServerTest {
         assertEquals(5, schedules.resume(queue, "often").nextRuns().size());
         schedules.set("often", Schedules.Times.cron("0 8 * * *", ZoneOffset.UTC), NewTask.of(queue, 1));
         assertEquals("0 8 * * *", schedules.get(queue, "often").cron());
+        var start = Instant.parse("2100-01-01T00:00:00Z");
+        var period = Schedules.Times.every(Duration.ofHours(1)).startAt(start).endAt(start.plusSeconds(3600)).skipOverlap();
+        var limited = schedules.set("often", period, NewTask.of(queue, 1));
+        assertEquals(List.of("skip", start, 2), List.of(limited.overlap(), limited.startAt(), limited.nextRuns().size()));
         assertEquals(queue, schedules.list(queue).items().get(0).queue());
         schedules.delete(queue, "often");
         assertEquals(0, schedules.list(queue).all().count());
