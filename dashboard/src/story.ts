@@ -64,6 +64,8 @@ function markOf(event: ClusterEvent): Pick<Mark, "label" | "tone"> | undefined {
   switch (event.event) {
     case "raft.heartbeat.timeout":
       return { label: "timeout", tone: "warn" };
+    case "raft.leader.closed":
+      return { label: "closed", tone: "warn" };
     case "raft.prevote.started":
       return { label: "asks", tone: "plain" };
     case "raft.prevote.lost":
@@ -123,7 +125,8 @@ export function storyOf(told: ElectionEvents, members: readonly string[]): Story
   for (const event of events) {
     const mark = markOf(event);
     // A node that hears no leader asks at once.
-    if (mark?.label === "asks" && marks.at(-1)?.node === event.node && marks.at(-1)?.label === "timeout") continue;
+    const hasLostLeader = ["timeout", "closed"].includes(marks.at(-1)?.label ?? "");
+    if (mark?.label === "asks" && marks.at(-1)?.node === event.node && hasLostLeader) continue;
     if (mark !== undefined) marks.push({ ...mark, at: timeOf(event), node: event.node, text: event.msg });
   }
 
@@ -134,9 +137,7 @@ export function storyOf(told: ElectionEvents, members: readonly string[]): Story
   const first = Math.min(...marks.map((mark) => mark.at), won ?? Infinity);
   const phases = won === undefined ? [] : phasesOf(told, won);
   const lost = phases[0]?.from ?? first;
-  const previous =
-    election?.previous ??
-    text(events.find((event) => event.event === "raft.heartbeat.timeout") ?? NO_EVENT, "lastLeader");
+  const previous = election?.previous ?? text(events.find((event) => "lastLeader" in event) ?? NO_EVENT, "lastLeader");
   const isSilent =
     previous !== "" && !events.some((event) => event.node === previous) && election?.cause !== "transfer";
   if (isSilent)

@@ -571,10 +571,10 @@ export interface components {
        */
       basis: "traffic" | "contact";
       /**
-       * @description `timeout`, `retry`, `transfer` or `bootstrap`.
+       * @description `closed` (the leader's connections), `timeout`, `retry`, `transfer` or `bootstrap`.
        * @enum {string}
        */
-      cause: "timeout" | "retry" | "transfer" | "bootstrap";
+      cause: "timeout" | "retry" | "transfer" | "bootstrap" | "closed";
       /** @description Time from the last contact with the previous leader to the winner's first vote request. */
       detectMs: number | null;
       /** @description Time from the first vote request to the victory. */
@@ -1193,6 +1193,11 @@ export interface components {
     NewSchedule: {
       /** @description Cron expression. */
       cron?: string | null;
+      /**
+       * Format: date-time
+       * @description No run is later.
+       */
+      endAt?: string | null;
       /** @description Time between two runs. Instead of `cron`. */
       intervalSeconds?: number | null;
       /**
@@ -1200,6 +1205,16 @@ export interface components {
        * @enum {string|null}
        */
       missed?: "once" | "all" | "skip" | null;
+      /**
+       * @description What happens to a run while the task of the last one has not ended.
+       * @enum {string|null}
+       */
+      overlap?: "allow" | "skip" | null;
+      /**
+       * Format: date-time
+       * @description No run is earlier.
+       */
+      startAt?: string | null;
       /** @description The task to create. */
       task: components["schemas"]["ScheduledTask"];
       /** @description Name of the time zone of `cron`. */
@@ -2176,6 +2191,11 @@ export interface components {
       createdAt: string;
       /** @description The cron expression. */
       cron?: string;
+      /**
+       * Format: date-time
+       * @description No run is later.
+       */
+      endAt?: string;
       /** @description The time between two runs. */
       intervalSeconds?: number;
       /** @description The last run. */
@@ -2189,12 +2209,22 @@ export interface components {
       missed: "once" | "all" | "skip";
       /** @description The name of the schedule, which is unique in its queue. */
       name: string;
-      /** @description The next five runs. A paused schedule has none. */
+      /** @description The next five runs. A schedule that is paused or has ended has none. */
       nextRuns: components["schemas"]["NextRun"][];
+      /**
+       * @description Present if a run is skipped while the task of the last one has not ended.
+       * @enum {string}
+       */
+      overlap?: "skip";
       /** @description Whether the schedule is paused. */
       paused: boolean;
       /** @description The number of runs so far. */
       runs: number;
+      /**
+       * Format: date-time
+       * @description No run is earlier.
+       */
+      startAt?: string;
       /** @description A `NewTask` without `command`, `runAt`, `delaySeconds`, `expiresAt` and `idempotencyKey`. */
       task: Record<string, unknown>;
       /** @description The time zone of `cron`. */

@@ -259,22 +259,26 @@ async fn take_reply<S: StateMachine>(
 pub(crate) struct LeaderWait {
     changes: watch::Receiver<u64>,
     given_up: Instant,
+    pause: Duration,
 }
 
-/// A known leader may not be ready yet, so a waiting request tries again at this interval even without a change.
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// A known leader may not be ready yet, so a waiting request tries again even without a change. The pause doubles from
+/// the first value to the last.
+const PAUSE_FIRST: Duration = Duration::from_millis(2);
+const PAUSE_LAST: Duration = Duration::from_millis(25);
 
 impl LeaderWait {
     pub(crate) fn new<S: StateMachine>(handle: &Handle<S>) -> LeaderWait {
         let changes = handle.state.routes.changes();
-        LeaderWait { changes, given_up: Instant::now() + handle.leader_wait.to_std() }
+        LeaderWait { changes, given_up: Instant::now() + handle.leader_wait.to_std(), pause: PAUSE_FIRST }
     }
 
     /// Waits until the next attempt. Returns false when the time is over.
     pub(crate) async fn wait(&mut self) -> bool {
         let left = self.given_up.saturating_duration_since(Instant::now());
         // Both a change and the timeout start the next attempt.
-        let _ = tokio::time::timeout(left.min(POLL_INTERVAL), self.changes.changed()).await;
+        let has_changed = tokio::time::timeout(left.min(self.pause), self.changes.changed()).await.is_ok();
+        self.pause = if has_changed { PAUSE_FIRST } else { (self.pause * 2).min(PAUSE_LAST) };
         !left.is_zero()
     }
 }

@@ -668,6 +668,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         let restores = restores.map(|shard| (shard, *self.node.runner.replica.members(shard).restores())).collect();
         let at = self.state.clock.now().mono;
         *self.state.shards_behind.lock() = self.node.runner.replica.shards_behind();
+        *self.state.shards_contested.lock() = self.node.runner.replica.shards_contested();
         self.state.status.send_replace(NodeStatus { stage, shards, progress, voters, restores, leader_since, at });
     }
 

@@ -160,7 +160,9 @@ impl<S: StateMachine> Handle<S> {
         let NodeStatus { stage, shards, progress, leader_since, at, .. } = self.state.status.borrow().clone();
         let now = self.state.clock.now().mono;
         let own = self.state.greeting().me;
-        let confirmed = shards.iter().filter_map(|shard| Some((shard.shard, now - shard.confirmed?))).collect();
+        let contested = self.state.shards_contested.lock().clone();
+        let uncontested = shards.iter().filter(|shard| !contested.contains(&shard.shard));
+        let confirmed = uncontested.filter_map(|shard| Some((shard.shard, now - shard.confirmed?))).collect();
         let mut members = self.members();
         // Before the reports, so that a report which arrives in between is not missed.
         let links = self.state.links.all();

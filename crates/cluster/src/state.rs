@@ -116,6 +116,8 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) status: watch::Sender<NodeStatus>,
     /// The shards in which this node is behind. The loop sets them before it publishes a status.
     pub(crate) shards_behind: Mutex<BTreeSet<ShardId>>,
+    /// The shards in which this node claims no leader's lease yet. Set before the status that it belongs to.
+    pub(crate) shards_contested: Mutex<BTreeSet<ShardId>>,
     /// The storage provider and the data directories.
     pub(crate) kind: String,
     pub(crate) paths: Vec<String>,
@@ -178,6 +180,7 @@ impl<S: StateMachine> State<S> {
             counters: Counters::default(),
             damage_counters: DamageCounters::default(),
             shards_behind: Mutex::default(),
+            shards_contested: Mutex::default(),
             events,
             elections: Mutex::default(),
             describing: OnceLock::new(),

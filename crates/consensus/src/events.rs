@@ -36,6 +36,11 @@ pub enum EventKind {
         /// Number of the attempt that follows. It counts from 1 since the last leader.
         attempt: u64,
     },
+    /// The leader's connections have closed, and it accepts no new one. An early election follows.
+    LeaderClosed {
+        /// Id of the leader.
+        leader: u64,
+    },
     /// The node begins a pre-vote.
     PreVoteStarted {
         /// Number of the attempt. It counts from 1 since the last leader.
@@ -65,6 +70,8 @@ pub enum EventKind {
     Candidate {
         /// The cause of the election.
         cause: Cause,
+        /// Whether the election is an early one, whatever `cause` says.
+        is_early: bool,
         /// Number of the attempt. It counts from 1 since the last leader.
         attempt: u64,
         /// Number of votes that suffice.
@@ -191,6 +198,8 @@ pub struct VoteResponse {
 pub struct Won {
     /// The cause of the election.
     pub cause: Cause,
+    /// Whether the election was an early one, whatever `cause` says.
+    pub is_early: bool,
     /// Number of votes for this node.
     pub tally: usize,
     /// Number of votes that suffice.
@@ -203,7 +212,7 @@ pub struct Won {
     pub previous: u64,
 }
 
-/// The cause of a campaign.
+/// The cause of a campaign. Earlier releases fix these variants, so an early election has none of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The node did not hear from a leader.
@@ -282,12 +291,15 @@ pub(crate) struct PriorState {
     timeout: usize,
     transferee: Option<u64>,
     sent: usize,
+    /// Whether the leader's connections have closed.
+    is_vacant: bool,
 }
 
 /// The kind of a call.
 pub(crate) enum Trigger {
     Tick,
     Campaign,
+    Closed,
     Step(MessageSummary),
 }
 
@@ -342,6 +354,8 @@ pub(crate) struct EventRecorder {
     /// Answers to the current request.
     votes: BTreeMap<u64, Reason>,
     cause: Option<Cause>,
+    /// Whether the last candidacy was an early one.
+    is_early: bool,
     /// Id of the last known leader.
     leader: u64,
     /// The terms of the last known leader and of its last received entries.
@@ -356,7 +370,7 @@ impl EventRecorder {
         std::mem::take(&mut self.events)
     }
 
-    pub(crate) fn before(node: &RawNode<Log>) -> PriorState {
+    pub(crate) fn before(node: &RawNode<Log>, is_vacant: bool) -> PriorState {
         let raft = &node.raft;
         PriorState {
             role: raft.state,
@@ -366,6 +380,7 @@ impl EventRecorder {
             timeout: raft.randomized_election_timeout(),
             transferee: raft.lead_transferee,
             sent: raft.msgs.len(),
+            is_vacant,
         }
     }
 
@@ -400,7 +415,7 @@ impl EventRecorder {
         if !quiet || (campaigns && asked(MessageType::MsgRequestPreVote)) {
             self.on_campaign(before, trigger, node, asked(MessageType::MsgRequestPreVote));
             self.on_role(before, trigger, node);
-            self.on_leader(before, node);
+            self.on_leader(before, trigger, node);
         }
         if let Trigger::Step(summary) = trigger
             && summary.kind == MessageType::MsgAppend
@@ -544,7 +559,7 @@ impl EventRecorder {
         }
         if before.role == StateRole::Leader && raft.state != StateRole::Leader {
             let reason = match trigger {
-                Trigger::Tick | Trigger::Campaign => StepDown::QuorumLost,
+                Trigger::Tick | Trigger::Campaign | Trigger::Closed => StepDown::QuorumLost,
                 Trigger::Step(_) if before.transferee.is_some() => StepDown::Transfer,
                 Trigger::Step(_) => StepDown::HigherTerm,
             };
@@ -552,7 +567,7 @@ impl EventRecorder {
         }
         let new_term = raft.term != before.term;
         if raft.state == StateRole::Candidate && (before.role != StateRole::Candidate || new_term) {
-            self.on_candidate(trigger, node);
+            self.on_candidate(before, trigger, node);
         }
         if raft.state == before.role {
             return;
@@ -561,11 +576,12 @@ impl EventRecorder {
         if elected {
             // A sole voter passes through all roles in one call.
             if before.role != StateRole::Candidate {
-                self.on_candidate(trigger, node);
+                self.on_candidate(before, trigger, node);
             }
             let votes: Vec<(u64, Reason)> = self.votes.iter().map(|(id, reason)| (*id, *reason)).collect();
             let won = Won {
                 cause: self.cause.unwrap_or(Cause::Timeout),
+                is_early: self.is_early,
                 tally: self.tally(),
                 needed: needed(node),
                 votes,
@@ -578,7 +594,7 @@ impl EventRecorder {
         self.follow_members(node);
     }
 
-    fn on_candidate(&mut self, trigger: &Trigger, node: &RawNode<Log>) {
+    fn on_candidate(&mut self, before: &PriorState, trigger: &Trigger, node: &RawNode<Log>) {
         let raft = &node.raft;
         let handed_over = matches!(trigger, Trigger::Step(summary) if summary.kind == MessageType::MsgTimeoutNow);
         if handed_over {
@@ -588,9 +604,11 @@ impl EventRecorder {
         if matches!(trigger, Trigger::Campaign) {
             self.cause = Some(Cause::Bootstrap);
         }
+        self.is_early = before.is_vacant && !handed_over;
         self.votes = [(raft.id, Reason::Ok)].into();
         let candidate = EventKind::Candidate {
             cause: self.cause.unwrap_or(Cause::Timeout),
+            is_early: self.is_early,
             attempt: self.attempts.max(1),
             needed: needed(node),
             last: Index(raft.raft_log.last_index()),
@@ -606,12 +624,16 @@ impl EventRecorder {
         }
     }
 
-    fn on_leader(&mut self, before: &PriorState, node: &RawNode<Log>) {
+    fn on_leader(&mut self, before: &PriorState, trigger: &Trigger, node: &RawNode<Log>) {
         let raft = &node.raft;
         let leader = raft.leader_id;
         if leader == 0 {
             if before.leader != 0 && raft.state == StateRole::Follower && before.role == StateRole::Follower {
-                self.record(node, EventKind::LeaderLost { leader: before.leader });
+                let leader = before.leader;
+                match trigger {
+                    Trigger::Closed => self.record(node, EventKind::LeaderClosed { leader }),
+                    _ => self.record(node, EventKind::LeaderLost { leader }),
+                }
             }
             return;
         }

@@ -1,5 +1,7 @@
 //! One Raft group.
 
+mod early;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use base::limits::PRESENT_LOG_BYTES_MAX;
@@ -12,6 +14,7 @@ use slog::{Discard, Logger, o};
 use crate::codec::{LEAVE, Message, SnapshotOf, from_log, to_log};
 use crate::configuration::{Configuration, MemberChange, decode_changes, encode_changes, to_raft_change};
 use crate::events::{EventRecorder, GroupEvent, MessageSummary, Trigger};
+use crate::group::early::EarlyElection;
 use crate::log::Log;
 use crate::role::Role;
 use crate::timeouts::{TimeoutInputs, election_ticks};
@@ -177,6 +180,7 @@ pub struct Group {
     lost: Option<LostLog>,
     /// Whether the last request for a snapshot came from [`Group::want_snapshot`].
     wants_snapshot: bool,
+    early: EarlyElection,
 }
 
 impl Group {
@@ -249,6 +253,7 @@ impl Group {
             recorder: EventRecorder::default(),
             lost: None,
             wants_snapshot: false,
+            early: EarlyElection::default(),
         };
         group.tame_timeout();
         Ok(group)
@@ -272,6 +277,7 @@ impl Group {
                 node.raft.leader_id = 0;
             }
         });
+        self.campaign_early();
     }
 
     /// Delays this node's campaign instead of preventing it. Its log may be the only one with all committed entries,
@@ -399,6 +405,9 @@ impl Group {
             self.lost = Some(LostLog::Short { last, committed });
             return;
         }
+        if !self.screen(&message.0) {
+            return;
+        }
         // The only errors are for messages from unknown members and for local messages. Both are ignored.
         let summary = MessageSummary::of(&message.0, &self.node);
         self.watched(&Trigger::Step(summary), |node| drop(node.step(message.0)));
@@ -428,9 +437,10 @@ impl Group {
     }
 
     fn watched(&mut self, trigger: &Trigger, call: impl FnOnce(&mut RawNode<Log>)) {
-        let before = EventRecorder::before(&self.node);
+        let before = EventRecorder::before(&self.node, self.is_vacant());
         call(&mut self.node);
         self.recorder.after(&before, trigger, &mut self.node);
+        self.follow_vacancy();
         self.tame_timeout();
     }
 

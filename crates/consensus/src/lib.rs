@@ -4,6 +4,7 @@
 //!
 //! - its only source of randomness, the election timeout, is set from a seed after every step ([`timeouts`]);
 //! - messages and entries have our own encoding instead of protobuf, and proposals have none ([`codec`]);
+//! - the followers of a leader whose connections have closed elect at once ([`Group::on_closed`]);
 //! - [`Work`] separates messages that can be sent before a sync from those that must wait for it.
 //!
 //! The group does not interpret the operations in its entries.

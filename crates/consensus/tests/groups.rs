@@ -870,3 +870,86 @@ fn a_requested_snapshot_must_cover_the_log() {
     member.step(earlier);
     assert_eq!(member.status(), before);
 }
+
+/// Returns a group of `size` voters with a leader, which is returned too, and without pending events.
+fn led(seed: u64, size: u64) -> (Cluster, u64) {
+    let voters: Vec<u64> = (1..=size).collect();
+    let mut cluster = Cluster::of(seed, &vec![restored(&voters); size as usize]);
+    cluster.tick(60);
+    let leader = cluster.leader().expect("a leader within three election timeouts");
+    cluster.propose(leader, "first");
+    cluster.members.iter_mut().for_each(|member| drop(told(member)));
+    (cluster, leader as u64 + 1)
+}
+
+/// Goal: the followers replace a closed leader without a tick and in one term, whether they notice it together or one
+/// after the other. The winner claims no lease for an election timeout.
+#[test]
+fn a_closed_leader_is_replaced_at_once() {
+    for (seed, size, is_together) in (0..40).map(|seed| (seed, [3, 5][seed as usize % 2], seed % 4 < 2)) {
+        let (mut cluster, old) = led(seed, size);
+        let term = cluster.members[0].group.status().term;
+        cluster.cut_off = Some(old);
+        for place in (0..size).map(|place| (place + seed / 4) % size).filter(|place| place + 1 != old) {
+            cluster.members[place as usize].group.on_closed(old);
+            if !is_together {
+                cluster.settle();
+            }
+        }
+        cluster.settle();
+        let new = cluster.leader().expect("the followers have elected one");
+        assert_eq!(cluster.members[new].group.status().term.0, term.0 + 1, "seed {seed}");
+        let story = cluster.members[new].group.take_events();
+        assert!(story.iter().any(|told| told.event_kind == EventKind::LeaderClosed { leader: old }), "{story:?}");
+        assert!(story.iter().any(|told| matches!(&told.event_kind, EventKind::Won(won) if won.is_early)), "{story:?}");
+        cluster.tick(10);
+        assert!(cluster.members[new].group.is_contested());
+        cluster.tick(1);
+        assert!(!cluster.members[new].group.is_contested());
+    }
+}
+
+/// Goal: the follower with the longer log wins an early election, whatever its rank.
+#[test]
+fn the_longest_log_wins_an_early_election() {
+    for seed in 0..20 {
+        let (mut cluster, old) = led(seed / 2, 3);
+        let mut followers: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
+        followers.rotate_left(seed as usize % 2);
+        cluster.cut_off = Some(followers[0]);
+        cluster.propose(old as usize - 1, "what one follower lacks");
+        cluster.cut_off = Some(old);
+        followers.iter().for_each(|id| cluster.members[*id as usize - 1].group.on_closed(old));
+        cluster.settle();
+        assert_eq!(cluster.leader(), Some(followers[1] as usize - 1));
+    }
+}
+
+/// Goal: a follower that alone loses its connections to the leader causes no election.
+#[test]
+fn one_follower_deposes_no_leader() {
+    let (mut cluster, leader) = led(1, 3);
+    let before = cluster.members[leader as usize - 1].group.status();
+    for _ in 0..30 {
+        cluster.members[leader as usize % 3].group.on_closed(leader);
+        cluster.settle();
+        cluster.tick(2);
+    }
+    assert_eq!(cluster.members[leader as usize - 1].group.status(), before);
+    assert!(cluster.members.iter().all(|member| !member.group.is_contested()));
+}
+
+/// Goal: a candidate that would claim a lease at once, as one of an older release, gets no early vote.
+#[test]
+fn an_ordinary_candidate_gets_no_early_vote() {
+    let (mut cluster, old) = led(1, 3);
+    let [voter, candidate] = [old as usize % 3, (old as usize + 1) % 3];
+    cluster.cut_off = Some(old);
+    cluster.members[voter].group.stay_out(true);
+    cluster.members[voter].group.on_closed(old);
+    cluster.members[candidate].group.campaign();
+    cluster.settle();
+    assert_eq!(cluster.members[candidate].group.status().role, Role::PreCandidate);
+    cluster.tick(40);
+    assert_eq!(cluster.leader(), Some(candidate));
+}

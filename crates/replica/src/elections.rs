@@ -10,7 +10,7 @@
 //!
 //! Ids take 8 bytes. Names have a length prefix. All other numbers are varints. An unknown duration is 0; any other one
 //! is stored plus one. The leader writes the record after the first entry of its term, and again with all durations
-//! once it accepts writes.
+//! once it accepts writes. An early election has 0 attempts, because earlier releases refuse a further cause.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub struct Election {
     pub cause: Cause,
     /// Number of votes that sufficed.
     pub needed: u64,
-    /// Number of the winner's attempts since the last leader.
+    /// Number of the winner's attempts since the last leader. 0 if the election [was early](Election::is_early).
     pub attempts: u64,
     /// The answers that the winner received before it had won, its own vote included.
     pub votes: Vec<Vote>,
@@ -76,6 +76,11 @@ impl Election {
     pub fn outage(&self) -> Option<Millis> {
         let contact = || Some(self.detect? + self.elect? + self.ready?);
         self.traffic.or_else(contact)
+    }
+
+    /// Returns whether the election began without a timeout, because the previous leader's connections had closed.
+    pub fn is_early(&self) -> bool {
+        self.attempts == 0
     }
 
     /// Returns an entry with this record.

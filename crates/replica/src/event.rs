@@ -154,6 +154,12 @@ pub enum Event<S: StateMachine, C> {
         /// The member.
         member: u64,
     },
+    /// All connections with a member have closed, and an attempt to connect to it has failed. The groups that it leads
+    /// elect another leader at once.
+    Closed {
+        /// The member.
+        member: u64,
+    },
     /// The transfer of a snapshot to a member has ended.
     SnapshotSent {
         /// The group.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use base::codec::{Reader, Write};
-use base::{Index, Millis, Mono};
+use base::{Index, Millis, Mono, Term};
 
 /// Time after which an unanswered round is repeated, by the next tick. Its messages may be lost.
 const RETRY_INTERVAL: Millis = Millis(200);
@@ -42,6 +42,8 @@ pub(crate) struct Reads<R> {
     rounds: Vec<Round<R>>,
     /// When the last confirmation was requested.
     asked: Mono,
+    /// The term of the last applied entry at the last check for a repetition.
+    term: Term,
     /// Start of the latest round that a quorum has confirmed.
     confirmed: Option<Mono>,
     /// Start of the latest round whose confirmed index is applied.
@@ -59,6 +61,7 @@ impl<R> Reads<R> {
             gathered: Vec::new(),
             rounds: Vec::new(),
             asked: Mono(0),
+            term: Term(0),
             confirmed: None,
             completed: None,
             behind: BTreeMap::new(),
@@ -105,9 +108,12 @@ impl<R> Reads<R> {
         now - self.asked >= time
     }
 
-    /// Returns the context of the last round if it is unconfirmed and should be repeated.
-    pub(crate) fn repeat_round(&mut self, now: Mono) -> Option<Vec<u8>> {
-        let lost = self.rounds.last().filter(|round| round.index.is_none() && now - self.asked >= RETRY_INTERVAL)?;
+    /// Returns the context of the last round if it is unconfirmed and should be repeated. `applied_term` is the term of
+    /// the last applied entry: a new leader answers from its first entry on, and its predecessor no more.
+    pub(crate) fn repeat_round(&mut self, now: Mono, applied_term: Term) -> Option<Vec<u8>> {
+        let has_new_leader = std::mem::replace(&mut self.term, applied_term) != applied_term;
+        let is_due = has_new_leader || now - self.asked >= RETRY_INTERVAL;
+        let lost = self.rounds.last().filter(|round| round.index.is_none() && is_due)?;
         let number = lost.number;
         self.asked = now;
         Some(self.context(number))
@@ -252,9 +258,10 @@ mod tests {
         let first = reads.begin_round(Mono(0));
         reads.gather(Mono(300), 2);
         assert_eq!(reads.next_deadline(), Some(Mono(300)));
-        assert_eq!(reads.repeat_round(Mono(199)), None);
-        assert_eq!(reads.repeat_round(Mono(200)), Some(first.clone()));
-        assert_eq!(reads.repeat_round(Mono(201)), None);
+        assert_eq!(reads.repeat_round(Mono(199), Term(0)), None);
+        assert_eq!(reads.repeat_round(Mono(200), Term(0)), Some(first.clone()));
+        assert_eq!(reads.repeat_round(Mono(201), Term(0)), None);
+        assert_eq!(reads.repeat_round(Mono(202), Term(1)), Some(first.clone()), "a new leader is asked at once");
         assert_eq!(reads.take_late(Mono(300)), [Late::Unconfirmed(2)]);
         assert_eq!(reads.take_late(LATER), [Late::Unconfirmed(1)]);
         reads.on_confirmed(&first, Index(1));

@@ -37,6 +37,8 @@ pub struct RestoreShard<S> {
 /// One replica of N shards. See the crate's documentation.
 pub struct Replica<S: StateMachine, C> {
     shards: BTreeMap<ShardId, Shard<S, C>>,
+    /// Members of [`Event::Closed`]. The groups learn of them after the messages of the turn, which were sent earlier.
+    closed: BTreeSet<u64>,
 }
 
 impl<S: StateMachine, C: Client> Replica<S, C> {
@@ -81,7 +83,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
             }
             shards.insert(id, shard);
         }
-        Ok(Replica { shards })
+        Ok(Replica { shards, closed: BTreeSet::new() })
     }
 
     /// Handles an event. Its effects come from the next [`Replica::poll`], except refusals, which are in `fx` at once.
@@ -143,6 +145,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
             Event::Unreachable { member } => {
                 self.shards.values_mut().for_each(|shard| shard.group_mut().on_unreachable(member));
             }
+            Event::Closed { member } => drop(self.closed.insert(member)),
             Event::SnapshotSent { shard, to, arrived } => {
                 if let Some(shard) = self.shards.get_mut(&shard) {
                     shard.group_mut().on_snapshot_sent(to, arrived);
@@ -158,6 +161,9 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// # Errors
     /// A committed entry cannot be applied, or a part of the log is lost. The node must stop.
     pub fn poll(&mut self, now: Now, mut seeds: impl FnMut() -> [u8; 16], fx: &mut Effects<S, C>) -> Result<(), Halt> {
+        while let Some(member) = self.closed.pop_first() {
+            self.shards.values_mut().for_each(|shard| shard.group_mut().on_closed(member));
+        }
         for id in self.shards() {
             let first = *self.members(RECORDS).restores();
             let shard = self.shard_mut(id);
@@ -260,6 +266,11 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// several seconds.
     pub fn shards_behind(&self) -> BTreeSet<ShardId> {
         self.shards.iter().filter(|(_, shard)| shard.is_behind()).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the shards in which this node must not claim a leader's lease, see [`Group::is_contested`].
+    pub fn shards_contested(&self) -> BTreeSet<ShardId> {
+        self.shards.iter().filter(|(_, shard)| shard.is_contested()).map(|(id, _)| *id).collect()
     }
 
     /// Returns the ids of all shards.

@@ -151,10 +151,12 @@ pub(crate) struct Shard<S: StateMachine, C> {
     /// The last entry proposed here that changes the members, until it is applied.
     changing: Option<Index>,
     installing: Option<Installing>,
-    /// Committed entries that are not applied yet, because a restore must be completed first, or during a pause.
+    /// Committed entries that wait for a restore, for the end of a pause, or for the next turn.
     committed: VecDeque<Entry>,
     /// The node searches for a cut, so only [`Shard::apply_next`] applies entries.
     is_paused: bool,
+    /// This follower writes entries in this turn. The leader waits for them, so committed ones wait for the next turn.
+    is_acknowledging: bool,
     /// The restore that is being completed, and the requests that wait for it.
     restoring: Option<Restoring<C>>,
     /// This node has no staged file for the restore, so it must request a snapshot from the leader.
@@ -215,6 +217,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             installing: None,
             committed: VecDeque::new(),
             is_paused: false,
+            is_acknowledging: false,
             restoring: None,
             needs_snapshot: false,
             swapping: None,
@@ -291,6 +294,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(crate) fn is_behind(&self) -> bool {
         self.catch_up.is_behind() || self.installing.is_some()
+    }
+
+    pub(crate) fn is_contested(&self) -> bool {
+        self.group.is_contested()
     }
 
     pub(crate) fn leads(&self) -> bool {
@@ -572,6 +579,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             self.needs_snapshot = !self.group.request_snapshot();
         }
         self.report_events(fx);
+        self.is_acknowledging = false;
         self.work(now, fx)?;
         self.follow_status(now, fx);
         self.leave_change();
@@ -650,6 +658,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
             if !work.entries.is_empty() {
                 fx.must_sync = fx.must_sync.max(MustSync::Entries);
+                self.is_acknowledging = self.group.status().role == Role::Follower && !self.reads.has_open_round();
             }
             if let Some(state) = work.hard_state {
                 // A lost commit index is learned again. A term and a vote must never be lost.
@@ -682,6 +691,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     fn apply_committed(&mut self, now: Now, fx: &mut Effects<S, C>) -> Result<(), Fault> {
         let before = self.applied;
         while !self.is_paused
+            && !self.is_acknowledging
             && self.restoring.is_none()
             && let Some(entry) = self.committed.pop_front()
         {
@@ -826,7 +836,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         // No client waits for the other entries here, because another leader proposed them.
         for operation in all {
-            machine.apply(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
+            machine.follow(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
         }
         fx.signals = effects.signals;
         for key in effects.woken {
@@ -963,7 +973,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let renews = leads && self.reads.is_idle_for(self.config.lease_renewal, now.mono);
         let context = match self.reads.is_gathering() || renews || self.is_probe_due(now) {
             true => Some(self.reads.begin_round(now.mono)),
-            false => self.reads.repeat_round(now.mono),
+            false => self.reads.repeat_round(now.mono, self.applied_term),
         };
         if let Some(context) = context {
             // If the leader is lost, the round is repeated later.
@@ -1187,11 +1197,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     ) {
         let shard = self.id;
         fx.installs.push(Install::new(shard, &snapshot));
-        // The snapshot covers a restore that this turn has committed, and the entries that a pause has held back.
+        // The snapshot covers a restore that this turn has committed, and the entries that wait to be applied.
         fx.swaps.retain(|swap| swap.shard != shard);
-        if self.is_paused {
-            self.committed.clear();
-        }
+        self.committed.clear();
         // The log must not refer to entries after the checkpoint before the checkpoint is installed: it would look
         // damaged. So these writes wait.
         let mut writes = vec![Write::Restart(shard, snapshot.index, snapshot.term)];

@@ -46,6 +46,11 @@ impl Clock {
         self.suspended_until = until.max(from);
     }
 
+    /// Whether the monotonic clock has stood still in this process.
+    pub(crate) fn was_suspended(&self) -> bool {
+        self.suspended > 0
+    }
+
     /// Reads both clocks.
     pub(crate) fn now(&self, time: u64) -> Now {
         let running = (time - self.start).saturating_sub(self.suspended);

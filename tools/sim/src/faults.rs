@@ -190,7 +190,7 @@ impl World {
 
     /// Repairs network, disks and clocks, and restarts all members.
     pub(crate) fn repair(&mut self) {
-        self.links.iter_mut().flatten().for_each(|link| link.blocked_until = 0);
+        self.links.iter_mut().flatten().for_each(|link| (link.blocked_until, link.refused_until) = (0, 0));
         self.options.jitter_us = self.options.jitter_us.min(2_000);
         self.options.spike = 0;
         self.options.disable("messages");

@@ -37,6 +37,7 @@ impl World {
     pub(crate) fn check_process(&mut self, n: usize) {
         for status in self.replica(n).map(Replica::status).unwrap_or_default() {
             self.check_leader(n, &status);
+            self.check_lease(n, &status);
             self.check_bounds(n, &status);
             let shard = status.shard;
             let applied = status.applied.0;
@@ -92,6 +93,35 @@ impl World {
         }
         let is_leased = self.process(n).has_leases(shard);
         self.reach_if(&[(true, "elected"), (term.0 > 1 && is_leased, "K01")]);
+    }
+
+    /// R9: the winner of an early election claims no lease while its predecessor does.
+    fn check_lease(&mut self, n: usize, status: &ShardStatus) {
+        let shard = status.shard;
+        if !self.observed.early.contains(&(shard, status.consensus.term)) || !self.has_lease(n, status) {
+            return;
+        }
+        let claims = |other: &usize| {
+            let is_older =
+                |theirs: &ShardStatus| theirs.shard == shard && theirs.consensus.term < status.consensus.term;
+            let all = self.replica(*other).map(Replica::status).unwrap_or_default();
+            // No lease holds if a clock stands still.
+            !self.nodes[*other].clock.was_suspended()
+                && all.iter().any(|theirs| is_older(theirs) && self.has_lease(*other, theirs))
+        };
+        let rival =
+            (0..self.nodes.len()).filter(|other| self.observed.leading.contains_key(&(*other, shard))).find(claims);
+        if let Some(rival) = rival {
+            self.blame("R9", n, (shard, status.applied.0), &format!("claims a lease beside n{}", rival + 1));
+        }
+    }
+
+    /// Whether a node would report that it leads, with the server's longest default lease.
+    fn has_lease(&self, n: usize, status: &ShardStatus) -> bool {
+        let now = self.nodes[n].clock.now(self.time).mono;
+        let is_recent = |confirmed| (now - confirmed).0 < self.options.election_ms * 4 / 5;
+        let is_contested = || self.replica(n).is_some_and(|replica| replica.shards_contested().contains(&status.shard));
+        status.ready && status.confirmed.is_some_and(is_recent) && !is_contested()
     }
 
     /// R7: the bounds of a log are ordered.

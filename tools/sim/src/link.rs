@@ -11,6 +11,8 @@ pub(crate) struct Link {
     pub last: u64,
     /// Netsplits last until then.
     pub blocked_until: u64,
+    /// A firewall refuses new connections until then.
+    pub refused_until: u64,
 }
 
 /// A connection that the node `from` has made to the node `to`.

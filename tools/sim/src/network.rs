@@ -218,11 +218,12 @@ impl World {
         if self.links[from][to].up || is_blocked || self.is_paused(to) || self.nodes[from].process().is_none() {
             return;
         }
-        if matches!(self.nodes[to].state, State::WrongCluster(_)) {
+        let is_refused = self.links[from][to].refused_until > self.time;
+        if !is_refused && matches!(self.nodes[to].state, State::WrongCluster(_)) {
             self.recall(from, to);
         }
-        if self.nodes[to].process().is_none() || !self.dial(from, to) {
-            return;
+        if is_refused || self.nodes[to].process().is_none() || !self.dial(from, to) {
+            return self.on_refused(from, to);
         }
         if self.is_removed_at(to, from) {
             return self.stop(from, &"it was removed from the cluster");
@@ -231,12 +232,21 @@ impl World {
         self.wake(from);
     }
 
+    /// Handles a failed attempt to connect. It concerns only a node that follows the other one.
+    fn on_refused(&mut self, from: usize, to: usize) {
+        let member = self.nodes[to].directory.id;
+        let follows = self.process(from).inbox.routes.values().any(|leader| *leader == member);
+        if follows && !self.nodes[to].is_off && !self.links[to][from].up {
+            self.control(from, Control::Event(ReplicaEvent::Closed { member }));
+        }
+    }
+
     /// Whether a node knows that another one was removed from the cluster.
     pub(crate) fn is_removed_at(&self, n: usize, other: usize) -> bool {
         self.members(n).is_some_and(|members| members.was_removed(self.nodes[other].directory.id))
     }
 
-    /// Breaks a connection.
+    /// Breaks a connection. Both nodes notice it, each after its own delay, and dial again.
     pub(crate) fn reset(&mut self, from: usize, to: usize) {
         let link = &mut self.links[from][to];
         if !link.up {
@@ -245,6 +255,10 @@ impl World {
         link.up = false;
         link.epoch += 1;
         link.last = 0;
+        for (from, to) in [(from, to), (to, from)] {
+            let delay = self.delay();
+            self.after_on(from, delay, move |world| world.connect(from, to));
+        }
         let member = self.nodes[to].directory.id;
         let Some(process) = self.nodes[from].process_mut() else { return };
         let sending = process.sending.extract_if(.., |(id, _), _| *id == member);
@@ -263,6 +277,15 @@ impl World {
                 world.reset(from, to);
             }
         });
+    }
+
+    /// Breaks the connections between two nodes, and refuses new ones.
+    pub(crate) fn reject(&mut self, one: usize, other: usize, length: u64) {
+        for (from, to) in [(one, other), (other, one)] {
+            let link = &mut self.links[from][to];
+            link.refused_until = link.refused_until.max(self.time + length);
+            self.reset(from, to);
+        }
     }
 
     /// Blocks the way from one node to another. Nodes notice a long netsplit and close their connections.

@@ -24,6 +24,8 @@ pub(crate) struct Observations {
     pub configurations: BTreeMap<(ShardId, u64), Configuration>,
     /// Leaders by term.
     pub leaders: BTreeMap<(ShardId, Term), u64>,
+    /// Terms that began with an early election.
+    pub early: BTreeSet<(ShardId, Term)>,
     /// Hashes of the state after each entry, with the first node that had it.
     pub states: BTreeMap<(ShardId, u64), (u64, usize)>,
     /// The last entry with a checked reply.

@@ -203,8 +203,9 @@ const fn fault(option: &'static str, class: &'static str, mean_ms: RangeInclusiv
     Fault { option, class, mean_ms, line }
 }
 
-pub(crate) const FAULTS: [Fault; 22] = [
+pub(crate) const FAULTS: [Fault; 23] = [
     fault("reset_ms", "resets", 500..=30_000, "reset|reset|reset|half-open some"),
+    fault("reject_ms", "resets", 10_000..=120_000, "reject some 10..5000ms"),
     fault("cut_ms", "netsplits", 10_000..=120_000, "cut|cut|mute|deaf some 100..30000ms"),
     fault("split_ms", "netsplits", 10_000..=120_000, "split some 100..30000ms"),
     fault("crash_ms", "crashes", 7_000..=200_000, "kill|lose some nothing|prefix|suffix|any|everything"),

@@ -175,6 +175,8 @@ pub(crate) struct Node {
     pub state: State,
     /// The last process has stopped by itself.
     pub has_stopped: bool,
+    /// The machine has lost power, so it does not even refuse connections.
+    pub is_off: bool,
     /// Counts processes.
     pub epoch: u32,
     pub clock: Clock,

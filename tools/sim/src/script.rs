@@ -8,6 +8,7 @@
 //! idle · busy                    clients pause, and continue
 //! repeat 10 … end                repeats the lines between
 //! expect reached K02             must be reached by the end;    expect stopped a;    expect log 65536: maximum size
+//! expect led 4                   this many shards have a leader now;    expect elections 2: at most, so far
 //! ```
 //!
 //! All other lines have a verb, a node, and the parameters of the verb:
@@ -24,6 +25,7 @@
 //! cut a 2s                       blocks all packets;    mute: those from the node;    deaf: those to the node
 //! split a 2s                     separates two halves of the cluster, of which only `a` reaches both
 //! reset a · half-open a          one of its connections breaks, or only one side notices that it has broken
+//! reject a 2s                    a firewall breaks its connections and refuses new ones
 //! jump a 3600s forth             moves the wall clock;    back: into the past
 //! move a · misplace a            stops it, and changes its address, or lets it announce a wrong one
 //! join n4 · remove a             changes the members;    transfer a: it transfers the groups that it leads
@@ -144,6 +146,11 @@ impl<'a> Script<'a> {
                 true
             }
             "stopped" => self.nodes(of)?.into_iter().all(|n| self.world.nodes[n].has_stopped),
+            "led" => {
+                let led = self.world.shards().filter_map(|shard| self.world.leader(shard));
+                led.count() as u64 == number(&[of], 0)?
+            }
+            "elections" => self.world.observed.leaders.len() as u64 <= number(&[of], 0)?,
             "log" => {
                 let world = &self.world;
                 let entries = world.shards().flat_map(|shard| world.observed.committed(shard));
@@ -245,7 +252,9 @@ impl World {
                 }
             }
             "reset" | "half-open" => {
-                let other = (0..count).find(|other| self.links[n][*other].up).ok_or("it has no connection")?;
+                let first = self.faults.rng.below(count as u64) as usize;
+                let mut others = (first..first + count).map(|other| other % count);
+                let other = others.find(|other| self.links[n][*other].up).ok_or("it has no connection")?;
                 if words[0] == "reset" {
                     self.reset(n, other);
                 } else {
@@ -253,6 +262,10 @@ impl World {
                     self.links[n][other].blocked_until = time + length;
                     self.reset_after(n, other, length);
                 }
+            }
+            "reject" => {
+                let length = length()?;
+                (0..count).filter(|other| *other != n).for_each(|other| self.reject(n, other, length));
             }
             "jump" => {
                 let ms = (length()? / 1_000) as i64;

@@ -111,6 +111,7 @@ impl World {
         node.epoch += 1;
         node.clock.restart(time);
         node.has_stopped = false;
+        node.is_off = false;
         let epoch = node.epoch;
         self.ids.insert(self.nodes[n].directory.id, n);
         self.trace(|| format!("n{} starts process {epoch}", n + 1));
@@ -250,6 +251,7 @@ impl World {
     /// Cuts the power of a node, also if no process is running. `survival`: the unsynced data that its disk keeps.
     pub(crate) fn lose_power(&mut self, n: usize, survival: Survival) {
         self.kill(n);
+        self.nodes[n].is_off = true;
         let directory = &mut self.nodes[n].directory;
         directory.disk.lose_power(survival, &mut self.rng);
         let lose = |undone, file: &mut SimCheckpoint| file.lose_power(survival, &mut self.rng) | undone;

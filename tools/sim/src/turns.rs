@@ -6,7 +6,7 @@ use std::mem::take;
 use base::machine::ShardInfo;
 use replica::restores::settle;
 use replica::transfer::load;
-use replica::{Halt, Job, Now, Transition, Write};
+use replica::{EventKind, GroupEvent, Halt, Job, Now, Transition, Write};
 use storage::checkpoint::Checkpoint;
 
 use crate::checkpoint::stage;
@@ -139,6 +139,7 @@ impl World {
         let replies = take(&mut effects.replies);
         let messages = take(&mut effects.messages);
         let mut members_changed = false;
+        let mut early = Vec::new();
         for transition in take(&mut effects.transitions) {
             match transition {
                 Transition::Leader { shard, leader, .. } => {
@@ -146,9 +147,14 @@ impl World {
                     process.inbox.routes.insert(shard, leader);
                 }
                 Transition::Members { .. } => members_changed = true,
+                Transition::Group { shard, group_event: GroupEvent { term, event_kind: EventKind::Won(won), .. } } => {
+                    early.extend(won.is_early.then_some((shard, term)));
+                }
                 _ => {}
             }
         }
+        self.reach_if(&[(!early.is_empty(), "elected-early")]);
+        self.observed.early.extend(early);
         if members_changed {
             self.forget_staged(n);
             // A removed member learns of its removal when it connects again.

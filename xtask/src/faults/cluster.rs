@@ -167,6 +167,11 @@ impl Cluster {
         &self.nodes[place].data
     }
 
+    /// Returns the proxies between the nodes.
+    pub(crate) fn links(&self) -> Result<&Links> {
+        self.links.as_ref().context("the cluster was started without proxies")
+    }
+
     pub(crate) fn folder(&self) -> &Folder {
         &self.folder
     }

@@ -11,9 +11,10 @@ use crate::faults::run::{Run, calm};
 /// Time to watch the load after a stop, so that it includes the retries of rejected requests.
 const AFTER_STOP: Duration = Duration::from_millis(300);
 
-/// Kills the leader with SIGKILL. Returns the time until the next acknowledged write for each round.
-pub(super) fn kill_leader(run: &Run) -> Result<Vec<Duration>> {
-    let mut cluster = Cluster::new(run.codeq(), "kill-leader", false)?;
+/// Kills the leader with SIGKILL. Returns the longest gap between acknowledged writes to a queue, for each round.
+pub(super) fn kill_leader(run: &Run, scenario: &str, shards: u16) -> Result<Vec<Duration>> {
+    let mut cluster = Cluster::new(run.codeq(), scenario, false)?;
+    cluster.option("--shards", &shards.to_string());
     let mut rng = run.rng();
     let outages = run.under_load(&mut cluster, |cluster, shared| {
         let mut outages = Figures::default();
@@ -24,12 +25,14 @@ pub(super) fn kill_leader(run: &Run) -> Result<Vec<Duration>> {
             let mut watch = Watch::begin(shared);
             let killed = Instant::now();
             cluster.kill(leader)?;
-            let outage = watch.first_after(killed)?;
+            watch.first_after(killed)?;
             let next = cluster.leader_of(&Cluster::others(leader))?;
+            std::thread::sleep(AFTER_STOP);
+            let outage = watch.longest_gap_of_a_queue(killed, Instant::now());
             cluster.spawn(leader)?;
             cluster.wait_until_ready(leader)?;
             println!(
-                "round {round}: killed {}, first acknowledged write after {} ms, new leader {}",
+                "round {round}: killed {}, longest gap {} ms, new leader {}",
                 NAMES[leader],
                 outage.as_millis(),
                 NAMES[next]
@@ -38,7 +41,7 @@ pub(super) fn kill_leader(run: &Run) -> Result<Vec<Duration>> {
         }
         Ok(outages)
     })?;
-    println!("from SIGKILL of the leader to the first acknowledged write: {outages}");
+    println!("longest gap between acknowledged writes, after SIGKILL of the leader: {outages}");
     Ok(outages.into_all())
 }
 

@@ -44,11 +44,14 @@ impl<'a> Watch<'a> {
     /// Returns the longest time without an acknowledgement between `from` and `to`.
     pub(super) fn longest_gap(&mut self, from: Instant, to: Instant) -> Duration {
         self.look();
-        let mut moments: Vec<Instant> = self.writes.iter().map(|write| write.acknowledged).collect();
-        moments.retain(|moment| (from..=to).contains(moment));
-        moments.extend([from, to]);
-        moments.sort_unstable();
-        moments.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+        longest_gap(self.writes.iter(), from, to)
+    }
+
+    /// Like [`Watch::longest_gap`], for the queue with the longest one. With shards, other queues may continue.
+    pub(super) fn longest_gap_of_a_queue(&mut self, from: Instant, to: Instant) -> Duration {
+        self.look();
+        let gap = |queue| longest_gap(self.writes.iter().filter(|write| write.queue == queue), from, to);
+        (0..self.shared.commands).map(gap).max().unwrap_or_default()
     }
 
     /// Returns the acknowledged writes per second between `from` and `to`.
@@ -57,6 +60,14 @@ impl<'a> Watch<'a> {
         let count = self.writes.iter().filter(|write| (from..=to).contains(&write.acknowledged)).count();
         count as f64 / (to - from).as_secs_f64()
     }
+}
+
+fn longest_gap<'a>(writes: impl Iterator<Item = &'a Write>, from: Instant, to: Instant) -> Duration {
+    let mut moments: Vec<Instant> = writes.map(|write| write.acknowledged).collect();
+    moments.retain(|moment| (from..=to).contains(moment));
+    moments.extend([from, to]);
+    moments.sort_unstable();
+    moments.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
 }
 
 /// Durations of one kind, one per round.
@@ -114,7 +125,7 @@ mod tests {
         let at = |ms: u64| start + Duration::from_millis(ms);
         let shared = Shared::new(1, &[]);
         let gap = |moments: &[u64]| {
-            let writes = moments.iter().map(|ms| Write { sent: start, acknowledged: at(*ms) }).collect();
+            let writes = moments.iter().map(|ms| Write { sent: start, acknowledged: at(*ms), queue: 0 }).collect();
             Watch { shared: &shared, writes }.longest_gap(at(100), at(200)).as_millis()
         };
         assert_eq!(gap(&[110, 150, 190]), 40);

@@ -4,6 +4,7 @@
 //! knows both ends and can treat each direction separately. A connection that A opened to B carries requests from A to
 //! B and responses from B to A. A connection that B opened to A carries traffic in both directions as well.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
@@ -33,6 +34,8 @@ struct LinkModes {
     /// Indexed by the sending node, then by the receiving node.
     modes: Mutex<[[LinkMode; NODES]; NODES]>,
     changed: Condvar,
+    /// Both sockets of the last connection, by the node that opened it and the other node.
+    sockets: Mutex<BTreeMap<[usize; 2], [TcpStream; 2]>>,
 }
 
 /// Maximum number of bytes per read.
@@ -50,8 +53,8 @@ impl Links {
     /// # Errors
     /// Fails if a proxy cannot listen on its address.
     pub(crate) fn start(nodes: &[(SocketAddr, SocketAddr)]) -> Result<Links> {
-        let modes =
-            Arc::new(LinkModes { modes: Mutex::new([[LinkMode::Open; NODES]; NODES]), changed: Condvar::new() });
+        let modes = Mutex::new([[LinkMode::Open; NODES]; NODES]);
+        let modes = Arc::new(LinkModes { modes, changed: Condvar::new(), sockets: Mutex::default() });
         for (to, (reach, raft)) in nodes.iter().enumerate() {
             let listener = TcpListener::bind(reach)?;
             let raft = *raft;
@@ -71,6 +74,15 @@ impl Links {
     pub(crate) fn set(&self, from: usize, to: usize, mode: LinkMode) {
         self.0.modes.lock().expect(FREE)[from][to] = mode;
         self.0.changed.notify_all();
+    }
+
+    /// Breaks the connection that one node has opened to another. Returns false if it has opened none since the last
+    /// call.
+    pub(crate) fn reset(&self, from: usize, to: usize) -> bool {
+        let sockets = self.0.sockets.lock().expect(FREE).remove(&[from, to]);
+        // Ignore errors: the sockets may already be closed.
+        sockets.iter().flatten().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
+        sockets.is_some()
     }
 
     /// Sets both directions between a node and all others.
@@ -109,6 +121,7 @@ impl LinkModes {
             stream.set_read_timeout(Some(POLL_INTERVAL))?;
             stream.set_write_timeout(Some(POLL_INTERVAL))?;
         }
+        self.sockets.lock().expect(FREE).insert([from, to], [near.try_clone()?, far.try_clone()?]);
         let (mut back_from, mut back_to) = (far.try_clone()?, near.try_clone()?);
         let modes = self.clone();
         std::thread::spawn(move || modes.pump(&mut back_from, &mut back_to, Vec::new(), [to, from]));

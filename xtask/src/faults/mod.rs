@@ -18,6 +18,7 @@ mod netsplits;
 mod newcomer;
 mod pauses;
 mod power;
+mod resets;
 mod run;
 mod samples;
 mod single;
@@ -65,6 +66,8 @@ pub(crate) enum Scenario {
     Starts,
     /// Kill the leader with SIGKILL and restart it.
     KillLeader,
+    /// The same with four shards.
+    KillLeaderOfShards,
     /// Stop the leader with SIGTERM and restart it.
     StopLeader,
     /// Stop and restart each node in turn with SIGTERM, the leader last.
@@ -73,6 +76,8 @@ pub(crate) enum Scenario {
     Pause,
     /// Cut connections between nodes in one or both directions, delay them and close them.
     Links,
+    /// Reset single connections, and close all connections of the leader.
+    Resets,
     /// Announce a wrong address, make a member unreachable for the others, and change the addresses of all members.
     Addresses,
     /// Fill the leader's disk.
@@ -118,8 +123,8 @@ pub(crate) fn run(args: &FaultsArgs) -> Result<()> {
     chosen.copied().try_for_each(|scenario| one(scenario, &run).map(drop))
 }
 
-/// Runs `rounds` rounds of one scenario, always with the same plan, and returns one duration per round. `KillLeader`:
-/// until the next acknowledged write. `StopLeader`: the longest gap between acknowledged writes. `Transfers`: the
+/// Runs `rounds` rounds of one scenario, always with the same plan, and returns one duration per round. `KillLeader`,
+/// `KillLeaderOfShards` and `StopLeader`: the longest gap between acknowledged writes. `Transfers`: the
 /// length of the transfer. `Elections`: with one group, from the election until its timeline is complete on every
 /// running node. `Wipe`: from the start of a node without data until it votes. Other scenarios return nothing.
 ///
@@ -145,11 +150,13 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
     let done = match scenario {
         Scenario::KillServer => single::kill_server(run).map(nothing),
         Scenario::Starts => starts::starts(run).map(nothing),
-        Scenario::KillLeader => elections::kill_leader(run),
+        Scenario::KillLeader => elections::kill_leader(run, &name, 1),
+        Scenario::KillLeaderOfShards => elections::kill_leader(run, &name, 4),
         Scenario::StopLeader => elections::stop_leader(run),
         Scenario::Rolling => elections::rolling(run).map(nothing),
         Scenario::Pause => pauses::pause(run).map(nothing),
         Scenario::Links => netsplits::links(run).map(nothing),
+        Scenario::Resets => resets::resets(run).map(nothing),
         Scenario::Addresses => addresses::addresses(run).map(nothing),
         Scenario::DiskFull => disk::disk_full(run).map(nothing),
         Scenario::TakeOver => takeover::take_over(run).map(nothing),

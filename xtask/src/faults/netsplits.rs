@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::faults::figures::{Figures, Watch};
-use crate::faults::links::{LinkMode, Links};
+use crate::faults::links::LinkMode;
 use crate::faults::run::{Run, calm};
 use crate::load::Shared;
 
@@ -56,17 +56,13 @@ pub(super) fn links(run: &Run) -> Result<()> {
     Ok(())
 }
 
-fn links_of(cluster: &Cluster) -> Result<&Links> {
-    cluster.links.as_ref().context("the cluster was started without proxies")
-}
-
 /// An isolated leader must step down and report it, while the other nodes elect a new one.
 fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Duration)> {
     cluster.wait_until_whole()?;
     let leader = cluster.leader()?;
     let mut watch = Watch::begin(shared);
     let isolated = Instant::now();
-    links_of(cluster)?.set_around(leader, LinkMode::Held);
+    cluster.links()?.set_around(leader, LinkMode::Held);
     wait_until("the isolated leader to step down", || {
         Ok(cluster.view(leader).is_some_and(|view| view.role != "leader"))
     })?;
@@ -88,7 +84,7 @@ fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Dura
     let others = Cluster::others(leader);
     let next = cluster.leader_of(&others)?;
     let term = cluster.view(next).context("the leader does not respond")?.term;
-    links_of(cluster)?.set_all(LinkMode::Open);
+    cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
     stays(cluster, next, term, "an isolated leader came back")?;
     Ok((step, outage))
@@ -99,11 +95,11 @@ fn isolated_follower(cluster: &Cluster, mode: LinkMode, lasts: Duration) -> Resu
     let leader = cluster.leader()?;
     let term = cluster.view(leader).context("the leader does not respond")?.term;
     let follower = Cluster::others(leader)[0];
-    links_of(cluster)?.set_around(follower, mode);
+    cluster.links()?.set_around(follower, mode);
     std::thread::sleep(lasts);
     let alone = cluster.view(follower).context("the isolated node does not respond")?;
     ensure!(alone.term == term, "{} is isolated and increased its term from {term} to {}", NAMES[follower], alone.term);
-    links_of(cluster)?.set_all(LinkMode::Open);
+    cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
     stays(cluster, leader, term, "an isolated follower came back")
 }
@@ -133,13 +129,13 @@ fn one_way(cluster: &Cluster, shared: &Shared, lasts: Duration, round: u32) -> R
         let [first, second] = Cluster::others(leader);
         let cut = Instant::now();
         for (from, to) in modes([leader, first, second]) {
-            links_of(cluster)?.set(from, to, LinkMode::Held);
+            cluster.links()?.set(from, to, LinkMode::Held);
         }
         let mut watch = Watch::begin(shared);
         let write = watch.first_after(cut)?;
         std::thread::sleep(lasts.saturating_sub(cut.elapsed()));
         let gap = watch.longest_gap(cut, Instant::now());
-        links_of(cluster)?.set_all(LinkMode::Open);
+        cluster.links()?.set_all(LinkMode::Open);
         cluster.wait_until_whole()?;
         let next = cluster.leader()?;
         let after = cluster.view(next).context("the leader does not respond")?.term;
@@ -154,7 +150,7 @@ fn one_way(cluster: &Cluster, shared: &Shared, lasts: Duration, round: u32) -> R
 
 /// Delays all directions, then closes all connections repeatedly.
 fn all_ways(cluster: &Cluster, shared: &Shared, lasts: Duration, rng: &mut SplitMix, round: u32) -> Result<()> {
-    let links = links_of(cluster)?;
+    let links = cluster.links()?;
     let leader = cluster.leader()?;
     let term = cluster.view(leader).context("the leader does not respond")?.term;
     let mut watch = Watch::begin(shared);

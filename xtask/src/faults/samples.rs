@@ -181,6 +181,24 @@ impl Samples {
         Ok((*self.asked.lock().expect("nothing panics while it holds this lock"), yes.len()))
     }
 
+    /// Returns whether a node has claimed to lead in a response to a request after `since`.
+    pub(super) fn has_claimed(&self, node: usize, since: Instant) -> bool {
+        let yes = self.yes.lock().expect("nothing panics while it holds this lock");
+        yes.iter().any(|yes| yes.node == node && yes.sent >= since)
+    }
+
+    /// Checks that `previous` has not claimed to lead after the first claim of `next` since `from`.
+    ///
+    /// # Errors
+    /// Fails if it has.
+    pub(super) fn judge_succession(&self, previous: usize, next: usize, from: Instant) -> Result<()> {
+        let yes = self.yes.lock().expect("nothing panics while it holds this lock").clone();
+        let first = yes.iter().find(|yes| yes.node == next && yes.sent >= from);
+        let is_shared = first.is_some_and(|first| self.has_claimed(previous, first.received));
+        ensure!(!is_shared, "{} claimed to lead after {} did: {first:?}", NAMES[previous], NAMES[next]);
+        Ok(())
+    }
+
     /// Checks that `leader` claimed to lead between `from` and `to`, and that no other node did.
     ///
     /// # Errors

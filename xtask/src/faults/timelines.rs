@@ -85,6 +85,9 @@ fn fail_over(
 ) -> Result<()> {
     cluster.wait_until_whole()?;
     let leader = cluster.leader()?;
+    // The winner of an early election waits until its predecessor's lease has ended.
+    let known = Instant::now();
+    wait_until("the leader to claim its office", || Ok(samples.has_claimed(leader, known)))?;
     let calm_since = Instant::now();
     let mut rng = base::rng::SplitMix::new(run.seed ^ u64::from(round));
     calm(&mut rng);
@@ -299,14 +302,20 @@ fn judge_winner(lines: &[Line], (group, term): Key, won: &Line) -> Result<()> {
         "{} logged the events of term {term} out of order: {names:?} at {seqs:?}",
         won.node
     );
-    if own.iter().any(|line| line.event == "raft.candidate" && line.term == term && line.fields["cause"] == "timeout") {
+    let candidacy = own.iter().find(|line| line.event == "raft.candidate" && line.term == term);
+    let beginning = match candidacy.and_then(|line| line.fields["cause"].as_str()) {
+        Some("timeout") => Some("raft.heartbeat.timeout"),
+        Some("closed") => Some("raft.leader.closed"),
+        _ => None,
+    };
+    if let Some(beginning) = beginning {
         let before = |name: &str| {
             own.iter()
                 .filter(|line| line.event == name && line.seq < seqs[0].unwrap_or_default())
                 .map(|line| line.seq)
                 .max()
         };
-        let lead = ["raft.heartbeat.timeout", "raft.prevote.started", "raft.prevote.won"].map(before);
+        let lead = [beginning, "raft.prevote.started", "raft.prevote.won"].map(before);
         ensure!(
             lead.iter().all(Option::is_some) && lead.is_sorted(),
             "{} became a candidate in term {term} without the preceding events in order: {lead:?}",

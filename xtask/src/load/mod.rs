@@ -40,6 +40,8 @@ pub(crate) struct Write {
     /// When the last attempt of the request was sent.
     pub(crate) sent: Instant,
     pub(crate) acknowledged: Instant,
+    /// The task's queue, below [`Shared::commands`].
+    pub(crate) queue: u64,
 }
 
 /// Above this number of waiting tasks, the connections create no more.
@@ -274,8 +276,8 @@ impl<'a> Connection<'a> {
     }
 
     /// Records that the last request was acknowledged.
-    fn acknowledged(&self) {
-        let write = Write { sent: self.sent, acknowledged: Instant::now() };
+    fn acknowledged(&self, number: Number) {
+        let write = Write { sent: self.sent, acknowledged: Instant::now(), queue: number % self.shared.commands };
         self.shared.writes.lock().expect("nothing panics while it holds this lock").push(write);
     }
 
@@ -303,7 +305,7 @@ impl<'a> Connection<'a> {
             return None;
         };
         self.ledger.created.push((number, id));
-        self.acknowledged();
+        self.acknowledged(number);
         self.shared.waiting.fetch_add(1, Ordering::Relaxed);
         if self.rng.one_in(READ_ONE_IN) {
             self.read_elsewhere(id);
@@ -471,7 +473,7 @@ impl<'a> Connection<'a> {
             match self.send(&path, &body)? {
                 ResponseKind::Done(_) => {
                     self.ledger.completed.entry(grant.id).or_default().push(grant.attempt);
-                    self.acknowledged();
+                    self.acknowledged(grant.number);
                     self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
                     return Ok(());
                 }
@@ -526,7 +528,7 @@ impl<'a> Connection<'a> {
         for ((grant, _), answer) in grants.iter().zip(answers) {
             if answer["error"].is_null() {
                 self.ledger.completed.entry(grant.id).or_default().push(grant.attempt);
-                self.acknowledged();
+                self.acknowledged(grant.number);
                 self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
             }
         }

@@ -132,6 +132,7 @@ fn cell(event: &Value, charset: &Charset) -> Option<String> {
     let get = |name| text(event, name);
     Some(match event["event"].as_str()? {
         "raft.heartbeat.timeout" => format!("! timeout {} ms", get("sinceContactMs")),
+        "raft.leader.closed" => "! connections closed".into(),
         "raft.prevote.started" => "pre-vote".into(),
         "raft.prevote.lost" => "pre-vote lost".into(),
         "raft.candidate" => format!("candidate, term {}", get("term")),

@@ -135,7 +135,7 @@ impl ElectionTimes {
             previous: named(previous),
             cause: won.cause,
             needed: won.needed as u64,
-            attempts: won.attempts,
+            attempts: if won.is_early { 0 } else { won.attempts },
             votes: won.votes.iter().map(vote).collect(),
             won_at: ScheduleTime(now.wall.0),
             detect: self.contact.zip(self.asked).map(|(contact, asked)| asked - contact.min(asked)),

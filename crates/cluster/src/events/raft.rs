@@ -90,6 +90,12 @@ impl EventContext<'_> {
                 .with("timeoutMs", timeout);
                 repeated(*attempt, draft)
             }
+            EventKind::LeaderClosed { leader } => {
+                let leader = self.name(*leader);
+                Draft::new(Warn, "raft.leader.closed", format!("leader {leader} lost: its connections have closed"))
+                    .with("lastLeader", leader)
+                    .with("sinceContactMs", self.since_contact.unwrap_or_default().0)
+            }
             EventKind::PreVoteStarted { attempt, needed } => {
                 let draft =
                     Draft::new(Info, "raft.prevote.started", format!("pre-vote started, {needed} votes needed"));
@@ -107,9 +113,9 @@ impl EventContext<'_> {
                     Draft::new(Info, "raft.prevote.lost", format!("pre-vote lost, {tally} of {needed} votes needed"));
                 repeated(*attempt, draft.with("tally", *tally).with("needed", *needed).with("attempt", *attempt))
             }
-            EventKind::Candidate { cause, attempt, needed, last, last_term } => {
+            EventKind::Candidate { cause, is_early, attempt, needed, last, last_term } => {
                 Draft::new(Info, "raft.candidate", format!("candidate in term {term}, votes needed: {needed}"))
-                    .with("cause", cause_name(*cause))
+                    .with("cause", cause_name(*cause, *is_early))
                     .with("attempt", *attempt)
                     .with("needed", *needed)
                     .with("lastIndex", last.0)
@@ -313,9 +319,13 @@ pub(crate) fn configuration(index: Index, members: &Members) -> Draft {
         .with("joint", members.configuration.is_changing())
 }
 
+/// All results of [`cause_name`].
+pub(crate) const CAUSE_NAMES: [&str; 5] = ["timeout", "retry", "transfer", "bootstrap", "closed"];
+
 /// Name of the cause of an election.
-pub(crate) fn cause_name(cause: Cause) -> &'static str {
+pub(crate) fn cause_name(cause: Cause, is_early: bool) -> &'static str {
     match cause {
+        _ if is_early => "closed",
         Cause::Timeout => "timeout",
         Cause::Retry => "retry",
         Cause::Transfer => "transfer",

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
-use crate::events::raft::{cause_name, reason_name};
+use crate::events::raft::{CAUSE_NAMES, cause_name, reason_name};
 use crate::events::{Event, role_name};
 use crate::http::values::value_json;
 
@@ -38,8 +38,8 @@ pub struct ElectionView {
     pub leader_id: String,
     /// Name of the previous leader.
     pub previous: Option<String>,
-    /// `timeout`, `retry`, `transfer` or `bootstrap`.
-    #[schemars(extend("enum" = ["timeout", "retry", "transfer", "bootstrap"]))]
+    /// `closed` (the leader's connections), `timeout`, `retry`, `transfer` or `bootstrap`.
+    #[schemars(extend("enum" = CAUSE_NAMES))]
     pub cause: &'static str,
     /// The cause as a sentence.
     pub sentence: String,
@@ -80,6 +80,7 @@ impl ElectionView {
     pub fn of(group: ShardId, election: &Election) -> ElectionView {
         let previous = Some(&election.previous.1).filter(|name| !name.is_empty());
         let sentence = match (election.cause, previous) {
+            (_, Some(previous)) if election.is_early() => format!("the connections of leader {previous} closed"),
             (Cause::Bootstrap, _) => "first leader of a new shard".into(),
             (Cause::Transfer, Some(previous)) => format!("{previous} transferred leadership"),
             (Cause::Transfer, None) => "leadership transfer".into(),
@@ -99,11 +100,11 @@ impl ElectionView {
             leader: election.leader.1.clone(),
             leader_id: format!("{:016x}", election.leader.0),
             previous: previous.cloned(),
-            cause: cause_name(election.cause),
+            cause: cause_name(election.cause, election.is_early()),
             sentence,
             needed: election.needed,
             votes: election.votes.iter().map(vote).collect(),
-            attempts: election.attempts,
+            attempts: election.attempts.max(1),
             detect_ms: election.detect.map(|ms| ms.0),
             elect_ms: election.elect.map(|ms| ms.0),
             ready_ms: election.ready.map(|ms| ms.0),

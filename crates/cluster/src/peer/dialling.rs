@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 use std::future::poll_fn;
 use std::io::{Error, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use base::Mono;
@@ -31,8 +31,8 @@ use crate::state::State;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LAST: Duration = Duration::from_secs(1);
 
-/// A connection that ends sooner is brief. After `BRIEF_MAX` brief ones in a row, they count as failed attempts: the
-/// pause grows, and the log has them at growing intervals.
+/// A connection that ends sooner is brief. After `BRIEF_MAX` brief ones in a row, the log has them at growing
+/// intervals, and those without an answer count as failed attempts.
 const BRIEF: Duration = Duration::from_secs(1);
 const BRIEF_MAX: u32 = 3;
 
@@ -94,8 +94,9 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
                 report_to(&state, &link);
                 state.compare_versions();
                 state.routes.bump();
+                let has_answered = AtomicBool::new(false);
                 let ended = tokio::select! {
-                    ended = talk(&state, &link, met.reader) => ended,
+                    ended = talk(&state, &link, met.reader, &has_answered) => ended,
                     () = forgotten(&mut target) => Ok(()),
                     never = try_stated(&state, &link, &address, stated) => never,
                     never = log_if_lasting(&state, up) => never,
@@ -111,10 +112,18 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
                 } else {
                     state.events.emit(down);
                     down_since = Some(state.clock.now().mono);
+                }
+                if brief_count <= BRIEF_MAX || has_answered.into_inner() {
+                    // The next attempt repairs a reset, or shows that the member is gone.
                     pause = RETRY_FIRST;
+                    sleep(RETRY_FIRST.saturating_sub(connected.elapsed())).await;
+                    continue;
                 }
             }
-            Err(failure) => fail(&state, &link, &recorded, &address, &failure),
+            Err(failure) => {
+                fail(&state, &link, &recorded, &address, &failure);
+                state.follow_closing(&link);
+            }
         }
         tokio::select! {
             () = sleep(pause) => {}
@@ -220,11 +229,12 @@ pub(super) async fn find_members<S: StateMachine>(state: Arc<State<S>>) {
     }
 }
 
-/// Sends the queued frames to a member and handles its answers.
+/// Sends the queued frames to a member and handles its answers. Sets `has_answered` at the first answer to a ping.
 async fn talk<S: StateMachine>(
     state: &State<S>,
     link: &Link<S>,
     mut reader: FrameReader<Source>,
+    has_answered: &AtomicBool,
 ) -> Result<(), Failure> {
     let started = Instant::now();
     // When the last frame arrived, in milliseconds since `started`.
@@ -242,6 +252,7 @@ async fn talk<S: StateMachine>(
                     link.on_receipt(shard, receipt);
                 }
                 Kind::Pong => {
+                    has_answered.store(true, Ordering::Relaxed);
                     let sent = Reader::new(&body).u64()?;
                     let now = started.elapsed().as_micros() as u64;
                     link.rtt.store((now.saturating_sub(sent)).max(1), Ordering::Relaxed);

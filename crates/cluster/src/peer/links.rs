@@ -72,6 +72,8 @@ pub(crate) struct Link<S: StateMachine> {
     up: AtomicBool,
     /// Whether an attempt to connect has failed since this node started.
     has_failed: AtomicBool,
+    /// Whether the last attempt to connect has failed.
+    is_unreached: AtomicBool,
     /// The version in the member's last health report. `None`: it has sent none on its current connection.
     version: Mutex<Option<Version>>,
     /// What the last health report to the member said, and for which version it was encoded.
@@ -105,6 +107,7 @@ impl<S: StateMachine> Link<S> {
             called: Notify::new(),
             up: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
+            is_unreached: AtomicBool::new(false),
             version: Mutex::default(),
             reported: Mutex::default(),
             next_request: AtomicU64::new(1),
@@ -146,12 +149,18 @@ impl<S: StateMachine> Link<S> {
 
     /// Notes a failed attempt to connect. Returns whether it is the first one.
     pub(crate) fn on_failed(&self) -> bool {
+        self.is_unreached.store(!self.is_up(), Ordering::Relaxed);
         !self.has_failed.swap(true, Ordering::Relaxed)
     }
 
     /// Whether the member is known to be down: this node has failed to reach it, and neither is connected to the other.
     pub(crate) fn is_down(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed) && !self.is_up() && !self.is_calling()
+    }
+
+    /// Whether all connections with the member have ended, and a new one could not be made.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_unreached.load(Ordering::Relaxed) && !self.is_calling()
     }
 
     /// The version that the member runs. `None`: it has not reported it on its current connection.
@@ -433,6 +442,7 @@ impl<S: StateMachine> Link<S> {
     /// Uses this socket from now on; the handshake is done.
     pub(crate) fn connected(&self, socket: Sink) {
         *self.writing.lock() = Some(SocketWriter::new(socket));
+        self.is_unreached.store(false, Ordering::Relaxed);
         self.up.store(true, Ordering::Release);
     }
 

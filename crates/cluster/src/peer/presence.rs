@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use base::machine::StateMachine;
 use base::{Millis, Mono};
+use replica::Event;
 use replica::leadership::RECORDS;
 
 use crate::health::{Missing, is_late};
@@ -39,6 +40,13 @@ impl<S: StateMachine> State<S> {
     /// connection has ended.
     pub(crate) fn is_available(&self, id: u64) -> bool {
         self.is_present(id) && (id == self.me || self.contacts().get(&id).is_some_and(|contact| contact.connected))
+    }
+
+    /// Lets the groups that a member leads elect another leader, if the member has closed all connections.
+    pub(super) fn follow_closing(&self, link: &Link<S>) {
+        if link.is_closed() {
+            self.inbox.control(Event::Closed { member: link.id });
+        }
     }
 
     /// The members that are not present for this node, for its health reports.

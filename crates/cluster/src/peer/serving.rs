@@ -263,6 +263,7 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
     };
     if let Some(link) = link {
         link.on_hung_up();
+        state.follow_closing(&link);
     }
     let (left, parked) = answers.close();
     for (shard, wait) in parked {
