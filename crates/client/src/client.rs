@@ -17,7 +17,7 @@ use crate::credentials::Credentials;
 use crate::error::{Error, Problem};
 use crate::hooks::Hooks;
 use crate::key::jitter;
-use crate::repeat::{AttemptError, Repeat, RetryDecision, backoff};
+use crate::repeat::{AttemptError, Repeat, RetryDecision, backoff, repetition_pause};
 use crate::request::{AnyRequest, Call, CallResult, USER_AGENT_NAME};
 use crate::servers::Servers;
 use crate::session::ProducerSession;
@@ -237,6 +237,10 @@ impl Client {
                 RetryDecision::Elsewhere => (tries < servers).then_some(Duration::ZERO),
                 // Try the other servers before pausing.
                 RetryDecision::Again(_) if tries < servers && !is_cluster_wide(&failure) => Some(Duration::ZERO),
+                // The attempt may have ended with the leader. The servers hold the next one until they have another.
+                RetryDecision::Again(_) if tries == servers && failure.is_cut_short() && begun.elapsed() < patience => {
+                    Some(Duration::ZERO)
+                }
                 RetryDecision::Again(named) => {
                     Some(named.unwrap_or_default().max(backoff(tries.saturating_sub(servers) + 1, jitter())))
                 }
@@ -291,7 +295,7 @@ impl Client {
     /// Pauses before the next attempt of an operation that began at `begun`. Returns false if the time limit leaves no
     /// room for another attempt.
     pub(crate) async fn back_off(&self, begun: Instant, tries: u32) -> bool {
-        let wait = backoff(tries, jitter());
+        let wait = repetition_pause(tries, jitter());
         let has_time = begun.elapsed() + wait < self.shared.patience;
         if has_time {
             sleep(wait).await;

@@ -9,7 +9,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::client::Client;
 use crate::error::Error;
 use crate::hooks::Hooks;
-use crate::routes::create::{CREATE_BATCH_MAX, batch_length};
+use crate::routes::create::batch_length;
+use crate::streams::MESSAGE_BATCH_MAX;
 use crate::task::{Created, NewTask};
 
 /// Limit for the payloads of tasks in flight, in KiB. Each task counts as at least 1 KiB.
@@ -105,11 +106,11 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
     let (mut waiting, mut tasks) = (Vec::new(), Vec::new());
     loop {
         // Tasks left over from the previous batch go first.
-        if waiting.is_empty() && queued.recv_many(&mut waiting, CREATE_BATCH_MAX).await == 0 {
+        if waiting.is_empty() && queued.recv_many(&mut waiting, MESSAGE_BATCH_MAX).await == 0 {
             return;
         }
         let call = calls.clone().acquire_owned().await.expect("the semaphore is never closed");
-        while waiting.len() < CREATE_BATCH_MAX
+        while waiting.len() < MESSAGE_BATCH_MAX
             && let Ok(another) = queued.try_recv()
         {
             waiting.push(another);
@@ -119,7 +120,7 @@ async fn run(client: Client, mut queued: mpsc::UnboundedReceiver<QueuedTask>) {
             tasks.push(task);
             tickets.push((ticket, permit));
         }
-        let length = batch_length(&tasks);
+        let length = batch_length(&tasks, MESSAGE_BATCH_MAX);
         let rest = tasks.drain(length..).zip(tickets.drain(length..));
         waiting.extend(rest.map(|(task, (ticket, permit))| QueuedTask { task, ticket, permit }));
         let (client, mut batch) = (client.clone(), std::mem::take(&mut tasks));

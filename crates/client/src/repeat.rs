@@ -2,7 +2,7 @@
 //!
 //! | result of the attempt | idempotent request | other request |
 //! |---|---|---|
-//! | not sent, no connection | retry, at another server first | same |
+//! | not sent, no connection | retry: at the other servers, once more, then with pauses | same |
 //! | server cannot accept it (429, 503, 507) | retry after the time that the server named | same |
 //! | sent, but no usable answer; 504 | retry | fail with `Unknown` |
 //! | a proxy's refusal, a redirect, an untrusted certificate | try each other server once | same |
@@ -64,6 +64,11 @@ impl AttemptError {
         }
     }
 
+    /// Whether no server has refused the request.
+    pub(crate) fn is_cut_short(&self) -> bool {
+        matches!(self, AttemptError::NotSent(_)) || !self.is_definite()
+    }
+
     /// The next step for a request with this retry policy.
     pub(crate) fn next(&self, repeat: Repeat) -> RetryDecision {
         if !self.is_definite() && repeat == Repeat::IfDefinite {
@@ -90,6 +95,12 @@ impl AttemptError {
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest pause.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+/// Like [`backoff`], but the first attempt is repeated at once: it may have ended with a leader, and the servers hold
+/// the next one until they have another leader.
+pub(crate) fn repetition_pause(tries: u32, jitter: f64) -> Duration {
+    if tries <= 1 { Duration::ZERO } else { backoff(tries - 1, jitter) }
+}
 
 /// The pause after `tries` failed attempts. It doubles with each attempt. `jitter` (0 to 1) shortens it by up to half,
 /// so that clients that failed together do not retry together.
@@ -137,5 +148,6 @@ mod tests {
         let ms = |tries, jitter| backoff(tries, jitter).as_millis();
         assert_eq!([ms(1, 0.0), ms(2, 0.0), ms(3, 0.0), ms(9, 0.0), ms(u32::MAX, 0.0)], [50, 100, 200, 2000, 2000]);
         assert_eq!([ms(1, 1.0), ms(9, 0.5)], [25, 1500]);
+        assert_eq!([1, 2, 3].map(|tries| repetition_pause(tries, 0.0).as_millis()), [0, 50, 100]);
     }
 }

@@ -43,11 +43,12 @@ impl ProducerSession {
     /// Gives a key to each task of one call that has none.
     pub(crate) fn add_keys(&self, tasks: &mut [NewTask]) -> Unsettled<'_> {
         let (id, first, floor) = self.reserve(tasks.len().max(1) as u64);
+        let (start, end) = (format!("{KEY_PREFIX}{id}:"), format!(":{floor}"));
         for (task, sequence) in tasks.iter_mut().zip(first..) {
             task.idempotency_key.get_or_insert_with(|| match task.extra.idempotency_mode {
                 // A mode applies to ordinary keys only.
                 Some(_) => crate::key::ascending(),
-                None => format!("{KEY_PREFIX}{id}:{sequence}:{floor}"),
+                None => [start.as_str(), &sequence.to_string(), &end].concat(),
             });
         }
         Unsettled { session: self, id, first, is_settled: false }

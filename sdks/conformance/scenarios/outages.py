@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import time
 from collections import Counter
 
@@ -22,7 +23,7 @@ from harness import (
 )
 
 from .catalog import scenario, timed_scenario
-from .steps import returns, sleeps, work
+from .steps import completed, returns, sleeps, work
 
 
 @scenario
@@ -54,6 +55,36 @@ def create_many_outage(run: Run) -> None:
     lonely = run.subject(f"http://{LOOPBACK}:{run.closed_port()}")
     reply = lonely.reply(lonely.send("createMany", queue=run.queue, payloads=[{}, {}], timeoutMs=1_000))
     expect_equal((reply.get("code"), reply.get("definite")), ("unavailable", True), f"reply without a server, {reply}")
+
+
+@scenario
+def unknown_repeated(run: Run) -> None:
+    """Repeats a request or an item with an unknown outcome without a pause."""
+    # A subject that paused would do so for the hour that the answer names, or give up.
+    unknown = {"code": "outcome_unknown", "status": 504, "detail": "from the proxy", "definite": False, "retryAfterMs": 3_600_000}
+    batches = {"/v1/codeq/tasks/batch": "tasks", "/v1/codeq/tasks/batch/results": "results"}
+    seen = Counter[str]()
+
+    def answer(status: int, body: object) -> Treatment:
+        return Treatment(answer=Answer(status, {"Content-Type": "application/json"}, json.dumps(body).encode()))
+
+    def treat(call: Call) -> Treatment:
+        path = call.path.partition("?")[0]
+        seen[path] += 1
+        if seen[path] == 1:
+            return answer(504, unknown)
+        if seen[path] == 2 and path in batches:
+            return answer(200, {"results": [unknown] * len(json.loads(call.body)[batches[path]])})
+        return PASS
+
+    subject = run.subject(run.proxy(run.server, treat).url)
+    tasks = [subject.create(run.queue, returns({}))]
+    tasks += subject.ask("createMany", queue=run.queue, payloads=[returns({})] * 2)["tasks"]
+    expect(all(tasks), f"tasks were not created: {tasks}")
+    work(subject, run.queue)
+    for task in tasks:
+        completed(subject, task)
+    expect_equal(len(subject.events("started")), len(tasks), "attempts")
 
 
 @timed_scenario

@@ -63,7 +63,7 @@ impl Client {
         let mut results = Vec::with_capacity(tasks.len());
         while results.len() < tasks.len() && !results.last().is_some_and(is_unanswered) {
             let rest = &mut tasks[results.len()..];
-            let length = batch_length(rest);
+            let length = batch_length(rest, CREATE_BATCH_MAX);
             results.extend(self.create_some(&mut rest[..length]).await);
         }
         results.resize_with(tasks.len(), not_sent);
@@ -71,7 +71,7 @@ impl Client {
         results
     }
 
-    /// Creates tasks that fit into one request.
+    /// Creates tasks that fit into one message of a stream.
     pub(crate) async fn create_some(&self, tasks: &mut [NewTask]) -> Vec<Result<Created, Error>> {
         let unsettled = self.session().add_keys(tasks);
         let begun = Instant::now();
@@ -113,7 +113,8 @@ impl Client {
     /// Sends tasks over HTTP, where a request has only one trace context.
     async fn create_by_trace(&self, tasks: &[&NewTask], begun: Instant) -> Vec<Result<Created, Error>> {
         let mut results = Vec::with_capacity(tasks.len());
-        for tasks in tasks.chunk_by(|one, next| one.trace_parent == next.trace_parent) {
+        let traces = tasks.chunk_by(|one, next| one.trace_parent == next.trace_parent);
+        for tasks in traces.flat_map(|tasks| tasks.chunks(CREATE_BATCH_MAX)) {
             if results.last().is_some_and(is_unanswered) {
                 break;
             }
@@ -187,10 +188,10 @@ fn not_sent() -> Result<Created, Error> {
     Err(Error::unanswered("the client has not sent this task, because an earlier one failed"))
 }
 
-/// The number of tasks at the start of `tasks` that fit into one call.
-pub(crate) fn batch_length(tasks: &[NewTask]) -> usize {
+/// The number of tasks at the start of `tasks` that fit into one call of at most `most` tasks.
+pub(crate) fn batch_length(tasks: &[NewTask], most: usize) -> usize {
     let mut bytes = 0;
-    let fits = tasks.iter().take(CREATE_BATCH_MAX).take_while(|task| {
+    let fits = tasks.iter().take(most).take_while(|task| {
         bytes += task.bytes();
         bytes <= BATCH_BYTES_MAX
     });

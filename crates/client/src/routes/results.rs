@@ -11,7 +11,7 @@ use crate::client::{Client, LAST_ATTEMPT_MIN};
 use crate::details::Ended;
 use crate::error::Error;
 use crate::key::jitter;
-use crate::repeat::backoff;
+use crate::repeat::repetition_pause;
 use crate::request::path_segment;
 use crate::routes::optional;
 use crate::task::{Finished, seconds};
@@ -72,7 +72,7 @@ impl Client {
                 return Ok(found);
             }
             tries = if held == RESULT_WAIT_MAX { 1 } else { tries.saturating_add(1) };
-            sleep(backoff(tries, jitter()).min(left())).await;
+            sleep(repetition_pause(tries, jitter()).min(left())).await;
         }
     }
 }

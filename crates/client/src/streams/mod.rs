@@ -26,6 +26,9 @@ pub(crate) use worker::WorkerService;
 /// Time between two attempts to open a stream. Longer than an attempt takes.
 const REOPEN_DELAY: Duration = Duration::from_secs(10);
 
+/// Number of tasks or results in a message at most.
+pub(crate) const MESSAGE_BATCH_MAX: usize = 256;
+
 /// The stream of a producer or a worker.
 pub(crate) struct Stream<S: Service> {
     servers: Arc<Servers>,

@@ -224,7 +224,10 @@ fn task(task: wire::Task<'_>) -> Task {
         schedule_id: task.schedule_id.into(),
         scheduled_for: (task.scheduled_for_ms > 0).then(|| time(task.scheduled_for_ms)),
         batch_id: task.batch_id.into(),
-        depends_on: serde_json::from_slice(task.depends_on_json).unwrap_or_default(),
+        depends_on: match task.depends_on_json {
+            [] => Vec::new(),
+            json => serde_json::from_slice(json).unwrap_or_default(),
+        },
         lease_token: task.lease_token.into(),
         lease_ms: task.lease_ms,
         expires_at: (task.expires_at_ms > 0).then(|| time(task.expires_at_ms)),

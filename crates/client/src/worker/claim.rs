@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::error::Error;
 use crate::key::jitter;
-use crate::repeat::backoff;
+use crate::repeat::repetition_pause;
 use crate::routes::leases::Claim;
 use crate::task::Task;
 use crate::worker::attempt;
@@ -134,7 +134,7 @@ pub(super) async fn claim(state: Arc<WorkerState>) -> Result<(), Error> {
                 }
                 drop(slots);
                 tokio::select! {
-                    () = sleep(backoff(failures, jitter())) => {}
+                    () = sleep(repetition_pause(failures, jitter())) => {}
                     () = state.reaches(Phase::Draining) => return Ok(()),
                 }
             }

@@ -12,14 +12,14 @@ use crate::error::{Error, Problem};
 use crate::key::jitter;
 use crate::lock::lock;
 use crate::outcome::{Ending, Report, ReportAck};
-use crate::repeat::{Repeat, backoff};
+use crate::repeat::{Repeat, repetition_pause};
 use crate::request::{CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
-use crate::streams::{OpenStream, Stream, WorkerService};
+use crate::streams::{MESSAGE_BATCH_MAX, OpenStream, Stream, WorkerService};
 use crate::worker::job::Job;
 
-/// Default limit of results in a batch on the server.
-const BATCH_MAX: usize = 100;
+/// Default limit of results in a request on the server.
+const HTTP_BATCH_MAX: usize = 100;
 
 /// Limit of concurrent calls.
 const CALLS_MAX: usize = 4;
@@ -116,11 +116,11 @@ pub(super) async fn run(
     let mut waiting: Vec<PendingReport> = Vec::new();
     loop {
         // Outcomes left over from the previous batch go first.
-        if waiting.is_empty() && pending.recv_many(&mut waiting, BATCH_MAX).await == 0 {
+        if waiting.is_empty() && pending.recv_many(&mut waiting, MESSAGE_BATCH_MAX).await == 0 {
             return;
         }
         let call = calls.clone().acquire_owned().await.expect("the semaphore is never closed");
-        while waiting.len() < BATCH_MAX
+        while waiting.len() < MESSAGE_BATCH_MAX
             && let Ok(another) = pending.try_recv()
         {
             waiting.push(another);
@@ -175,8 +175,10 @@ async fn send_over_stream(
 async fn send_over_http(client: &Client, mut reports: Vec<PendingReport>) {
     let begun = Instant::now();
     for tries in 1.. {
-        let left = REPORT_TIMEOUT.saturating_sub(begun.elapsed());
-        let answers = send_once(client, &reports, left).await;
+        let mut answers = Vec::with_capacity(reports.len());
+        for reports in reports.chunks(HTTP_BATCH_MAX) {
+            answers.extend(send_once(client, reports, REPORT_TIMEOUT.saturating_sub(begun.elapsed())).await);
+        }
         let mut again = Vec::new();
         for (mut each, answer) in reports.into_iter().zip(answers) {
             match answer {
@@ -188,7 +190,7 @@ async fn send_over_http(client: &Client, mut reports: Vec<PendingReport>) {
                 ReportStatus::Refused(error, _) => each.done(Err(error)),
                 ReportStatus::Retry { maybe_done, error } => {
                     each.maybe_done |= maybe_done;
-                    let wait = backoff(tries, jitter());
+                    let wait = repetition_pause(tries, jitter());
                     if begun.elapsed() + wait < REPORT_TIMEOUT {
                         again.push(each);
                     } else {
@@ -201,7 +203,7 @@ async fn send_over_http(client: &Client, mut reports: Vec<PendingReport>) {
         if reports.is_empty() {
             return;
         }
-        sleep(backoff(tries, jitter())).await;
+        sleep(repetition_pause(tries, jitter())).await;
     }
 }
 
