@@ -198,18 +198,20 @@ func codeqBatchLoad(s setup) (*load, error) {
 
 // codeqStreamsLoad runs `codeq bench` over gRPC streams with 100 tasks per message. At the end, the generator verifies that no acknowledged
 // task is missing or was completed twice.
-func codeqStreamsLoad(s setup) (*load, error) { return codeqGenerator(s, "stream", 32) }
+func codeqStreamsLoad(s setup) (*load, error) { return codeqGenerator(s, "stream", 32, 100) }
 
-// codeqSDKLoad runs `codeq bench` through the Rust SDK, which uses the streams, gives each task an idempotency key and runs a handler for
-// it. With this number of slots, about 2,000 tasks wait, as for the other systems.
-func codeqSDKLoad(s setup) (*load, error) { return codeqGenerator(s, "sdk", 512) }
+// codeqSDKLoad runs `codeq bench` through the Rust SDK, which uses the streams and a producer session. As with Redis Streams, workers
+// hold up to 1,600 tasks and handle 100 at once, and about 2,000 tasks are under way.
+func codeqSDKLoad(s setup) (*load, error) { return codeqGenerator(s, "sdk", 1600, 100) }
 
-func codeqGenerator(s setup, workload string, clients int) (*load, error) {
+// codeqSDKSingleLoad does the same with one call of the handler for each task.
+func codeqSDKSingleLoad(s setup) (*load, error) { return codeqGenerator(s, "sdk", 1600, 1) }
+
+func codeqGenerator(s setup, workload string, clients, batch int) (*load, error) {
 	c, err := startCodeq(s)
 	if err != nil {
 		return nil, err
 	}
-	const batch = 100
 	run := func(length time.Duration) (*outcome, error) {
 		command := exec.Command(s.codeq, "bench", "--json", "--workload", workload, "--url", strings.Join(c.urls, ","), "--duration", length.String(),
 			"--connections", strconv.Itoa(clients), "--batch", strconv.Itoa(batch), "--payload", strconv.Itoa(payloadBytes))

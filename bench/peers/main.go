@@ -32,6 +32,7 @@ var systems = []system{
 	{"codeq-batch", codeqBatchLoad, true},
 	{"codeq-streams", codeqStreamsLoad, true},
 	{"codeq-sdk", codeqSDKLoad, true},
+	{"codeq-sdk-single", codeqSDKSingleLoad, true},
 	{"asynq", asynqLoad, false},
 	{"redis-streams", streamsLoad, false},
 	{"redis-streams-batch", streamsBatchLoad, false},

@@ -19,6 +19,7 @@ mod judge;
 mod load;
 mod openapi;
 mod operating_targets;
+mod pgo;
 mod planted;
 mod programs;
 mod repository;
@@ -61,6 +62,8 @@ enum Command {
     Fuzz(fuzz::FuzzArgs),
     /// Build the container image without a registry or network, and test it.
     Image(programs::Program),
+    /// Build the program with profile-guided optimisation, and print its path.
+    Pgo,
     /// Build the archive, the packages and the image of a release in target/dist.
     Dist(dist::DistArgs),
     /// Test a running server against its OpenAPI description.
@@ -102,6 +105,7 @@ fn main() -> ExitCode {
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),
+        Command::Pgo => pgo::run(),
         Command::Dist(args) => dist::run(&args),
         Command::Openapi(args) => openapi::run(&args),
         Command::Chart(args) => chart::run(&args),

@@ -137,7 +137,18 @@ pub(crate) fn build_bare() -> Result<PathBuf> {
 
 /// Builds a program from these sources and returns its path.
 pub(crate) fn built(source: &Path, arguments: &[&str], target: &str) -> Result<PathBuf> {
+    built_with(source, arguments, target, &[])
+}
+
+/// Like [`built`], with variables for cargo.
+pub(crate) fn built_with(
+    source: &Path,
+    arguments: &[&str],
+    target: &str,
+    variables: &[(&str, &str)],
+) -> Result<PathBuf> {
     let mut command = cargo();
+    command.envs(variables.iter().copied());
     command.env("CARGO_TARGET_DIR", self::target());
     // A copy with planted bugs is built many times. These settings also keep its files apart from those of the
     // repository.

@@ -6,31 +6,33 @@ use std::fmt::Write;
 use anyhow::Result;
 use nix::unistd::{dup, dup2_stdout};
 
-use crate::bench::load::{median, thousands};
+use crate::bench::load::thousands;
 use crate::bench::setup::Bench;
 use crate::faults::{self, Scenario, Size};
 
-/// Each scenario with its rounds, its name in the table, and what it measures.
-const FAULTS: [(Scenario, u32, &str, &str); 2] = [
-    (Scenario::KillLeader, 21, "killed (SIGKILL)", "time until the next acknowledged write"),
-    (Scenario::StopLeader, 11, "stopped (SIGTERM)", "longest gap between acknowledged writes"),
+/// Each scenario with its rounds and its name in the table.
+const FAULTS: [(Scenario, u32, &str); 3] = [
+    (Scenario::KillLeader, 100, "killed (SIGKILL)"),
+    (Scenario::KillLeaderOfShards, 100, "killed, with four shards"),
+    (Scenario::StopLeader, 11, "stopped (SIGTERM)"),
 ];
 
 pub(super) fn failover(bench: &Bench) -> Result<String> {
     let mut rows = String::new();
-    for (scenario, rounds, fault, measured) in FAULTS {
+    for (scenario, rounds, fault) in FAULTS {
         let rounds = if bench.quick { 1 } else { rounds };
-        let pauses = printing_to_stderr(|| faults::measure(&bench.codeq, scenario, rounds, Size::Full))?;
-        let pauses: Vec<f64> = pauses.iter().map(|pause| pause.as_secs_f64() * 1000.0).collect();
-        let longest = pauses.iter().copied().fold(0.0, f64::max);
-        let [middle, longest] = [median(pauses), longest].map(|ms| thousands(ms.round() as u64));
-        writeln!(rows, "| {fault} | {measured} | {rounds} | {middle} ms | {longest} ms |")?;
+        let mut gaps = printing_to_stderr(|| faults::measure(&bench.codeq, scenario, rounds, Size::Full))?;
+        gaps.sort_unstable();
+        let percentile = |percent: usize| gaps[(gaps.len() * percent).div_ceil(100) - 1];
+        let [middle, slow, longest] = [50, 99, 100].map(|percent| thousands(percentile(percent).as_millis() as u64));
+        writeln!(rows, "| {fault} | {rounds} | {middle} ms | {slow} ms | {longest} ms |")?;
     }
     Ok(format!(
         "### Failover\n\n\
-         Three nodes under load, with the default timeouts. No acknowledged operation was lost or took effect \
-         twice.\n\n\
-         | the leader is | measured | rounds | median | longest |\n|---|---|--:|--:|--:|\n{rows}"
+         The longest gap between acknowledged writes of three nodes under load, with the default timeouts. After a \
+         kill, it is that of the slowest queue.\n\
+         No acknowledged operation was lost or took effect twice.\n\n\
+         | the leader is | rounds | median | 99th percentile | longest |\n|---|--:|--:|--:|--:|\n{rows}"
     ))
 }
 

@@ -28,7 +28,7 @@ use crate::repository::output;
 
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Section to run; may be repeated. Default: `peers`, `failover` and `memory`, which are docs/benchmarks.md.
+    /// Section to run; may be repeated. Default: `peers`, `three`, `failover` and `memory`, which are docs/benchmarks.md.
     #[arg(long, value_enum)]
     only: Vec<Section>,
     /// Use short runs and few tasks, as a smoke test. The figures are not meaningful.
@@ -82,7 +82,7 @@ enum Section {
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 3] = [Section::Peers, Section::Failover, Section::Memory];
+const PAGE: [Section; 4] = [Section::Peers, Section::Three, Section::Failover, Section::Memory];
 
 /// Runs the selected sections.
 ///

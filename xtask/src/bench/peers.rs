@@ -29,7 +29,13 @@ const VERSIONS: [(&str, &str); 4] = [
     ("RabbitMQ", "ls -d /usr/lib/rabbitmq/lib/rabbitmq_server-*"),
 ];
 
-const ROUNDS: usize = 3;
+/// The systems whose rates are divided, with their number of nodes and the title of the row.
+const RATIOS: [(&str, &str, u8, &str); 2] = [
+    ("codeq-sdk", "redis-streams-batch", 1, "Rust SDK ÷ Redis Streams in batches, one node"),
+    ("codeq-sdk", "nats-async", 3, "Rust SDK ÷ NATS JetStream, asynchronous, three nodes"),
+];
+
+const ROUNDS: usize = 5;
 
 /// Length of a run in seconds, without its warm-up.
 const SECONDS: u32 = 3;
@@ -45,12 +51,18 @@ struct System {
     nodes: &'static [u8],
 }
 
-const SYSTEMS: [System; 9] = [
+const SYSTEMS: [System; 10] = [
     System { name: "codeq", title: "codeq, HTTP", at_once: "1", nodes: &[1, 3] },
     System { name: "redis-streams", title: "Redis Streams", at_once: "1", nodes: &[1] },
     System { name: "beanstalkd", title: "beanstalkd", at_once: "1", nodes: &[1] },
     System { name: "codeq-streams", title: "codeq, gRPC streams", at_once: "100", nodes: &[1, 3] },
-    System { name: "codeq-sdk", title: "codeq, Rust SDK", at_once: "up to 100", nodes: &[1, 3] },
+    System { name: "codeq-sdk", title: "codeq, Rust SDK, 100 tasks in a call", at_once: "up to 256", nodes: &[1, 3] },
+    System {
+        name: "codeq-sdk-single",
+        title: "codeq, Rust SDK, a call for each task",
+        at_once: "up to 256",
+        nodes: &[1, 3],
+    },
     System { name: "redis-streams-batch", title: "Redis Streams", at_once: "100", nodes: &[1] },
     System { name: "nats-async", title: "NATS JetStream, asynchronous", at_once: "100", nodes: &[3] },
     System { name: "nats-batch", title: "NATS JetStream, atomic batches", at_once: "100", nodes: &[3] },
@@ -103,13 +115,14 @@ pub(super) fn peers(bench: &Bench) -> Result<String> {
     }
     Ok(format!(
         "### Other task queues\n\n\
-         Cycles per second: medians of {rounds} runs of {seconds} s. A sync takes {:.2} ms.\n{}.\n\n{}\n\
+         Cycles per second: medians of {rounds} runs of {seconds} s. A sync takes {:.2} ms.\n{}.\n\n{}\n{}\n\
          ### The cost of three nodes\n\n\
          The same runs. The three nodes share the cores and the disk, and have no network between them.\n\
          The time to create is the median wait of a producer under this full load.\n\n{}",
         median(fsyncs),
         versions(bench)?,
         runs.comparison()?,
+        runs.ratios()?,
         runs.cost_of_three()?,
     ))
 }
@@ -163,6 +176,21 @@ impl Runs {
             }
         }
         Ok(table + &failures)
+    }
+
+    /// Divides the rates of the same round.
+    fn ratios(&self) -> Result<String> {
+        let mut table = String::from("| ratio of the same round | median | range |\n|---|--:|--:|\n");
+        for (ours, theirs, nodes, title) in RATIOS {
+            let runs = |name: &str| self.0.get(&(name.to_owned(), nodes)).into_iter().flatten();
+            let valid = runs(ours).zip(runs(theirs)).filter(|(_, theirs)| theirs.wrong.is_empty());
+            let mut ratios: Vec<f64> = valid.map(|(ours, theirs)| ours.cycles / theirs.cycles).collect();
+            ratios.sort_by(f64::total_cmp);
+            if let (Some(low), Some(high)) = (ratios.first(), ratios.last()) {
+                writeln!(table, "| {title} | {:.2} | {low:.2}–{high:.2} |", median(ratios.clone()))?;
+            }
+        }
+        Ok(table)
     }
 
     fn cost_of_three(&self) -> Result<String> {

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use anyhow::Result;
 
-use crate::bench::load::{Load, median};
+use crate::bench::load::{Load, median, thousands};
 use crate::bench::sections::CYCLES;
 use crate::bench::setup::{Bench, note};
 use crate::faults::cluster::{Cluster, NODES};
@@ -28,45 +28,31 @@ fn url(cluster: &Cluster, place: usize) -> String {
 /// Compares three nodes with one node. The client connects to the leader only, or to all nodes.
 pub(super) fn against_one(bench: &Bench) -> Result<String> {
     let mut rows = String::new();
-    let mut medians = String::new();
+    let rounds = if bench.quick { 1 } else { ROUNDS };
     for connections in [32, 128] {
         let load = Load { connections, duration: bench.duration(CYCLES.duration), ..CYCLES };
-        let (mut at_leader, mut spread) = (Vec::new(), Vec::new());
-        for number in 1..=if bench.quick { 1 } else { ROUNDS } {
+        let [mut alone, mut at_leader, mut spread] = [(); 3].map(|()| Vec::new());
+        for number in 1..=rounds {
             note(&format!("three nodes: {connections} connections, round {number}"));
             let server = bench.start("one", &[])?;
             let one = load.run(&bench.codeq, &server.url())?.cycles_per_second()?;
             server.process.kill()?;
             let cluster = start(bench)?;
-            let leader = load.run(&bench.codeq, &url(&cluster, cluster.leader()?))?;
+            let leader = load.run(&bench.codeq, &url(&cluster, cluster.leader()?))?.cycles_per_second()?;
             let urls: Vec<String> = (0..NODES).map(|place| url(&cluster, place)).collect();
             let all = load.run(&bench.codeq, &urls.join(","))?.cycles_per_second()?;
-            let syncs = leader.syncs_per_operation()?;
-            let leader = leader.cycles_per_second()?;
-            at_leader.push(leader / one);
-            spread.push(all / one);
-            writeln!(
-                rows,
-                "| {connections} | {number} | {one:.0} | {leader:.0} | {:.0} % | {syncs:.3} | {all:.0} | {:.0} % |",
-                100.0 * leader / one,
-                100.0 * all / one
-            )?;
+            alone.push(one);
+            at_leader.push(100.0 * leader / one);
+            spread.push(100.0 * all / one);
         }
-        write!(
-            medians,
-            " With {connections} connections **{:.0} %** at the leader, **{:.0} %** spread over all nodes.",
-            100.0 * median(at_leader),
-            100.0 * median(spread)
-        )?;
+        let one = thousands(median(alone).round() as u64);
+        writeln!(rows, "| {connections} | {one} | {:.0} % | {:.0} % |", median(at_leader), median(spread))?;
     }
     Ok(format!(
-        "### Three nodes against one\n\n\
-         Cycles per second of one node, and of three nodes on the same machine with the clients at the leader or \
-         spread over all nodes. One queue, runs of {:?}. Median ratios:{medians} (Targets: at least 55 % and 40 %.) \
-         Three nodes write each entry three times to one disk and share two cores with the clients. Syncs are the \
-         leader's, per operation.\n\n\
-         | connections | round | one, cycles/s | leader, cycles/s | | syncs | spread, cycles/s | \
-         |\n|---|---|---|---|---|---|---|---|\n{rows}",
+        "### Three nodes against one, over HTTP\n\n\
+         `codeq bench` with one task per request: medians of {rounds} rounds of {:?}, and of their ratios.\n\n\
+         | connections | one node, cycles/s | three nodes, clients at the leader | clients at all nodes |\n\
+         |--:|--:|--:|--:|\n{rows}",
         bench.duration(CYCLES.duration),
     ))
 }

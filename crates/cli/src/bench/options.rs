@@ -25,7 +25,7 @@ pub(crate) struct BenchArgs {
     /// Duration of the measurement, for example 500ms, 10s or 5m.
     #[arg(short, long, default_value = "10s", value_parser = crate::duration::duration)]
     pub(crate) duration: Duration,
-    /// Number of tasks in a message of the workload `stream`.
+    /// Number of tasks in a message of the workload `stream`, and in a call of the handler of the workload `sdk`.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) batch: u32,
     /// Payload size in bytes.

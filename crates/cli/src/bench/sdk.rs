@@ -12,8 +12,8 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::bench::measurement::{Measurement, Samples};
 
-/// Maximum number of unfinished tasks per slot. Large enough that the worker never waits for the producer.
-const BACKLOG_PER_SLOT: usize = 4;
+/// Maximum number of tasks that no handler has received, in all threads together, unless there are more slots.
+const BACKLOG: usize = 2_048;
 
 /// Interval at which the end of the measurement is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -40,22 +40,37 @@ pub(super) async fn run_thread(shared: &Arc<Measurement>, number: u32) -> Result
         task = task.fairness_key(&key);
     }
 
-    let room = Arc::new(Semaphore::new(slots * BACKLOG_PER_SLOT));
+    let left_over = producer_side.queue(&command).await.map_or(0, |counts| counts.ready + counts.in_progress);
+    let room = Arc::new(Semaphore::new(slots.max(BACKLOG / shared.args.threads as usize)));
     let done: Arc<Mutex<Vec<String>>> = Arc::default();
     let permits = room.clone();
     let completed_ids = done.clone();
     let measurement = shared.clone();
-    let worker = worker_side.worker().slots(slots).handle(&command, move |_: IgnoredAny, job: Job| {
+    let handle = move |jobs: &[(IgnoredAny, Job)]| {
         if !measurement.args.no_verify {
-            completed_ids.lock().push(job.task().id.clone());
+            completed_ids.lock().extend(jobs.iter().map(|(_, job)| job.task().id.clone()));
         }
-        measurement.requests.fetch_add(3, Ordering::Relaxed);
-        permits.add_permits(1);
-        std::future::ready(Ok::<_, Failure>(()))
-    });
+        measurement.requests.fetch_add(3 * jobs.len() as u64, Ordering::Relaxed);
+        permits.add_permits(jobs.len());
+    };
+    let worker = worker_side.worker().slots(slots);
+    let worker = match shared.args.batch as usize {
+        1 => worker.handle(&command, move |payload, job| {
+            handle(&[(payload, job)]);
+            std::future::ready(Ok::<_, Failure>(()))
+        }),
+        size => worker.handle_many(&command, size, Duration::ZERO, move |jobs| {
+            handle(&jobs);
+            std::future::ready(Ok(jobs.iter().map(|_| Ok(())).collect()))
+        }),
+    };
     let (tickets, mut to_await) = mpsc::unbounded_channel();
     let produce = async {
         let producer = producer_side.producer();
+        // The tasks of an earlier run belong to the backlog.
+        for _ in 0..left_over {
+            room.acquire().await.expect("nobody closes it").forget();
+        }
         loop {
             room.acquire().await.expect("nobody closes it").forget();
             tickets.send(producer.send(task.clone()).await).expect("the receiver lives longer");
