@@ -183,10 +183,15 @@ impl<S: StateMachine> Link<S> {
         self.spoke.fetch_max(now.0 + 1, Ordering::Relaxed);
     }
 
-    /// Counts a connection that the member has made. It may have restarted with another version.
+    /// Counts a connection that the member has made.
     pub(crate) fn on_called(&self) {
-        *self.version.lock() = None;
         self.incoming.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Notes the first frame on such a connection: the member may have restarted with another version. A connection
+    /// without frames only searches for other members.
+    pub(crate) fn on_first_frame(&self) {
+        *self.version.lock() = None;
     }
 
     /// Counts the end of a connection that the member has made.

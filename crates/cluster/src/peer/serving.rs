@@ -211,10 +211,14 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
     let (respond, responses) = tokio::sync::mpsc::unbounded_channel();
     let places = Arc::new(Semaphore::new(REQUESTS_MAX));
     let receive = async {
+        let mut is_first = true;
         loop {
             let (kind, body) =
                 timeout(SILENCE_MAX, reader.next()).await.map_err(|_| Error::from(ErrorKind::TimedOut))??;
             if let Some(link) = state.links.get(id) {
+                if std::mem::take(&mut is_first) {
+                    link.on_first_frame();
+                }
                 link.on_spoke(state.clock.now().mono);
             }
             match kind {

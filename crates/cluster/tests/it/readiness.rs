@@ -74,6 +74,32 @@ async fn a_member_counts_only_after_it_has_caught_up() {
     stop_all(three).await;
 }
 
+/// Goal: the search for a stopped member does not make the others forget each other's reports. Method: no report by
+/// interval could repair that, and the first search begins within a second.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_search_for_a_member_does_not_disturb_the_others() {
+    let mut three = Three::prepare();
+    for place in 0..3 {
+        let config = three.config(place);
+        let peers = config.peers.clone().map(|peers| PeerConfig { health_interval: Millis(3_600_000), ..peers });
+        three.nodes[place] = Some(start(NodeConfig { peers, ..config }));
+    }
+    three.ready().await;
+    let (node, other) = (three.node(0).clone(), three.node(1).inspect().id);
+    let has_reported = || !node.inspect().members.observed.unreported.contains(&other);
+    eventually("the other has reported", &node, has_reported).await;
+    three.stop(2).await;
+    let stopped = std::time::Instant::now();
+    eventually("the first search is over", &node, || {
+        assert!(has_reported(), "the report of the other is forgotten");
+        stopped.elapsed().as_millis() > 1_500
+    })
+    .await;
+    for place in 0..2 {
+        three.stop(place).await;
+    }
+}
+
 /// Forwards each connection to `target`, and closes it after the handshake. Counts the connections that it has closed.
 async fn brief_relay(target: SocketAddr) -> (SocketAddr, watch::Receiver<usize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
