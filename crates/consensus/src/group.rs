@@ -14,10 +14,10 @@ use slog::{Discard, Logger, o};
 use crate::codec::{LEAVE, Message, SnapshotOf, from_log, to_log};
 use crate::configuration::{Configuration, MemberChange, decode_changes, encode_changes, to_raft_change};
 use crate::events::{EventRecorder, GroupEvent, MessageSummary, Trigger};
-use crate::group::early::EarlyElection;
 use crate::log::Log;
 use crate::role::Role;
 use crate::timeouts::{TimeoutInputs, election_ticks};
+use crate::vacancy::EarlyElection;
 
 /// Configuration of a group.
 #[derive(Clone, Copy, Debug)]

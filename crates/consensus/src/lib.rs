@@ -17,6 +17,7 @@ mod group;
 mod log;
 mod role;
 mod timeouts;
+mod vacancy;
 
 pub use codec::{Message, SnapshotOf};
 pub use configuration::{Configuration, MemberChange, decode_changes};

@@ -14,28 +14,10 @@ use raft::eraftpb::{Message, MessageType};
 
 use crate::events::Trigger;
 use crate::group::Group;
+use crate::vacancy::Vacancy;
 
 /// The context of a request for an early vote.
 const EARLY: &[u8] = b"early";
-
-/// A group's part in early elections.
-#[derive(Default)]
-pub(super) struct EarlyElection {
-    vacancy: Option<Vacancy>,
-    /// The term of the last early vote, and the tick of its last message.
-    last_vote: Option<(u64, u64)>,
-}
-
-/// The time from the closing of the leader's connections until another leader is known or the timeout is over.
-#[derive(Clone, Copy)]
-struct Vacancy {
-    /// The term of that leader.
-    term: u64,
-    /// The tick at which the election timeout is over.
-    until: u64,
-    /// Whether a better follower campaigns.
-    has_yielded: bool,
-}
 
 impl Group {
     /// Handles a member whose connections have closed and that accepts no new one. If it leads, begins an election.
