@@ -21,7 +21,7 @@ pub(crate) const NOT_FOUND: u8 = 10;
 /// The lease has ended or belongs to another token.
 const LEASE_LOST: u8 = 11;
 /// The response was lost. The server may have executed the request.
-const OUTCOME_UNKNOWN: u8 = 12;
+pub(crate) const OUTCOME_UNKNOWN: u8 = 12;
 
 /// The statuses, as the help and the reference list them.
 pub(crate) const HELP: &str = "Exit status:

@@ -15,6 +15,9 @@ use crate::bench::measurement::{Measurement, Samples};
 /// Maximum number of tasks that no handler has received, in all threads together, unless there are more slots.
 const BACKLOG: usize = 2_048;
 
+/// Maximum size of their payloads.
+const BACKLOG_BYTES: usize = 2 << 20;
+
 /// Interval at which the end of the measurement is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -41,7 +44,8 @@ pub(super) async fn run_thread(shared: &Arc<Measurement>, number: u32) -> Result
     }
 
     let left_over = producer_side.queue(&command).await.map_or(0, |counts| counts.ready + counts.in_progress);
-    let room = Arc::new(Semaphore::new(slots.max(BACKLOG / shared.args.threads as usize)));
+    let backlog = BACKLOG.min(BACKLOG_BYTES / shared.payload.len().max(1));
+    let room = Arc::new(Semaphore::new(slots.max(backlog / shared.args.threads as usize)));
     let done: Arc<Mutex<Vec<String>>> = Arc::default();
     let permits = room.clone();
     let completed_ids = done.clone();
@@ -76,11 +80,13 @@ pub(super) async fn run_thread(shared: &Arc<Measurement>, number: u32) -> Result
             tickets.send(producer.send(task.clone()).await).expect("the receiver lives longer");
         }
     };
-    let mut created = Vec::new();
+    let (mut created, mut refused) = (Vec::new(), 0);
     let collect = async {
         while let Some(ticket) = to_await.recv().await {
-            if let (Ok(created_task), false) = (ticket.await, shared.args.no_verify) {
-                created.push(created_task.task.id);
+            match ticket.await {
+                Ok(_) if shared.args.no_verify => {}
+                Ok(created_task) => created.push(created_task.task.id),
+                Err(_) => refused += 1,
             }
         }
     };
@@ -94,7 +100,7 @@ pub(super) async fn run_thread(shared: &Arc<Measurement>, number: u32) -> Result
         ((), ()) = async { tokio::join!(produce, collect) } => unreachable!("they end with the worker"),
     };
     samples.cycles = summary.completed;
-    samples.errors = summary.failed + summary.retried + summary.lost;
+    samples.errors = refused + summary.failed + summary.retried + summary.lost;
     created.iter().for_each(|id| samples.ledger.created(id));
     done.lock().iter().for_each(|id| samples.ledger.completed(id));
     Ok(samples)

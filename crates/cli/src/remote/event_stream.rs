@@ -2,7 +2,7 @@
 //! received event.
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use client::AnyRequest;
@@ -15,7 +15,7 @@ use crate::runtime::block_on;
 /// Time without data after which a stream is considered dead. Servers send keep-alive lines more often.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
 
-/// Pause between two connection attempts.
+/// Minimum time between the beginnings of two connections.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// Maximum size of an incomplete event.
@@ -73,13 +73,14 @@ impl EndpointArgs {
         let mut events = EventParser::default();
         let mut is_first = true;
         loop {
+            let begun = Instant::now();
             match self.follow_once(page, &mut events, &mut on_event) {
                 Ok(StreamEnd::Refused(response)) if is_first => return report_refusal(&response),
                 Err(error) if is_first => return report_failure(&error),
                 // Reconnect after later failures.
                 Ok(_) | Err(_) => is_first = false,
             }
-            std::thread::sleep(RECONNECT_DELAY);
+            std::thread::sleep(RECONNECT_DELAY.saturating_sub(begun.elapsed()));
         }
     }
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use client::Error;
 use serde::Deserialize;
 
-use crate::exit::{FORBIDDEN, QUORUM_AT_RISK, UNAVAILABLE, status_of};
+use crate::exit::{FORBIDDEN, OUTCOME_UNKNOWN, QUORUM_AT_RISK, UNAVAILABLE, status_of};
 use crate::output;
 use crate::remote::wording;
 
@@ -42,6 +42,7 @@ pub(crate) fn report_refusal(response: &Response) -> ExitCode {
         409 if problem["code"] == "quorum_guard" => ExitCode::from(QUORUM_AT_RISK),
         401 | 403 => ExitCode::from(FORBIDDEN),
         503 => ExitCode::from(UNAVAILABLE),
+        504 => ExitCode::from(OUTCOME_UNKNOWN),
         _ => ExitCode::FAILURE,
     }
 }

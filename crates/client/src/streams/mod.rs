@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::lock::lock;
 use crate::servers::Servers;
-pub(crate) use open::{Identity, OpenStream, Service};
+pub(crate) use open::{Identity, NoReply, OpenStream, Service};
 pub(crate) use producer::ProducerService;
 pub(crate) use worker::WorkerService;
 

@@ -64,7 +64,7 @@ pub(crate) enum Event<S: Service> {
     Other,
 }
 
-/// No reply arrived.
+/// No reply arrived, or none that settles the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NoReply {
     /// Whether the server may have executed the request.

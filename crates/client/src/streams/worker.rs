@@ -30,8 +30,7 @@ pub(crate) enum Key {
 
 pub(crate) enum Reply {
     Tasks(Vec<Task>),
-    /// `None` for refused reports.
-    Reports(Vec<Option<ReportAck>>),
+    Reports(Vec<Result<ReportAck, NoReply>>),
     /// `None` for refused extensions.
     Leases(Vec<Option<Extended>>),
 }
@@ -71,6 +70,7 @@ impl Service for WorkerService {
                 let ack = |ack: &wire::ResultAck<'_>| {
                     ack.ok
                         .then(|| ReportAck { settled: Settled::of_status(ack.outcome), delay_ms: ack.applied_delay_ms })
+                        .ok_or(NoReply { maybe_done: !ack.definite })
                 };
                 (Key::Reports(first.task_id.into()), Reply::Reports(batch.acks.iter().map(ack).collect()))
             }
@@ -148,7 +148,7 @@ impl OpenStream<WorkerService> {
         &self,
         reports: &[Report<'_>],
         longest: Duration,
-    ) -> Result<Vec<Option<ReportAck>>, NoReply> {
+    ) -> Result<Vec<Result<ReportAck, NoReply>>, NoReply> {
         let key = Key::Reports(reports.first().map_or(String::new(), |report| report.task_id.into()));
         let results = wire::ResultBatch { results: reports.iter().map(Report::message).collect() };
         match self.ask(key, longest, |out| WorkerEvent::ResultBatch(results).write(out)).await? {

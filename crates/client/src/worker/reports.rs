@@ -15,7 +15,7 @@ use crate::outcome::{Ending, Report, ReportAck};
 use crate::repeat::{Repeat, repetition_pause};
 use crate::request::{CallResult, body};
 use crate::routes::BATCH_BYTES_MAX;
-use crate::streams::{MESSAGE_BATCH_MAX, OpenStream, Stream, WorkerService};
+use crate::streams::{MESSAGE_BATCH_MAX, NoReply, OpenStream, Stream, WorkerService};
 use crate::worker::job::Job;
 
 /// Default limit of results in a request on the server.
@@ -155,12 +155,12 @@ async fn send_over_stream(
     let reports: Vec<Report<'_>> = batch.iter().map(PendingReport::report).collect();
     match open_stream.report(&reports, longest).await {
         Ok(answers) => {
-            let settle = |(pending, ack): (PendingReport, Option<ReportAck>)| match ack {
-                Some(ack) => {
+            let settle = |(pending, ack): (PendingReport, Result<ReportAck, NoReply>)| match ack {
+                Ok(ack) => {
                     pending.done(Ok(ack));
                     None
                 }
-                None => Some(pending),
+                Err(NoReply { maybe_done }) => Some(PendingReport { maybe_done, ..pending }),
             };
             batch.into_iter().zip(answers).filter_map(settle).collect()
         }
