@@ -8,7 +8,7 @@ use croner::Cron;
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 
-use crate::schedules::invalid;
+use crate::schedules::problem::invalid;
 use crate::warnings::Warnings;
 
 /// Maximum length of a cron expression in bytes.
@@ -71,7 +71,8 @@ pub(super) fn read<'a>(text: &'a str, warnings: &Warnings) -> ApiResult<Stated<'
     };
     if let Some(length) = text.strip_prefix("@every") {
         let interval = Millis::parse(length.trim()).filter(|interval| *interval >= Millis(1_000));
-        let interval = interval.ok_or_else(|| refusal(text, "@every needs a time of at least 1s, such as 1h30m"))?;
+        let interval = interval
+            .ok_or_else(|| refusal(text, "@every needs whole numbers with units, such as 1h30m, and at least 1s"))?;
         return Ok(Stated { cron: None, interval: Some(interval), time_zone });
     }
     let parts: Vec<&str> = text.split_whitespace().collect();
@@ -80,12 +81,22 @@ pub(super) fn read<'a>(text: &'a str, warnings: &Warnings) -> ApiResult<Stated<'
     {
         warnings.add("cron", "1 is Monday here, but Sunday in Quartz; write the days of the week as names");
     }
-    let cron = match fields_of(&parts) {
-        Some(fields) if standard(text).is_err() => {
-            fields.iter().zip(parts).map(|(field, part)| field.standard_form(part)).collect::<Vec<_>>().join(" ")
+    let fields = fields_of(&parts).unwrap_or_default();
+    let mut translated = Vec::new();
+    for (place, (field, part)) in fields.iter().zip(&parts).enumerate() {
+        if part
+            .split(',')
+            .filter_map(|item| item.split_once('/')?.1.parse().ok())
+            .any(|step: u32| step > field.most + 1)
+        {
+            warnings
+                .add("cron", format!("the step in {part:?} exceeds the {}, so only its first value runs", field.name));
         }
-        _ => text.to_owned(),
-    };
+        // An error must quote what the request contains.
+        let form = Some(field.standard_form(part)).filter(|form| is_valid(form, place, fields.len()));
+        translated.push(form.unwrap_or_else(|| (*part).to_owned()));
+    }
+    let cron = if fields.is_empty() || standard(text).is_ok() { text.to_owned() } else { translated.join(" ") };
     Ok(Stated { cron: Some(cron), interval: None, time_zone })
 }
 
@@ -106,6 +117,13 @@ fn standard(text: &str) -> Result<Cron, CronError> {
     parser.fixed_time_rule(FixedTimeRule::NoWildcard).build().parse(text)
 }
 
+/// Returns whether `part` is valid at this place of an expression with `count` fields.
+fn is_valid(part: &str, place: usize, count: usize) -> bool {
+    let mut alone = vec!["*"; count];
+    alone[place] = part;
+    standard(&alone.join(" ")).is_ok()
+}
+
 fn refusal(text: &str, cause: &str) -> Box<Problem> {
     invalid("cron", format!("invalid cron expression {text:?}: {cause}"))
 }
@@ -124,18 +142,15 @@ fn cause(text: &str, error: &CronError) -> String {
             if parts.len() == 7 { "for years, set startAt and endAt" } else { "an example is \"30 2 * * 1-5\"" };
         return format!("it needs 5 fields, or 6 with seconds, and has {}; {advice}", parts.len());
     };
-    let is_wrong = |place: &usize| {
-        let mut alone = vec!["*"; parts.len()];
-        alone[*place] = parts[*place];
-        standard(&alone.join(" ")).is_err()
-    };
-    let Some(place) = (0..parts.len()).find(is_wrong) else { return error.to_string() };
+    let wrong = (0..parts.len()).find(|place| !is_valid(parts[*place], *place, parts.len()));
+    let Some(place) = wrong else { return error.to_string() };
     let (field, part) = (&fields[place], parts[place]);
     let Field { name, least, most, names } = field;
     let names = names.get(1).map_or_else(String::new, |name| format!(" or names such as {}", &name[..3]));
     let rule = part.split(',').find_map(|item| field.broken_rule(item));
     let rule = rule.unwrap_or_else(|| format!("use values from {least} to {most}{names}, ranges, lists and steps"));
-    format!("the {name} is {part:?}; {rule}")
+    let shift = if fields.len() == FIELDS.len() { "six fields begin with the second, so " } else { "" };
+    format!("{shift}the {name} is {part:?}; {rule}")
 }
 
 impl Field {
@@ -165,7 +180,9 @@ impl Field {
     }
 
     fn value(&self, text: &str) -> Option<u32> {
-        let named = (self.least..).zip(self.names).find(|(_, name)| name[..3].eq_ignore_ascii_case(text));
+        let named = (self.least..)
+            .zip(self.names)
+            .find(|(_, name)| name[..3].eq_ignore_ascii_case(text) || name.eq_ignore_ascii_case(text));
         let value = named.map(|(value, _)| value).or_else(|| text.parse().ok());
         value.filter(|value| (self.least..=self.most).contains(value))
     }
@@ -207,10 +224,12 @@ mod tests {
         for (text, expected) in [
             ("0 24 * * *", "the hour is \"24\"; use values from 0 to 23,"),
             ("60 0 0 * * *", "the second is \"60\""),
+            ("0 9 * * mon, tue", "six fields begin with the second, so the month is \"mon,\""),
+            ("0/15 9 * * Friday-Monday", "write \"Friday-7,0-Monday\""),
             ("0 22-6 * * *", "write \"22-23,0-6\""),
             ("0 0 * NOV-FEB *", "write \"NOV-12,1-FEB\""),
             ("*/0 * * * *", "the minute is \"*/0\"; a step is at least 1"),
-            ("0 9 * * Mondäy", "the day of the week is \"MONDÄY\"; use values from 0 to 7 or names such as MON"),
+            ("0 9 * * Mondäy", "the day of the week is \"Mondäy\"; use values from 0 to 7 or names such as MON"),
             ("0 0 12 * * ? 2030", "and has 7; for years"),
             ("CRON_TZ=UTC", "and has 0"),
             ("@reboot", "the names are"),
@@ -219,6 +238,15 @@ mod tests {
         ] {
             let problem = checked(text).expect_err(text);
             assert!(problem.detail.contains(expected), "{text}: {}", problem.detail);
+        }
+    }
+
+    #[test]
+    fn likely_mistakes_get_a_warning() {
+        for (text, is_warned) in [("*/90 * * * *", true), ("0 15 10 ? * 6L", true), ("*/60 9 * * 1", false)] {
+            let warnings = Warnings::default();
+            read(text, &warnings).expect(text);
+            assert_eq!(format!("{warnings:?}").contains("cron"), is_warned, "{text}");
         }
     }
 }

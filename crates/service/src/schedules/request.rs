@@ -11,7 +11,7 @@ use crate::create::check_outside_batch;
 use crate::dialect;
 use crate::error::{MapField, invalid_body};
 use crate::schedules::cron::{self, Stated};
-use crate::schedules::invalid;
+use crate::schedules::problem::invalid;
 use crate::schedules::rule::RuleText;
 use crate::warnings::Warnings;
 

@@ -12,7 +12,8 @@ use queue::schedules::{Every, Slots, Timetable};
 use queue::version::{V0_3, V0_4, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::schedules::{cron, invalid};
+use crate::schedules::cron;
+use crate::schedules::problem::invalid;
 
 /// Range of intervals: 1 s to 366 days.
 const INTERVAL: (Millis, Millis) = (Millis(1_000), Millis(INTERVAL_SECONDS_MAX * 1_000));

@@ -21,7 +21,7 @@ use crate::error::MapField;
 use crate::filter::visible_queues;
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
-use crate::schedules::invalid;
+use crate::schedules::problem::invalid;
 use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::view::to_api;
 use crate::shards::Shards;
