@@ -64,6 +64,7 @@ const COMPILERS: Stage = &[
 const CLUSTERS: Stage = &[
     &[
         "cargo xtask faults --quick",
+        "cargo xtask soak --minutes 0 --calm-seconds 0 --memory-mib 192 --languages python",
         "cargo xtask upgrade --latest",
         "cargo xtask documents",
         "cargo xtask dashboard",

@@ -30,7 +30,7 @@ pub(super) fn failover(bench: &Bench) -> Result<String> {
     Ok(format!(
         "### Failover\n\n\
          The longest gap between acknowledged writes of three nodes under load, with the default timeouts. After a \
-         kill, it is that of the slowest queue.\n\
+         kill, it is that of\nthe slowest queue. \
          No acknowledged operation was lost or took effect twice.\n\n\
          | the leader is | rounds | median | 99th percentile | longest |\n|---|--:|--:|--:|--:|\n{rows}"
     ))

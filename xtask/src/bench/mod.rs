@@ -28,7 +28,7 @@ use crate::repository::output;
 
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Section to run; may be repeated. Default: `peers`, `three`, `failover` and `memory`, which are docs/benchmarks.md.
+    /// Section to run; may be repeated. Default: those of docs/benchmarks.md.
     #[arg(long, value_enum)]
     only: Vec<Section>,
     /// Use short runs and few tasks, as a smoke test. The figures are not meaningful.

@@ -34,8 +34,8 @@ struct LinkModes {
     /// Indexed by the sending node, then by the receiving node.
     modes: Mutex<[[LinkMode; NODES]; NODES]>,
     changed: Condvar,
-    /// Both sockets of the last connection, by the node that opened it and the other node.
-    sockets: Mutex<BTreeMap<[usize; 2], [TcpStream; 2]>>,
+    /// Both sockets of each open connection, by the node that opened it, the other node, and its source address.
+    sockets: Mutex<BTreeMap<(usize, usize, SocketAddr), [TcpStream; 2]>>,
 }
 
 /// Maximum number of bytes per read.
@@ -76,13 +76,16 @@ impl Links {
         self.0.changed.notify_all();
     }
 
-    /// Breaks the connection that one node has opened to another. Returns false if it has opened none since the last
-    /// call.
+    /// Breaks the connections that one node has opened to another. Returns false if there is none.
     pub(crate) fn reset(&self, from: usize, to: usize) -> bool {
-        let sockets = self.0.sockets.lock().expect(FREE).remove(&[from, to]);
+        let mut all = self.0.sockets.lock().expect(FREE);
+        let sockets: Vec<TcpStream> =
+            all.extract_if(.., |key, _| (key.0, key.1) == (from, to)).flat_map(|(_, sockets)| sockets).collect();
         // Ignore errors: the sockets may already be closed.
-        sockets.iter().flatten().for_each(|socket| drop(socket.shutdown(Shutdown::Both)));
-        sockets.is_some()
+        for socket in &sockets {
+            drop(socket.shutdown(Shutdown::Both));
+        }
+        !sockets.is_empty()
     }
 
     /// Sets both directions between a node and all others.
@@ -121,11 +124,13 @@ impl LinkModes {
             stream.set_read_timeout(Some(POLL_INTERVAL))?;
             stream.set_write_timeout(Some(POLL_INTERVAL))?;
         }
-        self.sockets.lock().expect(FREE).insert([from, to], [near.try_clone()?, far.try_clone()?]);
+        let key = (from, to, near.peer_addr()?);
+        self.sockets.lock().expect(FREE).insert(key, [near.try_clone()?, far.try_clone()?]);
         let (mut back_from, mut back_to) = (far.try_clone()?, near.try_clone()?);
         let modes = self.clone();
         std::thread::spawn(move || modes.pump(&mut back_from, &mut back_to, Vec::new(), [to, from]));
         self.pump(&mut near, &mut far, introduction, [from, to]);
+        self.sockets.lock().expect(FREE).remove(&key);
         Ok(())
     }
 

@@ -22,7 +22,9 @@ pub(super) fn resets(run: &Run) -> Result<()> {
     run.under_load(&mut cluster, |cluster, shared| {
         single_resets(cluster, shared, run.rounds(50, 1_000), &mut run.rng())?;
         let turns = if run.quick { 1 } else { 20 };
-        samples.during(&cluster.addrs(), || (0..turns).try_for_each(|_| closed_leader(cluster, shared, &samples)))
+        samples.of_leaders_during(&cluster.addrs(), || {
+            (0..turns).try_for_each(|_| closed_leader(cluster, shared, &samples))
+        })
     })?;
     samples.judge().map(drop)
 }

@@ -64,12 +64,26 @@ impl Samples {
     /// Fails if `meanwhile` fails.
     pub(super) fn during<T>(&self, addrs: &[SocketAddr], meanwhile: impl FnOnce() -> Result<T>) -> Result<T> {
         std::thread::scope(|scope| {
-            for (node, addr) in addrs.iter().enumerate() {
-                scope.spawn(move || self.ask(node, *addr));
-            }
             scope.spawn(|| self.beat());
             for writer in 0..5 {
                 scope.spawn(move || self.write(writer, addrs));
+            }
+            self.of_leaders_during(addrs, meanwhile)
+        })
+    }
+
+    /// Like [`Samples::during`], but without writes, for a cluster that has a load.
+    ///
+    /// # Errors
+    /// Fails if `meanwhile` fails.
+    pub(super) fn of_leaders_during<T>(
+        &self,
+        addrs: &[SocketAddr],
+        meanwhile: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        std::thread::scope(|scope| {
+            for (node, addr) in addrs.iter().enumerate() {
+                scope.spawn(move || self.ask(node, *addr));
             }
             let result = meanwhile();
             self.stopped.store(true, Ordering::Relaxed);

@@ -14,14 +14,16 @@ struct Curve {
     /// The last third of the rounds may reach this multiple of the first third, plus `slack`.
     factor: f64,
     slack: f64,
+    /// With fewer rounds, the curve is only printed.
+    rounds_min: usize,
 }
 
-/// Latency has much room, because the nodes share the machine with their load.
+/// Latency has much room and needs a median of three rounds, because the nodes share the machine with their load.
 const CURVES: [Curve; 4] = [
-    Curve { name: "memory, MiB", factor: 1.25, slack: 32.0 },
-    Curve { name: "disk, MiB", factor: 1.25, slack: 128.0 },
-    Curve { name: "descriptors", factor: 1.25, slack: 64.0 },
-    Curve { name: "latency, ms", factor: 3.0, slack: 100.0 },
+    Curve { name: "memory, MiB", factor: 1.25, slack: 32.0, rounds_min: 2 },
+    Curve { name: "disk, MiB", factor: 1.25, slack: 128.0, rounds_min: 2 },
+    Curve { name: "descriptors", factor: 1.25, slack: 64.0, rounds_min: 2 },
+    Curve { name: "latency, ms", factor: 3.0, slack: 100.0, rounds_min: 9 },
 ];
 
 /// Tasks whose median time from creation to completion is the latency.
@@ -67,7 +69,7 @@ impl Curves {
         for (column, curve) in CURVES.iter().enumerate() {
             let values: Vec<f64> = self.rounds.iter().map(|round| round[column]).collect();
             println!("{}: first {:.1}, last {:.1}", curve.name, values[0], values[values.len() - 1]);
-            rising.extend((!curve.levels_off(&values)).then_some(curve.name));
+            rising.extend((values.len() >= curve.rounds_min && !curve.levels_off(&values)).then_some(curve.name));
         }
         ensure!(rising.is_empty(), "these curves do not level off: {}", rising.join("; "));
         Ok(())
