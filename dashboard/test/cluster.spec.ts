@@ -77,7 +77,7 @@ test("kill the leader and see the election", async ({ dashboard, cluster }) => {
   await open(dashboard, witness.url, "elections", "Elections");
   cluster.kill(leader);
   const summary = dashboard.getByRole("region", { name: "Summary", exact: true });
-  await expect(summary).toContainText(`Cause: leader ${leader} stopped or became unreachable`);
+  await expect(summary).toContainText(`Cause: the connections of leader ${leader} closed`);
   await expect(summary).toContainText("without a leader");
   await expect(dashboard.getByRole("img", { name: new RegExp(`${leader} gone.*won.*ready`) })).toBeVisible();
   await expect(dashboard.getByText(`No data from ${leader}`)).toBeVisible();
