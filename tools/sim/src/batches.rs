@@ -64,10 +64,6 @@ impl World {
             self.reach("batch-report-parked");
             self.wake_batch(n, id);
         }
-        if self.is_drained {
-            // An open batch may still expire, and no worker would finish its callback task.
-            return;
-        }
         for Dispatch { to, operation, confirmation } in self.process(n).dispatches(shard) {
             self.propose(n, to, &operation, move |world, response| {
                 if outcome_of(response) == Some(Outcome::Done) {

@@ -17,6 +17,7 @@ use storage::checkpoint::Checkpoint;
 use crate::observed::{Committed, FIRST_ENTRY};
 use crate::process::Control;
 use crate::record::{self, Translate};
+use crate::run::{drain, waiting};
 use crate::world::World;
 
 /// Maximum time until all nodes have saved and all shards have leaders, s.
@@ -51,7 +52,11 @@ impl World {
         for _ in 0..WAIT_MAX {
             self.running().into_iter().for_each(|n| self.control(n, Control::Save(Box::new(drop))));
             if self.wait(1_000_000, 1_000, are_saved) {
-                break;
+                if self.shards().all(|shard| waiting(self, shard).unwrap_or(0) == 0) {
+                    break;
+                }
+                // An open batch has expired meanwhile, and has a callback task.
+                drain(self);
             }
         }
         for shard in self.shards() {

@@ -129,7 +129,7 @@ fn clock_lag(world: &mut World, shard: ShardId) -> Option<u64> {
 
 /// Number of live tasks, running bulk operations, undelivered callbacks and receivers of a shard. `None`: no leader
 /// with a state.
-fn waiting(world: &mut World, shard: ShardId) -> Option<u64> {
+pub(crate) fn waiting(world: &mut World, shard: ShardId) -> Option<u64> {
     let leader = world.leader(shard)?;
     let process = world.process(leader);
     let Answer::Queues(queues) = process.query(shard, &Query::Queues)? else { return Some(0) };
