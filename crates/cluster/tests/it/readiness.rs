@@ -26,18 +26,23 @@ async fn stop_all(mut three: Three) {
     }
 }
 
-/// Goal: no member stays `failed` after the founding because of a report from before all were connected. Method: the
-/// next report by interval comes only after the test has ended.
+/// Starts three nodes whose next report by interval comes only after the test has ended.
+async fn without_regular_reports() -> Three {
+    let mut three = Three::prepare();
+    for place in 0..3 {
+        let config = three.config(place);
+        let peers = config.peers.clone().map(|peers| PeerConfig { health_interval: Millis(3_600_000), ..peers });
+        three.nodes[place] = Some(start(NodeConfig { peers, ..config }));
+    }
+    three.ready().await;
+    three
+}
+
+/// Goal: no member stays `failed` after the founding because of a report from before all were connected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_is_healthy_without_a_second_round_of_reports() {
     for _ in 0..8 {
-        let mut three = Three::prepare();
-        for place in 0..3 {
-            let config = three.config(place);
-            let peers = config.peers.clone().map(|peers| PeerConfig { health_interval: Millis(3_600_000), ..peers });
-            three.nodes[place] = Some(start(NodeConfig { peers, ..config }));
-        }
-        three.ready().await;
+        let three = without_regular_reports().await;
         for node in (0..3).map(|place| three.node(place)) {
             eventually("the cluster is healthy", node, || node.inspect().health().status == "healthy").await;
         }
@@ -78,13 +83,7 @@ async fn a_member_counts_only_after_it_has_caught_up() {
 /// interval could repair that, and the first search begins within a second.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_search_for_a_member_does_not_disturb_the_others() {
-    let mut three = Three::prepare();
-    for place in 0..3 {
-        let config = three.config(place);
-        let peers = config.peers.clone().map(|peers| PeerConfig { health_interval: Millis(3_600_000), ..peers });
-        three.nodes[place] = Some(start(NodeConfig { peers, ..config }));
-    }
-    three.ready().await;
+    let mut three = without_regular_reports().await;
     let (node, other) = (three.node(0).clone(), three.node(1).inspect().id);
     let has_reported = || !node.inspect().members.observed.unreported.contains(&other);
     eventually("the other has reported", &node, has_reported).await;
