@@ -356,7 +356,7 @@ async fn transfer<S: StateMachine>(
     // Raft notices a lost member only after an election timeout; the connection ends at once.
     let reached = |zone: Option<&str>| -> Vec<Progress> {
         let progress = state.status.borrow().progress.get(&group).cloned().unwrap_or_default();
-        let is_fit = |id: u64| id == me || (state.is_present(id) && zone.is_none_or(|zone| is_in(id, zone)));
+        let is_fit = |id: u64| id == me || (state.is_available(id) && zone.is_none_or(|zone| is_in(id, zone)));
         progress.into_iter().filter(|member| is_fit(member.id)).collect()
     };
     let choose = || match (&to.name, to.zone.as_deref()) {
@@ -375,7 +375,7 @@ async fn transfer<S: StateMachine>(
             if !votes {
                 return Err(Refused::NotVoter(member.name));
             }
-            if !state.is_present(member.id) {
+            if !state.is_available(member.id) {
                 return Err(Refused::TransferFailed(format!("{} cannot be reached", member.name)));
             }
             Ok(member.id)

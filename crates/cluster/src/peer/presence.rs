@@ -36,8 +36,8 @@ impl<S: StateMachine> State<S> {
         id == self.me || contact().is_present(self.contact_max)
     }
 
-    /// Whether a change of the members may rely on a member. One that has died stays present for a moment after its
-    /// connection has ended.
+    /// Whether a change of the members or of the leader may rely on a member. One that has died stays present for a
+    /// moment after its connection has ended.
     pub(crate) fn is_available(&self, id: u64) -> bool {
         self.is_present(id) && (id == self.me || self.contacts().get(&id).is_some_and(|contact| contact.connected))
     }
