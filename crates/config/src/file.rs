@@ -117,7 +117,23 @@ fn plain(text: &str) -> Data {
 fn parse_json(text: &str) -> Result<Node, SyntaxError> {
     serde_json::from_str::<serde::de::IgnoredAny>(text)
         .map_err(|error| (error.line(), format!("invalid JSON: {error}")))?;
-    parse_yaml(text)
+    parse_yaml(&without_surrogates(text))
+}
+
+/// Replaces each escaped surrogate pair in valid JSON by its character, because YAML has no such pairs.
+fn without_surrogates(json: &str) -> String {
+    let (mut plain, mut rest) = (String::new(), json);
+    while let Some(start) = rest.find('\\') {
+        plain.push_str(&rest[..start]);
+        rest = &rest[start..];
+        let pair = rest.get(..12).and_then(|pair| serde_json::from_str::<char>(&format!("\"{pair}\"")).ok());
+        match pair {
+            Some(character) => plain.push(character),
+            None => plain.push_str(&rest[..2]),
+        }
+        rest = &rest[if pair.is_some() { 12 } else { 2 }..];
+    }
+    plain + rest
 }
 
 fn parse_toml(text: &str) -> Result<Node, SyntaxError> {
@@ -297,6 +313,14 @@ mod tests {
         assert_eq!(line(parse_json("a: 1")).0, 1);
         assert_eq!(line(parse_toml("a = 1\na = 2\n")).0, 2);
         assert_eq!(line(parse_toml("a = 1\nb = \n")).0, 2);
+    }
+
+    /// Goal: JSON as Python writes it, with escaped surrogate pairs, means the same as JSON with their characters.
+    #[test]
+    fn json_can_have_surrogate_pairs() {
+        let escaped = parse_json(r#"{"zone": "\ud83d\udc69 \\ud83d\\udc69 \u00e9\u00e9"}"#);
+        assert_eq!(escaped, parse_json(r#"{"zone": "👩 \\ud83d\\udc69 éé"}"#));
+        assert!(escaped.is_ok());
     }
 
     #[test]
