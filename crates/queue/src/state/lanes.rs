@@ -18,21 +18,18 @@ pub(crate) struct KeyedTasks {
     pub(crate) lanes: BTreeMap<Box<str>, Lane>,
     /// The number of held tasks by priority.
     pub(crate) held: [u32; PRIORITIES],
+    /// The keys of the held tasks. The first one is the oldest.
+    pub(crate) held_keys: BTreeSet<u64>,
     /// The number of held tasks that can start without the end of a lease.
     pub(crate) next: usize,
     pub(crate) paces: Paces,
 }
 
 impl KeyedTasks {
-    /// Returns the oldest ready task of each fairness key, and the oldest one that waits for the turn of each ordering
-    /// key.
+    /// Returns the oldest held task, and then the oldest listed task of each fairness key.
     pub(crate) fn first_of_each(&self) -> impl Iterator<Item = u64> {
-        let of_lane = |lane: &Lane| {
-            let first = [lane.listed.first(), lane.held.first()];
-            first.into_iter().flatten().map(|(_, key)| *key).min()
-        };
-        let waiting = self.turns.values().filter_map(|turn| turn.waiting.first().copied());
-        waiting.chain(self.lanes.values().filter_map(of_lane))
+        let listed = self.lanes.values().filter_map(|lane| lane.listed.first().map(|(_, key)| *key));
+        self.held_keys.first().copied().into_iter().chain(listed)
     }
 
     /// Returns the held tasks.

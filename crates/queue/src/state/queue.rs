@@ -180,7 +180,7 @@ impl Queue {
         self.lists.iter().map(|list| list.length as usize).sum()
     }
 
-    /// Returns the first ready task of each key, see [`KeyedTasks::first_of_each`].
+    /// Returns the ready tasks with keys that can be the oldest, see [`KeyedTasks::first_of_each`].
     pub(crate) fn first_of_keys(&self) -> impl Iterator<Item = u64> {
         self.keyed.iter().flat_map(|keyed| keyed.first_of_each())
     }

@@ -57,9 +57,10 @@ impl TaskStore {
     fn hold(&mut self, slot: Slot) {
         let task = self.tasks.slab.get_mut(slot);
         task.stage = Stage::Held;
-        let queue = task.queue;
-        let priority = usize::from(task.priority);
-        self.keyed(queue).held[priority] += 1;
+        let (queue, key, priority) = (task.queue, task.key, usize::from(task.priority));
+        let keyed = self.keyed(queue);
+        keyed.held[priority] += 1;
+        keyed.held_keys.insert(key);
     }
 
     /// Adds a held task to its ready list.
@@ -72,9 +73,10 @@ impl TaskStore {
 
     fn end_hold(&mut self, slot: Slot) {
         let task = self.tasks.get(slot);
-        let queue = task.queue;
-        let priority = usize::from(task.priority);
-        self.keyed(queue).held[priority] -= 1;
+        let (queue, key, priority) = (task.queue, task.key, usize::from(task.priority));
+        let keyed = self.keyed(queue);
+        keyed.held[priority] -= 1;
+        keyed.held_keys.remove(&key);
     }
 
     /// Lists as many tasks of a lane as the weight of its key and its limits allow.

@@ -184,3 +184,22 @@ fn tasks_that_wait_for_their_keys_have_ages() {
     let (Answer::Queues(queues), _) = shard.query(&Query::Queues) else { panic!("it is answered") };
     assert_eq!(queues.iter().find_map(|queue| queue.oldest_ready), Some(times[1]));
 }
+
+/// Goal: the oldest ready task is found behind any number of other keys.
+#[test]
+fn the_oldest_task_is_found_among_many_keys() {
+    let mut shard = Shard::new(1_700_000_000_000);
+    let mut oldest = None;
+    for key in (0..200).rev() {
+        let options = TaskMetadata { ordering_key: Some(format!("{key:03}").into()), ..TaskMetadata::default() };
+        let Op::Create(task) = create("acme", "mail") else { panic!("it creates") };
+        let task = Op::Create(Create { options: options.stored(), ..task });
+        shard.apply(&task);
+        let Outcome::Created(waiting) = shard.apply(&task) else { panic!("it is created") };
+        oldest = oldest.or(Some(waiting.at));
+        assert!(claim(&mut shard, "w").is_some());
+        shard.advance(Millis(10));
+    }
+    let (Answer::Queues(queues), _) = shard.query(&Query::Queues) else { panic!("it is answered") };
+    assert_eq!(queues[0].oldest_ready, oldest);
+}
