@@ -127,8 +127,7 @@ codes! {
     OperationNotFound "operation_not_found" 404 "operation not found";
     /// The tenant has no subscription with this id. It may have expired. Subscribe again.
     SubscriptionNotFound "subscription_not_found" 404 "subscription not found";
-    /// The tenant has no batch with this id. The server deletes a batch 7 days after its last change, or earlier if it
-    /// has ended and the server needs the space.
+    /// The tenant has no batch with this id. The server deletes a batch 7 days after nothing can change it any more.
     BatchNotFound "batch_not_found" 404 "batch not found";
     /// The queue has no schedule with this name.
     ScheduleNotFound "schedule_not_found" 404 "schedule not found";
@@ -162,6 +161,8 @@ codes! {
     VersionMismatch "version_mismatch" 409 "version mismatch";
     /// The batch is sealed or cancelled, so no tasks can be added. Create another batch.
     BatchSealed "batch_sealed" 409 "batch sealed";
+    /// The task belongs to no batch, so it cannot add to one. Create it as a task of a batch.
+    NotInBatch "not_in_batch" 409 "task not in a batch";
     /// The tenant has as many schedules as the server stores. Delete one first.
     TooManySchedules "too_many_schedules" 409 "too many schedules";
     /// The queue has live tasks, dead letters or schedules, so it cannot be deleted. Remove them first.
@@ -172,6 +173,8 @@ codes! {
     PayloadTooLarge "payload_too_large" 413 "payload too large";
     /// The result exceeds `limits.maxResultBytes`. The attempt has ended with this error.
     ResultTooLarge "result_too_large" 413 "result too large";
+    /// The saved state of the task would exceed 64 KiB. Store large values elsewhere, and save a reference.
+    StateTooLarge "state_too_large" 413 "saved state too large";
     /// An artifact exceeds `limits.maxArtifactBytes`, or there are more than `limits.maxArtifacts`.
     ArtifactTooLarge "artifact_too_large" 413 "artifact too large";
     /// The request line is too long.

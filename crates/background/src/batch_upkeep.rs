@@ -1,15 +1,18 @@
 //! The leader's duties for batches: move a shard to the current rules after an upgrade, wake dormant batches whose
-//! tasks were redriven, and end batches that nothing can continue.
+//! tasks were redriven, report the unfinished ones, and end batches that nothing can continue.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use api::ApiResult;
 use base::{Millis, ScheduleTime, ShardId};
 use cluster::Freshness;
 use futures_util::future::join_all;
+use observe::metrics::Metrics;
 use queue::State;
 use queue::batches::record::Found;
-use queue::batches::{BatchDuties, BatchId, BatchOf, BatchOp, batch_text, home_of};
+use queue::batches::{BatchDuties, BatchId, BatchOf, BatchOp, PartView, batch_text, home_of};
 use service::batches::stored;
 use service::find::{self, Search};
 use service::shards::Shards;
@@ -21,15 +24,19 @@ use crate::wakeup::Wakeup;
 /// Interval between two reviews of the idle batches of a shard, on its schedule clock.
 const REVIEW_INTERVAL: Millis = Millis(3_600_000);
 
-/// Moves shards to the current rules, and wakes the batches that the state machine names.
+/// Number of tasks of a batch that a review reads at a time.
+const REVIEWED_PER_READ: usize = 1_000;
+
+/// Moves shards to the current rules, wakes the batches that the state machine names, and sets the metrics.
 pub(super) struct BatchWaking {
     shards: Shards,
     wakeup: Wakeup,
+    metrics: Arc<Metrics>,
 }
 
 impl BatchWaking {
-    pub(super) fn new(shards: Shards, wakeup: Wakeup) -> BatchWaking {
-        BatchWaking { shards, wakeup }
+    pub(super) fn new(shards: Shards, wakeup: Wakeup, metrics: Arc<Metrics>) -> BatchWaking {
+        BatchWaking { shards, wakeup, metrics }
     }
 }
 
@@ -38,8 +45,13 @@ impl Duty for BatchWaking {
         let shards = &self.shards;
         loop {
             let mut has_woken = false;
+            let (mut unfinished, mut age) = (0, Millis(0));
             for shard in shards.led() {
                 let Some(duties) = duties(shards, shard).await else { continue };
+                unfinished += duties.unfinished as u64;
+                age = duties
+                    .oldest_unfinished
+                    .map_or(age, |created_at| age.max(shards.now().max(created_at) - created_at));
                 if duties.is_legacy && duties.resident > 0 && shards.versions().require(BatchOp::ADOPT_SINCE).is_ok() {
                     // The next turn repeats a proposal that failed.
                     let _ = shards.submit(shard, &operations::batch(BatchOp::Adopt)).await;
@@ -47,6 +59,8 @@ impl Duty for BatchWaking {
                 let waking = duties.to_wake.iter().map(|id| stored::wake(shards, *id, Freshness::STALE));
                 has_woken |= join_all(waking).await.iter().any(Result::is_ok);
             }
+            self.metrics.batches_open.store(unfinished, Ordering::Relaxed);
+            self.metrics.batch_oldest_age_ms.store(age.0, Ordering::Relaxed);
             if !has_woken {
                 self.wakeup.wait().await;
             }
@@ -115,7 +129,7 @@ async fn review_shard(shards: &Shards, shard: ShardId) -> bool {
 
 /// Lets an idle batch expire, unless one of its tasks still exists and can be redriven.
 async fn review(shards: &Shards, id: BatchId) -> ApiResult<()> {
-    let of = BatchOf { id, from: 0, limit: usize::MAX };
+    let of = BatchOf { id, from: 0, limit: 0 };
     let (_, Some(found)) = stored::find(shards, &of, Freshness::STALE, None).await? else { return Ok(()) };
     let record = match &found {
         Found::Resident(_) => &[],
@@ -123,13 +137,8 @@ async fn review(shards: &Shards, id: BatchId) -> ApiResult<()> {
         Found::Closed(_) => return Ok(()),
     };
     let batch = found.view(&of);
-    for task in batch.tasks.iter().filter(|part| part.state != Some(State::Completed)).filter_map(|part| part.task) {
-        let question = queries::task(batch.tenant.clone(), task, false);
-        let search =
-            Search { tenant: &batch.tenant, id: task, question, freshness: Freshness::Linearizable, wait: None };
-        if let (_, Some(_)) = find::without_payload(shards, &search).await? {
-            return Ok(());
-        }
+    if batch.counts.failed + batch.counts.dead + batch.counts.cancelled > 0 && can_be_redriven(shards, id).await? {
+        return Ok(());
     }
     let expire = BatchOp::Expire { id, updated_at: batch.updated_at, record };
     let (_, outcome) = shards.submit(home_of(&id), &operations::batch(expire)).await?;
@@ -144,4 +153,31 @@ async fn review(shards: &Shards, id: BatchId) -> ApiResult<()> {
         );
     }
     Ok(())
+}
+
+/// Returns whether a task of the batch that has not completed still exists, or such a child batch can still change.
+async fn can_be_redriven(shards: &Shards, id: BatchId) -> ApiResult<bool> {
+    let mut of = BatchOf { id, from: 0, limit: REVIEWED_PER_READ };
+    while let (_, Some(found)) = stored::find(shards, &of, Freshness::STALE, None).await? {
+        let batch = found.view(&of);
+        for part in batch.tasks.iter().filter(|part| part.state != Some(State::Completed)) {
+            if exists(shards, &batch.tenant, part).await? {
+                return Ok(true);
+            }
+        }
+        let Some(last) = batch.tasks.last() else { break };
+        of.from = last.number + 1;
+    }
+    Ok(false)
+}
+
+async fn exists(shards: &Shards, tenant: &Arc<str>, part: &PartView) -> ApiResult<bool> {
+    if let Some(id) = part.child {
+        let (_, child) = stored::find(shards, &BatchOf { id, from: 0, limit: 0 }, Freshness::STALE, None).await?;
+        return Ok(matches!(child, Some(Found::Resident(_) | Found::Dormant(_))));
+    }
+    let Some(id) = part.task else { return Ok(false) };
+    let question = queries::task(tenant.clone(), id, false);
+    let search = Search { tenant, id, question, freshness: Freshness::Linearizable, wait: None };
+    Ok(find::without_payload(shards, &search).await?.1.is_some())
 }

@@ -66,7 +66,7 @@ impl Background {
             .with(BulkSteps::new(shards.clone(), parts.wake_bulk.clone().into(), settings.limits.bulk_rate_max))
             .with(ScheduleSteps::new(shards.clone(), signals.schedules.clone(), metrics.clone()))
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
-            .with(BatchWaking::new(shards.clone(), signals.batches.clone()))
+            .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
             .with(BatchReview::new(shards.clone()));
         let courier = Courier {
             shards: shards.clone(),

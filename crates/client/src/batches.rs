@@ -9,10 +9,39 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::repeat::Repeat;
 use crate::request::{Call, body, path_segment};
+use crate::routes::BATCH_BYTES_MAX;
 use crate::routes::create::add_trace;
 use crate::task::NewTask;
 
-const BATCHES: &str = "/v1/codeq/batches";
+pub(crate) const BATCHES: &str = "/v1/codeq/batches";
+
+/// Maximum number of tasks in a request, if a list is sent in parts. Small requests delay others less.
+const PART_TASKS_MAX: usize = 1_000;
+
+pub(crate) fn batch_path(id: &str, rest: &str) -> String {
+    format!("{BATCHES}/{}{rest}", path_segment(id))
+}
+
+/// What happens to a task if one on which it depends fails, is dead or is cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum IfFailed {
+    /// It waits until that task is redriven and completes. This is the default.
+    Wait,
+    /// It is cancelled.
+    Cancel,
+    /// It starts nevertheless, without that result.
+    Run,
+}
+
+/// An item of `dependsOn`.
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged, rename_all_fields = "camelCase")]
+enum DependsOn {
+    Name(String),
+    Object { name: String, if_failed: IfFailed },
+}
 
 /// A task of a batch.
 #[derive(Clone, Debug, Serialize)]
@@ -23,7 +52,11 @@ pub struct BatchTask {
     #[serde(skip_serializing_if = "String::is_empty")]
     name: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    depends_on: Vec<String>,
+    depends_on: Vec<DependsOn>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    depends_on_all: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    if_failed: Option<IfFailed>,
 }
 
 impl BatchTask {
@@ -38,21 +71,47 @@ impl BatchTask {
     /// [`Task::depends_on`](crate::Task::depends_on).
     #[must_use]
     pub fn after(mut self, name: &str) -> BatchTask {
-        self.depends_on.push(name.into());
+        self.depends_on.push(DependsOn::Name(name.into()));
+        self
+    }
+
+    /// Like [`BatchTask::after`], and states what happens if that task does not complete.
+    #[must_use]
+    pub fn after_or(mut self, name: &str, if_failed: IfFailed) -> BatchTask {
+        self.depends_on.push(DependsOn::Object { name: name.into(), if_failed });
+        self
+    }
+
+    /// Starts the task after all other tasks of the sealed batch have completed, including those that running tasks
+    /// add. The worker reads their results with [`Client::batch_results`].
+    #[must_use]
+    pub fn after_all(mut self) -> BatchTask {
+        self.depends_on_all = true;
+        self
+    }
+
+    /// States what happens if a task of [`BatchTask::after`] or [`BatchTask::after_all`] does not complete.
+    #[must_use]
+    pub fn if_failed(mut self, if_failed: IfFailed) -> BatchTask {
+        self.if_failed = Some(if_failed);
         self
     }
 }
 
 impl From<NewTask> for BatchTask {
     fn from(task: NewTask) -> BatchTask {
-        BatchTask { task, name: String::new(), depends_on: Vec::new() }
+        BatchTask { task, name: String::new(), depends_on: Vec::new(), depends_on_all: false, if_failed: None }
     }
 }
 
 /// A batch to create.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct NewBatch {
-    tasks: Vec<BatchTask>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    labels: BTreeMap<String, String>,
+    pub(crate) tasks: Vec<BatchTask>,
     callbacks: BTreeMap<&'static str, NewTask>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     open: bool,
@@ -62,6 +121,20 @@ impl NewBatch {
     /// Creates a batch without tasks.
     pub fn new() -> NewBatch {
         NewBatch::default()
+    }
+
+    /// Gives the batch a name for people and for searches. It need not be unique.
+    #[must_use]
+    pub fn name(mut self, name: &str) -> NewBatch {
+        self.name = name.into();
+        self
+    }
+
+    /// Adds a label, for searches.
+    #[must_use]
+    pub fn label(mut self, name: &str, value: &str) -> NewBatch {
+        self.labels.insert(name.into(), value.into());
+        self
     }
 
     /// Adds a task.
@@ -100,7 +173,7 @@ impl NewBatch {
     }
 }
 
-/// A batch as the server returns it.
+/// The counts of a batch. [`BatchDetails`](crate::BatchDetails) has its state and its name too.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Batch {
@@ -173,9 +246,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `invalid_dependency` if a task depends on one that does not come before it.
     pub async fn create_batch(&self, batch: &NewBatch) -> Result<Batch, Error> {
-        let hooked = |(event, task): (&&'static str, &NewTask)| (*event, self.shared.hooks.before_create(task.clone()));
-        let callbacks = batch.callbacks.iter().map(hooked).collect();
-        let batch = NewBatch { tasks: self.hooked(&batch.tasks), callbacks, open: batch.open };
+        let batch = self.hooked_batch(batch.clone());
         self.ask(&traced(self.post(BATCHES, body(&batch), Repeat::Always)?.keyed(), &batch.tasks)).await
     }
 
@@ -184,7 +255,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_not_found` if the batch does not exist.
     pub async fn batch_tasks(&self, id: &str) -> Result<Vec<BatchTaskState>, Error> {
-        self.all_pages(&format!("{BATCHES}/{}/tasks", path_segment(id)), "tasks").await
+        self.all_pages(&batch_path(id, "/tasks"), "tasks").await
     }
 
     /// Adds tasks to an open batch.
@@ -192,13 +263,23 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_sealed` if no tasks can be added.
     pub async fn add_to_batch(&self, id: &str, tasks: &[BatchTask]) -> Result<Batch, Error> {
-        #[derive(Serialize)]
-        struct More<'a> {
-            tasks: &'a [BatchTask],
+        self.add_part(id, &self.hooked(tasks.to_vec()).collect::<Vec<_>>()).await
+    }
+
+    /// Adds any number of tasks to an open batch, in as many requests as they need.
+    ///
+    /// # Errors
+    /// As for [`Client::add_to_batch`]. The tasks of earlier requests remain in the batch.
+    pub async fn add_in_parts(&self, id: &str, tasks: impl IntoIterator<Item = BatchTask>) -> Result<(), Error> {
+        for part in in_parts(self.hooked(tasks)) {
+            self.add_part(id, &part).await?;
         }
-        let path = format!("{BATCHES}/{}/tasks", path_segment(id));
-        let tasks = &self.hooked(tasks);
-        self.ask(&traced(self.post(&path, body(&More { tasks }), Repeat::Always)?.keyed(), tasks)).await
+        Ok(())
+    }
+
+    async fn add_part(&self, id: &str, tasks: &[BatchTask]) -> Result<Batch, Error> {
+        let call = self.post(&batch_path(id, "/tasks"), body(&BTreeMap::from([("tasks", tasks)])), Repeat::Always)?;
+        self.ask(&traced(call.keyed(), tasks)).await
     }
 
     /// Returns a batch.
@@ -206,7 +287,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_not_found` if it does not exist.
     pub async fn batch(&self, id: &str) -> Result<Batch, Error> {
-        self.ask(&self.get(&format!("{BATCHES}/{}", path_segment(id)))?).await
+        self.ask(&self.get(&batch_path(id, ""))?).await
     }
 
     /// Seals a batch: no more tasks can be added, so that it can end.
@@ -214,7 +295,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_not_found` if it does not exist.
     pub async fn seal_batch(&self, id: &str) -> Result<Batch, Error> {
-        let path = format!("{BATCHES}/{}/tasks", path_segment(id));
+        let path = batch_path(id, "/tasks");
         self.ask(&self.post(&path, Bytes::from_static(b"{\"seal\":true}"), Repeat::Always)?.keyed()).await
     }
 
@@ -223,19 +304,39 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `batch_not_found` if it does not exist.
     pub async fn cancel_batch(&self, id: &str) -> Result<Batch, Error> {
-        let path = format!("{BATCHES}/{}/cancel", path_segment(id));
+        let path = batch_path(id, "/cancel");
         self.ask(&self.post(&path, Bytes::from_static(b"{}"), Repeat::Always)?).await
     }
 
     /// Returns the tasks as the hooks have changed them.
-    fn hooked(&self, tasks: &[BatchTask]) -> Vec<BatchTask> {
-        let hooked = |member: BatchTask| BatchTask { task: self.shared.hooks.before_create(member.task), ..member };
-        tasks.iter().cloned().map(hooked).collect()
+    pub(crate) fn hooked(&self, tasks: impl IntoIterator<Item = BatchTask>) -> impl Iterator<Item = BatchTask> {
+        tasks.into_iter().map(|member| BatchTask { task: self.shared.hooks.before_create(member.task), ..member })
+    }
+
+    pub(crate) fn hooked_batch(&self, batch: NewBatch) -> NewBatch {
+        let callbacks = batch.callbacks.into_iter().map(|(when, task)| (when, self.shared.hooks.before_create(task)));
+        NewBatch { callbacks: callbacks.collect(), tasks: self.hooked(batch.tasks).collect(), ..batch }
     }
 }
 
+/// Divides tasks into requests. The same tasks always give the same parts.
+pub(crate) fn in_parts(tasks: impl Iterator<Item = BatchTask>) -> impl Iterator<Item = Vec<BatchTask>> {
+    let mut sized = tasks.map(|task| (body(&task).len(), task)).peekable();
+    std::iter::from_fn(move || {
+        let (mut bytes, first) = sized.next()?;
+        let mut part = vec![first];
+        while part.len() < PART_TASKS_MAX
+            && let Some((more, task)) = sized.next_if(|(more, _)| bytes + more <= BATCH_BYTES_MAX)
+        {
+            bytes += more;
+            part.push(task);
+        }
+        Some(part)
+    })
+}
+
 /// Adds the first trace context of `tasks`. A request has only one.
-fn traced(mut call: Call, tasks: &[BatchTask]) -> Call {
+pub(crate) fn traced(mut call: Call, tasks: &[BatchTask]) -> Call {
     if let Some(member) = tasks.iter().find(|member| member.task.trace_parent.is_some()) {
         add_trace(&mut call, &member.task);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::batches::batch_path;
 use crate::client::Client;
 use crate::error::Error;
 use crate::filter::TaskFilter;
@@ -113,6 +114,14 @@ impl Client {
     /// See [`Error`].
     pub async fn redrive_dead_letters(&self, bulk: &Bulk) -> Result<Operation, Error> {
         self.start_operation("/v1/codeq/dlq/redrive", bulk, None).await
+    }
+
+    /// Starts to redrive the dead and failed tasks of a batch and of its child batches. `Bulk::default()` takes all.
+    ///
+    /// # Errors
+    /// See [`Error`]. `batch_sealed` if the batch is cancelled, `operation_conflict` while another redrive runs.
+    pub async fn redrive_batch(&self, id: &str, bulk: &Bulk) -> Result<Operation, Error> {
+        self.start_operation(&batch_path(id, "/redrive"), bulk, None).await
     }
 
     /// Starts to delete dead letters.

@@ -2,6 +2,7 @@
 //!
 //! Programs construct and destructure [`Task`] and [`ResultRecord`], so these cannot get further fields.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 
 use serde::Deserialize;
@@ -31,6 +32,8 @@ pub struct TaskDetails {
     pub attempt_timeout_seconds: Option<f64>,
     /// The result. Only in lists with [`TaskFilter::with_contents`](crate::TaskFilter::with_contents).
     pub result: Option<Box<RawValue>>,
+    /// What its attempts have saved for later ones, by name. Not in lists.
+    pub saved_state: BTreeMap<String, Box<RawValue>>,
 }
 
 /// A task that has ended, with its result.
@@ -61,6 +64,7 @@ struct More {
     attempt_timeout_seconds: Option<f64>,
     result: Option<Box<RawValue>>,
     artifacts: Vec<Artifact>,
+    saved_state: BTreeMap<String, Box<RawValue>>,
 }
 
 /// Parses an object twice, because `serde(flatten)` cannot keep the bytes of a payload.
@@ -72,7 +76,15 @@ impl<'de> Deserialize<'de> for TaskDetails {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<TaskDetails, D::Error> {
         let (task, more) = with_more(&Box::<RawValue>::deserialize(deserializer)?).map_err(D::Error::custom)?;
         let More {
-            error_type, error_stack, ordering_key, fairness_key, webhook, attempt_timeout_seconds, result, ..
+            error_type,
+            error_stack,
+            ordering_key,
+            fairness_key,
+            webhook,
+            attempt_timeout_seconds,
+            result,
+            saved_state,
+            ..
         } = more;
         Ok(TaskDetails {
             task,
@@ -83,6 +95,7 @@ impl<'de> Deserialize<'de> for TaskDetails {
             webhook,
             attempt_timeout_seconds,
             result,
+            saved_state,
         })
     }
 }

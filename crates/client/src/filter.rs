@@ -46,6 +46,11 @@ impl TaskFilter {
         self.and("scheduleId", name)
     }
 
+    /// Selects the tasks of this batch and of its child batches.
+    pub fn batch(self, id: &str) -> TaskFilter {
+        self.and("batchId", id)
+    }
+
     /// Only tasks with this label.
     pub fn label(self, name: &str, value: &str) -> TaskFilter {
         self.and("label", format!("{name}:{value}"))

@@ -7,7 +7,7 @@
 //! | process tasks | [`Client::worker`] |
 //! | wait for the result of a task | [`Client::finished`], [`Client::ended`] |
 //! | find tasks and dead letters, and change many | [`Client::tasks`], [`Client::dead_letters`], [`Bulk`] |
-//! | limit a queue, or change its retries | [`Client::set_topic`] |
+//! | limit a queue, or change its retries | [`Client::set_queue_policy`] |
 //! | create tasks at certain times | [`Client::set_schedule`] |
 //! | create tasks that belong together, or depend on each other | [`Client::create_batch`] |
 //! | test producers and workers | the crate `codeq-testserver` |
@@ -38,9 +38,11 @@
 //! further feature has a module with its types and its methods of [`Client`].
 
 mod artifact;
+mod batch_lists;
 mod batches;
 mod builder;
 mod bulk;
+mod children;
 mod client;
 mod connection;
 mod credentials;
@@ -56,6 +58,7 @@ mod lists;
 mod lock;
 mod outcome;
 mod page;
+mod policies;
 mod producer;
 mod queues;
 mod repeat;
@@ -73,12 +76,14 @@ mod worker;
 
 pub use api::Code;
 pub use api::v1::{
-    TenantLimits, TenantQuota, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention,
+    TenantLimits as TenantPolicy, TenantQuota, TopicBackoff, TopicLease, TopicLimits as QueueLimits, TopicRetention,
 };
 pub use artifact::{Artifact, NewArtifact};
-pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, NewBatch};
+pub use batch_lists::{BatchDetails, BatchFilter, BatchMember, BatchResult, BatchState};
+pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, IfFailed, NewBatch};
 pub use builder::Builder;
 pub use bulk::{Bulk, Operation, OperationState};
+pub use children::Children;
 pub use client::Client;
 pub use connection::{Answer, Pieces, Upload};
 pub use details::{Ended, TaskDetails};
@@ -89,6 +94,7 @@ pub use key::idempotency_key;
 pub use lists::{DeadLetterGroup, HistoryEntry, WorkerInfo};
 pub use outcome::{Extended, Outcome, RESULT_BYTES_MAX, Settled};
 pub use page::{Page, Paging};
+pub use policies::{QueuePolicy, TenantLimits, Topic, TopicLimits, TopicPolicy, VersionedPolicy};
 pub use producer::{Producer, Ticket};
 pub use queues::{QueueCounts, QueueStats};
 pub use repeat::Repeat;

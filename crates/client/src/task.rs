@@ -353,7 +353,7 @@ pub struct Task {
     /// The id of the batch. Empty if the task has none.
     #[serde(default)]
     pub batch_id: String,
-    /// The completed tasks on which it depends. Not in lists.
+    /// The tasks on which it depends. Not in lists.
     #[serde(default)]
     pub depends_on: Vec<Dependency>,
     /// The lease token. Only in the answer to a claim.
@@ -376,7 +376,7 @@ pub struct Task {
     pub progress_text: String,
 }
 
-/// A completed task on which another one depends.
+/// An ended task on which another one depends.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Dependency {
@@ -384,7 +384,8 @@ pub struct Dependency {
     pub name: String,
     /// Its id.
     pub task_id: String,
-    /// Its result. `None` if it is too large; read it with [`Client::finished`](crate::Client::finished).
+    /// Its result. `None` if it is too large or the task has not completed; see
+    /// [`Client::finished`](crate::Client::finished).
     #[serde(default)]
     pub result: Option<Box<RawValue>>,
 }
@@ -436,16 +437,23 @@ impl ResultRecord {
     /// # Errors
     /// There is no result, or it does not match `T`.
     pub fn value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        #[derive(Deserialize)]
-        #[serde(deny_unknown_fields)]
-        struct Wrapped {
-            value: Option<Box<RawValue>>,
-        }
-        self.result().or_else(|misfit| match self.result() {
+        value_of(self.result.as_deref())
+    }
+}
+
+/// Parses the value of a handler in its result.
+pub(crate) fn value_of<T: DeserializeOwned>(result: Option<&RawValue>) -> Result<T, serde_json::Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wrapped {
+        value: Option<Box<RawValue>>,
+    }
+    serde_json::from_str(result.map_or("null", RawValue::get)).or_else(|misfit| {
+        match serde_json::from_str(result.map_or("null", RawValue::get)) {
             Ok(Wrapped { value }) => serde_json::from_str(value.as_deref().map_or("null", RawValue::get)),
             Err(_) => Err(misfit),
-        })
-    }
+        }
+    })
 }
 
 /// A task that has ended, with its result.

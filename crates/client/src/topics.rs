@@ -1,7 +1,7 @@
 //! The policies of queues, and the limits and quotas of tenants.
 
 use api::Code;
-use api::v1::{TenantLimits, TenantQuota, Topic, TopicPolicy};
+use api::v1::{self, Limits, TenantLimits as TenantPolicy, TenantQuota};
 use bytes::Bytes;
 use hyper::Method;
 use hyper::header::{HeaderValue, IF_MATCH};
@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::policies::{QueuePolicy, TenantLimits, Topic, TopicPolicy, VersionedPolicy};
 use crate::repeat::Repeat;
 use crate::request::{body, path_segment};
 use crate::routes::optional;
@@ -42,11 +43,31 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
+    pub async fn queue_policy(&self, name: &str) -> Result<Option<VersionedPolicy>, Error> {
+        self.read_policy(name).await
+    }
+
+    /// The same as [`Client::queue_policy`], without rates below one start a minute.
+    ///
+    /// # Errors
+    /// See [`Error`].
     pub async fn topic(&self, name: &str) -> Result<Option<Topic>, Error> {
+        self.read_policy(name).await
+    }
+
+    async fn read_policy<L: Limits>(&self, name: &str) -> Result<Option<v1::Topic<L>>, Error> {
         optional(self.ask(&self.get(&format!("{TOPICS}/{}", path_segment(name)))?).await, Code::TopicNotFound)
     }
 
     /// Returns the policies of all queues that have one, by name.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn queue_policies(&self) -> Result<Vec<VersionedPolicy>, Error> {
+        self.all_pages(TOPICS, "topics").await
+    }
+
+    /// The same as [`Client::queue_policies`], without rates below one start a minute.
     ///
     /// # Errors
     /// See [`Error`].
@@ -59,16 +80,17 @@ impl Client {
     ///
     /// ```
     /// # async fn example(client: codeq_client::Client) -> Result<(), codeq_client::Error> {
-    /// use codeq_client::{TopicLimits, TopicPolicy};
+    /// use codeq_client::{QueueLimits, QueuePolicy};
     ///
-    /// let policy = TopicPolicy {
+    /// let policy = QueuePolicy {
     ///     priority_tiers: vec![0, 5, 9],
     ///     max_attempts: 5,
     ///     dead_letter_topic_ref: "mail.dead".into(),
-    ///     limits: TopicLimits { max_in_flight: Some(10), ..TopicLimits::default() },
-    ///     ..TopicPolicy::default()
+    ///     limits: QueueLimits { claim_interval_seconds: Some(600), claim_burst: Some(1), ..QueueLimits::default() },
+    ///     ..QueuePolicy::default()
     /// };
-    /// client.set_topic("mail", &policy, None).await?;
+    /// let stored = client.set_queue_policy("mail", &policy, None).await?;
+    /// assert_eq!(stored.policy.limits, policy.limits);
     /// # Ok(())
     /// # }
     /// # let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -82,7 +104,29 @@ impl Client {
     /// # Errors
     /// See [`Error`]. `policy_invalid` if a value is out of range, `version_mismatch` if the policy has another
     /// version.
+    pub async fn set_queue_policy(
+        &self,
+        name: &str,
+        policy: &QueuePolicy,
+        version: Option<u64>,
+    ) -> Result<VersionedPolicy, Error> {
+        self.write_policy(name, policy, version).await
+    }
+
+    /// The same as [`Client::set_queue_policy`], without rates below one start a minute.
+    ///
+    /// # Errors
+    /// As for that method.
     pub async fn set_topic(&self, name: &str, policy: &TopicPolicy, version: Option<u64>) -> Result<Topic, Error> {
+        self.write_policy(name, policy, version).await
+    }
+
+    async fn write_policy<L: Limits>(
+        &self,
+        name: &str,
+        policy: &v1::TopicPolicy<L>,
+        version: Option<u64>,
+    ) -> Result<v1::Topic<L>, Error> {
         // After a lost answer, a call with a version would find the version that it has made itself.
         let repeat = if version.is_some() { Repeat::IfDefinite } else { Repeat::Always };
         let path = format!("{TOPICS}/{}", path_segment(name));
@@ -108,6 +152,14 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
+    pub async fn tenant_policy(&self, tenant: &str) -> Result<TenantPolicy, Error> {
+        self.ask(&self.get(&tenant_path(tenant))?).await
+    }
+
+    /// The same as [`Client::tenant_policy`], without rates below one start a minute.
+    ///
+    /// # Errors
+    /// See [`Error`].
     pub async fn tenant_limits(&self, tenant: &str) -> Result<TenantLimits, Error> {
         self.ask(&self.get(&tenant_path(tenant))?).await
     }
@@ -116,6 +168,14 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`]. `policy_invalid` if a value is out of range.
+    pub async fn set_tenant_policy(&self, tenant: &str, limits: &TenantPolicy) -> Result<TenantPolicy, Error> {
+        self.ask(&self.prepare(Method::PUT, &tenant_path(tenant), body(limits), Repeat::Always)?).await
+    }
+
+    /// The same as [`Client::set_tenant_policy`], without rates below one start a minute.
+    ///
+    /// # Errors
+    /// As for that method.
     pub async fn limit_tenant(&self, tenant: &str, limits: &TenantLimits) -> Result<TenantLimits, Error> {
         self.ask(&self.prepare(Method::PUT, &tenant_path(tenant), body(limits), Repeat::Always)?).await
     }

@@ -62,6 +62,10 @@ families! {
     DLQ_DEPTH Gauge "codeq_dlq_depth" ["command"] "Dead letters.";
     OLDEST_READY Gauge "codeq_oldest_ready_seconds" ["command"]
         "Time for which the oldest ready task has waited. Absent for queues without ready tasks.";
+    BATCHES_OPEN Gauge "codeq_batches_open" []
+        "Batches that are open or running, in the shards that this node leads.";
+    BATCH_OLDEST_AGE Gauge "codeq_batch_oldest_age_seconds" []
+        "Time since the creation of the oldest batch that is open or running, in the shards that this node leads.";
     SCHEDULES_BLOCKED Gauge "codeq_schedules_blocked" []
         "Schedules that cannot create a due task, in the shards that this node leads.";
     HTTP_REQUESTS Counter "codeq_http_requests_total" ["route", "method", "status"]

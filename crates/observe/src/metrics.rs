@@ -33,6 +33,10 @@ pub struct Metrics {
     /// Maximum number of queues. Further ones are counted as `other`. `selection` chooses them.
     commands_max: usize,
     by_tenant: bool,
+    /// Number of batches that have not ended, in the shards that this node leads.
+    pub batches_open: AtomicU64,
+    /// Age of the oldest of them.
+    pub batch_oldest_age_ms: AtomicU64,
     /// Number of schedules that cannot create a due task, in the shards that this node leads.
     pub schedules_blocked: AtomicU64,
     /// Number of this node's settings for which a leader has other values.
@@ -82,6 +86,8 @@ impl Metrics {
             commands: Mutex::new(BTreeMap::new()),
             commands_max,
             by_tenant,
+            batches_open: AtomicU64::new(0),
+            batch_oldest_age_ms: AtomicU64::new(0),
             schedules_blocked: AtomicU64::new(0),
             settings_overridden: AtomicU64::new(0),
             calls: CallCounts::default(),
@@ -125,6 +131,8 @@ impl Metrics {
         let selected = self.select(queues, crate::clock::now());
         self.render_commands(&mut out);
         self.render_depths(&mut out, queues, &selected);
+        one(&mut out, &families::BATCHES_OPEN, self.batches_open.load(Relaxed) as f64);
+        one(&mut out, &families::BATCH_OLDEST_AGE, self.batch_oldest_age_ms.load(Relaxed) as f64 / 1000.0);
         one(&mut out, &families::SCHEDULES_BLOCKED, self.schedules_blocked.load(Relaxed) as f64);
         one(&mut out, &families::SETTINGS_OVERRIDDEN, self.settings_overridden.load(Relaxed) as f64);
         render_node(&mut out, node, waiting);

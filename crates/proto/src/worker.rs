@@ -163,6 +163,7 @@ messages! { "workerpb":
         118 progress_text: &'a str,
         130 batch_id: &'a str,
         131 depends_on_json: &'a [u8],
+        132 saved_state_json: &'a [u8],
     }
     Label<'a> {
         1 name: &'a str,

@@ -147,7 +147,7 @@ pub mod schedules {
 
 /// Tasks that belong together or wait for each other.
 pub mod batches {
-    pub use crate::features::batches::record;
+    pub use crate::features::batches::{listing, record};
     pub use crate::types::batch_limits::*;
     pub use crate::types::batches::*;
 }

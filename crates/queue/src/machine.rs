@@ -122,6 +122,7 @@ impl QueueMachine {
             Op::Progress { lease, length, percent, text } => {
                 lease::report_progress(store, lease, *length, *percent, text)
             }
+            Op::Save { lease, values } => lease::save(store, lease, values),
             Op::Nack { lease, delay, reason } => {
                 let delay = delay.map_or(RetryDelay::Backoff, RetryDelay::Limited);
                 lease::nack(store, lease, delay, Failure::plain(reason), observers)
@@ -339,7 +340,7 @@ impl StateMachine for QueueMachine {
     }
 
     fn wants_save(&self) -> bool {
-        self.store.is_worth_saving()
+        self.store.is_worth_saving() || self.features.observers.batches.is_worth_saving()
     }
 
     fn is_save_overdue(&self) -> bool {

@@ -22,7 +22,8 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use queue::batches::record::Found;
 use queue::batches::{
-    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, NewPart, Report, When, batch_text, new_id,
+    AddTasks, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, Counts, DependsOn, IfFailed, NewPart, Parent, Report,
+    When, batch_text, new_id,
 };
 use queue::bulk::steps::{Page, Plan};
 use queue::bulk::{BulkId, BulkKind, BulkState};
@@ -54,13 +55,17 @@ const KEYS: [&str; 2] = ["k1", "k2"];
 const PAYLOADS: [&str; 2] = ["000", "1"];
 /// Limits that the steps reach. A waiting task has about 20 bytes.
 const BATCH_LIMITS: BatchLimits = BatchLimits {
-    tasks: 4,
-    bytes: 115,
+    tasks: 6,
+    bytes: 135,
+    after_all: 2,
+    depth: 1,
     tenant_batches: 2,
-    tenant_tasks: 10,
-    tenant_bytes: 180,
+    tenant_tasks: 14,
+    tenant_bytes: 220,
     idle_for: Millis(3_000),
     dormant_bytes: 85,
+    dormant_tasks: 4,
+    step: 2,
     kept_for: Millis(21_000),
 };
 /// Names of tasks in batches. The first one stands for no name.
@@ -219,12 +224,13 @@ enum Step {
     Drive {
         twice: bool,
     },
-    /// Creates a batch, adds tasks to it, or cancels it. A task has a name, the name of one before it, and a shard.
+    /// Creates a batch, adds tasks to it, or cancels it. A task has a name, the name of one before it, a shard, and
+    /// a number that selects what happens after failures. With `how` from 8 on, a task of the batch sends the request.
     Batch {
         tenant: u8,
         which: u8,
         how: u8,
-        tasks: Vec<(u8, u8, bool)>,
+        tasks: Vec<(u8, u8, bool, u8)>,
         sealed: bool,
     },
     /// Does what the leader does for batches: leaves the rules of version 0.3, wakes a batch, or lets one expire.
@@ -320,7 +326,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(tenant, command, how, times, missed)| Step::Schedule { tenant, command, how, times, missed }),
         2 => any::<bool>().prop_map(|twice| Step::Drive { twice }),
         2 => (0..6u8, 0..6u8).prop_map(|(which, what)| Step::Upkeep { which, what }),
-        2 => (0..2u8, 0..3u8, 0..8u8, collection::vec((0..4u8, 0..4u8, bool::weighted(0.2)), 0..4), any::<bool>())
+        4 => (0..2u8, 0..3u8, 0..14u8, tasks_of_batch(), any::<bool>())
             .prop_map(|(tenant, which, how, tasks, sealed)| Step::Batch { tenant, which, how, tasks, sealed }),
         2 => bool::weighted(0.2).prop_map(|twice| Step::Send { twice }),
         1 => (0..6u8, 0..6u8, 0..10u8).prop_map(|(which, number, state)| Step::Arrive { which, number, state }),
@@ -328,6 +334,11 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..8_000u16, 0..8_000u16).prop_map(|(lease, schedule)| Step::Advance { lease, schedule }),
         2 => (1..20u8).prop_map(|rows| Step::Save { rows }),
     ]
+}
+
+/// The tasks of [`Step::Batch`].
+fn tasks_of_batch() -> impl Strategy<Value = Vec<(u8, u8, bool, u8)>> {
+    collection::vec((0..4u8, 0..4u8, bool::weighted(0.2), 0..12u8), 0..4)
 }
 
 /// Rare properties of a task.
@@ -372,7 +383,8 @@ fn queue_policy() -> impl Strategy<Value = QueuePolicy> {
     let some = |most: u64| proptest::option::weighted(0.3, 1..most);
     let ms = |most: u64| proptest::option::weighted(0.2, (1..most).prop_map(Millis));
     let rate = || {
-        let rate = (1..100u32, 1..4u32).prop_map(|(per_minute, burst)| Rate { per_minute, burst });
+        let rate = (1..100u32, 1..4u32, prop_oneof![Just(Rate::MINUTE), Just(Millis(200_000))]);
+        let rate = rate.prop_map(|(starts, burst, period)| Rate { starts, burst, period });
         proptest::option::weighted(0.3, rate)
     };
     let limits = (some(6), some(4), some(3), some(3), rate(), rate());
@@ -645,6 +657,10 @@ impl World {
                 let length = by.map(|by| Millis(u64::from(by)));
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match *progress {
                     None => Op::Extend { lease, length },
+                    Some(value) if value % 2 == 0 => {
+                        let [name, value] = [value / 2, value / 4].map(|number| PAYLOADS[usize::from(number % 2)]);
+                        Op::Save { lease, values: vec![(name, value)] }
+                    }
                     Some(percent) => Op::Progress { lease, length, percent, text: "on it" },
                 })
             }
@@ -853,26 +869,48 @@ impl World {
                 Ok(())
             }
             Step::Batch { tenant, which, how, tasks, sealed } => {
-                let (id, tenant) = (batch(*tenant, *which), TENANTS[usize::from(*tenant)]);
+                let (of_tenant, id, tenant) = (*tenant, batch(*tenant, *which), TENANTS[usize::from(*tenant)]);
                 if *how == 7 {
                     return self.apply(&Op::Batch(BatchOp::Cancel { tenant, id }), joined);
                 }
-                let part = |(name, on, is_away): &(u8, u8, bool)| NewPart {
-                    name: NAMES[usize::from(*name)],
-                    depends_on: Some(NAMES[usize::from(*on)]).filter(|on| !on.is_empty()).into_iter().collect(),
-                    when: None,
-                    shard: ShardId(u16::from(*is_away)),
-                    task: Create::new(tenant, COMMANDS[usize::from(*name) % 3], b"1"),
+                let part = |(name, on, is_away, failure): &(u8, u8, bool, u8)| {
+                    let if_failed = IfFailed::NAMES[usize::from(*failure % 4).saturating_sub(1)].0;
+                    let on = DependsOn { name: NAMES[usize::from(*on)], if_failed };
+                    NewPart {
+                        name: NAMES[usize::from(*name)],
+                        depends_on: Some(on).filter(|on| !on.name.is_empty()).into_iter().collect(),
+                        after_all: (*failure >= 9).then_some(if_failed),
+                        when: None,
+                        shard: ShardId(u16::from(*is_away)),
+                        task: Create::new(tenant, COMMANDS[usize::from(*name) % 3], b"1"),
+                    }
                 };
-                let is_new = *how < 4;
-                let callback = |(when, _)| NewPart { when: Some(when), ..part(&(0, 0, false)) };
+                let is_new = !(4..12).contains(how);
+                let parent = (*how >= 8).then_some(Parent { batch: id, number: u32::from(*how % 2) });
+                let id = if *how >= 12 { batch(of_tenant, (*which + 1) % 3) } else { id };
+                let callback = |(when, _)| NewPart { when: Some(when), ..part(&(0, 0, false, 0)) };
                 let callbacks = When::NAMES.into_iter().map(callback).filter(|_| is_new);
                 let tasks = tasks.iter().map(part).chain(callbacks).collect();
-                let (key, body, is_sealed) = ([*how; 16], [0; 16], *sealed);
+                let (key, body, is_sealed) = ([*how; 16], [0; 16], if parent.is_some() { is_new } else { *sealed });
                 // A request that has looked before the batch was created must not create it again.
                 let is_closed = matches!(self.shard.batch(&whole(id)), Some(Found::Closed(_)));
                 let absent_at = if is_closed { base::Index(0) } else { self.shard.entry() };
-                let add = AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks };
+                if is_closed && *how >= 12 {
+                    // The id of a child batch is new, because it results from the id of a running task.
+                    return Ok(());
+                }
+                let add = AddTasks {
+                    tenant,
+                    id,
+                    is_new,
+                    absent_at,
+                    key,
+                    body,
+                    is_sealed,
+                    tasks,
+                    parent,
+                    ..AddTasks::default()
+                };
                 self.apply(&Op::Batch(BatchOp::Add(add)), joined)?;
                 prop_assert!(!is_closed || !matches!(self.shard.batch(&whole(id)), Some(Found::Resident(_))));
                 Ok(())
@@ -971,7 +1009,9 @@ impl World {
         let live = batch.tasks.iter().filter(|part| part.state.is_none()).filter_map(|part| part.task.filter(is_here));
         for task in live.filter_map(|id| self.shard.task(id)) {
             let part = task.options.as_ref().and_then(|options| options.batch.as_ref()).expect("it is in a batch");
-            for (on, input) in part.depends_on.iter().zip(self.shard.inputs(&task)) {
+            for (on, input) in
+                part.depends_on.iter().zip(self.shard.inputs(&task)).filter(|(on, _)| on.failure.is_none())
+            {
                 let id: TaskId = on.task_id.parse().expect("the id is valid");
                 prop_assert_eq!(input.is_some(), is_here(&id));
                 if let Some(before) = Some(id).filter(is_here).and_then(|id| self.shard.task(id)) {
@@ -1007,8 +1047,8 @@ impl World {
             found.extend((first..).zip(items).map(|(number, item)| ((dispatch.to.0, number), item)));
         }
         let expected: BTreeMap<_, _> = self.model.unconfirmed().map(|(place, call)| (place, call.clone())).collect();
-        // A delivery has at most 100 operations.
-        prop_assert!(found == expected || found.len() >= 100, "{:?} instead of {:?}", found, expected);
+        // A delivery has at most 500 operations.
+        prop_assert!(found == expected || found.len() >= 500, "{:?} instead of {:?}", found, expected);
         Ok(())
     }
 

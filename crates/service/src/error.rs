@@ -6,6 +6,7 @@ use cluster::{RowsUnavailable, Unavailable};
 use queue::Rejection;
 use queue::batches::{BatchLimit, BatchLimits};
 use queue::bulk::{OPERATIONS_MAX, operation_text};
+use queue::options::SAVED_BYTES_MAX;
 use queue::schedules::{OF_TENANT_MAX, SCHEDULES_MAX};
 
 /// Selects the `error` text of a rejection: codeQ's texts differ by route.
@@ -120,7 +121,7 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::BatchNotFound, "this tenant has no batch with this id").error("not-found")
         }
         Rejection::BatchSealed => {
-            Problem::new(Code::BatchSealed, "the batch is sealed; create another one for further tasks")
+            Problem::new(Code::BatchSealed, "the batch is sealed or cancelled; create another one for further tasks")
         }
         Rejection::BatchFull => {
             let detail = "the shard has reached a limit of batches of version 0.3, which applies until all members are \
@@ -128,7 +129,15 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::NoSpace, detail).retry_after(60_000)
         }
         Rejection::BatchLimit(limit) => batch_limit(*limit),
-        Rejection::BatchDormant => return unavailable(Unavailable::Overloaded),
+        // A redrive of the task has not reached its batch yet, or the lease has just ended.
+        Rejection::BatchDormant | Rejection::ParentEnded => return unavailable(Unavailable::Overloaded),
+        Rejection::StateTooLarge => {
+            let detail = format!(
+                "the saved state of a task has at most {} KiB; store large values elsewhere, and save a reference",
+                SAVED_BYTES_MAX >> 10
+            );
+            Problem::new(Code::StateTooLarge, detail).field("state")
+        }
         Rejection::UnknownDependency { place } => {
             let detail = "dependsOn must name tasks before this one; list the tasks in an order in which they can run";
             Problem::new(Code::InvalidDependency, detail).field(format!("tasks[{place}].dependsOn"))
@@ -203,6 +212,12 @@ fn batch_limit(limit: BatchLimit) -> Problem {
     match limit {
         BatchLimit::Tasks => of_batch(format!("{} tasks", limits.tasks)),
         BatchLimit::Bytes => of_batch(format!("{} MiB of waiting tasks", limits.bytes >> 20)),
+        BatchLimit::AfterAll => of_batch(format!("{} tasks with dependsOnAll", limits.after_all)),
+        BatchLimit::Depth => {
+            let detail =
+                format!("batches can be nested {} deep; add the tasks to the same batch instead", limits.depth);
+            Problem::new(Code::BatchTooLarge, detail)
+        }
         BatchLimit::TenantBatches => of_tenant(format!("{} running batches", limits.tenant_batches)),
         BatchLimit::TenantTasks => of_tenant(format!("{} tasks in running batches", limits.tenant_tasks)),
         BatchLimit::TenantBytes => {

@@ -8,6 +8,7 @@ use api::{ApiResult, Code, Problem};
 use auth::EventTypes;
 use config::settings::Names;
 use queue::TaskId;
+use queue::batches::batch_id;
 use queue::outcome::State;
 use queue::search::Filter;
 
@@ -55,6 +56,10 @@ impl FilterBuilder {
             "status" => put(&mut self.statuses, name, value.to_owned())?,
             "workerId" => put(&mut self.workers, name, Arc::from(value))?,
             "scheduleId" => once(&mut filter.schedule, name, Arc::from(value))?,
+            "batchId" => {
+                batch_id(value).ok_or_else(|| bad(name, value, "the id of a batch"))?;
+                once(&mut filter.batch, name, Arc::from(value))?;
+            }
             "ids" => {
                 for id in value.split(',') {
                     let id = id.trim().parse().map_err(|_| bad(name, id, "a task id"))?;
@@ -80,14 +85,7 @@ impl FilterBuilder {
                 let number = u64::from_str_radix(value, 16).ok().filter(|_| value.len() == 16);
                 once(&mut filter.fingerprint, name, number.ok_or_else(|| bad(name, value, "16 hexadecimal digits"))?)?;
             }
-            "label" => {
-                let label = value.split_once(':').filter(|(name, value)| is_label(name, value));
-                let (label, of) = label.ok_or_else(|| bad(name, value, "a label such as region:eu"))?;
-                filter.labels.insert((label.into(), of.into()));
-                if filter.labels.len() > VALUES_MAX {
-                    return Err(too_many(name));
-                }
-            }
+            "label" => put_label(&mut filter.labels, value)?,
             "topic" => once(&mut filter.dead_letter_topic, name, Arc::from(value))?,
             _ => return Err(unknown_parameter(name)),
         }
@@ -147,12 +145,20 @@ pub(crate) fn put<T: Ord>(list: &mut Option<BTreeSet<T>>, name: &str, value: T) 
     if list.len() > VALUES_MAX { Err(too_many(name)) } else { Ok(()) }
 }
 
+/// Adds a value of the condition `label`.
+pub(crate) fn put_label(labels: &mut BTreeSet<(Box<str>, Box<str>)>, text: &str) -> ApiResult<()> {
+    let label = text.split_once(':').filter(|(name, value)| is_label(name, value));
+    let (name, value) = label.ok_or_else(|| bad("label", text, "a label such as region:eu"))?;
+    labels.insert((name.into(), value.into()));
+    if labels.len() > VALUES_MAX { Err(too_many("label")) } else { Ok(()) }
+}
+
 fn too_many(name: &str) -> Box<Problem> {
     let detail = format!("{name} must have at most {VALUES_MAX} values");
     Box::new(Problem::new(Code::InvalidFilter, detail).field(name))
 }
 
-fn once<T>(place: &mut Option<T>, name: &str, value: T) -> ApiResult<()> {
+pub(crate) fn once<T>(place: &mut Option<T>, name: &str, value: T) -> ApiResult<()> {
     if place.replace(value).is_some() {
         return Err(Box::new(Problem::new(Code::InvalidFilter, format!("{name} must be given only once")).field(name)));
     }
@@ -254,6 +260,7 @@ mod tests {
             ("fingerprint=12", "fingerprint"),
             ("idempotencyKey=k", "idempotencyKey"),
             ("ids=1", "ids"),
+            ("batchId=bat-1", "batchId"),
             ("label=region", "label"),
             ("label=:eu", "label"),
             (&too_many, "ids"),

@@ -159,6 +159,11 @@ pub fn progress<'a, T: From<Extension>>(
     Proposal::new(Op::Progress { lease, length, percent, text }, extension)
 }
 
+/// Saves values for later attempts.
+pub fn save<'a>(lease: LeaseRef<'a>, values: Vec<(&'a str, &'a str)>) -> Proposal<'a, ()> {
+    Proposal::new(Op::Save { lease, values }, done)
+}
+
 #[expect(clippy::needless_pass_by_value, reason = "all readers of outcomes have one signature")]
 fn extension<T: From<Extension>>(outcome: Outcome) -> Option<T> {
     let Outcome::Extended { remaining, until, cancel_requested } = outcome else { return None };

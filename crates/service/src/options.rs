@@ -213,16 +213,19 @@ fn check_retry(retry: &TopicBackoff) -> ApiResult<OwnBackoff> {
     })
 }
 
-fn read_labels(json: &str) -> ApiResult<Labels> {
+pub(crate) fn read_labels(json: &str) -> ApiResult<Labels> {
     if json.len() > LABELS_JSON_BYTES_MAX {
-        return Err(bad("labels", format!("labels has {} bytes; a task can have {LABELS_MAX} short ones", json.len())));
+        return Err(bad(
+            "labels",
+            format!("labels has {} bytes; at most {LABELS_MAX} short ones are allowed", json.len()),
+        ));
     }
     serde_json::from_str(json).map_err(|_| bad("labels", "labels must be an object of strings"))
 }
 
-fn check_labels(labels: Labels) -> ApiResult<Labels> {
+pub(crate) fn check_labels(labels: Labels) -> ApiResult<Labels> {
     if labels.len() > LABELS_MAX {
-        return Err(bad("labels", format!("a task can have at most {LABELS_MAX} labels")));
+        return Err(bad("labels", format!("labels can have at most {LABELS_MAX} members")));
     }
     match labels.iter().find(|(name, value)| !is_label(name, value)) {
         None => Ok(labels),

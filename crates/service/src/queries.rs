@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
-use queue::batches::{BatchDuties, BatchId, BatchOf, IdlePage, Located};
+use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
 use queue::bulk::Operation;
 use queue::history::Terms;
 use queue::outbox::{Dispatch, Mark};
@@ -196,7 +196,7 @@ pub fn due_schedules(after: Option<DuePlace>, limit: usize) -> Question<Schedule
     })
 }
 
-/// Locates a batch. A waiting read returns when its started tasks are in their queues.
+/// Locates a batch. A waiting read returns when it has no unsettled task.
 pub fn batch(of: BatchOf) -> Question<Located> {
     Question::new(Query::Batch(of), |answer| match answer {
         Answer::Batch(located) => Some(located),
@@ -204,10 +204,10 @@ pub fn batch(of: BatchOf) -> Question<Located> {
     })
 }
 
-/// Reads a result on which tasks depend, if the checkpoint does not have it yet.
-pub fn batch_result(key: u64) -> Question<Option<Arc<[u8]>>> {
-    Question::new(Query::BatchResult(key), |answer| match answer {
-        Answer::BatchResult(result) => Some(result),
+/// Reads a row of a batch, if the checkpoint may not have it yet.
+pub fn batch_row(row: BatchRow) -> Question<Option<Arc<[u8]>>> {
+    Question::new(Query::BatchRow(row), |answer| match answer {
+        Answer::BatchRow(row) => Some(row),
         _ => None,
     })
 }

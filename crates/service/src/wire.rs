@@ -1,5 +1,7 @@
 //! Converts tasks and results to their shapes in the API, which responses, streams and webhooks share.
 
+use std::collections::BTreeMap;
+
 use api::json::{self, RawJson, Seconds};
 use api::time::Time;
 use api::v1::task::{self as api_task, Id, Labels, ResultRecord, ResultStatus, Task, TaskOptions};
@@ -62,6 +64,7 @@ pub fn listed<'a>(view: &'a TaskView, payload_preview: Option<&'a str>) -> Task<
     let mut listed = Task { payload_bytes, payload_preview, result, error_summary, ..task(view) };
     if let Some(options) = &mut listed.options {
         options.depends_on.clear();
+        options.saved_state_omitted = !std::mem::take(&mut options.saved_state).is_empty();
     }
     listed
 }
@@ -171,7 +174,13 @@ pub fn options(metadata: &TaskMetadata, created_at: ScheduleTime) -> TaskOptions
         progress: metadata.progress.as_ref().map(|progress| progress.percent),
         progress_text: metadata.progress.as_ref().map_or("", |progress| &progress.text),
         depends_on: dependencies(metadata),
+        saved_state: saved_state(metadata),
+        saved_state_omitted: false,
     }
+}
+
+fn saved_state(metadata: &TaskMetadata) -> BTreeMap<&str, RawJson<'_>> {
+    metadata.saved.iter().map(|(name, value)| (&**name, RawJson(value.as_bytes()))).collect()
 }
 
 fn backoff(backoff: &OwnBackoff) -> api_task::Backoff {
@@ -194,7 +203,9 @@ fn dependencies(metadata: &TaskMetadata) -> Vec<api_task::Dependency<'_>> {
     let depends_on = metadata.batch.iter().flat_map(|batch| &batch.depends_on);
     let converted = depends_on.map(|on| {
         let result = on.loaded.as_deref().or(on.result.as_deref()).map(|result| RawJson(result.as_bytes()));
-        api_task::Dependency { name: &on.name, task_id: &on.task_id, result, result_omitted: result.is_none() }
+        let state = on.failure.as_deref();
+        let result_omitted = result.is_none() && state.is_none();
+        api_task::Dependency { name: &on.name, task_id: &on.task_id, state, result, result_omitted }
     });
     converted.collect()
 }
@@ -272,6 +283,11 @@ pub fn batch_of(options: Option<&TaskMetadata>) -> &str {
 pub fn slot_of(options: Option<&TaskMetadata>) -> (&str, Option<u64>) {
     let scheduled = options.and_then(|options| options.scheduled.as_deref());
     scheduled.map_or(("", None), |scheduled| (&scheduled.name, scheduled.slot))
+}
+
+/// What the attempts of a task have saved, as JSON. `None` if they have saved nothing.
+pub fn saved_state_of(options: Option<&TaskMetadata>) -> Option<Vec<u8>> {
+    options.filter(|options| !options.saved.is_empty()).map(|options| json::to_vec(&saved_state(options)))
 }
 
 /// The tasks on which a task depends, with their results, as JSON. `None` if there are none.

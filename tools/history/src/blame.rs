@@ -34,6 +34,7 @@ pub(crate) fn answer(
         }
         (
             Call::Extend { lease, .. }
+            | Call::Save { lease, .. }
             | Call::Release { lease, .. }
             | Call::Nack { lease, .. }
             | Call::Complete { lease, .. }

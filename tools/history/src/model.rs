@@ -79,6 +79,7 @@ impl Model {
         self.free_keys();
         self.drop_slices();
         self.tidy_batches();
+        self.take_step();
         expired
     }
 
@@ -106,6 +107,7 @@ impl Model {
             Call::Create(create) => self.create(create),
             Call::Claim(claim) => Ok(Answer::Claimed(self.claim(claim).into())),
             Call::Extend { lease, length, progress } => self.extend(lease, *length, *progress),
+            Call::Save { lease, values } => self.save(lease, values),
             Call::Release { lease, delay } => self.release(lease, *delay),
             Call::Nack { lease, delay, is_exact, reason } => self.nack(lease, *delay, *is_exact, *reason),
             Call::Complete { lease, result, error } => self.finish(lease, State::Completed, Some(*result), *error),
@@ -450,6 +452,9 @@ impl Model {
         let at = self.index;
         let item = self.item(key);
         item.stage = Stage::Ended { state, at, result, slice };
+        if state == State::Completed {
+            item.options = Options::of(OptionValues { saved: Vec::new(), ..item.options.values() });
+        }
         item.error = error;
         item.cancel = None;
         self.free_unique(key);
@@ -691,6 +696,17 @@ impl Model {
             (Credential::Worker(_), Some(_)) => Err(Rejection::NotOwner),
             (Credential::Worker(_), None) => Err(Rejection::NotLeased),
         }
+    }
+
+    fn save(&mut self, lease: &Lease, values: &[(Digest, Digest)]) -> Result<Answer, Rejection> {
+        let key = self.held(lease)?;
+        let item = self.item(key);
+        let mut options = item.options.values();
+        options.saved.retain(|(name, _)| values.iter().all(|(new, _)| new != name));
+        options.saved.extend(values);
+        options.saved.sort();
+        item.options = Options::of(options);
+        Ok(Answer::Done)
     }
 
     fn extend(&mut self, lease: &Lease, length: Option<u64>, progress: Option<u8>) -> Result<Answer, Rejection> {

@@ -178,6 +178,13 @@ pub enum Call {
         #[serde(default)]
         progress: Option<u8>,
     },
+    /// Save a value for later attempts.
+    Save {
+        /// The lease.
+        lease: Lease,
+        /// Digests of the names and the values.
+        values: Vec<(Digest, Digest)>,
+    },
     /// Release a task without counting the attempt.
     Release {
         /// The lease.
@@ -482,6 +489,10 @@ pub struct BatchLimits {
     pub tasks: u64,
     /// Bytes that wait in a batch.
     pub bytes: u64,
+    /// Tasks of a batch that depend on all.
+    pub after_all: u64,
+    /// Batches that contain a batch.
+    pub depth: u64,
     /// Batches of a tenant in memory.
     pub tenant_batches: u64,
     /// Their tasks and callback tasks.
@@ -492,6 +503,10 @@ pub struct BatchLimits {
     pub idle_for: u64,
     /// Bytes that wait in a dormant batch.
     pub dormant_bytes: u64,
+    /// Tasks of a dormant batch.
+    pub dormant_tasks: u64,
+    /// Tasks on which a batch decides at a time.
+    pub step: u64,
     /// Time for which a closed batch is kept, and after which an idle one can expire.
     pub kept_for: u64,
 }
@@ -510,6 +525,10 @@ pub enum BatchLimit {
     TenantTasks,
     /// Bytes of a tenant.
     TenantBytes,
+    /// Tasks that depend on all.
+    AfterAll,
+    /// Batches that contain a batch.
+    Depth,
 }
 
 /// New tasks of a batch.
@@ -532,6 +551,21 @@ pub struct AddTasks {
     pub is_sealed: bool,
     /// The tasks, and after them the callback tasks.
     pub tasks: Vec<NewPart>,
+    /// The batch and the number of the running task that sends the request.
+    #[serde(default)]
+    pub parent: Option<(u64, u32)>,
+}
+
+/// What happens to a task if one on which it depends does not complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum IfFailed {
+    /// It waits.
+    Wait,
+    /// It is cancelled.
+    Cancel,
+    /// It starts.
+    Run,
 }
 
 /// A new task of a batch.
@@ -540,7 +574,10 @@ pub struct NewPart {
     /// Its name in the batch.
     pub name: Option<Name>,
     /// The names of the tasks that must complete first.
-    pub depends_on: Vec<Name>,
+    pub depends_on: Vec<(Name, IfFailed)>,
+    /// It also depends on all tasks that do not wait for all.
+    #[serde(default)]
+    pub after_all: Option<IfFailed>,
     /// It is a callback task: 0 when the batch has ended, 1 when all tasks have completed, 2 when a task has died.
     pub when: Option<u8>,
     /// The shard of its queue.
@@ -674,6 +711,8 @@ pub struct OptionValues {
     pub fairness_key: Option<Digest>,
     /// The batch of the task, and its number there.
     pub part: Option<(u64, u32)>,
+    /// Digests of the names and the values that its attempts have saved, ascending.
+    pub saved: Vec<(Digest, Digest)>,
 }
 
 /// What happens if a task with the same idempotency key has not ended.
@@ -1164,6 +1203,10 @@ pub enum Rejection {
     NoBatch,
     /// The batch takes no more tasks.
     BatchSealed,
+    /// The task that adds to its batch has ended.
+    ParentEnded,
+    /// Another batch has the id of the child batch.
+    BatchConflict,
     /// The batch is not in memory.
     BatchDormant,
     /// The batch or its tenant has reached a limit.
@@ -1346,12 +1389,12 @@ pub struct QueuePolicy {
     pub in_flight: Option<u64>,
     /// Maximum number of workers with leases at one time.
     pub consumers: Option<u64>,
-    /// Starts per minute, and starts without a pause.
-    pub rate: Option<(u32, u32)>,
+    /// Starts in a period, starts without a pause, and the period in ms.
+    pub rate: Option<(u32, u32, u64)>,
     /// Maximum number of leases of a fairness key at one time.
     pub in_flight_per_key: Option<u64>,
-    /// Starts per minute of the tasks of a fairness key, and their starts without a pause.
-    pub rate_per_key: Option<(u32, u32)>,
+    /// The same for the tasks of a fairness key.
+    pub rate_per_key: Option<(u32, u32, u64)>,
     /// Digests of fairness keys with their weights.
     pub weights: Vec<(Digest, u8)>,
 }

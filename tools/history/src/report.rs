@@ -113,6 +113,7 @@ fn around(history: &History, finding: &Finding) -> Vec<usize> {
 fn task_of(call: &Call) -> Option<Task> {
     match call {
         Call::Extend { lease, .. }
+        | Call::Save { lease, .. }
         | Call::Release { lease, .. }
         | Call::Nack { lease, .. }
         | Call::Complete { lease, .. }

@@ -1,11 +1,13 @@
 //! What the leader of a shard does for batches, as in the server: it sends the outbox, leaves the rules of version 0.3,
-//! wakes dormant batches and lets idle ones expire. It also changes batches, as clients do.
+//! wakes dormant batches and lets idle ones expire. It also changes batches, as producers and running tasks do.
 
 use base::{Index, Millis, ShardId};
-use queue::batches::record::{Found, RESULTS_TABLE, key_of, read_result};
-use queue::batches::{AddTasks, BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, NewPart, When, home_of, new_id};
+use queue::batches::record::{Found, Page, key_of, read_result};
+use queue::batches::{
+    AddTasks, BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, BatchRow, DependsOn, IfFailed, NewPart, Parent,
+    PartView, When, home_of, new_id,
+};
 use queue::op::Create;
-use queue::options::StoredResult;
 use queue::outbox::Dispatch;
 use queue::{Answer, Op, Outcome, Query, Rejection, codec};
 
@@ -15,13 +17,17 @@ use crate::world::World;
 
 /// Limits that a run reaches. Most waiting tasks have 19 bytes.
 pub const LIMITS: BatchLimits = BatchLimits {
-    tasks: 5,
-    bytes: 120,
-    tenant_batches: 3,
-    tenant_tasks: 14,
-    tenant_bytes: 190,
+    tasks: 7,
+    bytes: 140,
+    after_all: 1,
+    depth: 1,
+    tenant_batches: 4,
+    tenant_tasks: 19,
+    tenant_bytes: 230,
     idle_for: Millis(500),
     dormant_bytes: 80,
+    dormant_tasks: 5,
+    step: 2,
     kept_for: Millis(7_000),
 };
 
@@ -55,7 +61,10 @@ impl World {
             self.propose_op(n, shard, &Op::Batch(BatchOp::Adopt));
         }
         if self.healed.is_none() && self.rng.one_in(8) {
-            self.change_batch(n, shard);
+            self.change_batch(n, shard, duties.is_legacy);
+        }
+        if self.healed.is_none() && !duties.is_legacy && self.rng.one_in(2) {
+            self.add_children(n, shard);
         }
         if self.rng.one_in(20) {
             self.expire_batches(n, shard);
@@ -74,10 +83,11 @@ impl World {
         }
     }
 
-    /// Finds a batch in the memory or the checkpoint of a node. A dormant one must be there with its results.
+    /// Finds a batch in the memory or the checkpoint of a node. A dormant one must be there with its results, and a
+    /// closed one with its pages.
     fn find_batch(&mut self, n: usize, id: BatchId) -> Option<Found> {
         let home = home_of(&id);
-        let query = Query::Batch(BatchOf { id, from: 0, limit: 0 });
+        let query = Query::Batch(whole(id));
         let Some(Answer::Batch(located)) = self.process(n).query(home, &query) else { return None };
         let stored = match located.table().map(|table| self.nodes[n].directory.reader(home).find(table, key_of(&id))) {
             Some(Err(_)) => return None,
@@ -86,28 +96,48 @@ impl World {
         let is_dormant = located.is_dormant();
         let found = located.resolve(&id, stored.as_ref().map(|row| (row.slice, &*row.bytes))).ok().flatten();
         match &found {
-            Some(Found::Dormant(batch)) => batch.results().into_iter().for_each(|of| self.check_result(n, id, of)),
-            Some(Found::Closed(_)) => self.reach("batch-closed"),
+            Some(dormant @ Found::Dormant(_)) => {
+                dormant.view(&whole(id)).tasks.iter().for_each(|task| self.check_result(n, id, task));
+            }
+            Some(Found::Closed(batch)) => {
+                self.reach("batch-closed");
+                batch.pages(0).for_each(|page| self.check_page(n, id, page));
+            }
             None if is_dormant => self.violate("batches", format!("node {n} cannot read a dormant batch")),
-            Some(Found::Resident(_)) | None => {}
+            Some(Found::Resident(batch)) => {
+                self.reach_if(&[(batch.is_cancelled && batch.counts.waiting > 0, "batch-behind")]);
+            }
+            None => {}
         }
         found
     }
 
-    fn check_result(&mut self, n: usize, id: BatchId, stored: StoredResult) {
-        let home = home_of(&id);
-        let row = match self.process(n).query(home, &Query::BatchResult(stored.key)) {
-            Some(Answer::BatchResult(Some(row))) => Some(row.to_vec()),
-            _ => {
-                let row = self.nodes[n].directory.reader(home).find(RESULTS_TABLE, stored.key as i64);
-                row.ok().flatten().map(|row| row.bytes)
-            }
-        };
+    /// Reads a row from the memory or the checkpoint of a node. `None`: its disk has failed.
+    fn batch_row(&mut self, n: usize, home: ShardId, row: BatchRow) -> Option<Option<Vec<u8>>> {
+        if let Some(Answer::BatchRow(Some(unsaved))) = self.process(n).query(home, &Query::BatchRow(row)) {
+            return Some(Some(unsaved.to_vec()));
+        }
+        let (table, key) = row.place();
+        Some(self.nodes[n].directory.reader(home).find(table, key).ok()?.map(|row| row.bytes))
+    }
+
+    fn check_result(&mut self, n: usize, id: BatchId, task: &PartView) {
+        let Some(stored) = task.result else { return };
+        let Some(row) = self.batch_row(n, home_of(&id), BatchRow::Result(stored.key)) else { return };
         let bytes = row.and_then(|row| Some(read_result(&row, &id, stored).ok()??.len()));
         if bytes == Some(stored.bytes as usize) {
             self.reach("batch-result");
         } else {
             self.violate("batches", format!("node {n} has lost the result of task {} of a batch", stored.number));
+        }
+    }
+
+    fn check_page(&mut self, n: usize, id: BatchId, page: u32) {
+        let Some(row) = self.batch_row(n, home_of(&id), BatchRow::Page(id, page)) else { return };
+        if row.is_some_and(|row| matches!(Page::read(&row, &id), Ok(Some(_)))) {
+            self.reach("batch-page");
+        } else {
+            self.violate("batches", format!("node {n} has lost page {page} of a closed batch"));
         }
     }
 
@@ -137,24 +167,64 @@ impl World {
     }
 
     /// Creates a batch with tasks in any queues and with callback tasks, adds tasks to one, or cancels one.
-    fn change_batch(&mut self, n: usize, home: ShardId) {
+    fn change_batch(&mut self, n: usize, home: ShardId, is_legacy: bool) {
         let which = self.rng.below(IDS);
         let id = new_id(home, [which as u8; 16]);
-        let tenant = format!("t{}", which % self.options.tenants);
+        let tenant = &format!("t{}", which % self.options.tenants);
         let what = self.rng.below(8);
         let op = if what == 7 {
-            encoded(BatchOp::Cancel { tenant: &tenant, id })
+            encoded(BatchOp::Cancel { tenant, id })
         } else {
-            let is_new = what < 5;
             let is_closed = matches!(self.find_batch(n, id), Some(Found::Closed(_)));
             // The request of a client that has looked before the batch was created arrives late.
             let absent_at = if is_closed { Index(1) } else { self.process(n).batch_duties(home).applied };
-            self.addition(&tenant, id, is_new, absent_at)
+            let key = self.rng.below(200) as u8;
+            let (key, is_sealed) = ([key; 16], key < 130);
+            let request = AddTasks { tenant, id, is_new: what < 5, absent_at, key, is_sealed, ..AddTasks::default() };
+            self.with_tasks(request, is_legacy)
         };
-        let epoch = self.nodes[n].epoch;
-        self.propose(n, home, &op, move |world, response| match outcome_of(response) {
+        self.propose_change(n, id, &op, None);
+    }
+
+    /// Lets a task of a batch or of one of its child batches add tasks or a child batch. Most such tasks run, and some
+    /// repeat an earlier request.
+    fn add_children(&mut self, n: usize, home: ShardId) {
+        let mut id = new_id(home, [self.rng.below(IDS) as u8; 16]);
+        let (tenant, task) = loop {
+            let Some(Found::Resident(batch)) = self.find_batch(n, id) else { return };
+            let takes_any = self.rng.one_in(8);
+            let mut tasks = batch.tasks;
+            tasks.retain(|task| takes_any || (task.has_started && task.state.is_none()));
+            if tasks.is_empty() {
+                return;
+            }
+            let task = tasks.swap_remove(self.rng.below(tasks.len() as u64) as usize);
+            match task.child {
+                Some(child) => id = child,
+                None => break (batch.tenant, task),
+            }
+        };
+        let parent = Some(Parent { batch: id, number: task.number });
+        let key = [200 + 2 * task.number as u8 + self.rng.below(2) as u8; 16];
+        let mut request = AddTasks { tenant: &tenant, id, key, parent, ..AddTasks::default() };
+        let mut mark = "batch-grown";
+        if self.rng.one_in(3) {
+            let random = u128::from(self.rng.next_u64()) << 64 | u128::from(self.rng.next_u64());
+            request = AddTasks { id: new_id(home, random.to_be_bytes()), is_new: true, is_sealed: true, ..request };
+            mark = "batch-child";
+        }
+        let op = self.with_tasks(request, false);
+        self.propose_change(n, id, &op, Some(mark));
+    }
+
+    /// Proposes a change of the batch `id`. If it succeeds, the run has reached `mark`.
+    fn propose_change(&mut self, n: usize, id: BatchId, op: &[u8], mark: Option<&'static str>) {
+        let (home, epoch) = (home_of(&id), self.nodes[n].epoch);
+        self.propose(n, home, op, move |world, response| match outcome_of(response) {
+            Some(Outcome::Done) => mark.into_iter().for_each(|mark| world.reach(mark)),
             Some(Outcome::Rejected(Rejection::BatchLimit(limit))) => world.reach(&format!("batch-limit-{limit:?}")),
             Some(Outcome::Rejected(Rejection::RecordChanged)) => world.reach("batch-repeated-late"),
+            Some(Outcome::Rejected(Rejection::ParentEnded)) => world.reach("batch-parent-ended"),
             Some(Outcome::Rejected(Rejection::BatchDormant))
                 if world.nodes[n].epoch == epoch && world.led(n).contains(&home) =>
             {
@@ -165,33 +235,35 @@ impl World {
         });
     }
 
-    /// Returns a request with up to three tasks, of which the second depends on the first of the batch, and with up to
-    /// three callback tasks.
-    fn addition(&mut self, tenant: &str, id: BatchId, is_new: bool, absent_at: Index) -> Vec<u8> {
-        let count = 1 + self.rng.below(if is_new { 6 } else { 3 }) as usize;
-        let queues: Vec<_> = (0..20).map(|_| self.some_queue()).filter(|queue| queue.0 == tenant).take(count).collect();
+    /// Encodes a request with some tasks. Those of a new batch have names, and callback tasks follow them. Most
+    /// depend on one of the first two tasks of the batch, and some on all.
+    fn with_tasks(&mut self, request: AddTasks<'_>, is_legacy: bool) -> Vec<u8> {
+        const NAMES: [&str; 2] = ["a", "b"];
+        let AddTasks { tenant, is_new, .. } = request;
+        let count = 1 + self.rng.below(if is_new { 8 } else { 3 }) as usize;
+        let queues: Vec<_> = (0..30).map(|_| self.some_queue()).filter(|queue| queue.0 == tenant).take(count).collect();
         let payload = if self.rng.one_in(4) { r#""a part of a larger size""# } else { r#""part""# };
-        let tasks = queues.iter().enumerate().map(|(place, (_, command, shard))| NewPart {
-            name: if is_new && place == 0 { "a" } else { "" },
-            depends_on: vec!["a"; usize::from(place == 1)],
-            when: place.checked_sub(3).map(|place| When::NAMES[place].0),
-            shard: *shard,
-            task: Create::new(tenant, command, payload.as_bytes()),
+        let rng = &mut self.rng;
+        let tasks = queues.iter().enumerate().map(|(place, (_, command, shard))| {
+            let when = place.checked_sub(5).map(|place| When::NAMES[place].0);
+            let if_failed = IfFailed::NAMES[rng.below(if is_legacy { 1 } else { 3 }) as usize].0;
+            let name = NAMES[usize::from(place > 1 && rng.one_in(3))];
+            let depends = when.is_none() && place > 0 && !rng.one_in(3);
+            NewPart {
+                name: NAMES.get(place).filter(|_| is_new).copied().unwrap_or_default(),
+                depends_on: depends.then_some(DependsOn { name, if_failed }).into_iter().collect(),
+                after_all: (when.is_none() && !is_legacy && rng.one_in(5)).then_some(if_failed),
+                when,
+                shard: *shard,
+                task: Create::new(tenant, command, payload.as_bytes()),
+            }
         });
-        let key = self.rng.next_u64() as u8;
-        let is_sealed = key < 128;
-        let request = AddTasks {
-            tenant,
-            id,
-            is_new,
-            absent_at,
-            key: [key; 16],
-            body: [0; 16],
-            is_sealed,
-            tasks: tasks.collect(),
-        };
-        encoded(BatchOp::Add(request))
+        encoded(BatchOp::Add(AddTasks { tasks: tasks.collect(), ..request }))
     }
+}
+
+fn whole(id: BatchId) -> BatchOf {
+    BatchOf { id, from: 0, limit: usize::MAX }
 }
 
 fn encoded(op: BatchOp<'_>) -> Vec<u8> {

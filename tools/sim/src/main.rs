@@ -63,7 +63,9 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     K26-again K27 K28 K29 beats callback callback-failed dispatched lost disordered checkpoint installed torn-tail \
     refused-damage admitted replayed redriven batch-adopted batch-closed batch-result batch-woken batch-report-parked \
     batch-repeated-late batch-expired-resident batch-expired-dormant batch-limit-Tasks batch-limit-Bytes \
-    batch-limit-TenantBatches batch-limit-TenantTasks batch-limit-TenantBytes elected-early schedule-ended";
+    batch-limit-TenantBatches batch-limit-TenantTasks batch-limit-TenantBytes batch-limit-AfterAll \
+    batch-limit-Depth batch-grown batch-child batch-parent-ended batch-page batch-behind \
+    elected-early schedule-ended";
 
 /// The seeds that once failed.
 const REGRESSIONS: &str = include_str!("../regressions.txt");

@@ -136,6 +136,8 @@ pub(crate) fn waiting(world: &mut World, shard: ShardId) -> Option<u64> {
     let running = process.bulk_operations(shard).len() as u64;
     let sent = process.dispatches(shard).len() as u64;
     let sent = sent + process.batch_duties(shard).to_wake.len() as u64;
+    // A batch that is behind starts further tasks in the next entry.
+    let sent = sent + u64::from(process.machine(shard)?.next_due().overdue);
     let due = process.callbacks(shard).iter().filter(|callback| !callback.has_failed).count() as u64;
     let tasks = queues.iter().map(|queue| queue.depth.ready_total() + queue.depth.delayed + queue.depth.leased);
     Some(tasks.sum::<u64>() + running + due + sent)

@@ -88,6 +88,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/use/queue-policies.md",
     "docs/use/schedules.md",
     "docs/use/batches.md",
+    "docs/use/long-tasks.md",
     "docs/use/webhooks.md",
     "docs/use/testing.md",
     "docs/use/recipes.md",

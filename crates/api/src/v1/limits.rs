@@ -21,6 +21,9 @@ pub const COMMANDS_MAX: usize = 100;
 /// Maximum number of tasks that one request adds to a batch.
 pub const BATCH_TASKS_MAX: usize = 10_000;
 
+/// Maximum length of the name of a batch, of a task in a batch and of a saved value, in bytes.
+pub const NAME_BYTES_MAX: usize = 128;
+
 /// Maximum number of labels of a task.
 pub const LABELS_MAX: usize = 16;
 
@@ -43,6 +46,9 @@ pub const PAUSE_SECONDS_MAX: u64 = 30 * DAY_SECONDS;
 
 /// Maximum time between two runs of a schedule.
 pub const INTERVAL_SECONDS_MAX: u64 = 366 * DAY_SECONDS;
+
+/// Maximum time between two starts under a rate.
+pub const CLAIM_INTERVAL_SECONDS_MAX: u64 = 31 * DAY_SECONDS;
 
 /// The names of queues that every server accepts.
 pub const QUEUE_NAME_PATTERN: &str = "^[A-Za-z0-9._:-]{1,128}$";

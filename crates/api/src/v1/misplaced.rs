@@ -12,6 +12,10 @@ use crate::{Code, Problem};
 pub enum Misplaced {
     /// `dependsOn` outside a batch.
     DependsOn,
+    /// `dependsOnAll` outside a batch.
+    DependsOnAll,
+    /// `ifFailed` outside a batch.
+    IfFailed,
     /// `batchId`.
     BatchId,
     /// `cron`.
@@ -30,6 +34,8 @@ impl Misplaced {
     fn name(self) -> &'static str {
         match self {
             Misplaced::DependsOn => "dependsOn",
+            Misplaced::DependsOnAll => "dependsOnAll",
+            Misplaced::IfFailed => "ifFailed",
             Misplaced::BatchId => "batchId",
             Misplaced::Cron => "cron",
             Misplaced::Interval => "intervalSeconds",
@@ -42,7 +48,9 @@ impl Misplaced {
     /// Returns the refusal of the field.
     pub fn problem(self) -> Box<Problem> {
         let advice = match self {
-            Misplaced::DependsOn | Misplaced::Callbacks => "takes effect only in a batch; use POST /v1/codeq/batches",
+            Misplaced::DependsOn | Misplaced::DependsOnAll | Misplaced::IfFailed | Misplaced::Callbacks => {
+                "takes effect only in a batch; use POST /v1/codeq/batches"
+            }
             Misplaced::BatchId => "cannot be set; use POST /v1/codeq/batches/{id}/tasks to add a task to a batch",
             Misplaced::Cron | Misplaced::Interval => {
                 "is a field of a schedule, not of a task; see PUT /v1/codeq/schedules/{command}/{name}"
@@ -66,13 +74,15 @@ impl Misplaced {
 }
 
 impl CreateBody<'_> {
-    /// Refuses the fields that no new task can have, and names that resemble them or `dependsOn`.
+    /// Refuses the fields that no new task can have, and names that resemble them or those of dependencies.
     ///
     /// # Errors
     /// The task has such a field.
     pub fn check_misplaced(&self) -> Result<(), Box<Problem>> {
         let fields = [
             (Misplaced::DependsOn, None),
+            (Misplaced::DependsOnAll, None),
+            (Misplaced::IfFailed, None),
             (Misplaced::BatchId, self.batch_id),
             (Misplaced::Cron, self.cron),
             (Misplaced::Interval, self.interval),

@@ -1,5 +1,6 @@
 //! Bodies of the routes under `/v1/codeq`.
 
+mod batch_requests;
 pub mod cluster;
 pub mod dashboard;
 pub mod limits;
@@ -11,13 +12,15 @@ pub mod resources;
 pub mod task;
 mod topic;
 
+pub use batch_requests::{
+    AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildrenBody, DependencyBody, DependsOn, IfFailed, PartBody,
+};
 pub use misplaced::Misplaced;
 pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardUsage, TenantQuota};
 pub use requests::{
-    AddTasksBody, ArtifactBody, BatchBody, BatchTask, CallbackTask, CallbacksBody, CancelBody, ClaimBatchBody,
-    ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody, CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody,
-    HeartbeatBody, HeartbeatItem, MissedRuns, NackBody, NoBody, OverlappingRuns, PartBody, PauseBody, RedriveAttempts,
-    RedriveBody, ReleaseBody, RenewBody, ResultBatchBody, ResultBody, ResultItem, ScheduleBody, ScheduledTask,
-    SignInBody, SubscribeBody,
+    ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
+    CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, MissedRuns, NackBody, NoBody,
+    OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody, ResultBatchBody, ResultBody,
+    ResultItem, SaveBody, ScheduleBody, ScheduledTask, SignInBody, SubscribeBody,
 };
-pub use topic::{TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};
+pub use topic::{Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};

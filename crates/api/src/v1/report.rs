@@ -247,3 +247,11 @@ mod tests {
         assert_eq!(String::from_utf8(written), String::from_utf8(to_vec(&results)));
     }
 }
+
+/// The response to saved values.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct Saved {
+    /// Always true.
+    pub ok: bool,
+}

@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 use crate::json::{self, Any, Int, Seconds, Text};
 use crate::time::Time;
 use crate::v1::limits::{
-    ARTIFACTS_MAX, ATTEMPT_SECONDS_MAX, BATCH_ITEMS_MAX, BATCH_TASKS_MAX, CLAIM_COUNT_MAX, COMMANDS_MAX,
-    INSTANCE_PATTERN, INTERVAL_SECONDS_MAX, PAUSE_SECONDS_MAX, PERCENT_MAX, PRIORITY_MAX, TASK_KEY_BYTES_MAX,
+    ARTIFACTS_MAX, ATTEMPT_SECONDS_MAX, BATCH_ITEMS_MAX, CLAIM_COUNT_MAX, COMMANDS_MAX, INSTANCE_PATTERN,
+    INTERVAL_SECONDS_MAX, PAUSE_SECONDS_MAX, PERCENT_MAX, PRIORITY_MAX, TASK_KEY_BYTES_MAX,
 };
 use crate::v1::task::{Backoff, IdempotencyMode, Labels, QueueName};
 use crate::{json_enum, json_object};
@@ -63,12 +63,18 @@ json_object! {
         /// The fairness keys of a queue share its workers.
         #[schemars(length(max = TASK_KEY_BYTES_MAX))]
         fairness_key: Text<'a> = "fairnessKey",
-        /// Only in a batch, see [`PartBody`].
+        /// Only in a batch, see [`PartBody`](super::PartBody).
         #[schemars(skip)]
         name: &'a RawValue = "name",
-        /// Only in a batch, see [`PartBody`].
+        /// Only in a batch, see [`PartBody`](super::PartBody).
         #[schemars(skip)]
         depends_on: &'a RawValue = "dependsOn",
+        /// Only in a batch, see [`PartBody`](super::PartBody).
+        #[schemars(skip)]
+        depends_on_all: &'a RawValue = "dependsOnAll",
+        /// Only in a batch, see [`PartBody`](super::PartBody).
+        #[schemars(skip)]
+        if_failed: &'a RawValue = "ifFailed",
         /// Refused, as are the following fields. See [`Misplaced`](super::Misplaced).
         #[schemars(skip)]
         batch_id: &'a RawValue = "batchId",
@@ -140,6 +146,19 @@ json_object! {
         progress: f64 = "progress",
         /// A remark about the progress.
         progress_text: Text<'a> = "progressText",
+    }
+}
+
+json_object! {
+    /// Values that an attempt saves for later ones.
+    #[schemars(rename = "SaveState", deny_unknown_fields)]
+    pub struct SaveBody<'a> {
+        /// Lease token.
+        lease_token: Text<'a> = "leaseToken",
+        /// The values by name. Each replaces an earlier value with its name.
+        #[schemars(required, with = "serde_json::Map<String, serde_json::Value>")]
+        state: &'a RawValue = "state",
+        ..unknown
     }
 }
 
@@ -368,62 +387,6 @@ json_object! {
 }
 
 json_object! {
-    /// What the task of a batch has in addition to a [`CreateBody`].
-    pub struct PartBody<'a> {
-        /// Name by which later tasks depend on it.
-        name: Text<'a> = "name",
-        /// Names of the tasks that must complete first.
-        depends_on: Vec<Text<'a>> = "dependsOn",
-    }
-}
-
-json_object! {
-    /// A batch.
-    #[schemars(rename = "NewBatch", deny_unknown_fields)]
-    pub struct BatchBody<'a> {
-        /// The tasks.
-        #[schemars(with = "Option<Vec<BatchTask>>", length(max = BATCH_TASKS_MAX))]
-        tasks: Vec<&'a RawValue> = "tasks",
-        /// The tasks that the batch creates when it reaches a state.
-        #[schemars(with = "Option<CallbacksBody<'a>>")]
-        callbacks: &'a RawValue = "callbacks",
-        /// Whether tasks can be added later.
-        open: bool = "open",
-        ..unknown
-    }
-}
-
-json_object! {
-    /// The callback tasks of a batch.
-    #[schemars(rename = "BatchCallbacks", deny_unknown_fields)]
-    pub struct CallbacksBody<'a> {
-        /// When no task runs or can start.
-        #[schemars(with = "Option<CallbackTask>")]
-        ended: &'a RawValue = "ended",
-        /// When all tasks have completed.
-        #[schemars(with = "Option<CallbackTask>")]
-        succeeded: &'a RawValue = "succeeded",
-        /// When a task has failed or is dead.
-        #[schemars(with = "Option<CallbackTask>")]
-        died: &'a RawValue = "died",
-        ..unknown
-    }
-}
-
-json_object! {
-    /// More tasks of a batch.
-    #[schemars(rename = "MoreTasks", deny_unknown_fields)]
-    pub struct AddTasksBody<'a> {
-        /// The tasks.
-        #[schemars(with = "Option<Vec<BatchTask>>", length(max = BATCH_TASKS_MAX))]
-        tasks: Vec<&'a RawValue> = "tasks",
-        /// Whether no tasks can be added later.
-        seal: bool = "seal",
-        ..unknown
-    }
-}
-
-json_object! {
     /// The extension of a subscription.
     #[schemars(rename = "Renew")]
     pub struct RenewBody<'a> {
@@ -578,17 +541,6 @@ task_without!(
     "The task that a schedule creates.",
     ["command", "runAt", "delaySeconds", "expiresAt", "idempotencyKey", "idempotencyMode"]
 );
-
-/// A task of a batch.
-#[derive(Debug, JsonSchema)]
-pub struct BatchTask {
-    /// What every new task has.
-    #[schemars(flatten)]
-    pub task: CallbackTask,
-    /// Its place in the batch.
-    #[schemars(flatten)]
-    pub part: PartBody<'static>,
-}
 
 fn new_task_without(generator: &mut SchemaGenerator, description: &str, fields: &[&str]) -> Schema {
     let mut schema = CreateBody::json_schema(generator);

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::v1::limits::{ATTEMPT_SECONDS_MAX, BACKOFF_SECONDS_MAX, QUEUE_NAME_PATTERN};
+use crate::v1::limits::{ATTEMPT_SECONDS_MAX, BACKOFF_SECONDS_MAX, CLAIM_INTERVAL_SECONDS_MAX, QUEUE_NAME_PATTERN};
 use crate::v1::task::BackoffPolicy;
 
 /// Maximum retention in seconds.
@@ -32,11 +33,16 @@ pub const LEASE_SECONDS_MAX: u64 = 7 * 86_400;
 /// Maximum time for which an idempotency key remains bound.
 pub const WINDOW_SECONDS_MAX: u64 = 30 * 86_400;
 
+/// A type for the limits in a policy. The Rust SDK has a second one, because its released type cannot get fields.
+pub trait Limits: Default + PartialEq + Serialize + DeserializeOwned {}
+
+impl Limits for TopicLimits {}
+
 /// The policy of a queue and its version.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
-pub struct Topic {
+#[serde(rename_all = "camelCase", bound = "L: Limits")]
+#[schemars(deny_unknown_fields, rename = "Topic", bound = "L: Limits + JsonSchema")]
+pub struct Topic<L = TopicLimits> {
     /// The tenant and the name of the queue, separated by a period.
     pub topic_id: String,
     /// The tenant.
@@ -45,7 +51,7 @@ pub struct Topic {
     #[schemars(pattern(QUEUE_NAME_PATTERN))]
     pub topic_name: String,
     /// The policy.
-    pub policy: TopicPolicy,
+    pub policy: TopicPolicy<L>,
     /// 1 for a new policy, and one more for every change.
     #[schemars(range(min = 1))]
     pub version: u64,
@@ -59,9 +65,9 @@ pub struct Topic {
 
 /// The policy of a queue. A field that is 0, empty or absent leaves the decision to the settings of the server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default, expecting = "an object")]
-#[schemars(deny_unknown_fields)]
-pub struct TopicPolicy {
+#[serde(rename_all = "camelCase", default, expecting = "an object", bound = "L: Limits")]
+#[schemars(deny_unknown_fields, rename = "TopicPolicy", bound = "L: Limits + JsonSchema")]
+pub struct TopicPolicy<L = TopicLimits> {
     /// The priorities of new tasks, 1 to 10 numbers from 0 to 10. A new task gets the highest one that is not above its
     /// own, or the lowest.
     #[serde(skip_serializing_if = "is_default")]
@@ -102,7 +108,7 @@ pub struct TopicPolicy {
     pub idempotency_window_seconds: f64,
     /// The limits of the queue.
     #[serde(skip_serializing_if = "is_default")]
-    pub limits: TopicLimits,
+    pub limits: L,
     /// How many tasks of a fairness key workers get in a round, 1 to 100. Other keys have the weight 1.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(extend(
@@ -186,6 +192,10 @@ pub struct TopicLimits {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub claims_per_minute: Option<i64>,
+    /// Average time between the starts of two tasks, for rates below one a minute.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(range(min = 1, max = CLAIM_INTERVAL_SECONDS_MAX))]
+    pub claim_interval_seconds: Option<i64>,
     /// How many tasks can start at once after a quiet time.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
@@ -202,6 +212,10 @@ pub struct TopicLimits {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub claims_per_minute_per_key: Option<i64>,
+    /// Average time between the starts of two tasks with the same fairness key, for rates below one a minute.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(range(min = 1, max = CLAIM_INTERVAL_SECONDS_MAX))]
+    pub claim_interval_seconds_per_key: Option<i64>,
     /// How many tasks with the same fairness key can start at once after a quiet time.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
@@ -221,6 +235,10 @@ pub struct TenantLimits {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub claims_per_minute: Option<i64>,
+    /// Average time between the starts of two tasks, for rates below one a minute.
+    #[serde(skip_serializing_if = "is_default")]
+    #[schemars(range(min = 1, max = CLAIM_INTERVAL_SECONDS_MAX))]
+    pub claim_interval_seconds: Option<i64>,
     /// How many tasks can start at once after a quiet time.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]

@@ -6,10 +6,12 @@ use client::{Code, Error, Problem};
 type FieldFlag = (&'static str, &'static str, &'static str);
 
 /// Fields of task filters.
-const CONDITIONS: [FieldFlag; 17] = [
+const CONDITIONS: [FieldFlag; 19] = [
     ("command", "--queue", ""),
     ("ids", "--id", ""),
     ("workerId", "--worker", ""),
+    ("batchId", "--batch", ""),
+    ("parentId", "--parent", ""),
     ("state", "--state", ""),
     ("states", "--state", ""),
     ("priority", "--priority-is", ""),
@@ -27,7 +29,7 @@ const CONDITIONS: [FieldFlag; 17] = [
 ];
 
 /// Fields of the policy of a queue and of the limits of a tenant, by their whole paths.
-const POLICY: [FieldFlag; 27] = [
+const POLICY: [FieldFlag; 30] = [
     ("priorityTiers", "--priority-tiers", ""),
     ("maxAttempts", "--max-attempts", ""),
     ("deadLetterTopicRef", "--dead-letter-topic", ""),
@@ -47,6 +49,8 @@ const POLICY: [FieldFlag; 27] = [
     ("limits.maxInFlight", "--max-in-flight", ""),
     ("maxConsumers", "--max-consumers", ""),
     ("limits.claimsPerMinute", "--claims-per-minute", ""),
+    ("limits.claimIntervalSeconds", "--claim-interval", ""),
+    ("limits.claimIntervalSecondsPerKey", "--claim-interval-per-key", ""),
     ("limits.claimBurst", "--claim-burst", ""),
     ("limits.maxPayloadBytes", "--max-payload-bytes", ""),
     ("limits.maxInFlightPerKey", "--max-in-flight-per-key", ""),
@@ -54,6 +58,7 @@ const POLICY: [FieldFlag; 27] = [
     ("limits.claimBurstPerKey", "--claim-burst-per-key", ""),
     ("maxInFlight", "--max-in-flight", ""),
     ("claimsPerMinute", "--claims-per-minute", ""),
+    ("claimIntervalSeconds", "--claim-interval", ""),
     ("claimBurst", "--claim-burst", ""),
 ];
 
@@ -86,6 +91,14 @@ pub(crate) fn of_error(error: &Error) -> String {
     match error {
         Error::Refused(problem) => of_problem(problem),
         other => other.to_string(),
+    }
+}
+
+/// Like [`of_error`], for a request that the user has written as JSON. Its fields are not flags.
+pub(crate) fn of_json_error(error: &Error) -> String {
+    match error.problem() {
+        Some(Problem { field: Some(field), detail, code, .. }) => format!("{field}: {detail} ({code})"),
+        _ => of_error(error),
     }
 }
 

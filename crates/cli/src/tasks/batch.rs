@@ -1,16 +1,27 @@
 //! `codeq batch`: tasks that belong together, or depend on each other.
 
+use std::io::Read;
 use std::process::ExitCode;
 
+use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
-use client::{AnyRequest, Repeat, path_segment};
+use client::{Answer, AnyRequest, Client, Repeat, path_segment};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::exit::usage_error;
+use crate::output;
 use crate::output::table::cell;
-use crate::tasks::call::{CallArgs, call};
+use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::dlq::RedriveOptions;
 use crate::tasks::input::read_json;
 use crate::tasks::list::{List, PageArgs};
+
+const BATCHES: &str = "/v1/codeq/batches";
+
+/// Maximum number of lines in a request, and their size from which it takes no further one.
+const PART_LINES_MAX: usize = 1_000;
+const PART_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Subcommand)]
 pub(crate) enum BatchCommand {
@@ -20,15 +31,25 @@ pub(crate) enum BatchCommand {
         \"callbacks\":{\"ended\":{\"command\":\"notify\",\"payload\":1}}}'")]
     Create(CreateArgs),
     /// Add tasks to an open batch.
-    #[command(after_help = "Example:\n  \
-        codeq batch add bat-… '{\"tasks\":[{\"command\":\"resize\",\"payload\":2}],\"seal\":true}'")]
+    #[command(after_help = "Examples:\n  \
+        codeq batch add bat-… '{\"tasks\":[{\"command\":\"resize\",\"payload\":2}],\"seal\":true}'\n  \
+        codeq batch add bat-… --lines < tasks.ndjson")]
     Add(AddArgs),
+    /// List batches, newest first.
+    #[command(after_help = "Example:\n  codeq batch list --state FAILED --label customer:acme")]
+    List(ListArgs),
     /// Show a batch with the number of its tasks by state.
     #[command(after_help = "Example:\n  codeq batch show bat-…")]
     Show(BatchArgs),
     /// List the tasks of a batch.
     #[command(after_help = "Example:\n  codeq batch tasks bat-…")]
     Tasks(TasksArgs),
+    /// List the ended tasks of a batch with their results.
+    #[command(after_help = "Example:\n  codeq batch results bat-… --limit 1000000 --field result")]
+    Results(TasksArgs),
+    /// Redrive the dead and failed tasks of a batch and of its child batches.
+    #[command(after_help = "Example:\n  codeq batch redrive bat-… --rate 1000")]
+    Redrive(RedriveArgs),
     /// Seal a batch: no more tasks can be added, so that it can end.
     #[command(after_help = "Example:\n  codeq batch seal bat-…")]
     Seal(BatchArgs),
@@ -39,7 +60,7 @@ pub(crate) enum BatchCommand {
 
 #[derive(Args)]
 pub(crate) struct CreateArgs {
-    /// JSON object with `tasks`, `callbacks` and `open`, or `-` for standard input.
+    /// JSON object with `tasks`, `callbacks`, `name`, `labels` and `open`, or `-` for standard input.
     #[arg(value_name = "JSON", default_value = "-")]
     batch: String,
     #[command(flatten)]
@@ -61,6 +82,41 @@ pub(crate) struct AddArgs {
     /// JSON object with `tasks` and `seal`, or `-` for standard input.
     #[arg(value_name = "JSON", default_value = "-")]
     tasks: String,
+    /// Read one task from each line of standard input, and add them in as many requests as they need.
+    #[arg(long, conflicts_with = "tasks")]
+    lines: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct ListArgs {
+    /// Batch state; can be repeated.
+    #[arg(long = "state", value_name = "STATE", ignore_case = true)]
+    #[arg(value_parser = ["OPEN", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED"])]
+    states: Vec<String>,
+    /// Exact name.
+    #[arg(long)]
+    name: Option<String>,
+    /// Text in the name, case-insensitive.
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Label, for example region:eu. If repeated, a batch must have all labels.
+    #[arg(long = "label", value_name = "NAME:VALUE")]
+    labels: Vec<String>,
+    /// Batch whose child batches to list.
+    #[arg(long, value_name = "ID")]
+    parent: Option<String>,
+    #[command(flatten)]
+    page: PageArgs,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct RedriveArgs {
+    /// Batch ID.
+    id: String,
+    #[command(flatten)]
+    options: RedriveOptions,
 }
 
 #[derive(Args)]
@@ -73,44 +129,112 @@ pub(crate) struct TasksArgs {
 
 pub(crate) fn run(command: &BatchCommand) -> ExitCode {
     match command {
-        BatchCommand::Create(args) => post("/v1/codeq/batches", &args.batch, &args.call),
-        BatchCommand::Add(AddArgs { target, tasks }) => post(&target.path("/tasks"), tasks, &target.call),
+        BatchCommand::Create(args) => post(BATCHES, &args.batch, &args.call),
+        BatchCommand::Add(AddArgs { target, lines: true, .. }) => {
+            call(&target.call.endpoint, |client| add_lines(client, target))
+        }
+        BatchCommand::Add(AddArgs { target, tasks, .. }) => post(&target.path("/tasks"), tasks, &target.call),
+        BatchCommand::List(args) => call(&args.call.endpoint, |client| list(client, args)),
+        BatchCommand::Redrive(RedriveArgs { id, options }) => options.run(&path_of(id, "/redrive"), &[]),
         BatchCommand::Seal(target) => post(&target.path("/tasks"), r#"{"seal": true}"#, &target.call),
         BatchCommand::Cancel(target) => post(&target.path("/cancel"), "{}", &target.call),
         BatchCommand::Show(target) => call(&target.call.endpoint, |client| async move {
             target.call.print(&client.send(AnyRequest::get(&target.path(""))).await?);
             Ok(())
         }),
-        BatchCommand::Tasks(TasksArgs { page, target }) => call(&target.call.endpoint, |client| async move {
-            let header = ["NUMBER", "NAME", "STATE", "TASK"];
-            let row = |task: &Value| ["number", "name", "state", "taskId"].map(|name| cell(task, name)).to_vec();
-            let list = List {
-                path: &target.path("/tasks"),
-                query: Vec::new(),
-                member: "tasks",
-                header: &header,
-                limit: page.limit,
-            };
-            list.print(&client, target.call.format(), row).await
+        BatchCommand::Tasks(args) => args.print("tasks", &["NUMBER", "NAME", "STATE", "TASK"], |task| {
+            let id = if task["childBatchId"].is_string() { "childBatchId" } else { "taskId" };
+            ["number", "name", "state", id].map(|name| cell(task, name)).to_vec()
+        }),
+        BatchCommand::Results(args) => args.print("results", &["NUMBER", "NAME", "STATE", "RESULT"], |task| {
+            let result = if task["childBatchId"].is_string() { "childBatchId" } else { "result" };
+            ["number", "name", "state", result].map(|name| cell(task, name)).to_vec()
         }),
     }
 }
 
+fn path_of(id: &str, rest: &str) -> String {
+    format!("{BATCHES}/{}{rest}", path_segment(id))
+}
+
 impl BatchArgs {
     fn path(&self, rest: &str) -> String {
-        format!("/v1/codeq/batches/{}{rest}", path_segment(&self.id))
+        path_of(&self.id, rest)
     }
 }
 
-/// Sends a change. With its key, a repetition after a lost answer has no further effect.
+impl TasksArgs {
+    /// Prints the list `member` of the batch.
+    fn print(&self, member: &str, header: &[&str], row: impl Fn(&Value) -> Vec<String>) -> ExitCode {
+        let TasksArgs { page, target } = self;
+        call(&target.call.endpoint, |client| async move {
+            let path = &target.path(&format!("/{member}"));
+            let list = List { path, query: Vec::new(), member, header, limit: page.limit };
+            list.print(&client, target.call.format(), row).await
+        })
+    }
+}
+
+async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
+    let states = args.states.iter().map(|state| ("state", state.to_ascii_uppercase()));
+    let labels = args.labels.iter().map(|label| ("label", label.clone()));
+    let others = [("name", &args.name), ("search", &args.search), ("parentId", &args.parent)];
+    let others = others.into_iter().filter_map(|(name, value)| Some((name, value.clone()?)));
+    let row = |batch: &Value| {
+        let counts = &batch["counts"];
+        let sum = |names: &[&str]| names.iter().filter_map(|name| counts[*name].as_u64()).sum::<u64>();
+        let (completed, failed) = (sum(&["completed"]), sum(&["failed", "dead"]));
+        let all = completed + failed + sum(&["waiting", "active", "cancelled"]);
+        let [id, name, state, created] = ["batchId", "name", "state", "createdAt"].map(|name| cell(batch, name));
+        vec![id, name, state, format!("{completed}/{all}"), failed.to_string(), created]
+    };
+    let header = &["BATCH", "NAME", "STATE", "COMPLETED", "FAILED", "CREATED"];
+    let query = states.chain(labels).chain(others).collect();
+    let list = List { path: BATCHES, query, member: "batches", header, limit: args.page.limit };
+    list.print(&client, args.call.format(), row).await
+}
+
 fn post(path: &str, body: &str, given: &CallArgs) -> ExitCode {
     let body = match read_json(body) {
         Ok(body) => body,
         Err(error) => return usage_error(&format!("{error:#}")),
     };
     call(&given.endpoint, |client| async move {
-        let request = AnyRequest::post(path, body.get().to_owned(), Repeat::Always);
-        given.print(&client.send(request.header("idempotency-key", &client::idempotency_key())).await?);
+        given.print(&change(&client, path, body.get().to_owned()).await?);
         Ok(())
     })
+}
+
+/// Sends a change. With its key, a repetition after a lost answer has no further effect.
+async fn change(client: &Client, path: &str, body: String) -> Result<Answer, CommandError> {
+    let request = AnyRequest::post(path, body, Repeat::Always);
+    client.send(request.header("idempotency-key", &client::idempotency_key())).await.map_err(CommandError::JsonRequest)
+}
+
+/// Adds the tasks on standard input. It reads them all first, so that a line that is not JSON adds none.
+async fn add_lines(client: Client, target: &BatchArgs) -> Result<(), CommandError> {
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
+    let text = base::text::decode(&bytes).context("cannot decode standard input")?;
+    let lines: Vec<(usize, &str)> = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()).collect();
+    for (number, line) in &lines {
+        serde_json::from_str::<&RawValue>(line).map_err(|why| anyhow!("line {number}: invalid JSON: {why}"))?;
+    }
+    let mut rest = &lines[..];
+    while let Some((first, _)) = rest.first() {
+        let mut bytes = 0;
+        let has_room = |line: &&str| {
+            let has_room = bytes < PART_BYTES_MAX;
+            bytes += line.len();
+            has_room
+        };
+        let tasks: Vec<&str> = rest.iter().map(|(_, line)| *line).take(PART_LINES_MAX).take_while(has_room).collect();
+        let added = change(&client, &target.path("/tasks"), format!("{{\"tasks\":[{}]}}", tasks.join(","))).await;
+        added.inspect_err(|_| {
+            output::note(&format!("the tasks before line {first} are in the batch; tasks[0] below is that line"));
+        })?;
+        rest = &rest[tasks.len()..];
+    }
+    target.call.print(&client.send(AnyRequest::get(&target.path(""))).await?);
+    Ok(())
 }

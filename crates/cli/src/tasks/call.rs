@@ -39,6 +39,8 @@ enum OutputFormat {
 pub(crate) enum CommandError {
     /// A request failed.
     Request(Error),
+    /// A request failed whose body the user has written as JSON.
+    JsonRequest(Error),
     /// A local error.
     Local(anyhow::Error),
     /// Nothing was found.
@@ -84,6 +86,7 @@ impl CommandError {
         match self {
             CommandError::Local(error) => output::note(&format!("error: {error:#}")),
             CommandError::NotFound(what) => output::note(what),
+            CommandError::JsonRequest(error) => output::note(&format!("error: {}", wording::of_json_error(error))),
             CommandError::Request(error) => {
                 output::note(&format!("error: {}", wording::of_error(error)));
                 if let Some((problem, hint)) =
@@ -96,7 +99,7 @@ impl CommandError {
         match self {
             CommandError::Local(_) => ExitCode::FAILURE,
             CommandError::NotFound(_) => ExitCode::from(NOT_FOUND),
-            CommandError::Request(error) => ExitCode::from(status_of(error)),
+            CommandError::Request(error) | CommandError::JsonRequest(error) => ExitCode::from(status_of(error)),
         }
     }
 }

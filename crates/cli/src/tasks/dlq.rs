@@ -46,6 +46,15 @@ pub(crate) struct ListArgs {
 
 #[derive(Args)]
 pub(crate) struct RedriveArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    #[command(flatten)]
+    options: RedriveOptions,
+}
+
+/// How tasks are redriven.
+#[derive(Args)]
+pub(crate) struct RedriveOptions {
     /// Reset or keep the number of attempts.
     #[arg(long, value_enum, default_value_t = Attempts::Reset)]
     attempts: Attempts,
@@ -56,9 +65,20 @@ pub(crate) struct RedriveArgs {
     #[arg(long, value_parser = crate::duration::duration)]
     delay: Option<Duration>,
     #[command(flatten)]
-    filter: FilterArgs,
-    #[command(flatten)]
     bulk: BulkArgs,
+}
+
+impl RedriveOptions {
+    /// Starts the redrive of the route `path`.
+    pub(crate) fn run(&self, path: &str, filter: &[(&'static str, String)]) -> ExitCode {
+        let attempts = if self.attempts == Attempts::Keep { "keep" } else { "reset" };
+        let more = [
+            ("attempts", attempts.into()),
+            ("priority", self.priority.map_or(Value::Null, Value::from)),
+            ("delaySeconds", self.delay.map_or(Value::Null, |delay| seconds(delay).into())),
+        ];
+        run_bulk(path, &self.bulk, filter, &more)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -123,15 +143,7 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             }
             Ok(())
         }),
-        DlqCommand::Redrive(args) => {
-            let attempts = if args.attempts == Attempts::Keep { "keep" } else { "reset" };
-            let more = [
-                ("attempts", attempts.into()),
-                ("priority", args.priority.map_or(Value::Null, Value::from)),
-                ("delaySeconds", args.delay.map_or(Value::Null, |delay| seconds(delay).into())),
-            ];
-            run_bulk("/v1/codeq/dlq/redrive", &args.bulk, &args.filter.pairs(), &more)
-        }
+        DlqCommand::Redrive(args) => args.options.run("/v1/codeq/dlq/redrive", &args.filter.pairs()),
         DlqCommand::Purge(args) => {
             let confirm = if args.yes { "purge".into() } else { Value::Null };
             run_bulk("/v1/codeq/dlq/purge", &args.bulk, &args.filter.pairs(), &[("confirm", confirm)])

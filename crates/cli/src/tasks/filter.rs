@@ -22,6 +22,9 @@ pub(crate) struct FilterArgs {
     /// Schedule that created the task.
     #[arg(help_heading = HEADING, long, value_name = "NAME")]
     schedule: Option<String>,
+    /// Batch of the task, or a batch that contains that one.
+    #[arg(help_heading = HEADING, long, value_name = "ID")]
+    batch: Option<String>,
     /// Priority or range, for example 5 or 3-9.
     #[arg(help_heading = HEADING, long, value_name = "N|N-N")]
     priority_is: Option<String>,
@@ -85,6 +88,7 @@ impl FilterArgs {
             [("command", &self.queues), ("ids", &self.ids), ("workerId", &self.workers), ("label", &self.labels)];
         let one = [
             ("scheduleId", &self.schedule),
+            ("batchId", &self.batch),
             ("priority", &self.priority_is),
             ("attempts", &self.attempts_are),
             ("createdAfter", &self.created_after),

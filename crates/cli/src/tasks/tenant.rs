@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use client::{AnyRequest, Client, TenantLimits, path_segment};
+use client::{AnyRequest, Client, TenantPolicy, path_segment};
 use serde_json::{Value, json};
 
 use crate::output;
 use crate::output::record::{Format, render};
 use crate::output::table::{cell, columns};
 use crate::tasks::call::{CallArgs, CommandError, call};
-use crate::tasks::topic::{Limit, limit};
+use crate::tasks::topic::{Limit, interval, limit, put_rate};
 
 #[derive(Subcommand)]
 pub(crate) enum TenantCommand {
@@ -47,6 +47,9 @@ pub(crate) struct SetArgs {
     /// Number of tasks that can start in a minute, on average. Requires --claim-burst.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claims_per_minute: Option<Limit>,
+    /// Average time between two starts, for example 10m, instead of --claims-per-minute. Requires --claim-burst.
+    #[arg(long, value_name = "DURATION|none", value_parser = interval, conflicts_with = "claims_per_minute")]
+    claim_interval: Option<Limit>,
     /// Number of tasks that can start at once after a quiet time.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claim_burst: Option<Limit>,
@@ -68,19 +71,18 @@ pub(crate) struct QuotaArgs {
 
 pub(crate) fn run(command: &TenantCommand) -> ExitCode {
     match command {
-        TenantCommand::Set(SetArgs { max_in_flight, claims_per_minute, claim_burst, target }) => {
+        TenantCommand::Set(SetArgs { max_in_flight, claims_per_minute, claim_interval, claim_burst, target }) => {
             call(&target.call.endpoint, |client| async move {
-                let known = client.tenant_limits(&target.tenant).await?;
-                let limits = TenantLimits {
-                    max_in_flight: max_in_flight.unwrap_or(known.max_in_flight),
-                    claims_per_minute: claims_per_minute.unwrap_or(known.claims_per_minute),
-                    claim_burst: claim_burst.unwrap_or(known.claim_burst),
-                };
-                print(&client.limit_tenant(&target.tenant, &limits).await?, target.call.format())
+                let mut limits = client.tenant_policy(&target.tenant).await?;
+                limits.max_in_flight = max_in_flight.unwrap_or(limits.max_in_flight);
+                limits.claim_burst = claim_burst.unwrap_or(limits.claim_burst);
+                let rate = [&mut limits.claims_per_minute, &mut limits.claim_interval_seconds];
+                put_rate(rate, [*claims_per_minute, *claim_interval]);
+                print(&client.set_tenant_policy(&target.tenant, &limits).await?, target.call.format())
             })
         }
         TenantCommand::Get(target) => call(&target.call.endpoint, |client| async move {
-            print(&client.tenant_limits(&target.tenant).await?, target.call.format())
+            print(&client.tenant_policy(&target.tenant).await?, target.call.format())
         }),
         TenantCommand::Quota(args) => call(&args.target.call.endpoint, |client| quota(client, args)),
     }
@@ -119,9 +121,9 @@ fn usage_rows(usage: &Value) -> Vec<Vec<String>> {
     rows
 }
 
-fn print(limits: &TenantLimits, format: Format<'_>) -> Result<(), CommandError> {
+fn print(limits: &TenantPolicy, format: Format<'_>) -> Result<(), CommandError> {
     let body = serde_json::to_vec(limits).map_err(|why| CommandError::Local(why.into()))?;
-    let is_empty = *limits == TenantLimits::default() && format == Format::Table;
+    let is_empty = *limits == TenantPolicy::default() && format == Format::Table;
     output::data(&if is_empty { "no limits".into() } else { render(&body, format) });
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use client::{AnyRequest, TopicPolicy, path_segment};
+use client::{AnyRequest, QueuePolicy, path_segment};
 use serde_json::Value;
 
 use crate::duration::seconds;
@@ -68,6 +68,9 @@ pub(crate) struct SetArgs {
     /// --claim-burst-per-key.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claims_per_minute_per_key: Option<Limit>,
+    /// Average time between two starts with the same fairness key, instead of --claims-per-minute-per-key.
+    #[arg(long, value_name = "DURATION|none", value_parser = interval, conflicts_with = "claims_per_minute_per_key")]
+    claim_interval_per_key: Option<Limit>,
     /// Number of tasks with the same fairness key that can start at once after a quiet time.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claim_burst_per_key: Option<Limit>,
@@ -80,6 +83,9 @@ pub(crate) struct SetArgs {
     /// Number of tasks that can start in a minute, on average. Requires --claim-burst.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claims_per_minute: Option<Limit>,
+    /// Average time between two starts, for example 10m, instead of --claims-per-minute. Requires --claim-burst.
+    #[arg(long, value_name = "DURATION|none", value_parser = interval, conflicts_with = "claims_per_minute")]
+    claim_interval: Option<Limit>,
     /// Number of tasks that can start at once after a quiet time.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claim_burst: Option<Limit>,
@@ -150,6 +156,25 @@ pub(crate) fn limit(text: &str) -> Result<Limit, String> {
     }
 }
 
+/// Parses the interval of a rate, and returns it in seconds.
+pub(crate) fn interval(text: &str) -> Result<Limit, String> {
+    if text.eq_ignore_ascii_case("none") {
+        return Ok(None);
+    }
+    let length = crate::duration::duration(text)?;
+    let seconds = i64::try_from(length.as_secs()).ok().filter(|seconds| *seconds > 0 && length.subsec_nanos() == 0);
+    seconds.map(Some).ok_or_else(|| "expected a whole number of seconds, or none to remove the limit".into())
+}
+
+/// Changes a rate, given as its starts per minute and its interval. A new value of one replaces the other.
+pub(crate) fn put_rate([per_minute, interval]: [&mut Limit; 2], given: [Option<Limit>; 2]) {
+    (*per_minute, *interval) = match given {
+        [Some(Some(starts)), _] => (Some(starts), None),
+        [_, Some(Some(seconds))] => (None, Some(seconds)),
+        [starts, seconds] => (starts.unwrap_or(*per_minute), seconds.unwrap_or(*interval)),
+    };
+}
+
 /// Parses the weight of a key.
 fn weight(text: &str) -> Result<(String, i64), String> {
     let pair = text.rsplit_once(':').and_then(|(key, weight)| Some((key.to_owned(), weight.parse().ok()?)));
@@ -174,7 +199,10 @@ pub(crate) fn run(command: &TopicCommand) -> ExitCode {
                     cell(topic, "version"),
                     cell(limits, "maxInFlight"),
                     cell(policy, "maxConsumers"),
-                    cell(limits, "claimsPerMinute"),
+                    match limits["claimIntervalSeconds"].as_u64() {
+                        Some(seconds) => format!("1 in {seconds} s"),
+                        None => cell(limits, "claimsPerMinute"),
+                    },
                     cell(limits, "maxPending"),
                     cell(policy, "maxAttempts"),
                 ]
@@ -199,7 +227,7 @@ pub(crate) fn run(command: &TopicCommand) -> ExitCode {
 fn set(args: &SetArgs) -> ExitCode {
     let TopicArgs { name, call: given } = &args.target;
     call(&given.endpoint, |client| async move {
-        let known = client.topic(name).await?;
+        let known = client.queue_policy(name).await?;
         let version = known.as_ref().map_or(0, |topic| topic.version);
         let mut policy = known.map(|topic| topic.policy).unwrap_or_default();
         args.apply(&mut policy);
@@ -213,19 +241,25 @@ fn set(args: &SetArgs) -> ExitCode {
 
 impl SetArgs {
     /// Changes the fields whose options were given.
-    fn apply(&self, policy: &mut TopicPolicy) {
+    fn apply(&self, policy: &mut QueuePolicy) {
         fn put<T: Clone>(field: &mut T, given: Option<&T>) {
             if let Some(given) = given {
                 field.clone_from(given);
             }
         }
         let whole = |given: Option<Duration>| given.map(|length| length.as_secs_f64().ceil() as i64);
-        let TopicPolicy { retention, backoff, lease, limits, .. } = policy;
+        let QueuePolicy { retention, backoff, lease, limits, .. } = policy;
         put(&mut limits.max_in_flight, self.max_in_flight.as_ref());
         put(&mut limits.max_in_flight_per_key, self.max_in_flight_per_key.as_ref());
-        put(&mut limits.claims_per_minute_per_key, self.claims_per_minute_per_key.as_ref());
+        put_rate(
+            [&mut limits.claims_per_minute_per_key, &mut limits.claim_interval_seconds_per_key],
+            [self.claims_per_minute_per_key, self.claim_interval_per_key],
+        );
         put(&mut limits.claim_burst_per_key, self.claim_burst_per_key.as_ref());
-        put(&mut limits.claims_per_minute, self.claims_per_minute.as_ref());
+        put_rate(
+            [&mut limits.claims_per_minute, &mut limits.claim_interval_seconds],
+            [self.claims_per_minute, self.claim_interval],
+        );
         put(&mut limits.claim_burst, self.claim_burst.as_ref());
         put(&mut limits.max_pending, self.max_pending.as_ref());
         put(&mut limits.max_payload_bytes, self.max_payload_bytes.as_ref());

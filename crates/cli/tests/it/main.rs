@@ -33,3 +33,4 @@ mod tls;
 mod tokens;
 mod top;
 mod worker;
+mod workflows;

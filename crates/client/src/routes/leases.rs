@@ -1,10 +1,12 @@
 //! The routes of a worker: claim tasks, extend their leases and end them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Code;
 use hyper::header::{HeaderValue, USER_AGENT};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -138,6 +140,24 @@ impl Client {
         let mut call = self.post(&path, body.to_string().into(), Repeat::Always)?;
         call.patience = patience;
         self.ask(&call).await
+    }
+
+    /// Saves a value under `name` for later attempts of the task `id`. They find it in
+    /// [`TaskDetails::saved_state`](crate::TaskDetails::saved_state).
+    ///
+    /// # Errors
+    /// See [`Error`]. `state_too_large` beyond 64 KiB for the task, `lease_lost` or `not_in_progress` if the lease has
+    /// ended.
+    pub async fn save(&self, id: &str, token: &str, name: &str, value: &RawValue) -> Result<(), Error> {
+        #[derive(Serialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Save<'a> {
+            lease_token: &'a str,
+            state: BTreeMap<&'a str, &'a RawValue>,
+        }
+        let save = Save { lease_token: token, state: BTreeMap::from([(name, value)]) };
+        let call = self.post(&format!("/v1/codeq/tasks/{}/save", path_segment(id)), body(&save), Repeat::Always)?;
+        self.call(&call).await.outcome.map(|_| ())
     }
 
     /// Records the progress of an attempt, which clients see in the task, and extends its lease by the setting of the

@@ -1,12 +1,15 @@
 //! What a handler receives.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use crate::artifact::NewArtifact;
+use crate::children::Children;
 use crate::client::Client;
 use crate::error::Error;
 use crate::lock::lock;
@@ -26,6 +29,16 @@ pub(super) struct HeldTask {
     pub(super) stop: Signal,
     pub(super) lease: Mutex<Lease>,
     pub(super) artifacts: Mutex<Vec<NewArtifact>>,
+    /// `None` until the handler uses the saved state.
+    pub(super) saved: Mutex<Option<Box<Saved>>>,
+}
+
+/// The saved state of a task, as one attempt sees it.
+#[derive(Default)]
+pub(super) struct Saved {
+    pub(super) values: BTreeMap<String, Box<RawValue>>,
+    /// The steps that this attempt has begun.
+    pub(super) steps: BTreeSet<String>,
 }
 
 impl Group {
@@ -36,6 +49,7 @@ impl Group {
             task,
             stop: Signal::default(),
             artifacts: Mutex::default(),
+            saved: Mutex::default(),
         };
         Arc::new(Group { client, tasks: tasks.map(hold).collect() })
     }
@@ -85,6 +99,15 @@ impl Job {
         // The worker extends the lease in time only if it keeps its length.
         let lease = Some(Duration::from_millis(*lease_ms));
         self.client().report_progress(id, lease_token, lease, percent, text).await.map(|_| ())
+    }
+
+    /// Adds tasks or a child batch to the batch of this task, which ends only after them. Returns the id of the batch
+    /// that has the tasks.
+    ///
+    /// # Errors
+    /// See [`Client::add_children`].
+    pub async fn add(&self, children: Children) -> Result<String, Error> {
+        self.client().add_children(&self.task().id, &self.task().lease_token, children).await
     }
 
     /// Adds a file to the result. The worker sends it if the task completes. The task fails if its files exceed the

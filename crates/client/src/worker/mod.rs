@@ -43,6 +43,7 @@ mod panics;
 mod reports;
 mod settle;
 mod state;
+mod steps;
 mod stop;
 
 use std::collections::BTreeMap;

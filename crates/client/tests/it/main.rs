@@ -11,3 +11,4 @@ mod stopping;
 mod streams;
 mod tokens;
 mod worker;
+mod workflows;

@@ -6,7 +6,7 @@ use proto::{Timestamp, framed};
 use queue::Payload;
 use queue::options::TaskMetadata;
 use queue::outcome::Grant;
-use service::wire::{batch_of, dependencies_of, slot_of, str_of, trace_parent, trace_state};
+use service::wire::{batch_of, dependencies_of, saved_state_of, slot_of, str_of, trace_parent, trace_state};
 
 use crate::payload;
 use crate::worker::claims::Served;
@@ -45,7 +45,7 @@ fn with_task(grant: &Grant, worker: &str, position: &str, token: &mut String, wr
         Payload::Stored(_) => panic!("claims load the payloads"),
     };
     let (id, until) = (task.id.text(), api::time::format(task.lease_until.unwrap_or_default().0));
-    let depends_on = dependencies_of(options);
+    let (depends_on, saved_state) = (dependencies_of(options), saved_state_of(options));
     let mut sent = wire::Task {
         id: str_of(&id),
         command: &task.command,
@@ -71,6 +71,7 @@ fn with_task(grant: &Grant, worker: &str, position: &str, token: &mut String, wr
         scheduled_for_ms: slot_of(options).1.unwrap_or_default(),
         batch_id: batch_of(options),
         depends_on_json: depends_on.as_deref().unwrap_or_default(),
+        saved_state_json: saved_state.as_deref().unwrap_or_default(),
         ..Default::default()
     };
     if let Some(options) = options {

@@ -1,21 +1,24 @@
 //! Routes of batches.
 
 use api::ApiResult;
-use api::v1::resources::{Batch, BatchTaskPage};
-use api::v1::{AddTasksBody, BatchBody, NoBody};
-use auth::Access;
+use api::v1::resources::{Batch, BatchPage, BatchResultPage, BatchTaskPage};
+use api::v1::{AddTasksBody, BatchBody, ChildrenBody, NoBody};
 use auth::rate_limits::Quota;
+use auth::{Access, scope};
 use hyper::Method;
-use service::batches::{Batches, Submission};
+use queue::batches::listing::BatchFilter;
+use service::batches::{Batches, Submission, add_condition};
 use service::checks::no_unknown_field;
 use service::create::Creating;
 use service::filter::unknown_parameter;
 
 use crate::call::Call;
+use crate::context::Context;
 use crate::reads::{check_parameters, list_id, next_page, only_read_options, page_request, read_options, reply};
 use crate::reply::Reply;
 use crate::route::Route;
 use crate::tasks::create::{header_key, trace_context};
+use crate::tasks::lease::lease_of;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -26,6 +29,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .quota(Quota::CreateTask)
         .takes::<BatchBody<'_>>()
         .returns::<Batch>(201),
+        Route::new(Method::GET, "/v1/codeq/batches", Access::Any, |ctx, call, _| {
+            Box::pin(list(&ctx.service.batches, call))
+        })
+        .named("listBatches", "List and search batches")
+        .query(&["batchFilter", "page", "read"])
+        .returns::<BatchPage>(200),
         Route::new(Method::GET, "/v1/codeq/batches/{id}", Access::Any, |ctx, call, id| {
             Box::pin(get(&ctx.service.batches, call, id))
         })
@@ -38,6 +47,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("listBatchTasks", "List the tasks of a batch")
         .query(&["page", "read"])
         .returns::<BatchTaskPage>(200),
+        Route::new(Method::GET, "/v1/codeq/batches/{id}/results", Access::Any, |ctx, call, id| {
+            Box::pin(list_results(&ctx.service.batches, call, id))
+        })
+        .named("listBatchResults", "List the results of the tasks of a batch")
+        .query(&["page", "read"])
+        .returns::<BatchResultPage>(200),
         Route::new(Method::POST, "/v1/codeq/batches/{id}/tasks", Access::Producer, |ctx, call, id| {
             Box::pin(add(&ctx.service.batches, &ctx.service.creating, call, id))
         })
@@ -50,6 +65,13 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("cancelBatch", "Cancel a batch with its tasks")
         .may_take::<NoBody<'_>>()
+        .returns::<Batch>(200),
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/children", Access::Worker(scope::RESULT), |ctx, call, id| {
+            Box::pin(add_children(ctx, call, id))
+        })
+        .named("addChildren", "Add tasks or a child batch to the batch of a claimed task")
+        .quota(Quota::CreateTask)
+        .takes::<ChildrenBody<'_>>()
         .returns::<Batch>(200),
     ]
 }
@@ -65,6 +87,18 @@ async fn add(batches: &Batches, creating: &Creating, call: &Call, id: &str) -> A
     let body: AddTasksBody<'_> = call.required_json()?;
     no_unknown_field(body.unknown.as_deref())?;
     let (position, batch) = batches.add(call.caller(), id, &body, &submission(creating, call)?).await?;
+    Ok(Reply::of(200, &batch).at(position))
+}
+
+async fn add_children(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> {
+    let service = &ctx.service;
+    let body: ChildrenBody<'_> = call.required_json()?;
+    no_unknown_field(body.unknown.as_deref())?;
+    check_parameters(call)?;
+    let lease = lease_of(&service.reporting, call, id, body.lease_token.as_deref())?;
+    let task = service.reporting.leased_task(&call.principal.tenant, lease).await?;
+    let trace = trace_context(&service.creating, call);
+    let (position, batch) = service.batches.add_children(call.caller(), &task, &body, &trace).await?;
     Ok(Reply::of(200, &batch).at(position))
 }
 
@@ -90,5 +124,21 @@ async fn list_tasks(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply
     list.parameter("id", id);
     let page = page_request(call, list, |name, _| Err(unknown_parameter(name)))?;
     let found = batches.tasks(call.caller(), id, &page, &read_options(call)?).await?;
+    Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
+}
+
+async fn list_results(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
+    let mut list = list_id(call, "/v1/codeq/batches/results");
+    list.parameter("id", id);
+    let page = page_request(call, list, |name, _| Err(unknown_parameter(name)))?;
+    let found = batches.results(call.caller(), id, &page, &read_options(call)?).await?;
+    Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
+}
+
+async fn list(batches: &Batches, call: &Call) -> ApiResult<Reply> {
+    let mut filter = BatchFilter::default();
+    let list = list_id(call, "/v1/codeq/batches");
+    let page = page_request(call, list, |name, value| add_condition(&mut filter, name, value))?;
+    let found = batches.list(call.caller(), filter, &page, &read_options(call)?).await?;
     Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
 }

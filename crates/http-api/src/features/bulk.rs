@@ -6,7 +6,8 @@ use auth::Access;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use queue::bulk::{BulkKind, BulkState};
-use service::bulk::{Bulk, OperationFilter};
+use service::bulk::request::redrive_of_batch;
+use service::bulk::{Bulk, NewOperation, OperationFilter};
 use service::filter::{bad, unknown_parameter};
 
 use crate::call::Call;
@@ -29,6 +30,13 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(start(ctx, call, BulkKind::DeadRedrive, None))
         })
         .named("redriveDeadLetters", "Redrive many dead letters")
+        .quota(Quota::BulkOperation)
+        .may_take::<RedriveMany<'_>>()
+        .returns::<Operation>(202),
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/redrive", Access::Admin, |ctx, call, id| {
+            Box::pin(redrive_batch(ctx, call, id))
+        })
+        .named("redriveBatch", "Redrive the dead and failed tasks of a batch and of its child batches")
         .quota(Quota::BulkOperation)
         .may_take::<RedriveMany<'_>>()
         .returns::<Operation>(202),
@@ -72,10 +80,18 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 async fn start(ctx: &Context, call: &Call, kind: BulkKind, command: Option<&str>) -> ApiResult<Reply> {
-    let bulk = &ctx.service.bulk;
-    let new = bulk.check_start(call.caller(), kind, command, &call.body)?;
+    run(ctx, call, ctx.service.bulk.check_start(call.caller(), kind, command, &call.body)?).await
+}
+
+async fn redrive_batch(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> {
+    ctx.service.batches.check_redrive(call.caller(), id).await?;
+    let request = redrive_of_batch(id, &call.body)?;
+    run(ctx, call, ctx.service.bulk.check_start(call.caller(), BulkKind::DeadRedrive, None, &request)?).await
+}
+
+async fn run(ctx: &Context, call: &Call, new: NewOperation<'_>) -> ApiResult<Reply> {
     ctx.redirects.check(call, new.shards.iter().copied())?;
-    let (positions, operation) = bulk.start(call.caller(), new).await?;
+    let (positions, operation) = ctx.service.bulk.start(call.caller(), new).await?;
     let prefix = ctx.state.site.prefix(&call.head.headers, call.from);
     let path = format!("{prefix}/v1/codeq/operations/{}", operation.operation_id);
     Ok(Reply::of(202, &operation).at_all(positions).location(path))

@@ -4,12 +4,15 @@ use api::v1::cluster::members::ACTION_MS_MAX;
 use api::v1::limits::QUEUE_NAME_PATTERN;
 use api::v1::task::{State, Status};
 use observe::live::queues::Order;
+use queue::batches::BatchState;
 use serde_json::{Value, json};
 
 use crate::route::Route;
 
 const POSITIONS: &str = "^[0-9]+:[0-9]+:[0-9]+(,[0-9]+:[0-9]+:[0-9]+)*$";
 const DURATION: &str = "^[0-9]{1,4}(ms|s|m|h)$";
+const BATCH_ID: &str = "^bat-[0-9a-f]{32}$";
+const LABEL: &str = "^[A-Za-z0-9._/-]{1,128}:.{1,128}$";
 const RANGE: &str = "^[0-9]+(-[0-9]+)?$";
 
 /// Returns the parameters of a route: those of its path, and then the others.
@@ -42,6 +45,7 @@ fn named(key: &str) -> Vec<Value> {
             query("command", list(pattern(QUEUE_NAME_PATTERN)), "Only these queues."),
             query("workerId", list(text()), "Only tasks of these workers."),
             query("scheduleId", text(), "Only tasks of this schedule."),
+            query("batchId", pattern(BATCH_ID), "Only tasks of this batch and of its child batches."),
             query("ids", list(text()), "Only these tasks."),
             query("priority", pattern(RANGE), "A priority, or a range of priorities."),
             query("attempts", pattern(RANGE), "A number of attempts, or a range."),
@@ -55,7 +59,14 @@ fn named(key: &str) -> Vec<Value> {
             query("errorContains", json!({"type": "string", "minLength": 2, "maxLength": 100}), "A text in the error."),
             query("fingerprint", pattern("^[0-9a-f]{16}$"), "Only the dead letters of this group."),
             query("topic", text(), "Only dead letters with this `deadLetterTopic`."),
-            query("label", list(pattern("^[A-Za-z0-9._/-]{1,128}:.{1,128}$")), "Labels, as name:value."),
+            query("label", list(pattern(LABEL)), "Labels, as name:value."),
+        ],
+        "batchFilter" => vec![
+            query("state", list(choice(&BatchState::NAMES.map(|(_, name)| name))), "Only batches in these states."),
+            query("name", text(), "Only batches with this name."),
+            query("search", text(), "Only batches whose name contains this text, in any letter case."),
+            query("label", list(pattern(LABEL)), "Labels, as name:value."),
+            query("parentId", pattern(BATCH_ID), "Only the child batches of this batch."),
         ],
         "states" => vec![
             query("state", list(choice(State::NAMES)), "Only tasks in these states."),

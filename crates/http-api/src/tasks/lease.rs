@@ -1,9 +1,9 @@
-//! `POST /tasks/{id}/heartbeat`, `/abandon` and `/nack`, and `POST /tasks/batch/heartbeat`.
+//! `POST /tasks/{id}/heartbeat`, `/save`, `/abandon` and `/nack`, and `POST /tasks/batch/heartbeat`.
 
 use api::ApiResult;
 use api::v1::limits::BATCH_ITEMS_MAX;
-use api::v1::report::{Abandoned, Extended, ExtendedLeases, Item, Nacked, ReturnStatus, TaskItem};
-use api::v1::{HeartbeatBatchBody, HeartbeatBody, NackBody, ReleaseBody};
+use api::v1::report::{Abandoned, Extended, ExtendedLeases, Item, Nacked, ReturnStatus, Saved, TaskItem};
+use api::v1::{HeartbeatBatchBody, HeartbeatBody, NackBody, ReleaseBody, SaveBody};
 use auth::{Access, scope};
 use base::Millis;
 use hyper::Method;
@@ -34,6 +34,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("extendLease", "Extend a lease")
         .may_take::<HeartbeatBody<'_>>()
         .returns::<Extended>(200),
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/save", worker(scope::HEARTBEAT), |ctx, call, id| {
+            Box::pin(save(&ctx.service.reporting, call, id))
+        })
+        .named("saveState", "Save values for later attempts of a claimed task")
+        .takes::<SaveBody<'_>>()
+        .returns::<Saved>(200),
         Route::new(Method::POST, "/v1/codeq/tasks/{id}/abandon", worker(scope::ABANDON), |ctx, call, id| {
             Box::pin(abandon(&ctx.service.reporting, call, id))
         })
@@ -95,6 +101,15 @@ async fn extend_several(reporting: &Reporting, redirects: &Redirects, call: &Cal
     Ok(Reply::of(200, &ExtendedLeases { results: results.collect() }).at_all(positions))
 }
 
+async fn save(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> {
+    let body: SaveBody<'_> = call.required_json()?;
+    no_unknown_field(body.unknown.as_deref())?;
+    let lease = lease_of(reporting, call, id, body.lease_token.as_deref())?;
+    let report = reporting.check().save(call.caller(), lease, body.state);
+    let (position, ()) = reporting.submit(&call.principal.tenant, report).await?;
+    Ok(Reply::of(200, &Saved { ok: true }).at(position))
+}
+
 async fn abandon(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> {
     let body: ReleaseBody<'_> = call.json()?;
     body.unknown.iter().for_each(|name| call.warnings.unknown(name));
@@ -118,7 +133,12 @@ async fn nack(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> 
     Ok(Reply::of(200, &nacked(end)).at(position))
 }
 
-fn lease_of<'a>(reporting: &Reporting, call: &'a Call, id: &str, token: Option<&str>) -> ApiResult<Lease<'a>> {
+pub(crate) fn lease_of<'a>(
+    reporting: &Reporting,
+    call: &'a Call,
+    id: &str,
+    token: Option<&str>,
+) -> ApiResult<Lease<'a>> {
     Ok(Lease::new(reporting.shards().task_id(id, LegacyErrorText::Leases)?, token, &call.principal.subject))
 }
 

@@ -5,7 +5,7 @@ use base::machine::NextDue;
 use base::rows::{Changes, RowSource, Unreadable};
 
 use crate::features::batches::store::Batches;
-use crate::features::batches::update::BatchUpdate;
+use crate::features::batches::update::{BatchUpdate, next_step};
 use crate::features::bulk::BulkOperations;
 use crate::features::callbacks::Callbacks;
 use crate::features::feature::Feature;
@@ -88,10 +88,12 @@ impl Feature for Features {
 
     fn tidy(&mut self, ctx: &mut Context<'_>) {
         for_each_feature!(self, |feature| feature.tidy(ctx));
+        self.observers.update_batches(ctx).take_step();
     }
 
     fn next_due(&self, now: Stamps) -> NextDue {
-        let mut due = NextDue::default();
+        let overdue = next_step(&self.observers.batches, &self.observers.outbox).is_some();
+        let mut due = NextDue { overdue, ..NextDue::default() };
         for_each_feature!(self, |feature| due = earliest(due, feature.next_due(now)));
         due
     }

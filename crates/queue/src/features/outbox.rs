@@ -33,7 +33,7 @@ use crate::types::outbox::{Delivery, Dispatch, Mark, OutboxOp};
 use crate::types::rejection::Rejection;
 
 /// Maximum number of operations in a delivery.
-const OPERATIONS_MAX: usize = 100;
+const OPERATIONS_MAX: usize = 500;
 
 /// Size after which a delivery ends, in bytes.
 const BYTES_MAX: usize = 256 << 10;
@@ -117,12 +117,20 @@ impl Outbox {
             let place = *place;
             self.bytes -= operation.len();
             self.waiting.remove(&place);
-            self.changed.insert(place);
+            // An operation that no save has seen has no row.
+            if !self.changed.remove(&place) {
+                self.changed.insert(place);
+            }
             self.channels.entry(by).or_default().confirmed = Some(place.1);
             self.changed_channels.insert(by);
         }
         // The leader sends a part of the operations at a time.
         self.has_news = true;
+    }
+
+    /// Returns the number of unconfirmed operations.
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.len()
     }
 
     pub(crate) fn channels(&self) -> Channels {

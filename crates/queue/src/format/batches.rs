@@ -7,7 +7,7 @@ use base::{Index, ScheduleTime, ShardId};
 
 use crate::format::create::{decode_creation, encoded_creation};
 use crate::format::fields::{flag, id as read_id, put_id};
-use crate::types::batches::{AddTasks, BatchOp, NewPart, Report, When};
+use crate::types::batches::{AddTasks, BatchId, BatchOp, Description, IfFailed, NewPart, Parent, Report, When};
 use crate::types::id::TaskId;
 use crate::types::task_state::State;
 
@@ -42,6 +42,42 @@ pub(crate) fn named<T: Copy>(names: &[(T, &str)], r: &mut Reader<'_>) -> Result<
     names.get(place).map(|(value, _)| Some(*value)).ok_or(Malformed)
 }
 
+/// Reads a count, and that number of items.
+pub(crate) fn list<'a, T, L: FromIterator<T>>(
+    r: &mut Reader<'a>,
+    mut item: impl FnMut(&mut Reader<'a>) -> Result<T, Malformed>,
+) -> Result<L, Malformed> {
+    (0..r.varint()?).map(|_| item(r)).collect()
+}
+
+pub(crate) fn put_maybe_batch(id: Option<&BatchId>, bytes: &mut Vec<u8>) {
+    put_flag(id.is_some(), bytes);
+    bytes.extend(id.into_iter().flatten());
+}
+
+pub(crate) fn maybe_batch(r: &mut Reader<'_>) -> Result<Option<BatchId>, Malformed> {
+    if flag(r)? { r.array().map(Some) } else { Ok(None) }
+}
+
+pub(crate) fn if_failed(r: &mut Reader<'_>) -> Result<IfFailed, Malformed> {
+    IfFailed::NAMES.get(usize::from(r.u8()?)).map(|(if_failed, _)| *if_failed).ok_or(Malformed)
+}
+
+impl Description {
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_bytes(self.name.as_bytes());
+        bytes.put_varint(self.labels.len() as u64);
+        for (name, value) in &self.labels {
+            bytes.put_bytes(name.as_bytes());
+            bytes.put_bytes(value.as_bytes());
+        }
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Description, Malformed> {
+        Ok(Description { name: r.text()?.into(), labels: list(r, |r| Ok((r.text()?.into(), r.text()?.into())))? })
+    }
+}
+
 impl Report {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.id);
@@ -70,11 +106,13 @@ const ADD_IF_ABSENT: u8 = 3;
 const ADOPT: u8 = 4;
 const WAKE: u8 = 5;
 const EXPIRE: u8 = 6;
+/// Like [`ADD_IF_ABSENT`], followed by the other fields that version 0.3 does not have.
+const ADD_EXTENDED: u8 = 7;
 
 fn put_part(part: &NewPart<'_>, bytes: &mut Vec<u8>) {
     bytes.put_bytes(part.name.as_bytes());
     bytes.put_varint(part.depends_on.len() as u64);
-    part.depends_on.iter().for_each(|name| bytes.put_bytes(name.as_bytes()));
+    part.depends_on.iter().for_each(|on| bytes.put_bytes(on.name.as_bytes()));
     bytes.put_option(part.when.map(|when| when as u64));
     bytes.put_u16(part.shard.0);
     bytes.put_bytes(&encoded_creation(&part.task));
@@ -83,28 +121,73 @@ fn put_part(part: &NewPart<'_>, bytes: &mut Vec<u8>) {
 fn part<'a>(r: &mut Reader<'a>) -> Result<NewPart<'a>, Malformed> {
     Ok(NewPart {
         name: r.text()?,
-        depends_on: (0..r.varint()?).map(|_| r.text()).collect::<Result<_, _>>()?,
+        depends_on: list(r, |r| r.text().map(Into::into))?,
+        after_all: None,
         when: named(&When::NAMES, r)?,
         shard: ShardId(r.u16()?),
         task: decode_creation(r.bytes()?)?,
     })
 }
 
+impl<'a> AddTasks<'a> {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        let AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks, description, parent } = self;
+        let kind = match (self.is_extended(), *absent_at) {
+            (true, _) => ADD_EXTENDED,
+            (false, Index(0)) => ADD,
+            (false, _) => ADD_IF_ABSENT,
+        };
+        bytes.put_u8(kind);
+        bytes.put_bytes(tenant.as_bytes());
+        [id, key, body].into_iter().for_each(|digest| bytes.extend_from_slice(digest));
+        put_flag(*is_new, bytes);
+        put_flag(*is_sealed, bytes);
+        bytes.put_varint(tasks.len() as u64);
+        tasks.iter().for_each(|part| put_part(part, bytes));
+        if kind != ADD {
+            bytes.put_varint(absent_at.0);
+        }
+        if kind == ADD_EXTENDED {
+            description.encode(bytes);
+            put_maybe_batch(parent.as_ref().map(|parent| &parent.batch), bytes);
+            parent.iter().for_each(|parent| bytes.put_varint(u64::from(parent.number)));
+            for part in tasks {
+                part.depends_on.iter().for_each(|on| bytes.put_u8(on.if_failed as u8));
+                bytes.put_option(part.after_all.map(|if_failed| if_failed as u64));
+            }
+        }
+    }
+
+    fn decode(kind: u8, r: &mut Reader<'a>) -> Result<AddTasks<'a>, Malformed> {
+        let mut add = AddTasks {
+            tenant: r.text()?,
+            id: r.array()?,
+            key: r.array()?,
+            body: r.array()?,
+            is_new: flag(r)?,
+            is_sealed: flag(r)?,
+            tasks: list(r, part)?,
+            absent_at: Index(if kind == ADD { 0 } else { r.varint()? }),
+            ..AddTasks::default()
+        };
+        if kind == ADD_EXTENDED {
+            add.description = Description::decode(r)?;
+            add.parent = maybe_batch(r)?.map(|batch| Ok(Parent { batch, number: r.narrow()? })).transpose()?;
+            for part in &mut add.tasks {
+                for on in &mut part.depends_on {
+                    on.if_failed = if_failed(r)?;
+                }
+                part.after_all = named(&IfFailed::NAMES, r)?;
+            }
+        }
+        Ok(add)
+    }
+}
+
 impl<'a> BatchOp<'a> {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         match self {
-            BatchOp::Add(AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks }) => {
-                bytes.put_u8(if *absent_at == Index(0) { ADD } else { ADD_IF_ABSENT });
-                bytes.put_bytes(tenant.as_bytes());
-                [id, key, body].into_iter().for_each(|digest| bytes.extend_from_slice(digest));
-                put_flag(*is_new, bytes);
-                put_flag(*is_sealed, bytes);
-                bytes.put_varint(tasks.len() as u64);
-                tasks.iter().for_each(|part| put_part(part, bytes));
-                if *absent_at != Index(0) {
-                    bytes.put_varint(absent_at.0);
-                }
-            }
+            BatchOp::Add(add) => add.encode(bytes),
             BatchOp::Cancel { tenant, id } => {
                 bytes.put_u8(CANCEL);
                 bytes.put_bytes(tenant.as_bytes());
@@ -126,22 +209,12 @@ impl<'a> BatchOp<'a> {
 
     /// Reads only the tenant of an operation. Those of the server have none.
     pub(crate) fn tenant(r: &mut Reader<'a>) -> Option<&'a str> {
-        if matches!(r.u8().ok()?, ADD | ADD_IF_ABSENT | CANCEL) { r.text().ok() } else { None }
+        if matches!(r.u8().ok()?, ADD | ADD_IF_ABSENT | ADD_EXTENDED | CANCEL) { r.text().ok() } else { None }
     }
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<BatchOp<'a>, Malformed> {
         Ok(match r.u8()? {
-            kind @ (ADD | ADD_IF_ABSENT) => {
-                let tenant = r.text()?;
-                let id = r.array()?;
-                let key = r.array()?;
-                let body = r.array()?;
-                let is_new = flag(r)?;
-                let is_sealed = flag(r)?;
-                let tasks = (0..r.varint()?).map(|_| part(r)).collect::<Result<_, _>>()?;
-                let absent_at = Index(if kind == ADD { 0 } else { r.varint()? });
-                BatchOp::Add(AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks })
-            }
+            kind @ (ADD | ADD_IF_ABSENT | ADD_EXTENDED) => BatchOp::Add(AddTasks::decode(kind, r)?),
             CANCEL => BatchOp::Cancel { tenant: r.text()?, id: r.array()? },
             REPORT => BatchOp::Report(Report::decode(r)?),
             ADOPT => BatchOp::Adopt,

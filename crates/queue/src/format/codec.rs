@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime};
 
+use crate::format::batches::list;
 use crate::format::bulk::{put_start, put_step, start, step};
 use crate::format::create::{CREATE, CREATE_WITH_OPTIONS, encode_creation, put_ready_at, read_creation, ready_at};
 use crate::format::fields::{flag, millis, put_millis, put_token, token};
@@ -47,6 +48,8 @@ const SET_POLICY: u8 = 22;
 const LIMIT_TENANT: u8 = 23;
 const SET_QUOTA: u8 = 24;
 const DELETE_QUEUE: u8 = 25;
+/// Limits with a rate whose period is not a minute.
+const LIMIT_TENANT_WITH_PERIOD: u8 = 26;
 const CALLBACK: u8 = 30;
 const SUBSCRIPTION: u8 = 31;
 const REPORT_WITH_ARTIFACTS: u8 = 32;
@@ -54,6 +57,7 @@ const SNOOZE: u8 = 33;
 const PROGRESS: u8 = 34;
 const RETRY: u8 = 35;
 const REPORT_WITH_DETAILS: u8 = 36;
+const SAVE: u8 = 37;
 const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
@@ -93,6 +97,15 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             put_millis(*length, bytes);
             bytes.put_u8(*percent);
             bytes.put_bytes(text.as_bytes());
+        }
+        Op::Save { lease, values } => {
+            bytes.put_u8(SAVE);
+            put_lease(lease, bytes);
+            bytes.put_varint(values.len() as u64);
+            for (name, value) in values {
+                bytes.put_bytes(name.as_bytes());
+                bytes.put_bytes(value.as_bytes());
+            }
         }
         Op::Nack { lease, delay, reason } => {
             bytes.put_u8(NACK);
@@ -200,11 +213,13 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_bytes(set.by.as_bytes());
         }
         Op::LimitTenant { tenant, limits } => {
-            bytes.put_u8(LIMIT_TENANT);
+            let period = limits.rate.map(|rate| rate.period).filter(|period| *period != Rate::MINUTE);
+            bytes.put_u8(if period.is_some() { LIMIT_TENANT_WITH_PERIOD } else { LIMIT_TENANT });
             bytes.put_bytes(tenant.as_bytes());
             bytes.put_option(limits.in_flight);
-            bytes.put_option(limits.rate.map(|rate| rate.per_minute.into()));
+            bytes.put_option(limits.rate.map(|rate| rate.starts.into()));
             bytes.put_option(limits.rate.map(|rate| rate.burst.into()));
+            period.iter().for_each(|period| bytes.put_varint(period.0));
         }
         Op::SetQuota { tenant, quota } => {
             bytes.put_u8(SET_QUOTA);
@@ -273,6 +288,7 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         EXTEND => Op::Extend { lease: lease(r)?, length: millis(r)? },
         RELEASE => Op::Release { lease: lease(r)? },
         SNOOZE => Op::Snooze { lease: lease(r)?, delay: Millis(r.varint()?) },
+        SAVE => Op::Save { lease: lease(r)?, values: list(r, |r| Ok((r.text()?, r.text()?)))? },
         PROGRESS => Op::Progress { lease: lease(r)?, length: millis(r)?, percent: r.u8()?, text: r.text()? },
         NACK => Op::Nack { lease: lease(r)?, delay: millis(r)?, reason: r.text()? },
         RETRY => Op::Retry { lease: lease(r)?, delay: Millis(r.varint()?), reason: r.text()? },
@@ -335,12 +351,15 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
             version: r.option()?,
             by: r.text()?,
         }),
-        LIMIT_TENANT => {
+        kind @ (LIMIT_TENANT | LIMIT_TENANT_WITH_PERIOD) => {
             let tenant = r.text()?;
             let in_flight = r.option()?;
             let rate = match (r.option()?, r.option()?) {
-                (Some(per_minute), Some(burst)) => Some(Rate { per_minute: per_minute as u32, burst: burst as u32 }),
-                (None, None) => None,
+                (Some(starts), Some(burst)) => {
+                    let period = if kind == LIMIT_TENANT { Rate::MINUTE } else { Millis(r.varint()?) };
+                    Some(Rate { starts: starts as u32, period, burst: burst as u32 })
+                }
+                (None, None) if kind == LIMIT_TENANT => None,
                 _ => return Err(Malformed),
             };
             Op::LimitTenant { tenant, limits: TenantLimits { in_flight, rate } }

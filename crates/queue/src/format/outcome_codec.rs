@@ -70,6 +70,8 @@ const QUEUE_HAS_TASKS: u8 = 50;
 const QUEUE_HAS_SCHEDULES: u8 = 51;
 const TASK_QUOTA: u8 = 52;
 const BYTE_QUOTA: u8 = 53;
+const PARENT_ENDED: u8 = 54;
+const STATE_TOO_LARGE: u8 = 55;
 const SEQUENCE_SETTLED: u8 = 60;
 const TOO_MANY_SESSIONS: u8 = 61;
 const TOO_MANY_UNSETTLED: u8 = 62;
@@ -247,6 +249,8 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
         Rejection::BatchFull => bytes.put_u8(BATCH_FULL),
         Rejection::BatchLimit(limit) => bytes.extend([BATCH_LIMIT, *limit as u8]),
         Rejection::BatchDormant => bytes.put_u8(BATCH_DORMANT),
+        Rejection::ParentEnded => bytes.put_u8(PARENT_ENDED),
+        Rejection::StateTooLarge => bytes.put_u8(STATE_TOO_LARGE),
         Rejection::BatchConflict => bytes.put_u8(BATCH_CONFLICT),
         Rejection::UnknownDependency { place } => {
             bytes.put_u8(UNKNOWN_DEPENDENCY);
@@ -301,6 +305,8 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         BATCH_FULL => Rejection::BatchFull,
         BATCH_LIMIT => Rejection::BatchLimit(*BatchLimit::ALL.get(usize::from(r.u8()?)).ok_or(Malformed)?),
         BATCH_DORMANT => Rejection::BatchDormant,
+        PARENT_ENDED => Rejection::ParentEnded,
+        STATE_TOO_LARGE => Rejection::StateTooLarge,
         BATCH_CONFLICT => Rejection::BatchConflict,
         UNKNOWN_DEPENDENCY => Rejection::UnknownDependency { place: r.narrow()? },
         DUPLICATE_NAME => Rejection::DuplicateName { place: r.narrow()? },

@@ -37,6 +37,7 @@ pub(crate) const CLOSED_BATCHES: TableId = 21;
 pub(crate) const BATCH_RESULTS: TableId = 22;
 pub(crate) const BATCH_REPORTS: TableId = 23;
 pub(crate) const SESSIONS: TableId = 24;
+pub(crate) const BATCH_PAGES: TableId = 25;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -57,7 +58,12 @@ const BY_KEY: RowIndex = RowIndex {
 const STATE_OF_QUEUE: &[&str] = &["tenant", "command", "state"];
 const OF_ENDED: &[RowIndex] =
     &[BY_QUEUE, BY_KEY, RowIndex { name: "finished", group: &[], order: Some("finished_at"), present: None }];
-const STORED_BATCH: &[Column] = columns! { id BLOB NULL, tenant TEXT NULL, updated_at INTEGER NULL, record BLOB NULL };
+const STORED_BATCH: &[Column] = columns! {
+    id BLOB NULL, tenant TEXT NULL, updated_at INTEGER NULL, record BLOB NULL, created_at INTEGER NULL, name TEXT NULL,
+    state TEXT NULL, summary BLOB NULL,
+};
+const OF_BATCHES: &[RowIndex] =
+    &[RowIndex { name: "tenant", group: &["tenant"], order: Some("created_at"), present: Some("summary") }];
 pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "live",
@@ -109,7 +115,7 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! {
             tenant TEXT, rounds BLOB, in_flight_max INTEGER NULL, rate_per_minute INTEGER NULL, rate_burst INTEGER NULL,
             rate_credit INTEGER NULL, rate_at INTEGER NULL, rate_opens INTEGER NULL, quota_tasks INTEGER NULL,
-            quota_bytes INTEGER NULL,
+            quota_bytes INTEGER NULL, rate_period INTEGER NULL,
         },
         indexes: &[],
     },
@@ -184,8 +190,9 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! {
             id BLOB NULL, tenant TEXT NULL, sealed INTEGER NULL, cancelled INTEGER NULL, died INTEGER NULL,
             requests BLOB NULL, created_at INTEGER NULL, updated_at INTEGER NULL, created_in INTEGER NULL,
+            details BLOB NULL, name TEXT NULL, state TEXT NULL, summary BLOB NULL,
         },
-        indexes: &[],
+        indexes: OF_BATCHES,
     },
     Table { name: "batch_tasks", sliced: false, columns: columns! { contents BLOB NULL }, indexes: &[] },
     Table { name: "outbox", sliced: false, columns: columns! { operation BLOB NULL }, indexes: &[] },
@@ -195,8 +202,8 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! { received INTEGER NULL, sent INTEGER NULL, confirmed INTEGER NULL },
         indexes: &[],
     },
-    Table { name: "dormant_batches", sliced: false, columns: STORED_BATCH, indexes: &[] },
-    Table { name: "closed_batches", sliced: true, columns: STORED_BATCH, indexes: &[] },
+    Table { name: "dormant_batches", sliced: false, columns: STORED_BATCH, indexes: OF_BATCHES },
+    Table { name: "closed_batches", sliced: true, columns: STORED_BATCH, indexes: OF_BATCHES },
     Table {
         name: "batch_results",
         sliced: false,
@@ -210,6 +217,12 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! {
             tenant TEXT NULL, session BLOB NULL, floor INTEGER NULL, ends INTEGER NULL, unsettled BLOB NULL,
         },
+        indexes: &[],
+    },
+    Table {
+        name: "batch_pages",
+        sliced: true,
+        columns: columns! { batch BLOB NULL, first INTEGER NULL, tasks BLOB NULL },
         indexes: &[],
     },
 ];

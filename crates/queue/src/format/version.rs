@@ -61,7 +61,11 @@ impl Op<'_> {
             | Op::ReportWithArtifacts(_)
             | Op::Callback(_)
             | Op::Subscription(_) => V0_3,
-            Op::Retry { .. } | Op::ReportWithDetails { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
+            Op::Retry { .. }
+            | Op::Save { .. }
+            | Op::ReportWithDetails { .. }
+            | Op::SetQuota { .. }
+            | Op::DeleteQueue { .. } => V0_4,
             Op::Create(create) => create.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),
@@ -125,6 +129,7 @@ impl TaskMetadata {
             fairness_key,
             batch,
             error,
+            saved,
         } = self;
         latest([
             (trace_parent.is_some(), V0_3),
@@ -145,16 +150,22 @@ impl TaskMetadata {
             (fairness_key.is_some(), V0_3),
             (batch.is_some(), batch.as_deref().map_or(V0_3, BatchPart::since)),
             (error.is_some(), V0_4),
+            (!saved.is_empty(), V0_4),
         ])
     }
 }
 
 impl BatchPart {
     fn since(&self) -> Version {
-        let BatchPart { id: _, number: _, has_name: _, reports_result, depends_on } = self;
-        let is_stored =
-            |Dependency { name: _, task_id: _, result: _, stored, loaded: _ }: &Dependency| stored.is_some();
-        if *reports_result || depends_on.iter().any(is_stored) { V0_4 } else { V0_3 }
+        let BatchPart { id: _, number: _, has_name: _, is_admitted, reports_result, depends_on, ancestors } = self;
+        let is_new = |Dependency { name: _, task_id: _, failure, result: _, stored, loaded: _ }: &Dependency| {
+            stored.is_some() || failure.is_some()
+        };
+        if *is_admitted || *reports_result || !ancestors.is_empty() || depends_on.iter().any(is_new) {
+            V0_4
+        } else {
+            V0_3
+        }
     }
 }
 
@@ -203,8 +214,8 @@ impl TenantLimits {
 
 impl Rate {
     fn since(self) -> Version {
-        let Rate { per_minute: _, burst: _ } = self;
-        V0_3
+        let Rate { starts: _, period, burst: _ } = self;
+        if period == Rate::MINUTE { V0_3 } else { V0_4 }
     }
 }
 
@@ -235,7 +246,7 @@ impl BatchOp<'_> {
 
     fn since(&self) -> Version {
         match self {
-            BatchOp::Add(add) if add.absent_at > Index(0) => V0_4,
+            BatchOp::Add(add) if add.absent_at > Index(0) || add.is_extended() => V0_4,
             BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(V0_3, Version::max),
             BatchOp::Cancel { .. } | BatchOp::Report(_) => V0_3,
             BatchOp::Adopt => BatchOp::ADOPT_SINCE,

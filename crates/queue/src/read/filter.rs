@@ -28,6 +28,8 @@ pub struct Filter {
     pub workers: Option<BTreeSet<Arc<str>>>,
     /// The name of the schedule that created the task.
     pub schedule: Option<Arc<str>>,
+    /// The id of the task's batch, or of a batch that contains it.
+    pub batch: Option<Arc<str>>,
     /// The priority, 0 to 9.
     pub priority: Option<RangeInclusive<u64>>,
     /// The number of attempts.
@@ -60,6 +62,7 @@ impl Filter {
             ids: None,
             workers: None,
             schedule: None,
+            batch: None,
             priority: None,
             attempts: None,
             created: None,
@@ -109,6 +112,7 @@ impl Filter {
             && holds(&self.run_at, task.run_at)
             && self.workers.as_ref().is_none_or(|workers| workers.contains(task.worker))
             && self.schedule.as_ref().is_none_or(|name| task.schedule() == Some(&**name))
+            && self.batch.as_ref().is_none_or(|id| task.is_in_batch(id))
             && self.idempotency_key.as_ref().is_none_or(|key| **key == *task.idempotency_key)
             && self.error_part.as_ref().is_none_or(|part| contains(task.error, part))
             && self.dead_letter_topic.as_ref().is_none_or(|label| task.label() == Some(&**label))

@@ -109,7 +109,7 @@ pub(crate) fn answer(
             let (located, wait) = batches.locate(of);
             (Answer::Batch(located), wait)
         }
-        Query::BatchResult(key) => (Answer::BatchResult(batches.unsaved_result(*key)), None),
+        Query::BatchRow(row) => (Answer::BatchRow(batches.unsaved(*row)), None),
         Query::BatchDuties => (Answer::BatchDuties(batches.duties(store.entry().index, now)), None),
         Query::IdleBatches(after) => (Answer::IdleBatches(batches.idle_page(*after, now)), None),
         Query::Unconfirmed => (Answer::Unconfirmed(outbox.unconfirmed()), None),

@@ -129,6 +129,12 @@ impl<'a> ScannedTask<'a> {
         self.options.as_ref()?.scheduled.as_ref().map(|scheduled| &*scheduled.name)
     }
 
+    /// Returns whether the task belongs to this batch or to one of its descendants.
+    pub(super) fn is_in_batch(&self, id: &str) -> bool {
+        let part = self.options.as_ref().and_then(|options| options.batch.as_deref());
+        part.is_some_and(|part| part.ancestors.iter().chain([&part.id]).any(|batch| **batch == *id))
+    }
+
     /// Returns the value of a label that the task has.
     pub(super) fn labelled(&self, name: &str) -> Option<&str> {
         self.options.as_ref()?.labels.get(name).map(|value| &**value)

@@ -34,9 +34,12 @@ pub(crate) fn create(
     match creation_key.map_or(Duplicate::None, |key| store.find_duplicate(queue, create, &key, mode)) {
         Duplicate::Answer(answer) => return answer,
         Duplicate::None => {
-            check_payload(store, queue, create.payload)?;
-            // A batch does not wait for room in the queue: the limit was checked with its request.
-            if create.options.as_ref().is_none_or(|options| options.batch.is_none()) {
+            // The limits of the queue were checked with the request that added the task to its batch.
+            let part = create.options.as_ref().and_then(|options| options.batch.as_ref());
+            if part.is_none_or(|part| !part.is_admitted) {
+                check_payload(store, queue, create.payload)?;
+            }
+            if part.is_none() {
                 check_room(store, queue)?;
             }
         }

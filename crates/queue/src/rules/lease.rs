@@ -13,7 +13,7 @@ use crate::types::backoff::RetryDelay;
 use crate::types::failure::{ErrorDetails, Failure};
 use crate::types::history::HistoryKind;
 use crate::types::op::{Credential, LeaseRef, Op};
-use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, TaskMetadata};
+use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, SAVED_BYTES_MAX, TaskMetadata};
 use crate::types::outcome::Outcome;
 use crate::types::policy::LeaseBounds;
 use crate::types::rejection::Rejection;
@@ -67,6 +67,18 @@ pub(crate) fn report_progress(
     let options = rare.options.as_deref().cloned().unwrap_or_default();
     rare.options = TaskMetadata { progress, ..options }.stored();
     extend(store, lease, length)
+}
+
+/// Saves values for later attempts: all of them, or none.
+pub(crate) fn save(store: &mut TaskStore, lease: &LeaseRef<'_>, values: &[(&str, &str)]) -> Result<Outcome, Rejection> {
+    let slot = leased_slot(store, lease)?;
+    let mut options = store.tasks().get(slot).options().cloned().unwrap_or_default();
+    options.saved.extend(values.iter().map(|(name, value)| ((*name).into(), (*value).into())));
+    if options.saved_bytes() > SAVED_BYTES_MAX {
+        return Err(Rejection::StateTooLarge);
+    }
+    store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default().options = options.stored();
+    Ok(Outcome::Done)
 }
 
 /// Records an action of the lease holder in the task's history.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::codec::Malformed;
 use base::rows::{RowReader, RowWriter};
-use base::{LeaseTime, ScheduleTime};
+use base::{LeaseTime, Millis, ScheduleTime};
 
 use crate::state::credit::Credit;
 use crate::state::holders::Holders;
@@ -196,21 +196,36 @@ impl TenantLimiter {
     pub(crate) fn put(limiter: Option<&TenantLimiter>, row: &mut RowWriter<'_>) {
         let limits = limiter.map(|limiter| limiter.limits).unwrap_or_default();
         row.added_number(limits.in_flight);
-        row.added_number(limits.rate.map(|rate| rate.per_minute.into()));
+        row.added_number(limits.rate.map(|rate| rate.starts.into()));
         row.added_number(limits.rate.map(|rate| rate.burst.into()));
         Gate::put(limiter.map(|limiter| &limiter.gate), row);
+    }
+
+    /// Appends the period of a tenant's rate, unless it is a minute. It is the last column of the row.
+    pub(crate) fn put_period(limiter: Option<&TenantLimiter>, row: &mut RowWriter<'_>) {
+        let period = limiter.and_then(|limiter| limiter.limits.rate).map(|rate| rate.period);
+        row.added_number(period.filter(|period| *period != Rate::MINUTE).map(|period| period.0));
     }
 
     /// Reads the columns written by [`TenantLimiter::put`].
     pub(crate) fn read(row: &mut RowReader<'_>) -> Result<Option<Box<TenantLimiter>>, Malformed> {
         let in_flight = row.added_number()?;
         let rate = match (row.added_number()?, row.added_number()?) {
-            (Some(per_minute), Some(burst)) => Some(Rate { per_minute: per_minute as u32, burst: burst as u32 }),
+            (Some(starts), Some(burst)) => Some(Rate::per_minute(starts as u32, burst as u32)),
             _ => None,
         };
         let limits = TenantLimits { in_flight, rate };
         let gate = Gate::read(&of_gate(limits), row)?;
         Ok((limits != TenantLimits::default()).then(|| Box::new(TenantLimiter { limits, gate, leases: 0 })))
+    }
+
+    /// Reads the column written by [`TenantLimiter::put_period`].
+    pub(crate) fn read_period(limiter: Option<&mut TenantLimiter>, row: &mut RowReader<'_>) -> Result<(), Malformed> {
+        if let (Some(period), Some(limiter)) = (row.added_number()?, limiter) {
+            limiter.limits.rate = limiter.limits.rate.map(|rate| Rate { period: Millis(period), ..rate });
+            limiter.gate.rate = limiter.limits.rate;
+        }
+        Ok(())
     }
 }
 
@@ -221,10 +236,14 @@ pub(crate) fn of_gate(TenantLimits { in_flight, rate }: TenantLimits) -> QueueLi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::credit::START;
+
+    const START: u64 = Rate::MINUTE.0;
 
     fn gate(per_minute: u32, burst: u32) -> Gate {
-        Gate::new(&QueueLimits { rate: Some(Rate { per_minute, burst }), ..QueueLimits::default() }, LeaseTime(0))
+        Gate::new(
+            &QueueLimits { rate: Some(Rate::per_minute(per_minute, burst)), ..QueueLimits::default() },
+            LeaseTime(0),
+        )
     }
 
     /// Goal: in no period do more tasks start than the burst and the rate allow together. Method: start tasks whenever
@@ -254,13 +273,25 @@ mod tests {
         }
     }
 
+    /// Goal: a rate can be slower than one start a minute, and a change of the period keeps the share of a start that
+    /// is still counted.
+    #[test]
+    fn a_period_can_be_long() {
+        let every =
+            |ms| QueueLimits { rate: Some(Rate { starts: 1, burst: 1, period: Millis(ms) }), ..QueueLimits::default() };
+        let mut daily = Gate::new(&every(86_400_000), LeaseTime(0));
+        daily.start(LeaseTime(0));
+        assert_eq!(daily.opens, Some(LeaseTime(86_400_000)));
+        assert_eq!(daily.with(&every(1_000), LeaseTime(43_200_000)).opens, Some(LeaseTime(43_200_500)));
+    }
+
     #[test]
     fn a_new_rate_does_not_forget_the_last_starts() {
         let mut used = gate(60, 2);
         used.start(LeaseTime(0));
         used.start(LeaseTime(0));
         for (burst, opens) in [(1, Some(LeaseTime(10_000))), (2, Some(LeaseTime(10_000))), (3, None)] {
-            let other = QueueLimits { rate: Some(Rate { per_minute: 6, burst }), ..QueueLimits::default() };
+            let other = QueueLimits { rate: Some(Rate::per_minute(6, burst)), ..QueueLimits::default() };
             assert_eq!(used.with(&other, LeaseTime(0)).opens, opens, "{burst}");
         }
         assert_eq!(used.with(&QueueLimits::default(), LeaseTime(0)).opens, None);

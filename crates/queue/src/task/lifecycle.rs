@@ -296,6 +296,9 @@ impl TaskStore {
         view.state = state;
         view.error = self.truncate_error(error).into();
         TaskMetadata::set_error(&mut view.options, details.and_then(|details| details.stored(STACK_BYTES_MAX)));
+        if state == State::Completed {
+            TaskMetadata::forget_saved(&mut view.options);
+        }
         view.result = result.map(Arc::from);
         view.worker = None;
         view.lease_until = None;

@@ -169,7 +169,9 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
             turns.round = round;
         }
         tenant.limiter = TenantLimiter::read(&mut row)?;
-        store.keep_quota(owner, Quota { tasks: row.added_number()?, bytes: row.added_number()? });
+        let quota = Quota { tasks: row.added_number()?, bytes: row.added_number()? };
+        TenantLimiter::read_period(tenant.limiter.as_deref_mut(), &mut row)?;
+        store.keep_quota(owner, quota);
         Ok(())
     })?;
     rows.for_each(QUEUES, &mut |_, key, row| restore_queue(store, key, &mut row.reader()))?;

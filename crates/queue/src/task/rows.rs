@@ -241,6 +241,7 @@ impl TaskStore {
             TenantLimiter::put(tenant.limiter.as_deref(), row);
             row.added_number(tenant.quota.tasks);
             row.added_number(tenant.quota.bytes);
+            TenantLimiter::put_period(tenant.limiter.as_deref(), row);
         });
     }
 }

@@ -2,11 +2,11 @@
 
 use base::Millis;
 
-/// Maximum number of tasks in a batch, without its callback tasks.
-pub const TASKS_MAX: usize = 10_000;
+/// Maximum number of tasks and child batches in a batch, without its callback tasks.
+pub const TASKS_MAX: usize = 1_000_000;
 
-/// Maximum number of tasks on which a task depends.
-pub const DEPENDENCIES_MAX: usize = 32;
+/// Maximum number of tasks that a task names as its dependencies.
+pub const DEPENDENCIES_MAX: usize = 100;
 
 /// Maximum size of the results that a task receives from those before it, in bytes. Further results are marked as
 /// omitted. One result of the default maximum size fits.
@@ -19,6 +19,10 @@ pub struct BatchLimits {
     pub tasks: usize,
     /// Maximum size of the tasks that wait in a batch, in bytes.
     pub bytes: usize,
+    /// Maximum number of tasks of a batch that depend on all. Each change of the batch examines them.
+    pub after_all: usize,
+    /// Maximum number of batches that contain a batch. Each of its tasks names them.
+    pub depth: usize,
     /// Maximum number of batches of a tenant in the memory of a shard.
     pub tenant_batches: usize,
     /// Maximum number of tasks in these batches, with their callback tasks.
@@ -30,6 +34,10 @@ pub struct BatchLimits {
     /// Maximum size of the waiting tasks of a dormant batch, in bytes. One entry must carry it back into memory, so a
     /// larger batch stays there.
     pub dormant_bytes: usize,
+    /// Maximum number of tasks of a dormant batch, for the same reason.
+    pub dormant_tasks: usize,
+    /// Maximum number of tasks of a batch that a change or an entry starts, cancels or moves out of memory.
+    pub step: usize,
     /// Time for which a closed batch is kept, and time without a change after which any other batch can expire.
     pub kept_for: Millis,
 }
@@ -38,12 +46,16 @@ impl BatchLimits {
     /// The limits of a server.
     pub const DEFAULT: BatchLimits = BatchLimits {
         tasks: TASKS_MAX,
-        bytes: 64 << 20,
+        bytes: 512 << 20,
+        after_all: 100,
+        depth: 16,
         tenant_batches: 100_000,
-        tenant_tasks: 1_000_000,
-        tenant_bytes: 256 << 20,
+        tenant_tasks: 5_000_000,
+        tenant_bytes: 1 << 30,
         idle_for: Millis(10_000),
         dormant_bytes: 4 << 20,
+        dormant_tasks: 10_000,
+        step: 1_000,
         kept_for: Millis(7 * 24 * 3_600_000),
     };
 }
@@ -67,15 +79,21 @@ pub enum BatchLimit {
     TenantTasks,
     /// [`BatchLimits::tenant_bytes`].
     TenantBytes,
+    /// [`BatchLimits::after_all`].
+    AfterAll,
+    /// [`BatchLimits::depth`].
+    Depth,
 }
 
 impl BatchLimit {
     /// All values in the order of the variants.
-    pub const ALL: [BatchLimit; 5] = [
+    pub const ALL: [BatchLimit; 7] = [
         BatchLimit::Tasks,
         BatchLimit::Bytes,
         BatchLimit::TenantBatches,
         BatchLimit::TenantTasks,
         BatchLimit::TenantBytes,
+        BatchLimit::AfterAll,
+        BatchLimit::Depth,
     ];
 }

@@ -1,6 +1,6 @@
 //! Batches, which group tasks and let them wait for each other: their ids, operations and queries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Index, ScheduleTime, ShardId};
@@ -8,6 +8,7 @@ use base::{Index, ScheduleTime, ShardId};
 use crate::types::create::Create;
 use crate::types::history::Actor;
 use crate::types::id::TaskId;
+use crate::types::options::StoredResult;
 use crate::types::task_state::State;
 
 /// The reason of a task that was cancelled with its batch.
@@ -62,6 +63,74 @@ impl When {
     }
 }
 
+/// What happens to a task if one on which it depends fails, is dead or is cancelled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum IfFailed {
+    /// It waits until that task is redriven and completes.
+    #[default]
+    Wait,
+    /// It is cancelled for good.
+    Cancel,
+    /// It starts nevertheless.
+    Run,
+}
+
+impl IfFailed {
+    /// All values in the order of the variants, with their names in the API.
+    pub const NAMES: [(IfFailed, &'static str); 3] =
+        [(IfFailed::Wait, "wait"), (IfFailed::Cancel, "cancel"), (IfFailed::Run, "run")];
+}
+
+/// The state of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BatchState {
+    /// A producer can add tasks.
+    Open,
+    /// It is sealed, and tasks run or can start.
+    Running,
+    /// All tasks have completed.
+    Succeeded,
+    /// No task runs or can start, and not all have completed. A redrive can continue it.
+    Failed,
+    /// It was cancelled.
+    Cancelled,
+}
+
+impl BatchState {
+    /// All values in the order of the variants, with their names in the API.
+    pub const NAMES: [(BatchState, &'static str); 5] = [
+        (BatchState::Open, "OPEN"),
+        (BatchState::Running, "RUNNING"),
+        (BatchState::Succeeded, "SUCCEEDED"),
+        (BatchState::Failed, "FAILED"),
+        (BatchState::Cancelled, "CANCELLED"),
+    ];
+
+    /// Returns the name in the API.
+    pub fn name(self) -> &'static str {
+        Self::NAMES[self as usize].1
+    }
+
+    /// Returns the state that has this name in the API.
+    pub fn from_name(name: &str) -> Option<BatchState> {
+        Self::NAMES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state)
+    }
+
+    /// Returns whether the batch has not ended.
+    pub fn is_unfinished(self) -> bool {
+        matches!(self, BatchState::Open | BatchState::Running)
+    }
+}
+
+/// What people know a batch by.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Description {
+    /// Its name, which need not be unique. May be empty.
+    pub name: Box<str>,
+    /// Names with values, for searches.
+    pub labels: BTreeMap<Box<str>, Box<str>>,
+}
+
 /// An operation on a batch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum BatchOp<'a> {
@@ -100,7 +169,7 @@ pub enum BatchOp<'a> {
 }
 
 /// New tasks of a batch. If the request is repeated, it has no further effect.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct AddTasks<'a> {
     /// The tenant.
     pub tenant: &'a str,
@@ -119,6 +188,45 @@ pub struct AddTasks<'a> {
     pub is_sealed: bool,
     /// The tasks, and after them the callback tasks.
     pub tasks: Vec<NewPart<'a>>,
+    /// The name and the labels of a new batch.
+    pub description: Description,
+    /// The running task that sends the request. It adds to its own batch even if that is sealed. A new batch becomes a
+    /// child of that batch, whose home it must have.
+    pub parent: Option<Parent>,
+}
+
+impl AddTasks<'_> {
+    /// Returns whether the request needs more than the rules of version 0.3.
+    pub fn is_extended(&self) -> bool {
+        let is_extended = |new: &NewPart<'_>| {
+            new.after_all.is_some() || new.depends_on.iter().any(|on| on.if_failed != IfFailed::Wait)
+        };
+        self.parent.is_some() || self.description != Description::default() || self.tasks.iter().any(is_extended)
+    }
+}
+
+/// A running task that adds to its batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Parent {
+    /// Its batch.
+    pub batch: BatchId,
+    /// Its number in the batch.
+    pub number: u32,
+}
+
+/// A dependency of a new task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DependsOn<'a> {
+    /// The name of the task that must complete first.
+    pub name: &'a str,
+    /// What happens if it does not complete.
+    pub if_failed: IfFailed,
+}
+
+impl<'a> From<&'a str> for DependsOn<'a> {
+    fn from(name: &'a str) -> DependsOn<'a> {
+        DependsOn { name, if_failed: IfFailed::Wait }
+    }
 }
 
 /// A new task of a batch.
@@ -126,8 +234,10 @@ pub struct AddTasks<'a> {
 pub struct NewPart<'a> {
     /// The name by which later tasks depend on it. May be empty.
     pub name: &'a str,
-    /// The names of the tasks that must complete first.
-    pub depends_on: Vec<&'a str>,
+    /// The tasks that must complete first.
+    pub depends_on: Vec<DependsOn<'a>>,
+    /// It also depends on all tasks of the sealed batch, except those that have this field or depend on one that has.
+    pub after_all: Option<IfFailed>,
     /// Makes it a callback task, which does not count as a task of the batch.
     pub when: Option<When>,
     /// The shard of its queue.
@@ -136,14 +246,14 @@ pub struct NewPart<'a> {
     pub task: Create<'a>,
 }
 
-/// A change of a task of a batch.
+/// A change of a task of a batch, or of a child batch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     /// The batch.
     pub id: BatchId,
     /// The number of the task in the batch.
     pub number: u32,
-    /// The task. `None`: the shard of its queue has refused to create it.
+    /// The task. `None`: it is a child batch, or the shard of its queue has refused to create it.
     pub task: Option<TaskId>,
     /// The state in which it ended. `None`: it is in its queue, or leased.
     pub state: Option<State>,
@@ -168,6 +278,13 @@ pub struct Counts {
     pub cancelled: u64,
 }
 
+impl Counts {
+    /// Returns whether all tasks have completed.
+    pub fn has_completed(self) -> bool {
+        self == Counts { completed: self.completed, ..Counts::default() }
+    }
+}
+
 /// A batch as clients see it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BatchView {
@@ -175,14 +292,22 @@ pub struct BatchView {
     pub id: BatchId,
     /// The tenant.
     pub tenant: Arc<str>,
-    /// Whether tasks can no longer be added.
+    /// Its name and its labels.
+    pub description: Description,
+    /// The batch of which it is a child.
+    pub parent: Option<BatchId>,
+    /// Its state.
+    pub state: BatchState,
+    /// Whether a producer can no longer add tasks.
     pub is_sealed: bool,
     /// Whether it was cancelled.
     pub is_cancelled: bool,
     /// The number of tasks by state, without callback tasks.
     pub counts: Counts,
-    /// The number of tasks and callback tasks whose creation their queues have not reported yet.
-    pub starting: usize,
+    /// The number of its tasks, callback tasks and child batches.
+    pub parts: u32,
+    /// The number of tasks whose creation their queues have not reported yet, or that a cancellation has not reached.
+    pub unsettled: usize,
     /// The shards of the queues of its tasks.
     pub shards: BTreeSet<ShardId>,
     /// The callback tasks that have started, with their ids if they are known.
@@ -202,12 +327,22 @@ pub struct PartView {
     pub number: u32,
     /// Its name. May be empty.
     pub name: Arc<str>,
+    /// The numbers of the tasks on which it depends.
+    pub depends_on: Vec<u32>,
+    /// Whether it depends on all.
+    pub is_after_all: bool,
+    /// Whether it depends on all, itself or through another task.
+    pub follows_all: bool,
     /// Whether it has started.
     pub has_started: bool,
     /// Its id, if it is known.
     pub task: Option<TaskId>,
+    /// The child batch for which it stands.
+    pub child: Option<BatchId>,
     /// The state in which it ended.
     pub state: Option<State>,
+    /// Where the home stores its result until the batch closes.
+    pub result: Option<StoredResult>,
 }
 
 /// Selects a batch and some of its tasks.
@@ -221,13 +356,17 @@ pub struct BatchOf {
     pub limit: usize,
 }
 
-/// What the leader of a shard must do for its batches.
+/// What the leader of a shard must do and report for its batches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BatchDuties {
     /// Whether the shard still needs [`BatchOp::Adopt`].
     pub is_legacy: bool,
     /// The number of batches in memory.
     pub resident: usize,
+    /// The number of batches that have not ended.
+    pub unfinished: usize,
+    /// The creation time of the oldest of them.
+    pub oldest_unfinished: Option<ScheduleTime>,
     /// Some of the dormant batches for which reports wait.
     pub to_wake: Vec<BatchId>,
     /// The last entry.
@@ -271,4 +410,13 @@ pub enum Located {
         /// Rows in earlier slices have expired.
         first_slice: u32,
     },
+}
+
+/// A row of a batch that readers look for in memory before they look in the checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BatchRow {
+    /// The result under this key.
+    Result(u64),
+    /// A page of the tasks of a closed batch.
+    Page(BatchId, u32),
 }

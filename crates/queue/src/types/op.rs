@@ -55,6 +55,13 @@ pub enum Op<'a> {
         /// A remark for people. May be empty.
         text: &'a str,
     },
+    /// Saves values for later attempts. Each replaces an earlier value with its name.
+    Save {
+        /// The task and the proof that the caller holds its lease.
+        lease: LeaseRef<'a>,
+        /// Names with values, which are JSON.
+        values: Vec<(&'a str, &'a str)>,
+    },
     /// Reports a failed attempt that may be retried.
     Nack {
         /// The task and the proof that the caller holds its lease.
@@ -367,6 +374,7 @@ impl Originator {
             | Op::Release { .. }
             | Op::Snooze { .. }
             | Op::Progress { .. }
+            | Op::Save { .. }
             | Op::Nack { .. }
             | Op::Retry { .. }
             | Op::Complete { .. }

@@ -74,7 +74,13 @@ pub struct TaskMetadata {
     /// The type and the stack trace of the task's error. They are replaced or removed whenever the error changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<Box<StoredDetails>>,
+    /// What the attempts have saved for later ones: JSON values by name. Removed when the task completes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub saved: BTreeMap<Box<str>, Box<str>>,
 }
+
+/// Maximum size of the names and values in [`TaskMetadata::saved`], in bytes.
+pub const SAVED_BYTES_MAX: usize = 64 << 10;
 
 /// The error of a task that has expired.
 pub const EXPIRED: &str = "EXPIRED";
@@ -132,22 +138,32 @@ pub struct BatchPart {
     /// The task has a name, so that others can need its result. Set only under the rules of version 0.3.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_name: bool,
+    /// The queue's limit on payloads does not apply, because the task met it when it was added to the batch. Version
+    /// 0.3 applies it.
+    #[serde(rename = "admitted", skip_serializing_if = "std::ops::Not::not")]
+    pub is_admitted: bool,
     /// The batch needs the task's result.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reports_result: bool,
     /// The tasks on which it depends.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,
+    /// The ids of the batches that contain the batch, the outermost first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<Box<str>>,
 }
 
-/// A completed task on which another one depends.
+/// An ended task on which another one depends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Dependency {
     /// Its name in the batch.
     pub name: Box<str>,
-    /// Its id.
+    /// Its id. Empty if it was never created.
     pub task_id: Box<str>,
+    /// The name of the state in which it has ended, unless it has completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Box<str>>,
     /// A copy of its result, as JSON. Only under the rules of version 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<str>>,
@@ -211,8 +227,20 @@ impl TaskMetadata {
         let texts = [&self.trace_parent, &self.trace_state, &self.ordering_key, &self.fairness_key];
         let results = self.batch.iter().flat_map(|batch| &batch.depends_on).map(Dependency::result_bytes);
         let ErrorDetails { kind, stack } = TaskMetadata::error_details(Some(self));
-        let others = [labels, progress, kind.len(), stack.len()];
+        let others = [labels, progress, self.saved_bytes(), kind.len(), stack.len()];
         texts.into_iter().flatten().map(|text| text.len()).chain(results).chain(others).sum()
+    }
+
+    /// Returns the size of the names and values in [`TaskMetadata::saved`].
+    pub(crate) fn saved_bytes(&self) -> usize {
+        self.saved.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+
+    /// Removes the saved state from the stored options of a task.
+    pub(crate) fn forget_saved(options: &mut Option<Arc<TaskMetadata>>) {
+        if let Some(others) = options.take_if(|options| !options.saved.is_empty()) {
+            *options = TaskMetadata { saved: BTreeMap::new(), ..Arc::unwrap_or_clone(others) }.stored();
+        }
     }
 
     /// Returns the details of the error of a task with these options. They are empty if it has none.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 
-use crate::types::batches::{BatchDuties, BatchId, BatchOf, IdlePage, Located};
+use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
 use crate::types::bulk::Operation;
 use crate::types::callbacks::{CallbackPage, CallbacksOf};
 use crate::types::history::Terms;
@@ -164,8 +164,8 @@ pub enum Query {
     /// Returns a batch with some of its tasks, or where it is stored. Can wait until all tasks that the batch has
     /// started are in their queues.
     Batch(BatchOf),
-    /// Returns the row of a result that a batch has stored under this key, if the checkpoint may not contain it yet.
-    BatchResult(u64),
+    /// Returns a row of a batch, if the checkpoint may not contain it yet.
+    BatchRow(BatchRow),
     /// Returns what the leader must do for the shard's batches.
     BatchDuties,
     /// Returns the batches after this id that can expire.
@@ -259,7 +259,7 @@ pub enum Answer {
     /// A batch, or where it is stored.
     Batch(Located),
     /// The row of a result.
-    BatchResult(Option<Arc<[u8]>>),
+    BatchRow(Option<Arc<[u8]>>),
     /// What the leader must do for batches.
     BatchDuties(BatchDuties),
     /// Batches that can expire.

@@ -191,14 +191,37 @@ impl QuotaView {
     }
 }
 
-/// How fast tasks may start: in any period, at most `burst`, plus `per_minute` for each minute.
+/// How fast tasks may start: in any time, at most `burst`, plus `starts` for each `period`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Rate {
-    /// Starts per minute, 1 to 1,000,000,000.
-    pub per_minute: u32,
-    /// Starts without a pause, 1 to 1,000,000,000.
+    /// Starts in a period, 1 to 1,000,000,000.
+    #[serde(rename = "perMinute")]
+    pub starts: u32,
+    /// Starts without a pause, 1 to 1,000,000,000. Its product with the period is below 2^63.
     pub burst: u32,
+    /// The period, at least 1 ms.
+    #[serde(default = "minute", skip_serializing_if = "is_minute")]
+    pub period: Millis,
+}
+
+impl Rate {
+    /// The only period that version 0.3 knows.
+    pub const MINUTE: Millis = Millis(60_000);
+
+    /// Returns a rate whose period is a minute.
+    pub const fn per_minute(starts: u32, burst: u32) -> Rate {
+        Rate { starts, burst, period: Rate::MINUTE }
+    }
+}
+
+fn minute() -> Millis {
+    Rate::MINUTE
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_minute(period: &Millis) -> bool {
+    *period == Rate::MINUTE
 }
 
 /// The policy of a queue with its version.
@@ -281,7 +304,7 @@ mod tests {
         let policy = QueuePolicy {
             priority_tiers: vec![0, 5],
             max_run: Some(Millis(90)),
-            limits: QueueLimits { rate: Some(Rate { per_minute: 60, burst: 3 }), ..QueueLimits::default() },
+            limits: QueueLimits { rate: Some(Rate::per_minute(60, 3)), ..QueueLimits::default() },
             ..QueuePolicy::default()
         };
         assert_eq!(QueuePolicy::from_json(&policy.to_json()), Ok(policy));

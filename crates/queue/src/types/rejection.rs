@@ -77,6 +77,10 @@ pub enum Rejection {
     BatchLimit(BatchLimit),
     /// The batch is not in memory. It must wake first.
     BatchDormant,
+    /// The batch has learned that the task that adds to it has ended.
+    ParentEnded,
+    /// The saved state of the task would exceed [`SAVED_BYTES_MAX`](crate::options::SAVED_BYTES_MAX).
+    StateTooLarge,
     /// Another request to the batch has the same key.
     BatchConflict,
     /// A task depends on a name that no task before it has.

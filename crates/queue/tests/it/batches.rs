@@ -1,133 +1,17 @@
 //! Batches at volume, over time and at their limits. `testdata/batches/` has the rules of single batches.
 
 use base::machine::{Admission, StateMachine};
-use base::{Index, Millis, ShardId};
+use base::{Index, Millis};
 use queue::batches::record::Found;
-use queue::batches::{
-    AddTasks, BatchId, BatchLimit, BatchLimits, BatchOf, BatchOp, BatchView, NewPart, Report, When, new_id,
+use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, NewPart, Report, When};
+use queue::op::Create;
+use queue::{Answer, Op, Outcome, Query, Rejection, State, codec};
+
+use crate::batch_steps::{
+    DAY, add, adopted, callback, called, complete, create, duties, fail, id, pass, redrive, request, rows, send, task,
+    view, whole, with_record,
 };
-use queue::op::{Create, Redrive};
-use queue::outcome::Grant;
-use queue::{Answer, Op, Outcome, Query, Rejection, State, TaskId, codec};
-
-use crate::support::{INFO, Shard, claim, lease};
-
-const DAY: Millis = Millis(24 * 3_600_000);
-
-fn adopted() -> Shard {
-    let mut shard = Shard::new(1_767_225_600_000);
-    assert_eq!(shard.apply(&Op::Batch(BatchOp::Adopt)), Outcome::Done);
-    shard
-}
-
-fn id(number: u64) -> BatchId {
-    new_id(INFO.shard, (u128::from(base::rng::mix(number)) << 64 | u128::from(number)).to_be_bytes())
-}
-
-fn task<'a>(name: &'a str, depends_on: &[&'a str]) -> NewPart<'a> {
-    let task = Create::new("acme", "work", b"{}");
-    NewPart { name, depends_on: depends_on.to_vec(), when: None, shard: ShardId(0), task }
-}
-
-fn callback(when: When) -> NewPart<'static> {
-    NewPart { when: Some(when), task: Create::new("acme", when.name(), b"{}"), ..task("", &[]) }
-}
-
-/// A request that creates a sealed batch.
-fn request<'a>(shard: &Shard, number: u64, tasks: Vec<NewPart<'a>>) -> AddTasks<'a> {
-    let (key, body) = ([0; 16], [0; 16]);
-    AddTasks {
-        tenant: "acme",
-        id: id(number),
-        is_new: true,
-        absent_at: shard.entry(),
-        key,
-        body,
-        is_sealed: true,
-        tasks,
-    }
-}
-
-fn add(shard: &mut Shard, request: AddTasks<'_>) -> Outcome {
-    let outcome = shard.apply(&Op::Batch(BatchOp::Add(request)));
-    send(shard);
-    outcome
-}
-
-fn create(shard: &mut Shard, number: u64, tasks: Vec<NewPart<'_>>) {
-    assert_eq!(add(shard, request(shard, number, tasks)), Outcome::Done, "batch {number}");
-}
-
-/// Delivers the outbox, as the leader does.
-fn send(shard: &mut Shard) {
-    while let (Answer::Outbox(mut dispatches), _) = shard.query(&Query::Outbox)
-        && let Some(dispatch) = dispatches.pop()
-    {
-        for operation in [dispatch.operation, dispatch.confirmation] {
-            assert_eq!(shard.apply(&codec::decode(&operation).expect("it was encoded")), Outcome::Done);
-        }
-    }
-}
-
-fn complete(shard: &mut Shard, result: &str) -> Grant {
-    let grant = claim(shard, "w").expect("a task is ready");
-    shard.apply(&Op::Complete { lease: lease(&grant), result: result.as_bytes(), error: "" });
-    send(shard);
-    grant
-}
-
-fn fail(shard: &mut Shard) -> TaskId {
-    let grant = claim(shard, "w").expect("a task is ready");
-    shard.apply(&Op::Fail { lease: lease(&grant), result: None, error: "no" });
-    send(shard);
-    grant.task.id
-}
-
-fn redrive(shard: &mut Shard, task: TaskId) {
-    let view = shard.task(task).expect("the task exists");
-    let (ended_at, record) = (view.ended_at.expect("it has ended"), shard.record(view));
-    let (keep_attempts, priority, delay) = (false, None, Millis(0));
-    let redrive = Redrive { tenant: "acme", task: task.key, ended_at, record: &record, keep_attempts, priority, delay };
-    assert!(matches!(shard.apply(&Op::Redrive(redrive)), Outcome::Redriven(_)));
-}
-
-fn whole(number: u64) -> BatchOf {
-    BatchOf { id: id(number), from: 0, limit: usize::MAX }
-}
-
-fn view(shard: &Shard, number: u64) -> Option<BatchView> {
-    shard.batch(&whole(number)).map(|found| found.view(&whole(number)))
-}
-
-fn called(shard: &Shard, number: u64) -> Vec<When> {
-    view(shard, number).expect("the batch exists").called.into_iter().map(|(when, _)| when).collect()
-}
-
-fn duties(shard: &Shard) -> queue::batches::BatchDuties {
-    let (Answer::BatchDuties(duties), _) = shard.query(&Query::BatchDuties) else { panic!("asked for duties") };
-    duties
-}
-
-/// Proposes `Wake` or `Expire` with the record of a dormant batch.
-fn with_record(shard: &mut Shard, number: u64, expires: bool) -> Outcome {
-    let Some(Found::Dormant(stored)) = shard.batch(&whole(number)) else { panic!("batch {number} is not dormant") };
-    let (id, updated_at, record) = (id(number), stored.updated_at(), stored.record());
-    let op =
-        if expires { BatchOp::Expire { id, updated_at, record } } else { BatchOp::Wake { id, updated_at, record } };
-    let outcome = shard.apply(&Op::Batch(op));
-    send(shard);
-    outcome
-}
-
-fn pass(shard: &mut Shard, time: Millis) {
-    shard.advance(time);
-    shard.tick();
-}
-
-fn rows(shard: &Shard, table: &str) -> usize {
-    let tables = shard.tables();
-    tables.lines().find_map(|line| line.strip_prefix(table)?.strip_prefix(' ')?.parse().ok()).expect("the table exists")
-}
+use crate::support::{Shard, claim, lease};
 
 /// Goal: the results of ended batches take no room, so later dependents still receive their inputs. Version 0.3 dropped
 /// them after 64 MiB.
@@ -228,6 +112,7 @@ fn each_tenant_has_its_own_room() {
 fn a_full_batch_has_room_for_callbacks() {
     let mut shard = adopted();
     let tasks = |count| (0..count).map(|_| task("", &[])).chain(When::NAMES.map(|(when, _)| callback(when))).collect();
+    shard.machine.limit_batches(BatchLimits { tasks: 10_000, ..BatchLimits::DEFAULT });
     let too_many = request(&shard, 1, tasks(10_001));
     assert_eq!(add(&mut shard, too_many), Outcome::Rejected(Rejection::BatchLimit(BatchLimit::Tasks)));
     create(&mut shard, 1, tasks(10_000));
@@ -357,4 +242,6 @@ fn waiting_tasks_have_a_share_of_the_memory() {
     assert!(is_refused(&shard));
     complete(&mut shard, "{}");
     assert!(!is_refused(&shard));
+    create(&mut shard, 3, [task("gate", &[])].into_iter().chain(vec![task("", &["gate"]); 40]).collect());
+    assert!(is_refused(&shard), "small tasks count with what they will take in their queues");
 }

@@ -10,7 +10,7 @@ use base::machine::StateMachine;
 use base::rows::RowSource;
 use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::artifacts::{Artifact, ReportWithArtifacts};
-use queue::batches::{AddTasks, BatchLimit, BatchOp, NewPart, Report, When, new_id};
+use queue::batches::{AddTasks, BatchLimit, BatchOp, Description, IfFailed, NewPart, Parent, Report, When, new_id};
 use queue::bulk::{BulkKind, BulkState};
 use queue::failure::ErrorDetails;
 use queue::idempotency::SessionKey;
@@ -106,7 +106,7 @@ fn rare_options() -> Option<Arc<TaskMetadata>> {
 fn batch_options() -> Option<Arc<TaskMetadata>> {
     let on = Dependency { name: "a".into(), task_id: "b".into(), result: Some("{}".into()), ..Dependency::default() };
     let id = "bat-07070707070707070707070707070707".into();
-    let part = BatchPart { id, number: 3, has_name: true, reports_result: false, depends_on: vec![on] };
+    let part = BatchPart { id, number: 3, has_name: true, depends_on: vec![on], ..BatchPart::default() };
     TaskMetadata { batch: Some(Box::new(part)), ..TaskMetadata::default() }.stored()
 }
 
@@ -115,7 +115,7 @@ fn stored_input_options() -> Option<Arc<TaskMetadata>> {
     let stored = Some(StoredResult { key: 300, number: 1, bytes: 2 });
     let on = Dependency { name: "a".into(), task_id: "b".into(), stored, ..Dependency::default() };
     let id = "bat-07070707070707070707070707070707".into();
-    let part = BatchPart { id, number: 3, has_name: false, reports_result: true, depends_on: vec![on] };
+    let part = BatchPart { id, number: 3, reports_result: true, depends_on: vec![on], ..BatchPart::default() };
     TaskMetadata { batch: Some(Box::new(part)), ..TaskMetadata::default() }.stored()
 }
 
@@ -123,7 +123,8 @@ fn stored_input_options() -> Option<Arc<TaskMetadata>> {
 fn add_tasks() -> AddTasks<'static> {
     let part = |name, on: &[&'static str], when| NewPart {
         name,
-        depends_on: on.to_vec(),
+        depends_on: on.iter().map(|name| (*name).into()).collect(),
+        after_all: None,
         when,
         shard: ShardId(1),
         task: mail(),
@@ -137,7 +138,28 @@ fn add_tasks() -> AddTasks<'static> {
         body: [9; 16],
         is_sealed: false,
         tasks: vec![part("a", &[], None), part("b", &["a"], None), part("", &[], Some(When::Died))],
+        ..AddTasks::default()
     }
+}
+
+/// Returns a request for a child batch with every field that version 0.3 does not have.
+fn child_batch() -> AddTasks<'static> {
+    let mut request = add_tasks();
+    request.tasks[1].depends_on[0].if_failed = IfFailed::Cancel;
+    request.tasks[1].after_all = Some(IfFailed::Run);
+    let description = Description { name: "crawl".into(), labels: [("region".into(), "eu".into())].into() };
+    let parent = Some(Parent { batch: new_id(ShardId(0), [9; 16]), number: 0 });
+    AddTasks { id: new_id(ShardId(0), [6; 16]), key: [6; 16], is_sealed: true, description, parent, ..request }
+}
+
+/// Returns the options of a task in a child batch that runs after a failure, and has saved a value.
+fn child_options() -> Option<Arc<TaskMetadata>> {
+    let on = Dependency { name: "a".into(), failure: Some("DEAD".into()), ..Dependency::default() };
+    let [id, parent] = ["06", "09"].map(|byte| format!("bat-{}", byte.repeat(16)).into());
+    let part =
+        BatchPart { id, is_admitted: true, depends_on: vec![on], ancestors: vec![parent], ..BatchPart::default() };
+    let saved = [("page".into(), "4".into())].into();
+    TaskMetadata { batch: Some(Box::new(part)), saved, ..TaskMetadata::default() }.stored()
 }
 
 /// Returns a policy with every field.
@@ -162,9 +184,9 @@ fn queue_policy() -> QueuePolicy {
             payload_bytes: Some(13),
             in_flight: Some(14),
             consumers: Some(15),
-            rate: Some(Rate { per_minute: 16, burst: 17 }),
+            rate: Some(Rate::per_minute(16, 17)),
             in_flight_per_key: Some(18),
-            rate_per_key: Some(Rate { per_minute: 20, burst: 21 }),
+            rate_per_key: Some(Rate::per_minute(20, 21)),
         },
         fairness_weights: [("acme".into(), 19)].into(),
     }
@@ -307,7 +329,7 @@ fn operations() {
         Op::SetPolicy(SetPolicy { tenant: "acme", command: "mail", policy: None, version: None, by: "" }),
         Op::LimitTenant {
             tenant: "acme",
-            limits: TenantLimits { in_flight: Some(300), rate: Some(Rate { per_minute: 600, burst: 20 }) },
+            limits: TenantLimits { in_flight: Some(300), rate: Some(Rate::per_minute(600, 20)) },
         },
         Op::LimitTenant { tenant: "acme", limits: TenantLimits::default() },
         Op::SetQuota { tenant: "acme", quota: Quota { tasks: Some(300), bytes: Some(1 << 30) } },
@@ -389,6 +411,13 @@ fn operations() {
         Op::ReportWithDetails { details: ErrorDetails { kind: "KeyError", stack: "at x" }, report: &nack },
         Op::Schedule(ScheduleOp::Step(ScheduleStep { run: Some(slot), skips_overlap: true, ..step })),
         Op::Schedule(ScheduleOp::Step(ScheduleStep { next: None, ..step })),
+        Op::Batch(BatchOp::Add(child_batch())),
+        Op::Create(Create { options: child_options(), ..mail() }),
+        Op::Save { lease: lease(Credential::Token(token)), values: vec![("page", "4"), ("sum", "null")] },
+        Op::LimitTenant {
+            tenant: "acme",
+            limits: TenantLimits { in_flight: None, rate: Some(Rate { starts: 1, burst: 2, period: Millis(300) }) },
+        },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -521,9 +550,14 @@ fn outcomes() -> Vec<Outcome> {
         .chain(rejections.map(Outcome::Rejected))
         .chain(later)
         .chain(later_rejections.map(Outcome::Rejected))
-        .chain(BatchLimit::ALL.map(|limit| Outcome::Rejected(Rejection::BatchLimit(limit))))
-        .chain([Outcome::Rejected(Rejection::BatchDormant)])
+        .chain(BatchLimit::ALL[..5].iter().map(of_limit))
+        .chain([Rejection::BatchDormant, Rejection::ParentEnded, Rejection::StateTooLarge].map(Outcome::Rejected))
+        .chain(BatchLimit::ALL[5..].iter().map(of_limit))
         .collect()
+}
+
+fn of_limit(limit: &BatchLimit) -> Outcome {
+    Outcome::Rejected(Rejection::BatchLimit(*limit))
 }
 
 fn encoded(outcome: &Outcome) -> Vec<u8> {
@@ -604,7 +638,7 @@ fn checkpoint() {
     shard.apply(&Op::Create(Create { options: options(), ..mail() }));
     let policy = Some(Arc::new(QueuePolicy { max_run: Some(Millis(60_000)), ..queue_policy() }));
     shard.apply(&Op::SetPolicy(SetPolicy { tenant: "acme", command: "ruled", policy, version: None, by: "" }));
-    let rate = Some(Rate { per_minute: 600, burst: 20 });
+    let rate = Some(Rate::per_minute(600, 20));
     shard.apply(&Op::LimitTenant { tenant: "acme", limits: TenantLimits { in_flight: Some(300), rate } });
     let keyed = IdempotencyKey { scope: [3; 16], ..key };
     shard.apply(&Op::Create(Create { command: "ruled", key: Some(CreationKey::Ordinary(keyed)), ..mail() }));
@@ -639,7 +673,8 @@ fn checkpoint() {
     compare("checkpoint.txt", &found);
 }
 
-/// Goal: the rows of resident, dormant and closed batches, of a result and of a waiting report keep their bytes.
+/// Goal: the rows of resident, dormant, closed and child batches, of a result and of a waiting report keep their
+/// bytes.
 #[test]
 fn the_rows_of_stored_batches_are_those_on_record() {
     let mut shard = Shard::new(1_767_225_600_000);
@@ -653,6 +688,7 @@ fn the_rows_of_stored_batches_are_those_on_record() {
         Op::Batch(BatchOp::Add(AddTasks { id: id(number), is_sealed, tasks, ..add_tasks() }))
     };
     shard.apply_all(&[Op::Batch(BatchOp::Adopt), add(7, 1, false), add(8, 0, true), add(9, 3, true)]);
+    shard.apply(&Op::Batch(BatchOp::Add(child_batch())));
     shard.apply(&report(Some(State::Completed), Some(b"{}")));
     shard.advance(Millis(60_000));
     shard.apply(&report(None, None));

@@ -1,5 +1,6 @@
 //! The tests of the state machine. They are one program, which is built and run faster than several.
 
+mod batch_steps;
 mod batches;
 mod deletion;
 mod failures;
@@ -12,3 +13,4 @@ mod scripts;
 mod sessions;
 mod support;
 mod waiting;
+mod workflows;

@@ -132,6 +132,8 @@ impl Script {
             Rejection::BatchFull => "no room for the batch".into(),
             Rejection::BatchLimit(limit) => format!("the limit {limit:?} of batches is reached"),
             Rejection::BatchDormant => "the batch is dormant".into(),
+            Rejection::ParentEnded => "the parent task has ended".into(),
+            Rejection::StateTooLarge => "the saved state is too large".into(),
             Rejection::BatchConflict => "another request has this key".into(),
             Rejection::UnknownDependency { place } => format!("task {place} depends on a task that is not before it"),
             Rejection::DuplicateName { place } => format!("the name of task {place} is taken"),
@@ -470,18 +472,25 @@ impl Script {
         let is_sealed = args.take_key("seal").is_some() || (is_new && args.take_key("open").is_none());
         let part = |text| {
             let (name, on) = str::split_once(text, ':').unwrap_or((text, ""));
-            let depends_on = on.split(',').filter(|name| !name.is_empty()).collect();
-            NewPart { name, depends_on, when: None, shard, task: Create::new("acme", "work", b"{}") }
+            let depends_on = on.split(',').filter(|name| !name.is_empty()).map(Into::into).collect();
+            NewPart { name, depends_on, after_all: None, when: None, shard, task: Create::new("acme", "work", b"{}") }
         };
         let mut tasks: Vec<NewPart<'_>> = given.into_iter().map(part).collect();
         for (when, name) in When::NAMES {
             if let Some(command) = args.take_key(name) {
                 let task = Create::new("acme", command, b"{}");
-                tasks.push(NewPart { name: "", depends_on: Vec::new(), when: Some(when), shard: ShardId(0), task });
+                tasks.push(NewPart {
+                    name: "",
+                    depends_on: Vec::new(),
+                    after_all: None,
+                    when: Some(when),
+                    shard: ShardId(0),
+                    task,
+                });
             }
         }
         let add =
-            AddTasks { tenant: "acme", id: batch(id), is_new, absent_at: base::Index(0), key, body, is_sealed, tasks };
+            AddTasks { tenant: "acme", id: batch(id), is_new, key, body, is_sealed, tasks, ..AddTasks::default() };
         Ok(self.apply(&Op::Batch(BatchOp::Add(add))))
     }
 
@@ -702,7 +711,7 @@ impl goldenscript::Runner for Script {
                 let in_flight = args.take_key("in-flight").map(str::parse).transpose()?;
                 let per_minute = args.take_key("rate").map(str::parse).transpose()?;
                 let burst = args.take_key("burst").map(str::parse).transpose()?;
-                let rate = per_minute.zip(burst).map(|(per_minute, burst)| Rate { per_minute, burst });
+                let rate = per_minute.zip(burst).map(|(per_minute, burst)| Rate::per_minute(per_minute, burst));
                 self.apply(&Op::LimitTenant { tenant: "acme", limits: TenantLimits { in_flight, rate } })
             }
             // extend tN [token=N | worker=W] [by=D]

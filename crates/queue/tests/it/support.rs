@@ -4,8 +4,8 @@ use base::machine::{Effects, EntryInfo, ShardInfo, StateMachine, WaitKey};
 use base::rows::Changes;
 use base::rowstore::RowStore;
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
-use queue::batches::record::{Found, RESULTS_TABLE, key_of, read_result};
-use queue::batches::{BatchOf, batch_id};
+use queue::batches::record::{Found, key_of, read_result};
+use queue::batches::{BatchOf, BatchRow, batch_id};
 use queue::op::{Claim, ClaimOrder, Credential, LeaseRef};
 use queue::options::{Dependency, StoredResult};
 use queue::outcome::{Grant, Outcome, TaskView};
@@ -157,15 +157,21 @@ impl Shard {
         found
     }
 
+    /// Finds a row of a batch in memory or in the checkpoint.
+    pub(crate) fn batch_row(&self, row: BatchRow) -> Option<Vec<u8>> {
+        let (table, key) = row.place();
+        match self.query(&Query::BatchRow(row)).0 {
+            Answer::BatchRow(Some(row)) => Some(row.to_vec()),
+            _ => Some(self.store.find(table, key)?.1.0.to_vec()),
+        }
+    }
+
     /// Returns the results that a task receives from those on which it depends. `None` for each that is not stored.
     pub(crate) fn inputs(&self, task: &TaskView) -> Vec<Option<String>> {
         let Some(part) = task.options.as_ref().and_then(|options| options.batch.as_ref()) else { return Vec::new() };
         let id = batch_id(&part.id).expect("the id is valid");
         let read = |stored: StoredResult| {
-            let row = match self.query(&Query::BatchResult(stored.key)).0 {
-                Answer::BatchResult(Some(row)) => row.to_vec(),
-                _ => self.store.find(RESULTS_TABLE, stored.key as i64)?.1.0.to_vec(),
-            };
+            let row = self.batch_row(BatchRow::Result(stored.key))?;
             read_result(&row, &id, stored).expect("the row reads back").map(str::to_owned)
         };
         let input = |on: &Dependency| on.result.as_deref().map(str::to_owned).or_else(|| read(on.stored?));

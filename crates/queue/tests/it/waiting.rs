@@ -186,7 +186,7 @@ fn no_claim_waits_beside_a_task_for_it() {
                 }
                 9 => {
                     let in_flight = rng.one_in(2).then(|| 1 + rng.below(3));
-                    let rate = rng.one_in(4).then_some(Rate { per_minute: 60, burst: 1 });
+                    let rate = rng.one_in(4).then_some(Rate::per_minute(60, 1));
                     let limits = TenantLimits { in_flight, rate };
                     story += &format!(", {limits:?}");
                     line.apply(&Op::LimitTenant { tenant: "acme", limits });

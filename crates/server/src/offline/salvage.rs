@@ -61,6 +61,7 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
 fn loss_of_batch(table: &str) -> Option<&'static str> {
     match table {
         "closed_batches" => Some("the record of a batch that has ended is lost"),
+        "batch_pages" => Some("a batch that has ended has lost a part of its list of tasks"),
         "batch_results" => Some("a batch has lost its copy of a result, and uses that of the task while it is kept"),
         _ => None,
     }

@@ -10,7 +10,7 @@ use crate::client::{Client, text};
 use crate::server::{Running, settings, settings_in};
 
 /// Claims the next task of a queue and completes it.
-async fn work(client: &Client, command: &str, result: &Value) -> Value {
+pub(crate) async fn work(client: &Client, command: &str, result: &Value) -> Value {
     let task = client.post("/tasks/claim", json!({"commands": [command], "waitSeconds": 30})).await.expect(200);
     let path = format!("/tasks/{}/result", text(&task, "id"));
     let body = json!({"status": "COMPLETED", "result": result, "leaseToken": task["leaseToken"]});
@@ -18,7 +18,7 @@ async fn work(client: &Client, command: &str, result: &Value) -> Value {
     task
 }
 
-async fn show(client: &Client, batch: &Value, rest: &str) -> Value {
+pub(crate) async fn show(client: &Client, batch: &Value, rest: &str) -> Value {
     client.get(&format!("/v1/codeq/batches/{}{rest}", text(batch, "batchId"))).await.expect(200)
 }
 
@@ -317,7 +317,7 @@ async fn limits_are_named() {
     let body = json!({"open": true, "tasks": vec![&task; 10_000], "callbacks": {"ended": task}});
     let batch = client.post("/batches", body).await.expect(201);
     let path = format!("/batches/{}/tasks", text(&batch, "batchId"));
-    client.post(&path, json!({"tasks": [task]})).await.problem(400, "batch_too_large");
+    client.post(&path, json!({"tasks": vec![&task; 10_001]})).await.problem(400, "batch_too_large");
     let once = client.header("Idempotency-Key", "last");
     let last = json!({"tasks": [task, task]});
     once.post("/batches", last.clone()).await.expect(201);

@@ -55,3 +55,4 @@ mod transports;
 mod warnings;
 mod webhooks;
 mod workers;
+mod workflows;

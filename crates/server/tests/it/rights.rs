@@ -42,7 +42,7 @@ use Group::{
     Viewer,
 };
 
-const ROUTES: [(Group, &str); 124] = [
+const ROUTES: [(Group, &str); 129] = [
     (Producer, "POST /v1/codeq/tasks"),
     (Producer, "POST /v1/codeq/tasks/batch"),
     (Producer, "POST /v1/codeq/tasks/{id}/cancel"),
@@ -59,6 +59,8 @@ const ROUTES: [(Group, &str); 124] = [
     (Claim, "POST /v1/codeq/tasks/claim/batch"),
     (Heartbeat, "POST /v1/codeq/tasks/{id}/heartbeat"),
     (Heartbeat, "POST /v1/codeq/tasks/batch/heartbeat"),
+    (Heartbeat, "POST /v1/codeq/tasks/{id}/save"),
+    (Result, "POST /v1/codeq/tasks/{id}/children"),
     (Abandon, "POST /v1/codeq/tasks/{id}/abandon"),
     (Nack, "POST /v1/codeq/tasks/{id}/nack"),
     (Result, "POST /v1/codeq/tasks/{id}/result"),
@@ -73,7 +75,9 @@ const ROUTES: [(Group, &str); 124] = [
     (Any, "GET /v1/codeq/tasks/{id}/history"),
     (Any, "GET /v1/codeq/tasks/{id}/result"),
     (Any, "GET /v1/codeq/tasks/{id}/artifacts/{name}"),
+    (Any, "GET /v1/codeq/batches"),
     (Any, "GET /v1/codeq/batches/{id}"),
+    (Any, "GET /v1/codeq/batches/{id}/results"),
     (Any, "GET /v1/codeq/batches/{id}/tasks"),
     (Any, "GET /v1/codeq/events"),
     (Any, "GET /v1/codeq/dlq"),
@@ -106,6 +110,7 @@ const ROUTES: [(Group, &str); 124] = [
     (Admin, "GET /v1/codeq/webhooks"),
     (Admin, "POST /v1/codeq/dlq/purge"),
     (Admin, "POST /v1/codeq/dlq/redrive"),
+    (Admin, "POST /v1/codeq/batches/{id}/redrive"),
     (Admin, "POST /v1/codeq/queues/{command}/pause"),
     (Admin, "DELETE /v1/codeq/queues/{command}"),
     (Admin, "POST /v1/codeq/queues/{command}/purge"),

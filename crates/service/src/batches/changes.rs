@@ -11,7 +11,7 @@ use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchId, BatchOp, BatchView, batch_text, home_of};
 use queue::outbox::Mark;
 
-use crate::batches::stored::{TRIES_MAX, find, summary_of, wake};
+use crate::batches::stored::{TRIES_MAX, find, not_found, page, summary_of, wake};
 use crate::error::unavailable;
 use crate::reading::after_write;
 use crate::shards::{Applied, Shards};
@@ -30,20 +30,28 @@ impl Change<'_> {
     pub(super) async fn add(&self, mut request: AddTasks<'_>) -> ApiResult<(Position, BatchView)> {
         // An outdated state costs one more try, because the state machine checks `absent_at`.
         let mut freshness = Freshness::STALE;
+        if request.is_extended() {
+            self.shards.versions().require(BatchOp::ADOPT_SINCE)?;
+        }
         for _ in 0..TRIES_MAX {
-            if self.adopt(freshness).await? && request.is_new {
+            // The parent of a child batch remembers the request.
+            if self.adopt(freshness).await? && request.is_new && request.parent.is_none() {
                 match self.find(freshness).await? {
-                    (position, Some(closed @ Found::Closed(_))) => return self.repeat(position, &closed, &request),
+                    (position, Some(closed @ Found::Closed(_))) => {
+                        return self.repeat(position, &closed, &request).await;
+                    }
                     (position, _) => request.absent_at = position.index.max(Index(1)),
                 }
             }
             match self.submit(BatchOp::Add(request.clone())).await? {
                 (position, Ok(())) => return self.delivered(position, false).await,
                 (_, Err(Rejection::RecordChanged)) => {}
+                // The report of the redrive of the parent task wakes its batch.
+                (_, Err(rejection)) if request.parent.is_some() => return Err(refusal(&rejection)),
                 (position, Err(Rejection::BatchDormant)) => self.wake(position).await?,
                 (position, Err(Rejection::NoBatch)) => {
                     let (_, found) = self.find(self.at_least(position)).await?;
-                    return self.repeat(position, &found.ok_or_else(not_found)?, &request);
+                    return self.repeat(position, &found.ok_or_else(not_found)?, &request).await;
                 }
                 (_, Err(rejection)) => return Err(refusal(&rejection)),
             }
@@ -120,9 +128,21 @@ impl Change<'_> {
     }
 
     /// Answers a request to a batch that the state machine does not know.
-    fn repeat(&self, position: Position, found: &Found, request: &AddTasks<'_>) -> ApiResult<(Position, BatchView)> {
+    async fn repeat(
+        &self,
+        position: Position,
+        found: &Found,
+        request: &AddTasks<'_>,
+    ) -> ApiResult<(Position, BatchView)> {
         let Found::Closed(stored) = found else { return Err(not_found()) };
-        stored.check_repeat(request).map_err(|rejection| refusal(&rejection))?;
+        let mut outcome = stored.check_repeat(request);
+        let mut pages = stored.pages(0);
+        // The last requests are the most likely to be repeated.
+        while let (Err(Rejection::BatchSealed), Some(number)) = (outcome, pages.next_back()) {
+            let is_known = page(self.shards, self.id, number).await?.knows(request);
+            outcome = is_known.and_then(|is_known| if is_known { Ok(()) } else { outcome });
+        }
+        outcome.map_err(|rejection| refusal(&rejection))?;
         Ok((position, found.view(&summary_of(self.id))))
     }
 
@@ -141,11 +161,11 @@ impl Change<'_> {
 
     async fn wait_for_queues(&self, freshness: Freshness, is_cancellation: bool) -> ApiResult<BatchView> {
         let mut view = self.view(freshness, None).await?;
-        // A batch can cancel a task only after the task's queue has reported its id.
-        while is_cancellation && view.starting > 0 {
-            let before = view.starting;
+        // A batch cancels its tasks in steps, and each only after the task's queue has reported its id.
+        while is_cancellation && view.unsettled > 0 {
+            let before = view.unsettled;
             view = self.view(freshness, Some(self.patience())).await?;
-            if view.starting >= before {
+            if view.unsettled >= before {
                 return Err(stalled());
             }
         }
@@ -173,10 +193,6 @@ impl Change<'_> {
             }
         }
     }
-}
-
-pub(super) fn not_found() -> Box<Problem> {
-    refusal(&Rejection::NoBatch)
 }
 
 fn stalled() -> Box<Problem> {

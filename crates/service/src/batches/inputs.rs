@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use api::ApiResult;
 use cluster::Freshness;
-use queue::batches::record::{RESULTS_TABLE, read_result};
-use queue::batches::{BatchId, batch_id, home_of};
-use queue::options::{Dependency, StoredResult};
+use queue::batches::record::read_result;
+use queue::batches::{BatchId, BatchRow, batch_id, home_of};
+use queue::options::StoredResult;
 use queue::{State, TaskId, TaskView};
 
-use crate::batches::stored::damaged_row;
-use crate::error::rows_unavailable;
+use crate::batches::stored::{self, damaged_row};
 use crate::lookup::{self, Search};
 use crate::queries;
 use crate::shards::Shards;
@@ -30,29 +29,32 @@ pub(crate) async fn with_inputs(shards: &Shards, view: Arc<TaskView>) -> ApiResu
     if let Some(part) = view.options.as_mut().and_then(|options| Arc::make_mut(options).batch.as_mut())
         && let Some(batch) = batch_id(&part.id)
     {
-        for on in &mut part.depends_on {
+        for on in part.depends_on.iter_mut().filter(|on| on.stored.is_some()) {
+            let Ok(task) = on.task_id.parse() else { continue };
             // Few tasks have inputs, so the futures of all others stay small.
-            on.loaded = Box::pin(result_of(shards, &view.tenant, &batch, on)).await?;
+            on.loaded = Box::pin(result_of(shards, &view.tenant, &batch, task, on.stored)).await?;
         }
     }
     Ok(Arc::new(view))
 }
 
-async fn result_of(
+/// Returns the result of the completed task `id`: the copy that its batch has stored, or else its own.
+pub(super) async fn result_of(
     shards: &Shards,
     tenant: &Arc<str>,
     batch: &BatchId,
-    on: &Dependency,
+    id: TaskId,
+    stored: Option<StoredResult>,
 ) -> ApiResult<Option<Arc<str>>> {
-    let Some(stored) = on.stored else { return Ok(None) };
-    // A result never changes, so any state that has it will do.
-    for freshness in [Freshness::STALE, Freshness::Linearizable] {
-        if let Some(result) = stored_result(shards, batch, stored, freshness).await? {
-            return Ok(Some(result));
+    if let Some(stored) = stored {
+        // A result never changes, so any state that has it will do.
+        for freshness in [Freshness::STALE, Freshness::Linearizable] {
+            if let Some(result) = stored_result(shards, batch, stored, freshness).await? {
+                return Ok(Some(result));
+            }
         }
     }
     // A closed batch has deleted its results. The task has its own for as long as it is kept.
-    let Ok(id) = on.task_id.parse::<TaskId>() else { return Ok(None) };
     let question = queries::task(tenant.clone(), id, false);
     let search = Search { tenant, id, question, freshness: Freshness::Linearizable, wait: None };
     let (_, task) = lookup::without_payload(shards, &search).await?;
@@ -66,17 +68,9 @@ async fn stored_result(
     stored: StoredResult,
     freshness: Freshness,
 ) -> ApiResult<Option<Arc<str>>> {
-    let (home, key) = (home_of(batch), stored.key as i64);
-    let (_, unsaved) = shards.read(home, queries::batch_result(stored.key), freshness).await?;
-    let row = match unsaved {
-        Some(row) => row,
-        None => {
-            match shards.node().find_row(home, &[RESULTS_TABLE], key).await.map_err(|why| rows_unavailable(&why))? {
-                Some((_, row)) => row.bytes.into(),
-                None => return Ok(None),
-            }
-        }
-    };
-    let result = read_result(&row, batch, stored).map_err(|_| damaged_row(shards, home, RESULTS_TABLE, key))?;
+    let (home, wanted) = (home_of(batch), BatchRow::Result(stored.key));
+    let Some(row) = stored::row(shards, home, wanted, freshness).await? else { return Ok(None) };
+    let (table, key) = wanted.place();
+    let result = read_result(&row, batch, stored).map_err(|_| damaged_row(shards, home, table, key))?;
     Ok(result.map(Into::into))
 }

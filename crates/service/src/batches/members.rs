@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use api::json::Object;
-use api::v1::{CallbacksBody, CreateBody, PartBody};
+use api::v1::limits::{BATCH_TASKS_MAX, NAME_BYTES_MAX};
+use api::v1::{BatchBody, CallbacksBody, CreateBody, DependencyBody, PartBody};
 use api::{ApiResult, Code, Problem};
 use cluster::Freshness;
-use queue::batches::{DEPENDENCIES_MAX, NewPart, TASKS_MAX, When};
+use queue::batches::{DEPENDENCIES_MAX, DependsOn, Description, IfFailed, NewPart, When};
 use queue::outcome::QueueStats;
 use queue::{Policy, Rejection};
 use serde_json::value::RawValue;
@@ -14,20 +15,17 @@ use serde_json::value::RawValue;
 use crate::caller::Caller;
 use crate::create::{Creating, NewTask, OwnValues, TraceContext};
 use crate::error::{MapField, batch_too_large, invalid_body};
+use crate::options::{check_labels, read_labels};
 use crate::shards::Shards;
 use crate::writing::refusal;
 use crate::{checks, dialect, queries};
-
-// The schema states the limit that the state machine has.
-const _: () = assert!(TASKS_MAX == api::v1::limits::BATCH_TASKS_MAX);
-
-/// Maximum length of a task's name in its batch, in bytes.
-const NAME_MAX: usize = 128;
 
 /// A task in a request.
 pub(super) struct Member<'a> {
     part: PartBody<'a>,
     task: CreateBody<'a>,
+    /// The items of `dependsOn`.
+    depends_on: Vec<DependencyBody<'a>>,
     /// The condition of a callback task.
     when: Option<When>,
     /// Its path in the request.
@@ -36,14 +34,52 @@ pub(super) struct Member<'a> {
 
 /// Parses the field `tasks`.
 pub(super) fn parse_tasks<'a>(caller: Caller<'_>, tasks: &[&'a RawValue]) -> ApiResult<Vec<Member<'a>>> {
-    if tasks.len() > TASKS_MAX {
-        return Err(batch_too_large(TASKS_MAX));
+    if tasks.len() > BATCH_TASKS_MAX {
+        let detail = format!("a request adds at most {BATCH_TASKS_MAX} tasks to a batch; add further ones in parts");
+        return Err(Box::new(Problem { detail, ..*batch_too_large(BATCH_TASKS_MAX) }));
     }
     tasks.iter().enumerate().map(|(index, json)| Member::parse(caller, json, None, format!("tasks[{index}]"))).collect()
 }
 
+/// Parses the tasks and the callback tasks of a new batch, and checks its name and its labels.
+pub(super) fn parse_batch<'a>(caller: Caller<'_>, body: &BatchBody<'a>) -> ApiResult<(Vec<Member<'a>>, Description)> {
+    let name = body.name.as_deref().unwrap_or_default();
+    if name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        let detail = format!("the name of a batch has at most {NAME_BYTES_MAX} bytes, and no control characters");
+        return Err(Box::new(Problem::new(Code::InvalidField, detail).field("name")));
+    }
+    let labels = body.labels.map(|json| read_labels(json.get()).and_then(check_labels)).transpose()?;
+    let mut members = parse_tasks(caller, body.tasks.as_deref().unwrap_or_default())?;
+    members.extend(parse_callbacks(caller, body.callbacks)?);
+    Ok((members, Description { name: name.into(), labels: labels.unwrap_or_default() }))
+}
+
+/// Parses an item of `dependsOn`.
+fn parse_dependency(json: &RawValue) -> ApiResult<DependencyBody<'_>> {
+    let mut dependency = DependencyBody::default();
+    if json.get().starts_with('{') {
+        dependency = serde_json::from_str(json.get()).unwrap_or_default();
+        checks::no_unknown_field(dependency.unknown.as_deref()).map_err(|problem| problem.map_field("dependsOn"))?;
+    } else if json.get().starts_with('"') {
+        dependency.name = serde_json::from_str(json.get()).ok();
+    }
+    if dependency.name.is_none() {
+        return Err(invalid_body("an item of dependsOn must be a name, or an object with name and ifFailed")
+            .map_field("dependsOn"));
+    }
+    Ok(dependency)
+}
+
+/// Reads the field `ifFailed`.
+fn if_failed(given: Option<&str>, default: IfFailed) -> ApiResult<IfFailed> {
+    let Some(given) = given else { return Ok(default) };
+    let known = IfFailed::NAMES.iter().find(|(_, name)| *name == given).map(|(if_failed, _)| *if_failed);
+    let problem = || Problem::new(Code::InvalidDependency, "ifFailed must be wait, cancel or run").field("ifFailed");
+    known.ok_or_else(|| Box::new(problem()))
+}
+
 /// Parses the field `callbacks`.
-pub(super) fn parse_callbacks<'a>(caller: Caller<'_>, json: Option<&'a RawValue>) -> ApiResult<Vec<Member<'a>>> {
+fn parse_callbacks<'a>(caller: Caller<'_>, json: Option<&'a RawValue>) -> ApiResult<Vec<Member<'a>>> {
     let Some(json) = json else { return Ok(Vec::new()) };
     let callbacks: CallbacksBody<'_> = serde_json::from_str(json.get())
         .map_err(|error| invalid_body(format!("invalid callbacks: {error}")).map_field("callbacks"))?;
@@ -61,7 +97,8 @@ impl<'a> Member<'a> {
         for mistake in task.mistakes() {
             dialect::check(caller.dialect, mistake, caller.warnings).map_err(|problem| problem.map_field(&field))?;
         }
-        Ok(Member { part, task, when, field })
+        let depends_on: ApiResult<_> = part.depends_on.iter().flatten().map(|json| parse_dependency(json)).collect();
+        Ok(Member { depends_on: depends_on.map_err(|problem| problem.map_field(&field))?, part, task, when, field })
     }
 
     /// Converts the task to its part of an operation.
@@ -71,30 +108,47 @@ impl<'a> Member<'a> {
         caller: Caller<'a>,
         trace: &TraceContext,
     ) -> ApiResult<NewPart<'a>> {
-        let name = self.part.name.as_deref().unwrap_or_default();
-        let depends_on: Vec<&str> = self.part.depends_on.iter().flatten().map(|name| &**name).collect();
-        let task = self
-            .check_relations(name, &depends_on)
-            .and_then(|()| creating.check(caller, NewTask::of_body(&self.task, caller.warnings)?, trace))
-            .map_err(|problem| problem.map_field(&self.field))?;
-        Ok(NewPart { name, depends_on, when: self.when, shard: creating.shard_of(&task), task })
+        self.convert(creating, caller, trace).map_err(|problem| problem.map_field(&self.field))
     }
 
-    fn check_relations(&self, name: &str, depends_on: &[&str]) -> ApiResult<()> {
+    fn convert(&'a self, creating: &Creating, caller: Caller<'a>, trace: &TraceContext) -> ApiResult<NewPart<'a>> {
+        let name = self.part.name.as_deref().unwrap_or_default();
+        self.check_relations(name)?;
+        let of_task = if_failed(self.part.if_failed.as_deref(), IfFailed::Wait)?;
+        let dependency = |on: &'a DependencyBody<'a>| {
+            let name = on.name.as_deref().unwrap_or_default();
+            Ok(DependsOn { name, if_failed: if_failed(on.if_failed.as_deref(), of_task)? })
+        };
+        let depends_on = self.depends_on.iter().map(dependency).collect::<ApiResult<_>>()?;
+        let after_all = (self.part.depends_on_all == Some(true)).then_some(of_task);
+        let task = creating.check(caller, NewTask::of_body(&self.task, caller.warnings)?, trace)?;
+        Ok(NewPart { name, depends_on, after_all, when: self.when, shard: creating.shard_of(&task), task })
+    }
+
+    fn check_relations(&self, name: &str) -> ApiResult<()> {
         let bad = |field: &str, code, detail: String| Err(Box::new(Problem::new(code, detail).field(field)));
+        let has_dependencies = !self.depends_on.is_empty() || self.part.depends_on_all == Some(true);
         if self.task.idempotency_key.is_some() {
             let detail = "a batch creates each of its tasks once; remove idempotencyKey";
             return bad("idempotencyKey", Code::InvalidField, detail.into());
         }
-        if name.len() > NAME_MAX {
-            return bad("name", Code::InvalidDependency, format!("the name of a task has at most {NAME_MAX} bytes"));
+        if name.len() > NAME_BYTES_MAX {
+            return bad(
+                "name",
+                Code::InvalidDependency,
+                format!("the name of a task has at most {NAME_BYTES_MAX} bytes"),
+            );
         }
-        if depends_on.len() > DEPENDENCIES_MAX {
-            let detail = format!("a task can depend on at most {DEPENDENCIES_MAX} others");
+        if self.depends_on.len() > DEPENDENCIES_MAX {
+            let detail =
+                format!("a task can name at most {DEPENDENCIES_MAX} others; use dependsOnAll to wait for more");
             return bad("dependsOn", Code::InvalidDependency, detail);
         }
-        if self.when.is_some() && !(name.is_empty() && depends_on.is_empty()) {
+        if self.when.is_some() && (has_dependencies || !name.is_empty()) {
             return bad("dependsOn", Code::InvalidDependency, "a callback task has no name and no dependsOn".into());
+        }
+        if self.part.if_failed.is_some() && !has_dependencies {
+            return bad("ifFailed", Code::InvalidDependency, "ifFailed requires dependsOn or dependsOnAll".into());
         }
         Ok(())
     }
@@ -110,6 +164,15 @@ pub(super) struct Admission<'a> {
 }
 
 impl Admission<'_> {
+    /// Refuses tasks in queues that the token of a worker does not include.
+    pub(super) fn check_event_types(&self) -> ApiResult<()> {
+        let allowed = &self.caller.principal.event_types;
+        let mut all = self.parts.iter().zip(self.members);
+        let Some((part, member)) = all.find(|(part, _)| !allowed.allow(part.task.command)) else { return Ok(()) };
+        let detail = format!("the token's event types do not include the queue {}", part.task.command);
+        Err(Box::new(Problem::new(Code::EventTypeNotAllowed, detail).field("command")).map_field(&member.field))
+    }
+
     /// Refuses tasks that their queues would refuse now. Tasks that start later do not wait for room in their queues.
     pub(super) async fn check(&self, shards: &Shards) -> ApiResult<()> {
         let mut by_queue: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -146,7 +209,7 @@ impl Admission<'_> {
             if let Some(most) = limits.payload_bytes.filter(|most| part.task.payload.len() as u64 > *most) {
                 return Err(refusal(&Rejection::PayloadTooLarge { most }).map_field(&self.members[index].field));
             }
-            starting += u64::from(part.when.is_none() && part.depends_on.is_empty());
+            starting += u64::from(part.when.is_none() && part.depends_on.is_empty() && part.after_all.is_none());
         }
         let Some(most) = limits.pending.filter(|_| starting > 0) else { return Ok(()) };
         if starting > most {

@@ -1,14 +1,18 @@
 //! Finds a batch, in the state machine or in the checkpoint, and returns a dormant one to memory.
 
+use std::sync::Arc;
+
 use api::{ApiResult, Problem};
 use base::rows::TableId;
 use base::{Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
-use queue::batches::record::{Found, key_of};
-use queue::batches::{BatchId, BatchOf, BatchOp, home_of};
+use queue::Rejection;
+use queue::batches::record::{Found, Page, key_of};
+use queue::batches::{BatchId, BatchOf, BatchOp, BatchRow, BatchView, home_of};
 
 use crate::error::{damaged, rows_unavailable, unavailable};
 use crate::shards::Shards;
+use crate::writing::refusal;
 use crate::{operations, queries};
 
 /// Number of tries of a read or a change whose batch moves between memory and the checkpoint meanwhile.
@@ -19,7 +23,7 @@ pub(super) fn summary_of(id: BatchId) -> BatchOf {
     BatchOf { id, from: 0, limit: 0 }
 }
 
-/// Finds a batch. With `wait`, waits up to that time until all tasks that it has started are in their queues.
+/// Finds a batch. With `wait`, waits up to that time until it has no unsettled task.
 ///
 /// # Errors
 /// The shard or the checkpoint is not available.
@@ -44,6 +48,48 @@ pub async fn find(
             _ => return Err(damaged_row(shards, home, table, key)),
         }
     }
+}
+
+/// Returns a batch with the tasks that `of` selects, which can be in the pages of a closed batch.
+pub(super) async fn view(shards: &Shards, found: &Found, of: &BatchOf) -> ApiResult<BatchView> {
+    let mut view = found.view(of);
+    if let Found::Closed(stored) = found {
+        for number in stored.pages(of.from) {
+            let rest = BatchOf { limit: of.limit - view.tasks.len(), ..of.clone() };
+            if rest.limit == 0 {
+                break;
+            }
+            view.tasks.extend(page(shards, of.id, number).await?.tasks(&rest));
+        }
+    }
+    Ok(view)
+}
+
+/// Reads a page of a batch that this node has found to be closed.
+pub(super) async fn page(shards: &Shards, id: BatchId, number: u32) -> ApiResult<Page> {
+    let (home, wanted) = (home_of(&id), BatchRow::Page(id, number));
+    let bytes = row(shards, home, wanted, Freshness::STALE).await?.ok_or_else(not_found)?;
+    let (table, key) = wanted.place();
+    Page::read(&bytes, &id).map_err(|_| damaged_row(shards, home, table, key))?.ok_or_else(not_found)
+}
+
+/// Reads a row of a batch from memory, or else from the checkpoint.
+pub(super) async fn row(
+    shards: &Shards,
+    home: ShardId,
+    wanted: BatchRow,
+    freshness: Freshness,
+) -> ApiResult<Option<Arc<[u8]>>> {
+    if let (_, Some(unsaved)) = shards.read(home, queries::batch_row(wanted), freshness).await? {
+        return Ok(Some(unsaved));
+    }
+    let (table, key) = wanted.place();
+    let found = shards.node().find_row(home, &[table], key).await.map_err(|why| rows_unavailable(&why))?;
+    Ok(found.map(|(_, row)| row.bytes.into()))
+}
+
+pub(super) fn not_found() -> Box<Problem> {
+    refusal(&Rejection::NoBatch)
 }
 
 /// Returns a batch to memory if it is dormant.

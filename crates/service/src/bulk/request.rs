@@ -13,6 +13,7 @@ use config::settings::Names;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkKind, Operation};
 use queue::outcome::State;
+use queue::version::{ALWAYS, V0_4, Version};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -33,6 +34,8 @@ pub(super) struct Request {
     pub(super) plan: Plan,
     /// Whether the request selects all tasks of its queues.
     pub(super) takes_all: bool,
+    /// The first version that understands the request. Any member can become the leader that runs it.
+    pub(super) since: Version,
 }
 
 /// Upper limits for requests.
@@ -95,6 +98,13 @@ impl Scope<'_> {
     fn redrive(&self, body: RedriveMany<'_>) -> ApiResult<Request> {
         check_names(&body, body.unknown.as_ref())?;
         let mut request = self.request(body.filter, body.rate, body.dry_run)?;
+        if let Some(Lenient(names)) = body.states {
+            let states = states_of(names, &[State::Dead, State::Failed]);
+            request.plan.filter.states =
+                states.ok_or_else(|| bad("states", "states must be a list of DEAD, FAILED or both"))?;
+            request.takes_all = false;
+            request.since = V0_4;
+        }
         request.plan.keep_attempts = keeps_attempts(text("attempts", body.attempts)?.as_deref())?;
         if let Some(Lenient(seconds)) = body.delay {
             let ms = seconds.map(|seconds| seconds * 1000.0);
@@ -117,9 +127,7 @@ impl Scope<'_> {
         check_names(&body, body.unknown.as_ref())?;
         let mut request = self.request(body.filter, body.rate, body.dry_run)?;
         if let Some(Lenient(names)) = body.states {
-            let state = |name: &String| State::from_name(name).filter(|state| self.kind.states().contains(state));
-            let states = names.and_then(|names| names.iter().map(state).collect::<Option<BTreeSet<State>>>());
-            let states = states.filter(|states| !states.is_empty());
+            let states = states_of(names, self.kind.states());
             let states = states.ok_or_else(|| bad("states", "states must be a list of READY, DELAYED or both"))?;
             request.takes_all &= states == request.plan.filter.states;
             request.plan.filter.states = states;
@@ -147,6 +155,7 @@ impl Scope<'_> {
         self.command.iter().try_for_each(|command| filter.add("command", command))?;
         let mut filter = filter.finish(&EventTypes::Any)?;
         filter.states.retain(|state| self.kind.states().contains(state));
+        let since = if filter.batch.is_some() { V0_4 } else { ALWAYS };
         let plan = Plan {
             kind: self.kind,
             filter,
@@ -158,7 +167,7 @@ impl Scope<'_> {
             rate: rate.unwrap_or(self.default_rate()),
             dry_run,
         };
-        Ok(Request { plan, takes_all: conditions.iter().all(|(name, _)| name == "command") })
+        Ok(Request { plan, takes_all: conditions.iter().all(|(name, _)| name == "command"), since })
     }
 
     fn default_rate(&self) -> u64 {
@@ -184,6 +193,29 @@ impl Scope<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the states with these names, if there are any and all are `allowed`.
+fn states_of(names: Option<Vec<String>>, allowed: &[State]) -> Option<BTreeSet<State>> {
+    let state = |name: &String| State::from_name(name).filter(|state| allowed.contains(state));
+    names?.iter().map(state).collect::<Option<BTreeSet<State>>>().filter(|states| !states.is_empty())
+}
+
+/// Returns the request that redrives the dead and failed tasks of a batch. `json` has the other fields.
+///
+/// # Errors
+/// `json` is not an object, or names a batch itself.
+pub fn redrive_of_batch(id: &str, json: &[u8]) -> ApiResult<Vec<u8>> {
+    let mut request = parse_object(json)?;
+    let filter = &mut request["filter"];
+    if !(filter.is_object() || filter.is_null()) || filter.get("batchId").is_some() {
+        return Err(bad("filter", "filter must be an object without batchId, which the path contains"));
+    }
+    filter["batchId"] = id.into();
+    if request["states"].is_null() {
+        request["states"] = ["DEAD", "FAILED"].as_slice().into();
+    }
+    Ok(request.to_string().into_bytes())
 }
 
 /// Parses a JSON object. An empty text and `null` count as an object without fields.
@@ -280,19 +312,19 @@ mod tests {
 
     #[test]
     fn requests_are_understood() {
-        let Request { plan, takes_all } = read(BulkKind::DeadRedrive, None, "").expect("everything is asked for");
+        let Request { plan, takes_all, .. } = read(BulkKind::DeadRedrive, None, "").expect("everything is asked for");
         assert!(takes_all && plan.commands().is_empty() && plan.shards(4).len() == 4);
         assert_eq!(plan.rate, 100);
         let request = r#"{"filter": {"command": ["a", "b"], "attempts": 3, "errorContains": "No"}, "attempts": "keep",
             "priority": 9, "delaySeconds": 1.5, "ratePerSecond": 500, "dryRun": true}"#;
-        let Request { plan, takes_all } = read(BulkKind::DeadRedrive, None, request).expect("it is one");
+        let Request { plan, takes_all, .. } = read(BulkKind::DeadRedrive, None, request).expect("it is one");
         assert_eq!(plan.commands(), ["a", "b"]);
         assert_eq!((plan.keep_attempts, plan.priority, plan.delay), (true, Some(9), Millis(1_500)));
         assert_eq!((plan.filter.attempts.clone(), plan.filter.error_part.as_deref()), (Some(3..=3), Some("no")));
         assert_eq!(plan.filter.states, [State::Dead].into());
         assert!(plan.dry_run && !takes_all);
         let request = r#"{"confirm": "a", "states": ["READY"]}"#;
-        let Request { plan, takes_all } = read(BulkKind::QueuePurge, Some("a"), request).expect("it is one");
+        let Request { plan, takes_all, .. } = read(BulkKind::QueuePurge, Some("a"), request).expect("it is one");
         assert_eq!((plan.commands(), plan.filter.states.clone()), (vec!["a"], [State::Ready].into()));
         assert_eq!(plan.rate, 500, "a purge runs at the maximum rate");
         assert!(!takes_all);

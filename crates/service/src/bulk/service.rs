@@ -78,6 +78,7 @@ impl Bulk {
         let command = command.map(|command| self.bounds.names.check(command)).transpose()?;
         let request = Request::read(kind, caller.tenant(), command, json, &self.bounds)?;
         self.shards.check_running()?;
+        self.shards.versions().require(request.since)?;
         Ok(NewOperation { shards: request.plan.shards(self.shards.count()), request, json })
     }
 
@@ -87,7 +88,7 @@ impl Bulk {
         caller: Caller<'_>,
         new: NewOperation<'_>,
     ) -> ApiResult<(Vec<Position>, resources::Operation)> {
-        let Request { plan, takes_all } = &new.request;
+        let Request { plan, takes_all, .. } = &new.request;
         let (tenant, commands) = (caller.tenant(), plan.commands());
         // Find a conflict in any shard before the operation starts in another one. Two operations that start at the
         // same time can still conflict; `give_up` handles that.

@@ -112,6 +112,8 @@ pub fn check_outside_batch(body: &CreateBody<'_>, warnings: &Warnings) -> ApiRes
     if body.name.is_some() {
         warnings.add("name", "name has no effect outside a batch; use labels to find a task");
     }
+    Misplaced::DependsOnAll.check(body.depends_on_all)?;
+    Misplaced::IfFailed.check(body.if_failed)?;
     Misplaced::DependsOn.check(body.depends_on)
 }
 

@@ -19,7 +19,7 @@ use crate::reading::{Observed, Reading};
 use crate::shards::Shards;
 
 /// The rows of the shards that a search reads.
-type Rows<'a> = Vec<(ShardId, &'a mut (dyn RowReader + 'static))>;
+pub(crate) type Rows<'a> = Vec<(ShardId, &'a mut (dyn RowReader + 'static))>;
 
 /// The tasks that one search has found.
 pub(crate) struct Matches {
@@ -50,7 +50,7 @@ pub(crate) async fn search(
 }
 
 /// Calls `read` with the rows of the shards that can have tasks that match `filter`, until it returns a result.
-pub(super) async fn scan<T: Send + 'static>(
+pub(crate) async fn scan<T: Send + 'static>(
     shards: &Shards,
     reading: &Reading<'_>,
     filter: &Filter,

@@ -3,5 +3,5 @@
 mod checkpoints;
 mod service;
 
-pub(crate) use checkpoints::search;
+pub(crate) use checkpoints::{Rows, scan, search};
 pub use service::{FoundTasks, Include, Lists, TaskList};

@@ -15,7 +15,7 @@ use queue::queue_policy::{OwnLease, OwnRetention, PolicyView, QueueLimits, Queue
 
 use crate::options::is_key;
 use crate::queues::backoff::{backoff_to_api, read_backoff};
-use crate::queues::ranges::{broken, count, length, limit, read_rate, seconds};
+use crate::queues::ranges::{broken, count, length, limit, rate_to_api, read_rate, seconds};
 
 const LEASE_MAX: Millis = Millis(LEASE_SECONDS_MAX * 1000);
 
@@ -67,9 +67,14 @@ pub(super) fn read_policy(topic: &TopicPolicy, name: &str, payload_most: usize) 
     let max = length("lease.maxSeconds", lease.max_seconds, min.unwrap_or(shortest)..=LEASE_MAX)?;
     let default = min.unwrap_or(shortest)..=max.unwrap_or(LEASE_MAX);
     let default = length("lease.defaultSeconds", lease.default_seconds, default)?;
-    let rate = [("limits.claimsPerMinute", limits.claims_per_minute), ("limits.claimBurst", limits.claim_burst)];
+    let rate = [
+        ("limits.claimsPerMinute", limits.claims_per_minute),
+        ("limits.claimIntervalSeconds", limits.claim_interval_seconds),
+        ("limits.claimBurst", limits.claim_burst),
+    ];
     let rate_per_key = [
         ("limits.claimsPerMinutePerKey", limits.claims_per_minute_per_key),
+        ("limits.claimIntervalSecondsPerKey", limits.claim_interval_seconds_per_key),
         ("limits.claimBurstPerKey", limits.claim_burst_per_key),
     ];
     let limits = QueueLimits {
@@ -129,6 +134,9 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> TopicPolicy {
     let limit = |value: Option<u64>| value.map(|value| value as i64);
     let whole = |length: Option<Millis>| number(length.map(|length| length.0 / 1000));
     let QueuePolicy { retention, backoff, lease, limits, .. } = policy;
+    let [claims_per_minute, claim_interval_seconds, claim_burst] = rate_to_api(limits.rate);
+    let [claims_per_minute_per_key, claim_interval_seconds_per_key, claim_burst_per_key] =
+        rate_to_api(limits.rate_per_key);
     TopicPolicy {
         priority_tiers: policy.priority_tiers.iter().map(|tier| (*tier).into()).collect(),
         max_attempts: policy.max_attempts.unwrap_or_default().into(),
@@ -151,12 +159,14 @@ pub(super) fn policy_to_api(policy: &QueuePolicy) -> TopicPolicy {
         limits: TopicLimits {
             max_pending: limit(limits.pending),
             max_in_flight: limit(limits.in_flight),
-            claims_per_minute: limit(limits.rate.map(|rate| rate.per_minute.into())),
-            claim_burst: limit(limits.rate.map(|rate| rate.burst.into())),
+            claims_per_minute,
+            claim_interval_seconds,
+            claim_burst,
             max_payload_bytes: limit(limits.payload_bytes),
             max_in_flight_per_key: limit(limits.in_flight_per_key),
-            claims_per_minute_per_key: limit(limits.rate_per_key.map(|rate| rate.per_minute.into())),
-            claim_burst_per_key: limit(limits.rate_per_key.map(|rate| rate.burst.into())),
+            claims_per_minute_per_key,
+            claim_interval_seconds_per_key,
+            claim_burst_per_key,
         },
         fairness_weights: policy
             .fairness_weights
@@ -256,6 +266,9 @@ mod tests {
             ("lease", json!({"minSeconds": 10, "maxSeconds": 5}), "lease.maxSeconds"),
             ("lease", json!({"minSeconds": 10, "defaultSeconds": 5}), "lease.defaultSeconds"),
             ("backoff", json!({"baseSeconds": 10, "maxSeconds": 5}), "backoff.maxSeconds"),
+            ("limits", json!({"claimIntervalSeconds": 600}), "limits.claimBurst"),
+            ("limits", json!({"claimIntervalSeconds": 2_678_401, "claimBurst": 1}), "limits.claimIntervalSeconds"),
+            ("limits", json!({"claimIntervalSeconds": 600, "claimsPerMinute": 1}), "limits.claimIntervalSeconds"),
             ("limits", json!({"claimBurst": 5}), "limits.claimsPerMinute"),
             ("limits", json!({"claimsPerMinute": 5}), "limits.claimBurst"),
             ("limits", json!({"claimsPerMinutePerKey": 5}), "limits.claimBurstPerKey"),

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use api::v1::resources::LIMIT_MAX;
 use api::{ApiResult, Code, Problem, v1};
 use auth::is_tenant;
-use base::{Position, ShardId};
+use base::{Millis, Position, ShardId};
 use queue::queue_policy::{Rate, TenantLimits};
 
-use crate::queues::ranges::{broken, limit, read_rate};
+use crate::queues::ranges::{broken, limit, rate_to_api, read_rate};
 use crate::queues::strict_json::read_strictly;
 use crate::reading::{Consistency, Observed, ReadOptions, Reading};
 use crate::shards::Shards;
@@ -85,8 +85,12 @@ pub(super) fn check_tenant(tenant: &str) -> ApiResult<()> {
 
 fn read_limits(limits: &v1::TenantLimits, shards: u16) -> ApiResult<TenantLimits> {
     let in_flight = ("maxInFlight", limits.max_in_flight);
-    let rate = [("claimsPerMinute", limits.claims_per_minute), ("claimBurst", limits.claim_burst)];
-    for (field, value) in [in_flight, rate[0], rate[1]] {
+    let rate = [
+        ("claimsPerMinute", limits.claims_per_minute),
+        ("claimIntervalSeconds", limits.claim_interval_seconds),
+        ("claimBurst", limits.claim_burst),
+    ];
+    for (field, value) in [in_flight, rate[0], rate[2]] {
         check_divisible(field, value, shards)?;
     }
     Ok(TenantLimits { in_flight: limit(in_flight.0, in_flight.1, LIMIT_MAX)?, rate: read_rate(rate)? })
@@ -110,9 +114,13 @@ pub(super) fn share(limit: u64, shard: u16, shards: u16) -> u64 {
 /// Returns the part of the limits that a shard enforces.
 fn part(limits: TenantLimits, shard: u16, shards: u16) -> TenantLimits {
     let part = |limit: u64| share(limit, shard, shards);
-    let part_of_rate = |Rate { per_minute, burst }| Rate {
-        per_minute: part(per_minute.into()) as u32,
-        burst: part(burst.into()) as u32,
+    let part_of_rate = |Rate { starts, period, burst }| {
+        let burst = part(burst.into()) as u32;
+        if starts < u32::from(shards) {
+            Rate { starts, period: Millis(period.0 * u64::from(shards)), burst }
+        } else {
+            Rate { starts: part(starts.into()) as u32, period, burst }
+        }
     };
     TenantLimits { in_flight: limits.in_flight.map(part), rate: limits.rate.map(part_of_rate) }
 }
@@ -121,18 +129,16 @@ fn part(limits: TenantLimits, shard: u16, shards: u16) -> TenantLimits {
 fn whole(parts: &[TenantLimits]) -> TenantLimits {
     let rate = parts.iter().map(|part| part.rate).reduce(|one, other| {
         let (one, other) = (one?, other?);
-        Some(Rate { per_minute: one.per_minute + other.per_minute, burst: one.burst + other.burst })
+        Some(Rate { starts: one.starts + other.starts, period: one.period, burst: one.burst + other.burst })
     });
     TenantLimits { in_flight: parts.iter().map(|part| part.in_flight).sum(), rate: rate.flatten() }
 }
 
 /// The inverse of [`read_limits`].
 fn limits_to_api(limits: TenantLimits) -> v1::TenantLimits {
-    v1::TenantLimits {
-        max_in_flight: limits.in_flight.map(|limit| limit as i64),
-        claims_per_minute: limits.rate.map(|rate| rate.per_minute.into()),
-        claim_burst: limits.rate.map(|rate| rate.burst.into()),
-    }
+    let [claims_per_minute, claim_interval_seconds, claim_burst] = rate_to_api(limits.rate);
+    let max_in_flight = limits.in_flight.map(|limit| limit as i64);
+    v1::TenantLimits { max_in_flight, claims_per_minute, claim_interval_seconds, claim_burst }
 }
 
 #[cfg(test)]
@@ -143,13 +149,26 @@ mod tests {
     #[test]
     fn parts_add_up_to_the_limit() {
         for (shards, limit) in [(1, 1), (1, 7), (3, 3), (3, 10), (16, 17), (7, 1_000_000_000)] {
-            let rate = Some(Rate { per_minute: limit, burst: limit });
+            let rate = Some(Rate::per_minute(limit, limit));
             let limits = TenantLimits { in_flight: Some(limit.into()), rate };
             let parts: Vec<_> = (0..shards).map(|shard| part(limits, shard, shards)).collect();
             assert_eq!(whole(&parts), limits);
             assert!(parts.iter().all(|part| part.in_flight > Some(0)), "{shards} {limit}");
         }
         assert_eq!(whole(&[TenantLimits::default(); 3]), TenantLimits::default());
+    }
+
+    /// Goal: shards divide an interval by waiting longer, and the API shows the interval of the tenant again.
+    #[test]
+    fn an_interval_is_divided_too() {
+        for (shards, seconds) in [(1, 3_600), (4, 3_600), (3, 7), (4, 61)] {
+            let given =
+                v1::TenantLimits { claim_interval_seconds: Some(seconds), claim_burst: Some(4), ..Default::default() };
+            let limits = read_limits(&given, shards).expect("they are valid");
+            let parts: Vec<_> = (0..shards).map(|shard| part(limits, shard, shards)).collect();
+            assert_eq!(parts[0].rate.map(|rate| rate.period.0), Some(seconds as u64 * 1000 * u64::from(shards)));
+            assert_eq!(limits_to_api(whole(&parts)), given);
+        }
     }
 
     #[test]

@@ -125,7 +125,7 @@ impl ReportChecks {
         report
     }
 
-    fn report<'a, T>(
+    pub(super) fn report<'a, T>(
         &self,
         lease: Lease<'a>,
         proposal: ApiResult<Proposal<'a, T>>,
@@ -134,14 +134,8 @@ impl ReportChecks {
         // An operation that a member cannot apply would prevent the reports that are submitted with it.
         let proposal =
             proposal.and_then(|proposal| self.shards.versions().require(proposal.since()).map(|()| proposal));
-        let subject = Subject {
-            id: lease.id,
-            has_sent_token: lease.has_sent_token,
-            error_text,
-            credential: proposal.is_err().then(|| lease.owned_credential()),
-            refusal: None,
-            fails: None,
-        };
+        let credential = proposal.is_err().then(|| lease.owned_credential());
+        let subject = Subject { credential, ..Subject::of(lease, error_text) };
         Report { proposal, subject, artifacts: Vec::new(), result: None, details: KeptDetails::default() }
     }
 

@@ -8,6 +8,7 @@ mod details;
 mod refusal;
 mod reporting;
 mod request;
+mod save;
 
 pub use check::{ReportChecks, warn_of_extension};
 pub use details::KeptDetails;

@@ -8,15 +8,16 @@ use base::{Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use observe::workers::Workers;
 use queue::outcome::OwnedCredential;
-use queue::{Rejection, TaskId};
+use queue::{Rejection, TaskId, TaskView};
 
 use crate::error::{Ended, LegacyErrorText, rejected, unavailable};
 use crate::multi_submit::{MultiSubmit, Submitted};
 use crate::operations::{Proposal, StoredArtifact};
 use crate::parts::Parts;
+use crate::reading::after_write;
 use crate::report::check::ReportChecks;
 use crate::report::refusal::{earlier_refusal, log_refusal};
-use crate::report::request::{Report, Subject};
+use crate::report::request::{Lease, Report, Subject};
 use crate::shards::{Applied, Shards};
 use crate::{artifacts, find, queries};
 
@@ -151,6 +152,23 @@ impl Reporting {
             Ok((position, Ok(outcome))) if subject.refusal.is_none() => Ok((position, outcome)),
             applied => Box::pin(self.explain(tenant, subject, applied)).await,
         }
+    }
+
+    /// Returns the task whose lease the worker holds now, without its payload.
+    ///
+    /// # Errors
+    /// The worker does not hold the lease, or the shard is not available.
+    pub async fn leased_task(&self, tenant: &Arc<str>, lease: Lease<'_>) -> ApiResult<Arc<TaskView>> {
+        let subject: Subject<()> = Subject::of(lease, LegacyErrorText::Leases);
+        let (position, outcome) = self.read_lease(tenant, lease.id, lease.owned_credential()).await?;
+        if let Err(rejection) = outcome {
+            return Err(self.explain_rejection(tenant, &subject, rejection).await);
+        }
+        let (question, freshness) =
+            (queries::task(tenant.clone(), lease.id, false), after_write(self.shards(), position));
+        let search = find::Search { tenant, id: lease.id, question, freshness, wait: None };
+        let (_, task) = find::without_payload(self.shards(), &search).await?;
+        task.ok_or_else(|| rejected(&Rejection::NotLive, LegacyErrorText::Leases, None))
     }
 
     /// Submits reports, except results whose artifacts are files. Pass the return value to [`Reporting::answer_all`].

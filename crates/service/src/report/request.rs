@@ -151,3 +151,10 @@ pub(super) struct Subject<T> {
     /// The attempt that the report or its refusal fails for good, and how to return its end.
     pub(super) fails: Option<(u32, fn(AttemptEnd) -> T)>,
 }
+
+impl<T> Subject<T> {
+    pub(super) fn of(lease: Lease<'_>, error_text: LegacyErrorText) -> Subject<T> {
+        let Lease { id, has_sent_token, .. } = lease;
+        Subject { id, has_sent_token, error_text, credential: None, refusal: None, fails: None }
+    }
+}

@@ -13,7 +13,8 @@ impl Model {
         for batch in
             self.batches.values_mut().filter(|batch| self.has_adopted && batch.residence == Residence::Resident)
         {
-            if batch.is_quiet() && batch.updated_at + limits.idle_for <= now && batch.bytes() <= limits.dormant_bytes {
+            let is_small = batch.bytes() <= limits.dormant_bytes && batch.tasks() <= limits.dormant_tasks;
+            if batch.is_quiet() && batch.updated_at + limits.idle_for <= now && is_small {
                 batch.residence = Residence::Dormant;
             }
         }
@@ -61,9 +62,11 @@ impl Model {
             let more = measure(after) - before.map_or(0, measure);
             more > 0 && of_tenant().map(measure).sum::<u64>() + more > max
         };
+        let after_all = after.parts.iter().filter(|part| part.after_all().is_some()).count() as u64;
         let reached = [
             (after.tasks() > limits.tasks, BatchLimit::Tasks),
             (after.bytes() > limits.bytes, BatchLimit::Bytes),
+            (after_all > limits.after_all, BatchLimit::AfterAll),
             (exceeds(|_| 1, limits.tenant_batches), BatchLimit::TenantBatches),
             (exceeds(Batch::parts, limits.tenant_tasks), BatchLimit::TenantTasks),
             (exceeds(Batch::bytes, limits.tenant_bytes), BatchLimit::TenantBytes),

@@ -4,21 +4,21 @@
 use std::collections::BTreeMap;
 
 use super::state::Model;
-use super::state::batch::{Batch, Part, PartState, Residence, last};
+use super::state::batch::{Batch, Order, Part, PartState, Residence, last};
 use crate::record::{
-    AddTasks, Answer, BatchCall, BatchState, Call, Create, Digest, Name, OptionValues, Options, Rejection, Report,
-    State, Task,
+    AddTasks, Answer, BatchCall, BatchLimit, BatchState, Call, Create, Digest, IfFailed, Name, NewPart, OptionValues,
+    Options, Rejection, Report, State,
 };
 
 impl Model {
     /// Returns the state of a batch.
     pub fn batch(&self, id: u64) -> Option<BatchState> {
         let batch = self.batches.get(&id)?;
-        let (callbacks, tasks): (Vec<&Part>, Vec<&Part>) = batch.parts.iter().partition(|part| part.new.when.is_some());
+        let (callbacks, tasks): (Vec<&Part>, Vec<&Part>) = batch.parts.iter().partition(|part| !part.counts());
         let count = |is_it: fn(PartState) -> bool| tasks.iter().filter(|part| is_it(part.at)).count() as u64;
         let counts = [
             count(|at| at == PartState::Waiting),
-            count(|at| matches!(at, PartState::Started | PartState::Live(_))),
+            count(|at| matches!(at, PartState::Started | PartState::Live)),
             count(|at| at == PartState::Ended(State::Completed)),
             count(|at| at == PartState::Ended(State::Failed)),
             count(|at| at == PartState::Ended(State::Dead)),
@@ -79,24 +79,22 @@ impl Model {
     }
 
     pub(super) fn cancel_batch(&mut self, id: u64) {
-        let batch = self.batches.get_mut(&id).expect("the batch exists");
-        batch.sealed = true;
-        batch.cancelled = true;
-        let tenant = batch.tenant;
-        let mut live = Vec::new();
-        for part in batch.parts.iter_mut().filter(|part| part.new.when.is_none()) {
-            match part.at {
-                PartState::Waiting => part.at = PartState::Ended(State::Cancelled),
-                PartState::Live(task) => live.push(task),
-                PartState::Ended(state) if self.has_adopted && state != State::Completed => live.extend(part.task),
-                PartState::Started | PartState::Ended(_) => {}
-            }
-        }
-        live.into_iter().for_each(|task| self.cancel_part(tenant, task));
-        self.start_parts(id);
+        self.change_batch(id, |batch, _| {
+            batch.sealed = true;
+            batch.cancelled = true;
+            batch.cancelling = batch.cancelling.or((!batch.parts.is_empty()).then_some(0));
+        });
     }
 
     fn add_tasks(&mut self, request: &AddTasks) -> Result<(), Rejection> {
+        let is_extended =
+            |new: &NewPart| new.after_all.is_some() || new.depends_on.iter().any(|(_, how)| *how != IfFailed::Wait);
+        if !self.has_adopted && (request.parent.is_some() || request.tasks.iter().any(is_extended)) {
+            return Err(Rejection::RecordChanged);
+        }
+        if let Some(parent) = request.parent {
+            return self.add_children(request, parent);
+        }
         let known = self.resident(request.tenant, request.id)?;
         match known {
             None if !request.is_new => return Err(Rejection::NoBatch),
@@ -106,37 +104,106 @@ impl Model {
             Some(batch) if batch.sealed => return Err(Rejection::BatchSealed),
             Some(_) => {}
         }
+        let batch = self.grown(known, request)?;
+        self.keep_grown(batch, request);
+        Ok(())
+    }
+
+    /// Returns the batch `known`, or a new one, with the tasks of a request.
+    fn grown(&self, known: Option<&Batch>, request: &AddTasks) -> Result<Batch, Rejection> {
         let mut batch = known.cloned().unwrap_or_else(|| Batch::new(request.tenant, self.index));
         batch.add(&request.tasks)?;
         self.check_batch_limits(known, &batch)?;
         if !self.has_adopted || request.is_new || !request.tasks.is_empty() {
             batch.requests.push(request.key);
         }
-        batch.sealed = request.is_sealed;
+        Ok(batch)
+    }
+
+    /// Stores a batch that a request has grown, and decides on its new tasks.
+    fn keep_grown(&mut self, batch: Batch, request: &AddTasks) {
         self.batches.insert(request.id, batch);
-        self.start_parts(request.id);
+        self.change_batch(request.id, |batch, orders| {
+            batch.sealed |= request.is_sealed;
+            for number in batch.parts.len() - request.tasks.len()..batch.parts.len() {
+                if batch.parts[number].after_all().is_none() {
+                    batch.decide(number, orders);
+                }
+            }
+        });
+    }
+
+    /// Applies the request of the running task `number` of the batch `id`.
+    fn add_children(&mut self, request: &AddTasks, (id, number): (u64, u32)) -> Result<(), Rejection> {
+        let parent = self.resident(request.tenant, id)?.ok_or(Rejection::NoBatch)?;
+        if parent.requests.contains(&request.key) {
+            return Ok(());
+        }
+        let part = parent.parts.get(number as usize).ok_or(Rejection::NoBatch)?;
+        if parent.cancelled || !part.counts() {
+            return Err(Rejection::BatchSealed);
+        }
+        if !part.runs() || part.child.is_some() {
+            return Err(Rejection::ParentEnded);
+        }
+        if request.is_new {
+            return self.add_child_batch(request, id);
+        }
+        let batch = self.grown(Some(parent), request)?;
+        self.keep_grown(batch, request);
         Ok(())
     }
 
-    /// Ends a change of a batch: sends the creations of all tasks that can start, and closes a final batch.
-    fn start_parts(&mut self, id: u64) {
-        let Some(batch) = self.batches.get_mut(&id) else { return };
+    fn add_child_batch(&mut self, request: &AddTasks, id: u64) -> Result<(), Rejection> {
+        if !matches!(self.resident(request.tenant, request.id), Ok(None)) {
+            return Err(Rejection::BatchConflict);
+        }
+        let mut parent = self.batches[&id].clone();
+        if parent.depth >= self.batch_limits.depth {
+            return Err(Rejection::BatchLimit(BatchLimit::Depth));
+        }
+        Batch::new(request.tenant, self.index).add(&request.tasks)?;
+        let place = (id, parent.parts.len() as u32);
+        parent.parts.push(Part { new: None, child: Some(request.id), on: Vec::new(), at: PartState::Live, task: None });
+        parent.requests.push(request.key);
+        parent.updated_at = self.schedule;
+        self.check_batch_limits(self.batches.get(&id), &parent)?;
+        let child = Batch { parent: Some(place), depth: parent.depth + 1, ..self.grown(None, request)? };
+        self.batches.insert(id, parent);
+        self.keep_grown(child, request);
+        Ok(())
+    }
+
+    /// At the start of an entry, the batch that has been behind longest takes a step, unless the outbox is long.
+    pub(super) fn take_step(&mut self) {
+        let behind = self.batches.iter().filter(|(_, batch)| batch.behind);
+        let first = behind.min_by_key(|(id, batch)| (batch.updated_at, id.swap_bytes())).map(|(id, _)| *id);
+        if let Some(id) = first.filter(|_| (self.unconfirmed().count() as u64) < self.batch_limits.step) {
+            self.change_batch(id, |batch, _| batch.behind = false);
+        }
+    }
+
+    /// Changes a batch, lets it take a step unless it is behind, sends what follows, and closes it if it is final.
+    fn change_batch(&mut self, id: u64, change: impl FnOnce(&mut Batch, &mut Vec<Order>)) {
+        let batch = self.batches.get_mut(&id).expect("the batch exists");
+        let (ending, mut orders) = (batch.ending(), Vec::new());
+        change(batch, &mut orders);
+        if !batch.behind {
+            batch.step(if self.has_adopted { self.batch_limits.step } else { u64::MAX }, self.has_adopted, &mut orders);
+        }
+        batch.call_back(self.has_adopted, &mut orders);
         batch.updated_at = self.schedule;
-        for number in batch.start(self.has_adopted) {
-            let new = &batch.parts[number].new;
-            let options = OptionValues { part: Some((id, number as u32)), ..new.task.options.values() };
-            let create = Create { options: Options::of(options), ..new.task.clone() };
-            self.exchange.send(new.shard, Call::Create(create));
+        for (shard, call) in orders.into_iter().map(|order| call_for(id, batch, order)) {
+            self.exchange.send(shard, call);
+        }
+        if let Some((id, number)) = batch.parent.filter(|_| batch.ending() != ending) {
+            let report = Report { id, number, task: None, state: batch.ending() };
+            self.exchange.send(self.shard, Call::Batch(Box::new(BatchCall::Report(report))));
         }
         self.close_if_final(id);
     }
 
-    fn cancel_part(&mut self, tenant: Name, task: Task) {
-        let reason = Digest::of(b"BATCH_CANCELLED");
-        self.exchange.send(task.shard, Call::Cancel { tenant, task, reason, force: false });
-    }
-
-    /// A batch learns about a change of one of its tasks.
+    /// A batch learns about a change of one of its tasks or child batches.
     pub(super) fn hear(&mut self, report: &Report) {
         let Some(batch) = self.batches.get_mut(&report.id) else { return };
         match batch.residence {
@@ -144,33 +211,34 @@ impl Model {
             Residence::Dormant => return batch.parked.push(*report),
             Residence::Closed { .. } => return,
         }
-        let cancelled = batch.cancelled;
-        let tenant = batch.tenant;
-        let Some(part) = batch.parts.get_mut(report.number as usize) else { return };
-        let counts = part.new.when.is_none();
+        let number = report.number as usize;
+        let Some(part) = batch.parts.get(number) else { return };
         let is_new = part.at == PartState::Started;
-        let is_known = part.task.is_some() && part.task == report.task && part.at != PartState::Ended(State::Completed);
+        let is_known = part.exists() && part.task == report.task && !part.has_completed();
         // The report is about an expired batch that had the same id.
         if self.has_adopted && !is_new && !is_known {
             return;
         }
-        part.task = report.task;
-        part.at = match (report.task, report.state) {
-            (Some(task), None) => PartState::Live(task),
-            (_, state) => PartState::Ended(state.unwrap_or(State::Failed)),
-        };
-        batch.died |= counts && matches!(report.state, Some(State::Failed | State::Dead));
-        if let Some(task) = report.task.filter(|_| is_new && cancelled && counts && report.state.is_none()) {
-            self.cancel_part(tenant, task);
-        }
-        self.start_parts(report.id);
+        self.change_batch(report.id, |batch, orders| {
+            let part = &mut batch.parts[number];
+            let is_failed_child = part.child.is_some() && part.at == PartState::Ended(State::Failed);
+            part.task = report.task;
+            part.at = match report.state {
+                None if part.exists() => PartState::Live,
+                state => PartState::Ended(state.unwrap_or(State::Failed)),
+            };
+            batch.died |= part.counts() && matches!(report.state, Some(State::Failed | State::Dead));
+            if batch.cancelled && part.counts() && part.runs() && (is_new || is_failed_child) {
+                orders.push(Order::Cancel(number));
+            }
+        });
     }
 
     /// A task has changed: its batch must learn about it.
     pub(super) fn tell_batch(&mut self, key: u64, state: Option<State>) {
         let Some((id, number)) = self.tasks[&key].options.values().part else { return };
         let report = Report { id, number, task: Some(self.task(key)), state };
-        let home = (id as u16).swap_bytes();
+        let home = home_of(id);
         if home == self.shard {
             self.hear(&report);
         } else {
@@ -191,5 +259,30 @@ impl Model {
             }
         }
         Ok(Answer::Done)
+    }
+}
+
+fn home_of(id: u64) -> u16 {
+    (id as u16).swap_bytes()
+}
+
+/// Returns the receiver and the operation of an order of the batch `id`.
+fn call_for(id: u64, batch: &Batch, order: Order) -> (u16, Call) {
+    let tenant = batch.tenant;
+    match order {
+        Order::Create(number) => {
+            let new = batch.parts[number].new.as_ref().expect("only tasks start");
+            let options = OptionValues { part: Some((id, number as u32)), ..new.task.options.values() };
+            (new.shard, Call::Create(Create { options: Options::of(options), ..new.task.clone() }))
+        }
+        Order::Cancel(number) => match &batch.parts[number] {
+            Part { child: Some(id), .. } => {
+                (home_of(*id), Call::Batch(Box::new(BatchCall::Cancel { tenant, id: *id })))
+            }
+            part => {
+                let task = part.task.expect("the task was created");
+                (task.shard, Call::Cancel { tenant, task, reason: Digest::of(b"BATCH_CANCELLED"), force: false })
+            }
+        },
     }
 }

@@ -86,7 +86,7 @@ impl Model {
     }
 
     /// Keeps what the old rate of a queue's fairness keys has counted, if there is a new one.
-    pub(super) fn change_rate_of_keys(&mut self, queue: Queue, old: Option<(u32, u32)>) {
+    pub(super) fn change_rate_of_keys(&mut self, queue: Queue, old: Option<(u32, u32, u64)>) {
         let now = self.lease;
         let new = self.rules(queue).and_then(|rules| rules.rate_per_key);
         self.starts.retain(|(of, ..), counted| match (old, new) {

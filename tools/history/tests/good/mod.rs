@@ -311,7 +311,7 @@ impl World<'_> {
             pending: maybe(30),
             in_flight: maybe(5),
             consumers: maybe(3),
-            rate: maybe(60_000).map(|rate| (rate as u32, 1 + rate as u32 % 4)),
+            rate: maybe(60_000).map(|rate| (rate as u32, 1 + rate as u32 % 4, 60_000)),
             ..QueuePolicy::default()
         }
     }

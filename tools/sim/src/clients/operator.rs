@@ -77,7 +77,16 @@ pub(super) fn act(world: &mut World, by: Requester) -> bool {
 
 /// Draws the policy of a queue.
 fn limits(rng: &mut SplitMix) -> QueuePolicy {
-    let rate = |rng: &mut SplitMix| Rate { per_minute: 60 + rng.below(6_000) as u32, burst: 1 + rng.below(5) as u32 };
+    let rate = |rng: &mut SplitMix| {
+        let (starts, burst) = (60 + rng.below(6_000), 1 + rng.below(5) as u32);
+        // A third of the rates have an interval, about as fast as the others.
+        let period = Millis(Rate::MINUTE.0 / starts + 1);
+        if starts.is_multiple_of(3) {
+            Rate { starts: 1, period, burst }
+        } else {
+            Rate::per_minute(starts as u32, burst)
+        }
+    };
     let limits = QueueLimits {
         pending: rng.one_in(4).then(|| 1 + rng.below(20)),
         in_flight: rng.one_in(2).then(|| 1 + rng.below(4)),

@@ -80,9 +80,9 @@ fn claim(world: &mut World, by: Requester, style: Style) {
 
 fn report(world: &mut World, by: Requester, style: Style, action: &Action) {
     let remark = format!("n={}", by.number);
-    let result = format!("\"r{}\"", by.number);
+    let text = format!("\"r{}\"", by.number);
     let lease = action.lease(style);
-    let result = result.as_bytes();
+    let result = text.as_bytes();
     let rng = &mut world.clients.rng;
     let op = match action.kind {
         ActionKind::Complete => Op::Complete { lease, result, error: &remark },
@@ -99,8 +99,13 @@ fn report(world: &mut World, by: Requester, style: Style, action: &Action) {
             }
         }
     };
+    let mut ops = vec![op];
+    if matches!(action.kind, ActionKind::Extend(_)) && by.number.is_multiple_of(3) {
+        let name = if by.number.is_multiple_of(2) { "a" } else { "b" };
+        ops.push(Op::Save { lease, values: vec![(name, &text)] });
+    }
     let next = action.clone();
-    world.submit(by, action.grant.task.id.shard, &[op], None, move |world, outcomes| {
+    world.submit(by, action.grant.task.id.shard, &ops, None, move |world, outcomes| {
         let Some(outcome) = outcomes.first() else {
             if next.tries + 1 < TRIES_MAX {
                 let at = world.time + world.next_pause();

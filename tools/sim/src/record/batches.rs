@@ -1,7 +1,7 @@
 //! Translates batches.
 
 use history::record as judged;
-use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, NewPart, Report, When};
+use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, IfFailed, NewPart, Report, When};
 
 use crate::record::names::Names;
 use crate::record::translate::Translate;
@@ -12,10 +12,21 @@ impl Translate<u8> for When {
     }
 }
 
+impl Translate<judged::IfFailed> for IfFailed {
+    fn translate(&self, _: &mut Names) -> judged::IfFailed {
+        match self {
+            IfFailed::Wait => judged::IfFailed::Wait,
+            IfFailed::Cancel => judged::IfFailed::Cancel,
+            IfFailed::Run => judged::IfFailed::Run,
+        }
+    }
+}
+
 impl Translate<judged::NewPart> for NewPart<'_> {
     fn translate(&self, names: &mut Names) -> judged::NewPart {
         judged::NewPart {
-            depends_on: self.depends_on.translate(names),
+            depends_on: self.depends_on.iter().map(|on| (names.of(on.name), on.if_failed.translate(names))).collect(),
+            after_all: self.after_all.translate(names),
             when: self.when.translate(names),
             shard: self.shard.translate(names),
             task: self.task.translate(names),
@@ -36,6 +47,7 @@ impl Translate<judged::AddTasks> for AddTasks<'_> {
             body: self.body.translate(names),
             is_sealed: self.is_sealed,
             tasks: self.tasks.translate(names),
+            parent: self.parent.map(|parent| (parent.batch.translate(names), parent.number)),
         }
     }
 }
@@ -77,11 +89,15 @@ impl Translate<judged::BatchLimits> for BatchLimits {
         judged::BatchLimits {
             tasks: self.tasks.translate(names),
             bytes: self.bytes.translate(names),
+            after_all: self.after_all.translate(names),
+            depth: self.depth.translate(names),
             tenant_batches: self.tenant_batches.translate(names),
             tenant_tasks: self.tenant_tasks.translate(names),
             tenant_bytes: self.tenant_bytes.translate(names),
             idle_for: self.idle_for.translate(names),
             dormant_bytes: self.dormant_bytes.translate(names),
+            dormant_tasks: self.dormant_tasks.translate(names),
+            step: self.step.translate(names),
             kept_for: self.kept_for.translate(names),
         }
     }
@@ -95,6 +111,8 @@ impl Translate<judged::BatchLimit> for BatchLimit {
             BatchLimit::TenantBatches => judged::BatchLimit::TenantBatches,
             BatchLimit::TenantTasks => judged::BatchLimit::TenantTasks,
             BatchLimit::TenantBytes => judged::BatchLimit::TenantBytes,
+            BatchLimit::AfterAll => judged::BatchLimit::AfterAll,
+            BatchLimit::Depth => judged::BatchLimit::Depth,
         }
     }
 }

@@ -73,6 +73,10 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::Progress { lease, length, percent, .. } => {
             Call::Extend { lease: lease.translate(names), length: length.translate(names), progress: Some(*percent) }
         }
+        Op::Save { lease, values } => Call::Save {
+            lease: lease.translate(names),
+            values: values.iter().map(|(name, value)| (name.translate(names), value.translate(names))).collect(),
+        },
         Op::Release { lease } => Call::Release { lease: lease.translate(names), delay: 0 },
         Op::Snooze { lease, delay } => Call::Release { lease: lease.translate(names), delay: delay.0 },
         Op::Redrive(redrive) => Call::Redrive(judged::Redrive {

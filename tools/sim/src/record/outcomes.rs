@@ -29,6 +29,8 @@ impl Translate<judged::Rejection> for Rejection {
             Rejection::NoOperation => judged::Rejection::NoOperation,
             Rejection::NoBatch => judged::Rejection::NoBatch,
             Rejection::BatchSealed => judged::Rejection::BatchSealed,
+            Rejection::ParentEnded => judged::Rejection::ParentEnded,
+            Rejection::BatchConflict => judged::Rejection::BatchConflict,
             Rejection::BatchDormant => judged::Rejection::BatchDormant,
             Rejection::UnknownDependency { place, .. } => judged::Rejection::UnknownDependency { place: *place },
             Rejection::DuplicateName { place, .. } => judged::Rejection::DuplicateName { place: *place },

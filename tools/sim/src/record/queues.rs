@@ -8,9 +8,9 @@ use queue::{BackoffPolicy, Policy};
 use crate::record::names::Names;
 use crate::record::translate::Translate;
 
-impl Translate<(u32, u32)> for Rate {
-    fn translate(&self, _: &mut Names) -> (u32, u32) {
-        (self.per_minute, self.burst)
+impl Translate<(u32, u32, u64)> for Rate {
+    fn translate(&self, _: &mut Names) -> (u32, u32, u64) {
+        (self.starts, self.burst, self.period.0)
     }
 }
 

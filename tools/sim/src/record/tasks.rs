@@ -157,7 +157,11 @@ impl Translate<judged::Options> for TaskMetadata {
     fn translate(&self, names: &mut Names) -> judged::Options {
         let retry = self.retry.unwrap_or_default();
         let labels: Vec<_> = self.labels.iter().map(|(name, value)| format!("{name}={value};")).collect();
+        let saved = self.saved.iter().map(|(name, value)| (name.translate(names), value.translate(names)));
+        let mut saved: Vec<(judged::Digest, judged::Digest)> = saved.collect();
+        saved.sort();
         judged::Options::of(judged::OptionValues {
+            saved,
             expires_at: self.expires_at.translate(names),
             expires_in: self.expires_in.translate(names),
             attempt_timeout: self.attempt_timeout.translate(names),

@@ -1,7 +1,10 @@
 //! Batches.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::time::Time;
 
@@ -11,11 +14,23 @@ use crate::time::Time;
 pub struct Batch {
     /// The id of the batch.
     pub batch_id: String,
-    /// Whether the batch accepts no more tasks.
+    /// Its name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// Names with values, for searches.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<Box<str>, Box<str>>,
+    /// The batch of which it is a child.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_id: Option<String>,
+    /// `OPEN` until it is sealed. `FAILED`: no task runs or can start, and not all have completed.
+    #[schemars(extend("enum" = ["OPEN", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED"]))]
+    pub state: &'static str,
+    /// Whether producers can no longer add tasks.
     pub sealed: bool,
     /// Whether the batch was cancelled.
     pub cancelled: bool,
-    /// Its tasks by state.
+    /// Its tasks by state. A child batch counts as one task.
     pub counts: BatchCounts,
     /// The callback tasks that it has started.
     pub called: Vec<BatchCallback>,
@@ -23,6 +38,20 @@ pub struct Batch {
     pub created_at: Time,
     /// When it last changed.
     pub updated_at: Time,
+}
+
+/// A page of batches.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct BatchPage {
+    /// The batches, newest first.
+    pub batches: Vec<Batch>,
+    /// The `cursor` of the next page. The last page has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_cursor: Option<String>,
+    /// Whether the page is short because the search ran out of time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
 }
 
 /// The numbers of tasks in a batch.
@@ -69,6 +98,15 @@ pub struct BatchMember {
     /// The id of the task, as soon as it is in its queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
+    /// The child batch for which it stands.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub child_batch_id: Option<String>,
+    /// The numbers of the tasks on which it depends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub depends_on: Vec<u32>,
+    /// Whether it depends on all other tasks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub depends_on_all: bool,
 }
 
 /// A page of the tasks of a batch.
@@ -77,6 +115,44 @@ pub struct BatchMember {
 pub struct BatchTaskPage {
     /// The tasks, by number.
     pub tasks: Vec<BatchMember>,
+    /// The `cursor` of the next page. The last page has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_cursor: Option<String>,
+}
+
+/// A task of a batch that has ended.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct BatchResult {
+    /// Its number in the batch.
+    pub number: u32,
+    /// The name by which other tasks depend on it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// The state in which it has ended.
+    #[schemars(extend("enum" = ["COMPLETED", "FAILED", "DEAD", "CANCELLED"]))]
+    pub state: &'static str,
+    /// The id of the task, if it was created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_id: Option<String>,
+    /// The child batch for which it stands. It has no result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub child_batch_id: Option<String>,
+    /// The result of a completed task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<serde_json::Value>")]
+    pub result: Option<Box<RawValue>>,
+    /// The task has completed, but its result is no longer kept.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub result_omitted: bool,
+}
+
+/// A page of the results of a batch.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct BatchResultPage {
+    /// The ended tasks by number, without those that wait for all. A page can be short or empty.
+    pub results: Vec<BatchResult>,
     /// The `cursor` of the next page. The last page has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,

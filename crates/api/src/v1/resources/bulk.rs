@@ -100,6 +100,9 @@ json_object! {
     pub struct RedriveMany<'a> {
         /// Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter.
         filter: Lenient<Map<String, Value>> = "filter",
+        /// The states of the tasks: `DEAD`, `FAILED` or both. The default is `DEAD`, and for a batch both.
+        #[schemars(length(min = 1), extend("items" = {"type": "string", "enum": ["DEAD", "FAILED"]}))]
+        states: Lenient<Vec<String>> = "states",
         /// The maximum number of tasks per second. The default is 100.
         #[schemars(range(min = 1))]
         rate: Lenient<u64> = "ratePerSecond",

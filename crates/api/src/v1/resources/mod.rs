@@ -15,7 +15,9 @@ pub use crate::v1::topic::{
     CONSUMERS_MAX, LEASE_SECONDS_MAX, LIMIT_MAX, POLICY_ATTEMPTS_MAX, RETENTION_SECONDS_MAX, WEIGHT_MAX, WEIGHTS_MAX,
     WINDOW_SECONDS_MAX,
 };
-pub use batches::{Batch, BatchCallback, BatchCounts, BatchMember, BatchTaskPage};
+pub use batches::{
+    Batch, BatchCallback, BatchCounts, BatchMember, BatchPage, BatchResult, BatchResultPage, BatchTaskPage,
+};
 pub use bulk::{CancelMany, Lenient, Operation, OperationPage, PurgeDead, PurgeQueue, RedriveMany};
 pub use callbacks::{Callback, CallbackPage};
 pub use events::{Actor, Gap, History, HistoryEntry, QueueActor, QueueEvent, TaskEnd, TaskEvent};

@@ -48,6 +48,12 @@ pub struct TaskOptions<'a> {
     /// The tasks of the batch on which this one depends. Absent in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency<'a>>,
+    /// What the attempts have saved for later ones, by name. Absent in lists, and after the task has completed.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub saved_state: BTreeMap<&'a str, RawJson<'a>>,
+    /// In lists: the task has a `savedState`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub saved_state_omitted: bool,
 }
 
 /// The delays between attempts.
@@ -83,8 +89,12 @@ pub struct Labels<'a>(pub &'a BTreeMap<Box<str>, Box<str>>);
 pub struct Dependency<'a> {
     /// Its name in the batch.
     pub name: &'a str,
-    /// Its id.
+    /// Its id. Empty if it was cancelled before it started.
     pub task_id: &'a str,
+    /// The state in which it has ended, unless it has completed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = ["FAILED", "DEAD", "CANCELLED"]), default)]
+    pub state: Option<&'a str>,
     /// Its result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result: Option<RawJson<'a>>,

@@ -74,6 +74,11 @@ impl SourceTask {
         let all = [
             (self.is_leased(), "is leased", "it moves as a ready task, and can run twice"),
             (!self.0.text("batchId").is_empty(), "belongs to a batch", "it moves without the batch and its inputs"),
+            (
+                self.0.get("savedStateOmitted") == Some(true),
+                "has saved state",
+                "it moves without it, and repeats its steps",
+            ),
             (!self.0.text("payloadEncoding").is_empty(), "has a binary payload", "the payload becomes a base64 string"),
         ];
         all.into_iter().filter_map(|(applies, what, effect)| applies.then_some((what, effect)))

@@ -46,9 +46,9 @@ pub(crate) struct LeaseArgs {
     /// Lease token from `codeq task claim`. Without it, the access token must belong to the worker that holds the
     /// lease.
     #[arg(long, env = "CODEQ_LEASE_TOKEN", hide_env_values = true)]
-    lease_token: Option<String>,
+    pub(super) lease_token: Option<String>,
     #[command(flatten)]
-    task: TaskArgs,
+    pub(super) task: TaskArgs,
 }
 
 #[derive(Args)]

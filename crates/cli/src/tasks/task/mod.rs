@@ -5,6 +5,7 @@ mod create;
 mod lease;
 mod lines;
 mod read;
+mod resume;
 mod target;
 mod watch;
 
@@ -24,6 +25,7 @@ use crate::tasks::task::lease::{
     AbandonArgs, ClaimArgs, CompleteArgs, FailArgs, HeartbeatArgs, NackArgs, claim, complete,
 };
 use crate::tasks::task::read::{HistoryArgs, ListArgs, get, history, list};
+use crate::tasks::task::resume::{SaveArgs, SpawnArgs, StepArgs};
 use crate::tasks::task::target::{TaskArgs, post};
 use crate::tasks::task::watch::{WatchArgs, fail_unless, watch};
 
@@ -73,6 +75,16 @@ pub(crate) enum TaskCommand {
     /// Extend the lease of a claimed task.
     #[command(after_help = "Example:\n  codeq task heartbeat 0198c4a2-… --lease-token … --extend 1m")]
     Heartbeat(HeartbeatArgs),
+    /// Add tasks or a child batch to the batch of a claimed task. A later attempt does not add the same ones again.
+    #[command(after_help = "Example:\n  \
+        echo '{\"tasks\":[{\"command\":\"crawl\",\"payload\":\"/usr/share\"}]}' | codeq task spawn")]
+    Spawn(SpawnArgs),
+    /// Save values for later attempts of a claimed task.
+    #[command(after_help = "Example:\n  codeq task save 0198c4a2-… --lease-token … '{\"line\":5000}'")]
+    Save(SaveArgs),
+    /// Run a program and save its output, unless an earlier attempt of the claimed task has. Print that output.
+    #[command(after_help = "Example:\n  payment=$(codeq task step --name charge -- ./charge-card)")]
+    Step(StepArgs),
     /// Complete a claimed task.
     #[command(after_help = "Example:\n  codeq task complete 0198c4a2-… --lease-token … '{\"sent\":true}'")]
     Complete(CompleteArgs),
@@ -119,6 +131,9 @@ pub(crate) fn run(command: TaskCommand) -> ExitCode {
                 json!({"extendSeconds": extend, "progress": progress, "progressText": progress_text}),
             )
         }
+        TaskCommand::Spawn(args) => resume::spawn(&args),
+        TaskCommand::Save(args) => resume::save(&args),
+        TaskCommand::Step(args) => resume::step(&args),
         TaskCommand::Complete(args) => complete(&args),
         TaskCommand::Fail(FailArgs { error, lease }) => {
             lease.send("/result", json!({"status": "FAILED", "error": error}))

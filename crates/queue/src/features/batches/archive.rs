@@ -3,7 +3,7 @@
 //! A row stays in memory until a save has written it. Memory also contains the id of each dormant batch, as it does for
 //! each task that can be redriven, and nothing of a closed batch or of a result.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -12,19 +12,25 @@ use base::rows::{Changes, Row, RowReader, RowWriter, TableId, Value};
 use base::{Index, Millis, ScheduleTime};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, RESULTS_TABLE, StoredBatch, key_of};
-use crate::format::tables::BATCH_REPORTS;
-use crate::types::batches::{BatchId, Report};
+use crate::features::batches::header::Closing;
+use crate::features::batches::part::Part;
+use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, StoredBatch, key_of};
+use crate::format::tables::{BATCH_PAGES, BATCH_REPORTS, BATCH_RESULTS};
+use crate::types::batches::{BatchId, BatchRow, BatchState, Report};
 use crate::types::options::StoredResult;
 
 /// Number of slices of closed batches in the time for which they are kept.
 const SLICES_PER_RETENTION: u64 = 7;
 
+/// The tables whose slices are those of closed batches.
+const SLICED: [TableId; 2] = [CLOSED_TABLE, BATCH_PAGES];
+
 /// The rows of batches outside memory.
 #[derive(Default)]
 pub(super) struct Archive {
-    /// The last change of each dormant batch. It identifies the batch's record.
-    dormant: BTreeMap<BatchId, ScheduleTime>,
+    dormant: BTreeMap<BatchId, Dormant>,
+    /// The dormant batches that are open, by the time of their creation.
+    open: BTreeSet<(ScheduleTime, BatchId)>,
     /// Reports about tasks of dormant batches. They take effect when their batch wakes.
     parked: BTreeMap<BatchId, Vec<Report>>,
     /// The slices of closed batches, oldest first: their numbers, and the times from which no batch enters them.
@@ -36,8 +42,18 @@ pub(super) struct Archive {
     /// Rows that changed since the last freeze, and rows that are being saved. `None`: the row is deleted.
     recent: BTreeMap<(TableId, i64), Option<Unsaved>>,
     saving: BTreeMap<(TableId, i64), Option<Unsaved>>,
+    /// The size of the rows that were added to `recent`.
+    recent_bytes: usize,
     dropped: Vec<u32>,
     changed_reports: Vec<BatchId>,
+}
+
+/// What memory has of a dormant batch.
+#[derive(Clone, Copy)]
+struct Dormant {
+    /// Its last change, which identifies its record.
+    updated_at: ScheduleTime,
+    created_at: ScheduleTime,
 }
 
 /// A row that the checkpoint may not contain yet.
@@ -59,6 +75,7 @@ impl Archive {
     fn put(&mut self, table: TableId, slice: u32, key: i64, write: impl FnOnce(&mut RowWriter<'_>)) {
         let mut row = Vec::new();
         write(&mut RowWriter::new(&mut row));
+        self.recent_bytes += row.len();
         self.recent.insert((table, key), Some(Unsaved { slice, row: row.into() }));
     }
 
@@ -66,16 +83,21 @@ impl Archive {
         self.recent.insert((table, key), None);
     }
 
+    /// Returns the number and the size of the rows that wait for a save.
+    pub(super) fn backlog(&self) -> (usize, usize) {
+        (self.recent.len(), self.recent_bytes)
+    }
+
     /// Returns a row if the checkpoint may not contain it yet.
     pub(super) fn unsaved(&self, table: TableId, key: i64) -> Option<Arc<[u8]>> {
         let unsaved = self.recent.get(&(table, key)).or_else(|| self.saving.get(&(table, key)))?.as_ref()?;
-        (table != CLOSED_TABLE || unsaved.slice >= self.first_slice()).then(|| unsaved.row.clone())
+        (!SLICED.contains(&table) || unsaved.slice >= self.first_slice()).then(|| unsaved.row.clone())
     }
 
     /// Stores the result of task `number` of a batch.
     pub(super) fn put_result(&mut self, id: &BatchId, number: u32, result: &[u8]) -> StoredResult {
         self.next_result += 1;
-        self.put(RESULTS_TABLE, 0, self.next_result as i64, |row| {
+        self.put(BATCH_RESULTS, 0, self.next_result as i64, |row| {
             row.value(Value::Blob(id));
             row.number(u64::from(number));
             row.readable(result);
@@ -85,23 +107,37 @@ impl Archive {
 
     /// Stores a batch that can change again.
     pub(super) fn put_dormant(&mut self, batch: &Batch) {
-        self.dormant.insert(batch.id, batch.updated_at);
-        self.put(DORMANT_TABLE, 0, key_of(&batch.id), |row| StoredBatch::write(batch, row));
+        let header = &batch.header;
+        let dormant = Dormant { updated_at: header.updated_at, created_at: header.created_at };
+        self.list_dormant(header.id, dormant, batch.state() == BatchState::Open);
+        self.put(DORMANT_TABLE, 0, key_of(&header.id), |row| StoredBatch::write(batch, usize::MAX, row));
+    }
+
+    fn list_dormant(&mut self, id: BatchId, dormant: Dormant, is_open: bool) {
+        self.dormant.insert(id, dormant);
+        self.open.extend(is_open.then_some((dormant.created_at, id)));
+    }
+
+    /// Returns the creation times of the dormant batches that are open, ascending.
+    pub(super) fn unfinished(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
+        self.open.iter().map(|(created_at, _)| *created_at)
     }
 
     /// Returns the last change of a dormant batch.
     pub(super) fn dormant(&self, id: &BatchId) -> Option<ScheduleTime> {
-        self.dormant.get(id).copied()
+        self.dormant.get(id).map(|dormant| dormant.updated_at)
     }
 
     /// Returns the dormant batches with their last changes, in the order of their ids.
     pub(super) fn dormant_by_id(&self, from: Bound<BatchId>) -> impl Iterator<Item = (BatchId, ScheduleTime)> {
-        self.dormant.range((from, Bound::Unbounded)).map(|(id, updated_at)| (*id, *updated_at))
+        self.dormant.range((from, Bound::Unbounded)).map(|(id, dormant)| (*id, dormant.updated_at))
     }
 
     /// Removes a dormant batch that has returned to memory. Returns the reports that have waited for it.
     pub(super) fn take_dormant(&mut self, id: &BatchId) -> Vec<Report> {
-        self.dormant.remove(id);
+        if let Some(dormant) = self.dormant.remove(id) {
+            self.open.remove(&(dormant.created_at, *id));
+        }
         self.delete(DORMANT_TABLE, key_of(id));
         let reports = self.parked.remove(id);
         self.changed_reports.extend(reports.as_ref().map(|_| *id));
@@ -123,16 +159,26 @@ impl Archive {
         self.parked.contains_key(id)
     }
 
-    /// Stores a batch that cannot change any more, and deletes its results.
-    pub(super) fn put_closed(&mut self, batch: &Batch, now: ScheduleTime, kept_for: Millis) {
+    /// Stores a batch that cannot change any more, with its first `page_len` parts. Returns its slice.
+    pub(super) fn put_closed(&mut self, batch: &Batch, page_len: usize, now: ScheduleTime, kept_for: Millis) -> u32 {
         if self.slices.back().is_none_or(|(_, closes)| *closes <= now) {
             self.slices.push_back((self.next_slice, now + Millis(kept_for.0 / SLICES_PER_RETENTION)));
             self.next_slice += 1;
         }
-        self.put(CLOSED_TABLE, self.next_slice - 1, key_of(&batch.id), |row| StoredBatch::write(batch, row));
-        batch.stored_results().for_each(|result| self.delete(RESULTS_TABLE, result.key as i64));
-        let latest = self.creations.entry(group_of(&batch.id)).or_default();
-        *latest = batch.created_in.max(*latest);
+        let slice = self.next_slice - 1;
+        self.put(CLOSED_TABLE, slice, key_of(&batch.header.id), |row| StoredBatch::write(batch, page_len, row));
+        let latest = self.creations.entry(group_of(&batch.header.id)).or_default();
+        *latest = batch.header.created_in.max(*latest);
+        slice
+    }
+
+    /// Stores a page of a closed batch, unless its row has it or its time is over, and deletes its results.
+    pub(super) fn put_page(&mut self, id: &BatchId, closing: Closing, first: usize, parts: &[Part]) {
+        if first > 0 && closing.slice >= self.first_slice() {
+            let (table, key) = BatchRow::Page(*id, (first / closing.page_len) as u32).place();
+            self.put(table, closing.slice, key, |row| Page::write(id, first, parts, row));
+        }
+        parts.iter().filter_map(Part::stored_result).for_each(|result| self.delete(BATCH_RESULTS, result.key as i64));
     }
 
     /// Returns false if no batch with this id was created after the entry `after` and has closed since.
@@ -151,13 +197,16 @@ impl Archive {
             self.slices.pop_front();
             self.dropped.push(number);
             let is_in_slice = |unsaved: &Option<Unsaved>| unsaved.as_ref().is_some_and(|row| row.slice == number);
-            self.recent.retain(|(table, _), unsaved| *table != CLOSED_TABLE || !is_in_slice(unsaved));
+            self.recent.retain(|(table, _), unsaved| !SLICED.contains(table) || !is_in_slice(unsaved));
         }
     }
 
     /// Writes the changed rows. They stay in memory until [`Archive::saved`].
     pub(super) fn save(&mut self, changes: &mut Changes) {
-        self.dropped.drain(..).for_each(|slice| changes.drop_slice(CLOSED_TABLE, slice));
+        for slice in self.dropped.drain(..) {
+            SLICED.into_iter().for_each(|table| changes.drop_slice(table, slice));
+        }
+        self.recent_bytes = 0;
         self.saving = std::mem::take(&mut self.recent);
         for (&(table, key), unsaved) in &self.saving {
             match unsaved {
@@ -214,7 +263,11 @@ impl Archive {
     pub(super) fn read_dormant(&mut self, r: &mut RowReader<'_>) -> Result<(), Malformed> {
         let id = r.maybe_array()?.ok_or(Malformed)?;
         r.text()?;
-        self.dormant.insert(id, ScheduleTime(r.number()?));
+        let updated_at = ScheduleTime(r.number()?);
+        r.maybe_bytes()?;
+        let created_at = ScheduleTime(r.added_number()?.unwrap_or_default());
+        r.added_text()?;
+        self.list_dormant(id, Dormant { updated_at, created_at }, r.added_text()? == BatchState::Open.name());
         Ok(())
     }
 

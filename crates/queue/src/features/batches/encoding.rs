@@ -5,11 +5,15 @@ use std::collections::VecDeque;
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, ScheduleTime, ShardId};
 
-use crate::features::batches::batch::{Batch, HeldResult, Part, Stage};
-use crate::format::batches::{maybe_id, named, put_flag, put_maybe_id, put_result, result};
+use crate::features::batches::batch::Batch;
+use crate::features::batches::header::{Closing, Details, Header};
+use crate::features::batches::part::{HeldResult, Origin, Part, Request, Stage};
+use crate::format::batches::{
+    if_failed, list, maybe_batch, maybe_id, named, put_flag, put_maybe_batch, put_maybe_id, put_result, result,
+};
 use crate::format::create::decode_creation;
 use crate::format::fields::{flag, id as read_id, put_id};
-use crate::types::batches::When;
+use crate::types::batches::{BatchState, BatchView, Counts, Description, IfFailed, When};
 use crate::types::options::StoredResult;
 use crate::types::task_state::State;
 
@@ -19,21 +23,26 @@ const LIVE: u8 = 2;
 const ENDED: u8 = 3;
 /// An ended task whose result is in the table of results.
 const ENDED_WITH_STORED: u8 = 4;
+const CHILD_RUNS: u8 = 5;
+/// Precedes the stage, with the fields that version 0.3 does not have.
+const EXTRAS: u8 = 6;
 
 impl Part {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_bytes(self.name.as_bytes());
         bytes.put_varint(self.depends_on.len() as u64);
-        self.depends_on.iter().for_each(|on| bytes.put_varint(u64::from(*on)));
+        self.depends_on.iter().for_each(|(on, _)| bytes.put_varint(u64::from(*on)));
         bytes.put_option(self.when.map(|when| when as u64));
         bytes.put_u16(self.shard.0);
+        self.put_extras(&mut bytes);
         match &self.stage {
             Stage::Waiting(task) => {
                 bytes.put_u8(WAITING);
                 bytes.put_bytes(task);
             }
             Stage::Started => bytes.put_u8(STARTED),
+            Stage::ChildRuns => bytes.put_u8(CHILD_RUNS),
             Stage::Live(task) => {
                 bytes.put_u8(LIVE);
                 put_id(task, &mut bytes);
@@ -55,79 +64,235 @@ impl Part {
         bytes
     }
 
-    /// Decodes task `number` of a batch.
+    fn put_extras(&self, bytes: &mut Vec<u8>) {
+        let waits = self.depends_on.iter().all(|(_, if_failed)| *if_failed == IfFailed::Wait);
+        if waits && !self.follows_all && self.origin.is_none() {
+            return;
+        }
+        bytes.put_u8(EXTRAS);
+        self.depends_on.iter().for_each(|(_, if_failed)| bytes.put_u8(*if_failed as u8));
+        bytes.put_option(self.after_all.map(|if_failed| if_failed as u64));
+        put_flag(self.follows_all, bytes);
+        put_flag(self.origin.is_some(), bytes);
+        if let Some(Origin { request: (key, body), child }) = self.origin.as_deref() {
+            bytes.extend(key.iter().chain(body));
+            put_maybe_batch(child.as_ref(), bytes);
+        }
+    }
+
+    fn read_extras(&mut self, r: &mut Reader<'_>) -> Result<(), Malformed> {
+        for (_, policy) in &mut self.depends_on {
+            *policy = if_failed(r)?;
+        }
+        self.after_all = named(&IfFailed::NAMES, r)?;
+        self.follows_all = flag(r)?;
+        if flag(r)? {
+            self.origin = Some(Box::new(Origin { request: (r.array()?, r.array()?), child: maybe_batch(r)? }));
+        }
+        Ok(())
+    }
+
+    /// Decodes part `number` of a batch.
     pub(super) fn decode(number: u32, r: &mut Reader<'_>) -> Result<Part, Malformed> {
-        let name = r.text()?.into();
-        let depends_on = (0..r.varint()?).map(|_| r.narrow()).collect::<Result<Box<[u32]>, _>>()?;
-        if depends_on.iter().any(|on| *on >= number) {
+        let name = r.text()?;
+        let depends_on: Box<[(u32, IfFailed)]> = list(r, |r| Ok((r.narrow()?, IfFailed::Wait)))?;
+        if depends_on.iter().any(|(on, _)| *on >= number) {
             return Err(Malformed);
         }
         let when = named(&When::NAMES, r)?;
-        let shard = ShardId(r.u16()?);
-        let stage = match r.u8()? {
-            WAITING => {
-                let task = r.bytes()?;
-                decode_creation(task)?;
-                Stage::Waiting(task.into())
-            }
-            STARTED => Stage::Started,
-            LIVE => Stage::Live(read_id(r)?),
-            kind @ (ENDED | ENDED_WITH_STORED) => {
-                let task = maybe_id(r)?;
-                let state = named(&State::NAMES, r)?.ok_or(Malformed)?;
-                let result = match kind {
-                    ENDED => result(r)?.map(HeldResult::Inline),
-                    _ => Some(HeldResult::Stored(StoredResult { key: r.varint()?, number, bytes: r.narrow()? })),
-                };
-                Stage::Ended { task, state, result }
-            }
-            _ => return Err(Malformed),
-        };
-        Ok(Part { name, depends_on, when, shard, stage })
+        let mut part = Part { depends_on, when, ..Part::new(ShardId(r.u16()?), Stage::Started) };
+        if !name.is_empty() {
+            part.name = name.into();
+        }
+        let mut kind = r.u8()?;
+        if kind == EXTRAS {
+            part.read_extras(r)?;
+            kind = r.u8()?;
+        }
+        part.stage = read_stage(kind, number, r)?;
+        Ok(part)
     }
 }
 
-/// The keys and digests of the last requests to a batch.
-type Requests = VecDeque<([u8; 16], [u8; 16])>;
+fn read_stage(kind: u8, number: u32, r: &mut Reader<'_>) -> Result<Stage, Malformed> {
+    Ok(match kind {
+        WAITING => {
+            let task = r.bytes()?;
+            decode_creation(task)?;
+            Stage::Waiting(task.into())
+        }
+        STARTED => Stage::Started,
+        LIVE => Stage::Live(read_id(r)?),
+        CHILD_RUNS => Stage::ChildRuns,
+        ENDED | ENDED_WITH_STORED => {
+            let task = maybe_id(r)?;
+            let state = named(&State::NAMES, r)?.ok_or(Malformed)?;
+            let result = match kind {
+                ENDED => result(r)?.map(HeldResult::Inline),
+                _ => Some(HeldResult::Stored(StoredResult { key: r.varint()?, number, bytes: r.narrow()? })),
+            };
+            Stage::Ended { task, state, result }
+        }
+        _ => return Err(Malformed),
+    })
+}
 
-pub(super) fn put_requests(requests: &Requests) -> Vec<u8> {
+/// Encodes consecutive parts.
+pub(super) fn put_parts(parts: &[Part], bytes: &mut Vec<u8>) {
+    parts.iter().for_each(|part| bytes.extend(part.encode()));
+}
+
+/// Decodes the rest of `r` as parts, of which the first has the number `first`.
+pub(super) fn read_parts(first: u32, r: &mut Reader<'_>) -> Result<Vec<Part>, Malformed> {
+    let mut parts = Vec::new();
+    while !r.is_empty() {
+        parts.push(Part::decode(first.checked_add(parts.len() as u32).ok_or(Malformed)?, r)?);
+    }
+    Ok(parts)
+}
+
+pub(super) fn put_requests(requests: &VecDeque<Request>) -> Vec<u8> {
     requests.iter().flat_map(|(key, body)| [*key, *body]).flatten().collect()
 }
 
-pub(super) fn read_requests(bytes: &[u8]) -> Result<Requests, Malformed> {
+pub(super) fn read_requests(bytes: &[u8]) -> Result<VecDeque<Request>, Malformed> {
     let mut r = Reader::new(bytes);
-    let mut requests = Requests::new();
+    let mut requests = VecDeque::new();
     while !r.is_empty() {
         requests.push_back((r.array()?, r.array()?));
     }
     Ok(requests)
 }
 
+impl Details {
+    pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
+        let Details { description, ancestors, number, is_behind, cancelling, closing } = self;
+        description.encode(bytes);
+        bytes.put_varint(ancestors.len() as u64);
+        bytes.extend(ancestors.iter().flatten());
+        bytes.put_varint(u64::from(*number));
+        put_flag(*is_behind, bytes);
+        bytes.put_option(cancelling.map(u64::from));
+        put_flag(closing.is_some(), bytes);
+        if let Some(Closing { slice, page_len }) = closing {
+            bytes.put_varint(u64::from(*slice));
+            bytes.put_varint(*page_len as u64);
+        }
+    }
+
+    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Details, Malformed> {
+        Ok(Details {
+            description: Description::decode(r)?,
+            ancestors: list(r, Reader::array)?,
+            number: r.narrow()?,
+            is_behind: flag(r)?,
+            cancelling: r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
+            closing: if flag(r)? { Some(Closing { slice: r.narrow()?, page_len: r.narrow()? }) } else { None },
+        })
+    }
+}
+
+/// Precedes the details in a record. Without them a part would follow, whose first byte is the length of its name.
+const DETAILS: u8 = u8::MAX;
+
+fn read_details(r: &mut Reader<'_>) -> Result<Details, Malformed> {
+    let mut ahead = *r;
+    if ahead.u8() != Ok(DETAILS) {
+        return Ok(Details::default());
+    }
+    *r = ahead;
+    Details::decode(r)
+}
+
 impl Batch {
-    /// Returns the record of a batch that leaves memory.
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.id.to_vec();
-        bytes.put_bytes(self.tenant.as_bytes());
-        [self.is_sealed, self.is_cancelled, self.has_died].into_iter().for_each(|flag| put_flag(flag, &mut bytes));
-        bytes.put_bytes(&put_requests(&self.requests));
-        [self.created_at.0, self.updated_at.0, self.created_in.0].into_iter().for_each(|time| bytes.put_varint(time));
-        self.parts().iter().for_each(|part| bytes.extend(part.encode()));
+    /// Returns the record of a batch that leaves memory, with its first `parts_max` parts.
+    pub(super) fn encode(&self, parts_max: usize) -> Vec<u8> {
+        let header = &self.header;
+        let mut bytes = header.id.to_vec();
+        bytes.put_bytes(header.tenant.as_bytes());
+        for is_set in [header.is_sealed, header.is_cancelled, header.has_died] {
+            put_flag(is_set, &mut bytes);
+        }
+        bytes.put_bytes(&put_requests(&header.requests));
+        for time in [header.created_at.0, header.updated_at.0, header.created_in.0] {
+            bytes.put_varint(time);
+        }
+        bytes.put_u8(DETAILS);
+        header.details.encode(&mut bytes);
+        put_parts(&self.parts()[..parts_max.min(self.parts().len())], &mut bytes);
         bytes
     }
 
     pub(super) fn decode(record: &[u8]) -> Result<Batch, Malformed> {
         let r = &mut Reader::new(record);
-        let mut batch = Batch::new(r.array()?, r.text()?, ScheduleTime(0));
-        batch.is_sealed = flag(r)?;
-        batch.is_cancelled = flag(r)?;
-        batch.has_died = flag(r)?;
-        batch.requests = read_requests(r.bytes()?)?;
-        batch.created_at = ScheduleTime(r.varint()?);
-        batch.updated_at = ScheduleTime(r.varint()?);
-        batch.created_in = Index(r.varint()?);
-        while !r.is_empty() {
-            batch.push(Part::decode(batch.parts().len() as u32, r)?);
-        }
+        let mut batch = Batch::new(Header {
+            id: r.array()?,
+            tenant: r.text()?.into(),
+            is_sealed: flag(r)?,
+            is_cancelled: flag(r)?,
+            has_died: flag(r)?,
+            requests: read_requests(r.bytes()?)?,
+            created_at: ScheduleTime(r.varint()?),
+            updated_at: ScheduleTime(r.varint()?),
+            created_in: Index(r.varint()?),
+            details: read_details(r)?,
+        });
+        read_parts(0, r)?.into_iter().for_each(|part| batch.restore(part));
         Ok(batch)
+    }
+}
+
+impl BatchView {
+    /// Encodes the view without its tasks, for lists.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.id.to_vec();
+        bytes.put_bytes(self.tenant.as_bytes());
+        self.description.encode(&mut bytes);
+        put_maybe_batch(self.parent.as_ref(), &mut bytes);
+        bytes.put_option(Some(self.state as u64));
+        put_flag(self.is_sealed, &mut bytes);
+        put_flag(self.is_cancelled, &mut bytes);
+        let Counts { waiting, active, completed, failed, dead, cancelled } = self.counts;
+        for count in [waiting, active, completed, failed, dead, cancelled, self.parts.into(), self.unsettled as u64] {
+            bytes.put_varint(count);
+        }
+        bytes.put_varint(self.shards.len() as u64);
+        self.shards.iter().for_each(|shard| bytes.put_u16(shard.0));
+        bytes.put_varint(self.called.len() as u64);
+        for (when, task) in &self.called {
+            bytes.put_option(Some(*when as u64));
+            put_maybe_id(task.as_ref(), &mut bytes);
+        }
+        bytes.put_varint(self.created_at.0);
+        bytes.put_varint(self.updated_at.0);
+        bytes
+    }
+
+    pub(super) fn decode(summary: &[u8]) -> Result<BatchView, Malformed> {
+        let r = &mut Reader::new(summary);
+        Ok(BatchView {
+            id: r.array()?,
+            tenant: r.text()?.into(),
+            description: Description::decode(r)?,
+            parent: maybe_batch(r)?,
+            state: named(&BatchState::NAMES, r)?.ok_or(Malformed)?,
+            is_sealed: flag(r)?,
+            is_cancelled: flag(r)?,
+            counts: Counts {
+                waiting: r.varint()?,
+                active: r.varint()?,
+                completed: r.varint()?,
+                failed: r.varint()?,
+                dead: r.varint()?,
+                cancelled: r.varint()?,
+            },
+            parts: r.narrow()?,
+            unsettled: r.narrow()?,
+            shards: list(r, |r| r.u16().map(ShardId))?,
+            called: list(r, |r| Ok((named(&When::NAMES, r)?.ok_or(Malformed)?, maybe_id(r)?)))?,
+            tasks: Vec::new(),
+            created_at: ScheduleTime(r.varint()?),
+            updated_at: ScheduleTime(r.varint()?),
+        })
     }
 }

@@ -5,7 +5,11 @@
 //! report each change of such a task to the home, in the entry that changes the task. If a queue is in the home itself,
 //! the report takes effect in the same entry.
 //!
-//! A task depends only on tasks before it, so that no cycle is possible.
+//! A task depends only on tasks before it, or on all tasks that do not wait for all, so that no cycle is possible. A
+//! child batch has the home of its parent, in which it counts as one task. It reports to its parent as a queue does.
+//!
+//! No entry takes time in proportion to the size of a batch. A change decides on at most `BatchLimits::step` tasks, and
+//! later entries continue. A closed batch leaves memory in pages of that size.
 //!
 //! | a batch is | while | it is stored |
 //! |---|---|---|
@@ -16,16 +20,21 @@
 //! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
 //! returns such a task.
 //!
-//! Reading order: `batch` (the rules of one batch), `update` (the operations), `store`, `resident`, `archive`,
-//! `record`, `usage`, `encoding`, `edition`, `legacy`.
+//! Reading order: `part`, `header`, `batch` (their state), `rules` (which task starts when), `update` (the operations),
+//! `store`, `resident`, `archive`, `record`, `listing`, `view`, `usage`, `encoding`, `edition`, `legacy`.
 
 pub(crate) mod archive;
 pub(crate) mod batch;
 pub(crate) mod edition;
 pub(crate) mod encoding;
+pub(crate) mod header;
 pub(crate) mod legacy;
+pub mod listing;
+pub(crate) mod part;
 pub mod record;
 pub(crate) mod resident;
+pub(crate) mod rules;
 pub(crate) mod store;
 pub(crate) mod update;
 pub(crate) mod usage;
+pub(crate) mod view;

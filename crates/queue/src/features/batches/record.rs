@@ -1,12 +1,17 @@
 //! The rows of batches and results that are not in memory, as readers of the checkpoint see them.
 
+use std::ops::Range;
+
 use base::ScheduleTime;
-use base::codec::Malformed;
+use base::codec::{Malformed, Reader};
 use base::rows::{Row, RowWriter, TableId, Value};
 
 use crate::features::batches::batch::Batch;
-use crate::format::tables::{BATCH_RESULTS, CLOSED_BATCHES, DORMANT_BATCHES};
-use crate::types::batches::{AddTasks, BatchId, BatchOf, BatchView, Located};
+use crate::features::batches::encoding::{put_parts, read_parts};
+use crate::features::batches::part::Part;
+use crate::features::batches::view::views;
+use crate::format::tables::{BATCH_PAGES, BATCH_RESULTS, CLOSED_BATCHES, DORMANT_BATCHES};
+use crate::types::batches::{AddTasks, BatchId, BatchOf, BatchRow, BatchView, Located, PartView};
 use crate::types::options::StoredResult;
 use crate::types::rejection::Rejection;
 
@@ -16,12 +21,19 @@ pub(super) const DORMANT_TABLE: TableId = DORMANT_BATCHES;
 /// The table of closed batches, in slices, under the keys of [`key_of`].
 pub(super) const CLOSED_TABLE: TableId = CLOSED_BATCHES;
 
-/// The table of results, under [`StoredResult::key`].
-pub const RESULTS_TABLE: TableId = BATCH_RESULTS;
-
 /// Returns the key of a batch's row: the last 8 bytes of its id, which are random or part of a digest.
 pub fn key_of(id: &BatchId) -> i64 {
     u128::from_be_bytes(*id) as i64
+}
+
+impl BatchRow {
+    /// Returns the table and the key of the row.
+    pub fn place(self) -> (TableId, i64) {
+        match self {
+            BatchRow::Result(key) => (BATCH_RESULTS, key as i64),
+            BatchRow::Page(id, page) => (BATCH_PAGES, key_of(&id) ^ base::rng::mix(page.into()) as i64),
+        }
+    }
 }
 
 impl Located {
@@ -46,7 +58,7 @@ impl Located {
     pub fn resolve(self, id: &BatchId, stored: Option<(u32, &[u8])>) -> Result<Option<Found>, Malformed> {
         let read = |unsaved: Option<&[u8]>, first_slice: u32| {
             let row = unsaved.or(stored.filter(|(slice, _)| *slice >= first_slice).map(|(_, row)| row));
-            Ok(row.map(StoredBatch::read).transpose()?.filter(|stored| stored.batch.id == *id).map(Box::new))
+            Ok(row.map(StoredBatch::read).transpose()?.filter(|stored| stored.summary.id == *id).map(Box::new))
         };
         Ok(match self {
             Located::Resident(view) => Some(Found::Resident(view)),
@@ -69,42 +81,60 @@ pub enum Found {
 }
 
 impl Found {
-    /// Returns the batch with the tasks that `of` selects. `of` is the value with which it was found.
+    /// Returns the batch with the tasks that `of` selects, except those in [`StoredBatch::pages`]. `of` is the value
+    /// with which it was found.
     pub fn view(&self, of: &BatchOf) -> BatchView {
         match self {
             Found::Resident(view) => view.as_ref().clone(),
-            Found::Dormant(stored) | Found::Closed(stored) => stored.batch.view(of),
+            Found::Dormant(stored) | Found::Closed(stored) => {
+                BatchView { tasks: views(0, stored.batch.parts(), of), ..stored.summary.clone() }
+            }
         }
     }
+}
+
+/// Appends the columns by which lists and operators find a batch.
+pub(super) fn put_summary(batch: &Batch, row: &mut RowWriter<'_>) {
+    let summary = batch.summary();
+    row.added_text(&summary.description.name);
+    row.added_text(summary.state.name());
+    row.added(Value::Blob(&summary.encode()));
 }
 
 /// A dormant or closed batch.
 pub struct StoredBatch {
+    /// The batch with the first page of its parts. A dormant batch has only one.
     batch: Batch,
+    summary: BatchView,
     record: Vec<u8>,
 }
 
 impl StoredBatch {
-    pub(super) fn write(batch: &Batch, row: &mut RowWriter<'_>) {
-        row.value(Value::Blob(&batch.id));
-        row.text(&batch.tenant);
-        row.number(batch.updated_at.0);
-        row.value(Value::Blob(&batch.encode()));
+    pub(super) fn write(batch: &Batch, page_len: usize, row: &mut RowWriter<'_>) {
+        row.value(Value::Blob(&batch.header.id));
+        row.text(&batch.header.tenant);
+        row.number(batch.header.updated_at.0);
+        row.value(Value::Blob(&batch.encode(page_len)));
+        row.number(batch.header.created_at.0);
+        put_summary(batch, row);
     }
 
     fn read(row: &[u8]) -> Result<StoredBatch, Malformed> {
         let mut r = Row(row).reader();
-        // The record repeats the columns before it, which are for operators and for the start.
-        for _ in 0..3 {
-            r.value()?;
-        }
+        // The record and the summary repeat the other columns, which are for operators, indexes and the start.
+        (0..3).try_for_each(|_| r.value().map(drop))?;
         let record = r.maybe_bytes()?.ok_or(Malformed)?.to_vec();
-        Ok(StoredBatch { batch: Batch::decode(&record)?, record })
+        let batch = Batch::decode(&record)?;
+        if r.is_empty() {
+            return Ok(StoredBatch { summary: batch.summary(), batch, record });
+        }
+        (0..3).try_for_each(|_| r.value().map(drop))?;
+        Ok(StoredBatch { summary: BatchView::decode(r.maybe_bytes()?.ok_or(Malformed)?)?, batch, record })
     }
 
     /// Returns the time of the last change.
     pub fn updated_at(&self) -> ScheduleTime {
-        self.batch.updated_at
+        self.summary.updated_at
     }
 
     /// Returns the bytes for [`BatchOp::Wake`](crate::batches::BatchOp::Wake).
@@ -112,22 +142,68 @@ impl StoredBatch {
         &self.record
     }
 
-    /// Returns the results that the batch has stored for its tasks.
-    pub fn results(&self) -> Vec<StoredResult> {
-        self.batch.stored_results().collect()
+    /// Returns the pages that have the tasks from number `from` on, apart from those in this row.
+    pub fn pages(&self, from: u32) -> Range<u32> {
+        let page_len = (self.batch.parts().len() as u32).max(1);
+        (from / page_len).max(1)..self.summary.parts.div_ceil(page_len)
     }
 
     /// Answers a request to a closed batch, which can only repeat an earlier one.
     ///
     /// # Errors
-    /// The request is new, or has the key of another one.
+    /// The request has the key of another one, or is not in this row. [`Page::knows`] may then find it.
     pub fn check_repeat(&self, request: &AddTasks<'_>) -> Result<(), Rejection> {
         if self.batch.is_repeat(request)? { Ok(()) } else { Err(Rejection::BatchSealed) }
     }
 }
 
-/// Returns the result in a row of [`RESULTS_TABLE`]. `None` if the row belongs to another task, which can happen after
-/// the restore of a backup.
+/// Consecutive tasks of a closed batch.
+pub struct Page {
+    first: u32,
+    parts: Vec<Part>,
+}
+
+impl Page {
+    pub(super) fn write(id: &BatchId, first: usize, parts: &[Part], row: &mut RowWriter<'_>) {
+        let mut bytes = Vec::new();
+        put_parts(parts, &mut bytes);
+        row.value(Value::Blob(id));
+        row.number(first as u64);
+        row.value(Value::Blob(&bytes));
+    }
+
+    /// Reads the row of a [`BatchRow::Page`]. `None` if it belongs to another batch.
+    ///
+    /// # Errors
+    /// The bytes are not such a row.
+    pub fn read(row: &[u8], id: &BatchId) -> Result<Option<Page>, Malformed> {
+        let mut r = Row(row).reader();
+        let is_ours = r.maybe_array()? == Some(*id);
+        let first = r.narrow()?;
+        let parts = read_parts(first, &mut Reader::new(r.maybe_bytes()?.ok_or(Malformed)?))?;
+        Ok(is_ours.then_some(Page { first, parts }))
+    }
+
+    /// Returns the tasks that `of` selects.
+    pub fn tasks(&self, of: &BatchOf) -> Vec<PartView> {
+        views(self.first, &self.parts, of)
+    }
+
+    /// Returns whether this request has added some of the tasks.
+    ///
+    /// # Errors
+    /// Another request has its key.
+    pub fn knows(&self, request: &AddTasks<'_>) -> Result<bool, Rejection> {
+        let mut known = self.parts.iter().filter_map(|part| Some(part.origin.as_ref()?.request));
+        match known.find(|(key, _)| *key == request.key) {
+            Some((_, body)) if body != request.body => Err(Rejection::BatchConflict),
+            found => Ok(found.is_some()),
+        }
+    }
+}
+
+/// Returns the result in the row of a [`BatchRow::Result`]. `None` if the row belongs to another task, which can
+/// happen after the restore of a backup.
 ///
 /// # Errors
 /// The bytes are not such a row.

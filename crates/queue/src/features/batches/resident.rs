@@ -5,17 +5,35 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use base::codec::{Malformed, Reader};
-use base::rows::{Changes, RowReader, Value};
+use base::rows::{Changes, RowReader, RowSource, RowWriter, Unreadable, Value};
 use base::{Index, ScheduleTime};
 
-use crate::features::batches::batch::{Batch, Part};
+use crate::features::batches::batch::Batch;
 use crate::features::batches::encoding::{put_requests, read_requests};
+use crate::features::batches::header::{Details, Header};
+use crate::features::batches::part::Part;
+use crate::features::batches::record::put_summary;
 use crate::features::batches::usage::Usage;
 use crate::format::tables::{BATCH_TASKS, BATCHES};
 use crate::types::batches::BatchId;
 
 /// Bits of a row's key that contain the number of a task in its batch. The others contain the row of the batch.
 const NUMBER_BITS: u32 = 14;
+
+/// The same for the tasks whose numbers need more bits. Their keys also have the bit [`LARGE`].
+const LARGE_NUMBER_BITS: u32 = 24;
+const LARGE: u64 = 1 << 62;
+
+fn key_of_part(row: u64, number: u32) -> i64 {
+    let batch = if number >> NUMBER_BITS == 0 { row << NUMBER_BITS } else { LARGE | row << LARGE_NUMBER_BITS };
+    (batch | u64::from(number)) as i64
+}
+
+/// The inverse of [`key_of_part`].
+fn part_of_key(key: u64) -> (u64, u32) {
+    let bits = if key & LARGE == 0 { NUMBER_BITS } else { LARGE_NUMBER_BITS };
+    ((key & !LARGE) >> bits, (key & ((1 << bits) - 1)) as u32)
+}
 
 /// The batches in memory.
 #[derive(Default)]
@@ -27,6 +45,12 @@ pub(super) struct Resident {
     idle: BTreeSet<(ScheduleTime, u64)>,
     /// Those of them that also know the ids of their callback tasks.
     quiet: BTreeSet<(ScheduleTime, u64)>,
+    /// Batches that need further steps, by the time of their last change.
+    behind: BTreeSet<(ScheduleTime, BatchId)>,
+    /// Batches that have not ended, by the time of their creation.
+    unfinished: BTreeSet<(ScheduleTime, u64)>,
+    /// Closed batches of which the checkpoint does not have all pages yet, by row. They are in no index.
+    closing: BTreeMap<u64, Batch>,
     usage: Usage,
     usage_of_tenants: BTreeMap<Arc<str>, Usage>,
     /// Rows of the checkpoint that are outdated: batches, and their tasks.
@@ -62,6 +86,26 @@ impl Resident {
         self.quiet.iter().copied()
     }
 
+    /// Returns the row of the batch that has waited longest for its next step.
+    pub(super) fn most_behind(&self) -> Option<u64> {
+        self.row_of(&self.behind.first()?.1)
+    }
+
+    /// Returns the creation times of the batches that have not ended, ascending.
+    pub(super) fn unfinished(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
+        self.unfinished.iter().map(|(created_at, _)| *created_at)
+    }
+
+    /// Returns the closed batches that still have parts in memory, with their rows.
+    pub(super) fn closing(&self) -> impl Iterator<Item = (u64, &Batch)> {
+        self.closing.iter().map(|(row, batch)| (*row, batch))
+    }
+
+    /// Returns the number of rows that wait for a save.
+    pub(super) fn backlog(&self) -> usize {
+        self.changed.len() + self.changed_parts.len()
+    }
+
     pub(super) fn usage(&self) -> Usage {
         self.usage
     }
@@ -72,14 +116,15 @@ impl Resident {
 
     /// Adds a batch with all its tasks. Returns its row.
     pub(super) fn insert(&mut self, batch: Batch) -> u64 {
-        let row = self.all.last_key_value().map_or(1, |(last, _)| last + 1);
+        let last = [&self.all, &self.closing].map(|batches| batches.last_key_value().map_or(0, |(row, _)| *row));
+        let row = last[0].max(last[1]) + 1;
         self.note_all(row, &batch);
         self.insert_at(row, batch);
         row
     }
 
     fn insert_at(&mut self, row: u64, batch: Batch) {
-        self.rows.insert(batch.id, row);
+        self.rows.insert(batch.header.id, row);
         self.all.insert(row, batch);
         self.list(row);
     }
@@ -94,12 +139,37 @@ impl Resident {
         result
     }
 
+    /// Removes a batch with all its rows.
     pub(super) fn remove(&mut self, row: u64) -> Batch {
-        self.unlist(row);
-        let batch = self.all.remove(&row).expect("it was found");
-        self.rows.remove(&batch.id);
+        let batch = self.take(row);
         self.note_all(row, &batch);
         batch
+    }
+
+    /// Removes a batch that has closed. The caller must pass it to [`Resident::shrink`].
+    pub(super) fn take(&mut self, row: u64) -> Batch {
+        self.unlist(row);
+        let batch = self.all.remove(&row).expect("it was found");
+        self.rows.remove(&batch.header.id);
+        batch
+    }
+
+    /// Removes the oldest of the batches that are [`Resident::closing`]. The caller must pass it to
+    /// [`Resident::shrink`].
+    pub(super) fn take_closing(&mut self) -> Option<(u64, Batch)> {
+        self.closing.pop_first()
+    }
+
+    /// Deletes the parts of a closed batch from `first` on, and keeps the rest. Returns the batch if none is left.
+    pub(super) fn shrink(&mut self, row: u64, mut batch: Batch, first: usize) -> Option<Batch> {
+        self.changed.insert(row);
+        self.changed_parts.extend((first as u32..batch.parts().len() as u32).map(|number| (row, number)));
+        batch.truncate(first);
+        if first == 0 {
+            return Some(batch);
+        }
+        self.closing.insert(row, batch);
+        None
     }
 
     /// Marks all rows of a batch as outdated.
@@ -111,85 +181,121 @@ impl Resident {
     /// Adds a batch to the indexes. Called after each change.
     fn list(&mut self, row: u64) {
         let batch = &self.all[&row];
+        let header = &batch.header;
         self.usage.add(batch.usage());
-        self.usage_of_tenants.entry(batch.tenant.clone()).or_default().add(batch.usage());
-        if batch.sums.active == 0 {
-            self.idle.insert((batch.updated_at, row));
+        self.usage_of_tenants.entry(header.tenant.clone()).or_default().add(batch.usage());
+        if batch.sums().counts.active == 0 {
+            self.idle.insert((header.updated_at, row));
         }
         if batch.is_quiet() {
-            self.quiet.insert((batch.updated_at, row));
+            self.quiet.insert((header.updated_at, row));
+        }
+        if header.details.is_behind {
+            self.behind.insert((header.updated_at, header.id));
+        }
+        if batch.state().is_unfinished() {
+            self.unfinished.insert((header.created_at, row));
         }
     }
 
     /// Removes a batch from the indexes. Called before each change.
     fn unlist(&mut self, row: u64) {
         let batch = &self.all[&row];
+        let header = &batch.header;
         self.usage.subtract(batch.usage());
-        let of_tenant = self.usage_of_tenants.get_mut(&batch.tenant).expect("the batch is listed");
+        let of_tenant = self.usage_of_tenants.get_mut(&header.tenant).expect("the batch is listed");
         of_tenant.subtract(batch.usage());
         if of_tenant.batches == 0 {
-            self.usage_of_tenants.remove(&batch.tenant);
+            self.usage_of_tenants.remove(&header.tenant);
         }
-        self.idle.remove(&(batch.updated_at, row));
-        self.quiet.remove(&(batch.updated_at, row));
+        self.idle.remove(&(header.updated_at, row));
+        self.quiet.remove(&(header.updated_at, row));
+        self.behind.remove(&(header.updated_at, header.id));
+        self.unfinished.remove(&(header.created_at, row));
     }
 
     /// Writes the changed rows.
     pub(super) fn save(&mut self, changes: &mut Changes) {
+        let batch_in = |row: u64| self.all.get(&row).or_else(|| self.closing.get(&row));
         for row in std::mem::take(&mut self.changed) {
-            let Some(batch) = self.all.get(&row) else {
-                changes.delete(BATCHES, 0, row as i64);
-                continue;
-            };
-            changes.put(BATCHES, 0, row as i64, |columns| {
-                columns.value(Value::Blob(&batch.id));
-                columns.text(&batch.tenant);
-                for flag in [batch.is_sealed, batch.is_cancelled, batch.has_died] {
-                    columns.number(u64::from(flag));
-                }
-                columns.value(Value::Blob(&put_requests(&batch.requests)));
-                columns.number(batch.created_at.0);
-                columns.number(batch.updated_at.0);
-                columns.added_number(Some(batch.created_in.0).filter(|index| *index > 0));
-            });
+            match batch_in(row) {
+                Some(batch) => changes.put(BATCHES, 0, row as i64, |columns| put_header(batch, columns)),
+                None => changes.delete(BATCHES, 0, row as i64),
+            }
         }
         for (row, number) in std::mem::take(&mut self.changed_parts) {
-            let key = (row << NUMBER_BITS | u64::from(number)) as i64;
-            match self.all.get(&row).and_then(|batch| batch.parts().get(number as usize)) {
+            let key = key_of_part(row, number);
+            match batch_in(row).and_then(|batch| batch.parts().get(number as usize)) {
                 Some(part) => changes.put(BATCH_TASKS, 0, key, |columns| columns.value(Value::Blob(&part.encode()))),
                 None => changes.delete(BATCH_TASKS, 0, key),
             }
         }
     }
 
-    /// Restores a batch from its row, without its tasks.
-    pub(super) fn read(&mut self, row: u64, r: &mut RowReader<'_>) -> Result<(), Malformed> {
-        let id = r.maybe_array()?.ok_or(Malformed)?;
-        let mut batch = Batch::new(id, r.text()?, ScheduleTime(0));
-        batch.is_sealed = r.number()? != 0;
-        batch.is_cancelled = r.number()? != 0;
-        batch.has_died = r.number()? != 0;
-        batch.requests = read_requests(r.maybe_bytes()?.ok_or(Malformed)?)?;
-        batch.created_at = ScheduleTime(r.number()?);
-        batch.updated_at = ScheduleTime(r.number()?);
-        batch.created_in = Index(r.added_number()?.unwrap_or_default());
-        self.insert_at(row, batch);
-        Ok(())
-    }
-
-    /// Restores a task of a batch from its row. The rows are in the order of their keys.
-    pub(super) fn read_task(&mut self, key: u64, r: &mut RowReader<'_>) -> Result<(), Malformed> {
-        let row = key >> NUMBER_BITS;
-        let number = (key & ((1 << NUMBER_BITS) - 1)) as u32;
-        let mut bytes = Reader::new(r.maybe_bytes()?.ok_or(Malformed)?);
-        let part = Part::decode(number, &mut bytes)?;
-        bytes.finish()?;
-        if self.all.get(&row).is_none_or(|batch| batch.parts().len() != number as usize) {
-            return Err(Malformed);
+    /// Restores the batches from their rows.
+    pub(super) fn restore(&mut self, rows: &mut dyn RowSource) -> Result<(), Unreadable> {
+        let mut batches = BTreeMap::new();
+        rows.for_each(BATCHES, &mut |_, row, columns| {
+            batches.insert(row as u64, Batch::new(read_header(&mut columns.reader())?));
+            Ok(())
+        })?;
+        // The keys of the parts of a batch ascend with their numbers.
+        rows.for_each(BATCH_TASKS, &mut |_, key, columns| {
+            let (row, number) = part_of_key(key as u64);
+            let batch =
+                batches.get_mut(&row).filter(|batch| batch.parts().len() == number as usize).ok_or(Malformed)?;
+            let mut bytes = Reader::new(columns.reader().maybe_bytes()?.ok_or(Malformed)?);
+            batch.restore(Part::decode(number, &mut bytes)?);
+            bytes.finish()
+        })?;
+        for (row, batch) in batches {
+            if batch.header.details.closing.is_some() {
+                self.closing.insert(row, batch);
+            } else {
+                self.insert_at(row, batch);
+            }
         }
-        self.unlist(row);
-        self.all.get_mut(&row).expect("it was found").push(part);
-        self.list(row);
         Ok(())
     }
+}
+
+fn put_header(batch: &Batch, columns: &mut RowWriter<'_>) {
+    let header = &batch.header;
+    columns.value(Value::Blob(&header.id));
+    columns.text(&header.tenant);
+    for flag in [header.is_sealed, header.is_cancelled, header.has_died] {
+        columns.number(u64::from(flag));
+    }
+    columns.value(Value::Blob(&put_requests(&header.requests)));
+    columns.number(header.created_at.0);
+    columns.number(header.updated_at.0);
+    if header.is_legacy() {
+        return;
+    }
+    columns.number(header.created_in.0);
+    let mut details = Vec::new();
+    header.details.encode(&mut details);
+    columns.value(Value::Blob(&details));
+    // Lists find a closed batch in another table.
+    if header.details.closing.is_none() {
+        put_summary(batch, columns);
+    }
+}
+
+fn read_header(r: &mut RowReader<'_>) -> Result<Header, Malformed> {
+    Ok(Header {
+        id: r.maybe_array()?.ok_or(Malformed)?,
+        tenant: r.text()?.into(),
+        is_sealed: r.number()? != 0,
+        is_cancelled: r.number()? != 0,
+        has_died: r.number()? != 0,
+        requests: read_requests(r.maybe_bytes()?.ok_or(Malformed)?)?,
+        created_at: ScheduleTime(r.number()?),
+        updated_at: ScheduleTime(r.number()?),
+        created_in: Index(r.added_number()?.unwrap_or_default()),
+        details: match if r.is_empty() { None } else { r.maybe_bytes()? } {
+            Some(bytes) => Details::decode(&mut Reader::new(bytes))?,
+            None => Details::default(),
+        },
+    })
 }

@@ -4,26 +4,29 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use base::codec::{Malformed, Reader};
-use base::machine::WaitKey;
-use base::rows::{Changes, RowSource, Unreadable};
-use base::{Index, ScheduleTime};
+use base::machine::{NextDue, WaitKey};
+use base::rows::{Changes, RowSource, RowWriter, Unreadable};
+use base::{Index, Millis, ScheduleTime, Stamps};
 
 use crate::features::batches::archive::Archive;
-use crate::features::batches::batch::Part;
+use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Edition;
+use crate::features::batches::header::Closing;
 use crate::features::batches::legacy;
-use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, RESULTS_TABLE, key_of};
+use crate::features::batches::part::Part;
+use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, key_of};
 use crate::features::batches::resident::Resident;
+use crate::features::batches::rules::Rules;
 use crate::features::batches::usage::Usage;
 use crate::features::feature::Feature;
 use crate::format::codec;
 use crate::format::shard_row::ShardRow;
-use crate::format::tables::{BATCH_REPORTS, BATCH_TASKS, BATCHES, DORMANT_BATCHES};
+use crate::format::tables::{BATCH_REPORTS, DORMANT_BATCHES};
 use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::batch_limits::{BatchLimit, BatchLimits};
-use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchOp, IdlePage, Located};
+use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchOp, BatchRow, IdlePage, Located};
 use crate::types::rejection::Rejection;
 
 /// Maximum number of batches that become dormant at the start of an entry.
@@ -35,6 +38,17 @@ const TO_WAKE_MAX: usize = 100;
 /// Number of dormant batches, and of batches in memory, that an [`IdlePage`] examines.
 const IDLE_SCANNED_MAX: usize = 1_000;
 
+/// Size with which a waiting task counts towards the share of batches in the memory, beside its own: about a third of
+/// what it takes in its queue.
+const WAITING_TASK_BYTES: usize = 256;
+
+/// Time between two pages of closed batches that leave memory, so that saves keep up.
+const PAGE_INTERVAL: Millis = Millis(10);
+
+/// Number and size of the changed rows from which a save is due. A save lists them all in one turn of the node.
+const SAVE_ROWS_MIN: usize = 16_384;
+const SAVE_BYTES_MIN: usize = 8 << 20;
+
 /// The batches whose home is this shard.
 #[derive(Default)]
 pub(crate) struct Batches {
@@ -44,11 +58,13 @@ pub(crate) struct Batches {
     pub(super) edition: Edition,
     /// A report has begun to wait for a dormant batch.
     pub(super) has_news: bool,
-    /// Batches that have learned the last id of their started tasks.
+    /// Batches whose last start or cancellation has reached its queue.
     pub(super) settled: Vec<BatchId>,
+    /// Large batches that have left memory. The end of the next save drops their indexes on another thread.
+    garbage: Vec<Batch>,
 }
 
-/// Returns the key for requests that wait until a batch knows the ids of all tasks that it has started.
+/// Returns the key for requests that wait until a batch has no unsettled task.
 fn settling_of(id: &BatchId) -> WaitKey {
     WaitKey(base::rng::mix(key_of(id) as u64 ^ 0x0062_6174_6368))
 }
@@ -64,10 +80,23 @@ impl Batches {
         self.settled.drain(..).map(|id| settling_of(&id))
     }
 
+    /// Returns whether so many rows have changed that a later save would delay other requests.
+    pub(crate) fn is_worth_saving(&self) -> bool {
+        let (rows, bytes) = self.archive.backlog();
+        self.resident.backlog() + rows >= SAVE_ROWS_MIN || bytes >= SAVE_BYTES_MIN
+    }
+
+    pub(super) fn rules(&self) -> Rules {
+        Rules {
+            edition: self.edition,
+            step: if self.edition == Edition::Legacy { usize::MAX } else { self.limits.step },
+        }
+    }
+
     /// Returns the row of a batch in memory. `None` if the batch is closed or does not exist.
     pub(super) fn find(&self, tenant: &str, id: &BatchId) -> Result<Option<u64>, Rejection> {
         match self.resident.row_of(id) {
-            Some(row) if *self.resident.get(row).tenant == *tenant => Ok(Some(row)),
+            Some(row) if *self.resident.get(row).header.tenant == *tenant => Ok(Some(row)),
             Some(_) => Err(Rejection::NoBatch),
             None if self.archive.dormant(id).is_some() => Err(Rejection::BatchDormant),
             None => Ok(None),
@@ -76,27 +105,47 @@ impl Batches {
 
     /// Checks the limits for new parts of the batch in row `of`, or of a new batch.
     pub(super) fn check_limits(&self, tenant: &str, of: Option<u64>, parts: &[Part]) -> Result<(), Rejection> {
-        let (tasks, bytes) =
-            of.map(|row| self.resident.get(row)).map_or((0, 0), |known| (known.tasks(), known.sums.bytes));
+        let known = of.map(|row| self.resident.get(row));
+        let (tasks, bytes) = known.map_or((0, 0), |known| (known.tasks(), known.sums().bytes));
+        let after_all = known.map_or(0, |known| known.after_all().len());
         let more = Usage {
             batches: usize::from(of.is_none()),
-            running: 0,
             tasks: parts.len(),
             bytes: parts.iter().map(Part::bytes).sum(),
+            ..Usage::default()
         };
         let limit = if tasks + parts.iter().filter(|part| part.when.is_none()).count() > self.limits.tasks {
             Some(BatchLimit::Tasks)
         } else if bytes + more.bytes > self.limits.bytes {
             Some(BatchLimit::Bytes)
+        } else if after_all + parts.iter().filter(|part| part.after_all.is_some()).count() > self.limits.after_all {
+            Some(BatchLimit::AfterAll)
         } else {
             self.resident.usage_of(tenant).exceeded_by(more, &self.limits)
         };
         limit.map_or(Ok(()), |limit| Err(Rejection::BatchLimit(limit)))
     }
 
-    /// Moves a batch out of memory for good.
+    /// Closes a batch. If it has more than one page of parts, later entries move the others out of memory.
     pub(super) fn close(&mut self, row: u64, now: ScheduleTime) {
-        self.archive.put_closed(&self.resident.remove(row), now, self.limits.kept_for);
+        let mut batch = self.resident.take(row);
+        let page_len = self.limits.step;
+        let slice = self.archive.put_closed(&batch, page_len, now, self.limits.kept_for);
+        batch.header.details.closing = Some(Closing { slice, page_len });
+        self.move_last_page(row, batch, now);
+    }
+
+    /// Moves the last page of a closed batch out of memory. Returns the batch if that was its only one.
+    fn move_last_page(&mut self, row: u64, mut batch: Batch, now: ScheduleTime) -> Option<Batch> {
+        let closing = batch.header.details.closing.expect("the batch is closed");
+        let first = batch.parts().len().saturating_sub(1) / closing.page_len * closing.page_len;
+        self.archive.put_page(&batch.header.id, closing, first, &batch.parts()[first..]);
+        batch.header.updated_at = now;
+        self.resident.shrink(row, batch, first)
+    }
+
+    fn next_page_at(&self) -> Option<ScheduleTime> {
+        self.resident.closing().next().map(|(_, batch)| batch.header.updated_at + PAGE_INTERVAL)
     }
 
     /// Leaves the rules of version 0.3 in the entry `index`.
@@ -106,8 +155,8 @@ impl Batches {
         }
         for row in self.resident.rows() {
             let is_final = self.resident.change(row, |batch| {
-                let id = batch.id;
-                batch.created_in = index;
+                let id = batch.header.id;
+                batch.header.created_in = index;
                 batch.store_results(|number, result| self.archive.put_result(&id, number, result));
                 batch.is_final()
             });
@@ -121,7 +170,7 @@ impl Batches {
         let key = key_of(&of.id);
         if let Some(batch) = self.resident.row_of(&of.id).map(|row| self.resident.get(row)) {
             let view = batch.view(of);
-            let wait = (view.starting > 0).then(|| settling_of(&of.id));
+            let wait = (view.unsettled > 0).then(|| settling_of(&of.id));
             return (Located::Resident(Box::new(view)), wait);
         }
         let located = match self.archive.dormant(&of.id) {
@@ -134,15 +183,30 @@ impl Batches {
         (located, None)
     }
 
-    /// Returns the row of a result if the checkpoint may not contain it yet.
-    pub(crate) fn unsaved_result(&self, key: u64) -> Option<Arc<[u8]>> {
-        self.archive.unsaved(RESULTS_TABLE, key as i64)
+    /// Returns a row if the checkpoint may not contain it yet.
+    pub(crate) fn unsaved(&self, row: BatchRow) -> Option<Arc<[u8]>> {
+        let (table, key) = row.place();
+        self.archive.unsaved(table, key).or_else(|| match row {
+            BatchRow::Page(id, page) => self.page_in_memory(&id, page),
+            BatchRow::Result(_) => None,
+        })
+    }
+
+    fn page_in_memory(&self, id: &BatchId, page: u32) -> Option<Arc<[u8]>> {
+        let (_, batch) = self.resident.closing().filter(|(_, batch)| batch.header.id == *id).last()?;
+        let page_len = batch.header.details.closing?.page_len;
+        let parts = batch.parts().chunks(page_len).nth(page as usize)?;
+        let mut row = Vec::new();
+        Page::write(id, page as usize * page_len, parts, &mut RowWriter::new(&mut row));
+        Some(row.into())
     }
 
     pub(crate) fn duties(&self, applied: Index, now: ScheduleTime) -> BatchDuties {
         BatchDuties {
             is_legacy: self.edition == Edition::Legacy,
             resident: self.resident.usage().batches,
+            unfinished: self.resident.unfinished().len() + self.archive.unfinished().len(),
+            oldest_unfinished: self.resident.unfinished().take(1).chain(self.archive.unfinished().take(1)).min(),
             to_wake: self.archive.with_reports().take(TO_WAKE_MAX).collect(),
             applied,
             now,
@@ -153,7 +217,8 @@ impl Batches {
     pub(crate) fn idle_page(&self, after: Option<BatchId>, now: ScheduleTime) -> IdlePage {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let is_old = |updated_at: ScheduleTime| updated_at + self.limits.kept_for <= now;
-        let resident = self.resident.by_id(from).map(|batch| (batch.id, batch.is_quiet() && is_old(batch.updated_at)));
+        let resident = self.resident.by_id(from);
+        let resident = resident.map(|batch| (batch.header.id, batch.is_quiet() && is_old(batch.header.updated_at)));
         let dormant = self.archive.dormant_by_id(from).map(|(id, updated_at)| (id, is_old(updated_at)));
         let mut scanned: Vec<_> = resident.take(IDLE_SCANNED_MAX).chain(dormant.take(IDLE_SCANNED_MAX)).collect();
         scanned.sort_unstable();
@@ -191,27 +256,31 @@ impl Feature for Batches {
             self.archive = Archive::decode(&mut r)?;
             Ok(())
         })?;
-        rows.for_each(BATCHES, &mut |_, row, columns| self.resident.read(row as u64, &mut columns.reader()))?;
-        rows.for_each(BATCH_TASKS, &mut |_, key, row| self.resident.read_task(key as u64, &mut row.reader()))?;
+        self.resident.restore(rows)?;
         rows.for_each(DORMANT_BATCHES, &mut |_, _, row| self.archive.read_dormant(&mut row.reader()))?;
         rows.for_each(BATCH_REPORTS, &mut |_, _, row| self.archive.read_reports(&mut row.reader()))
     }
 
     fn saved(&mut self) -> Option<Box<dyn Send>> {
-        Some(Box::new(self.archive.saved()))
+        Some(Box::new((self.archive.saved(), std::mem::take(&mut self.garbage))))
+    }
+
+    fn next_due(&self, _: Stamps) -> NextDue {
+        NextDue { schedule: self.next_page_at(), ..NextDue::default() }
     }
 
     /// Refuses new tasks while many wait in memory. They can all start at once, and then exist three times.
     fn refusal(&self, operation: &[u8], capacity: &Capacity<'_>) -> Option<Rejection> {
         let bytes_max = capacity.limits.batch_bytes;
-        if bytes_max == 0 || (self.resident.usage().bytes as u64) < bytes_max {
+        let Usage { waiting, bytes, .. } = self.resident.usage();
+        if bytes_max == 0 || ((bytes + waiting * WAITING_TASK_BYTES) as u64) < bytes_max {
             return None;
         }
         let BatchOp::Add(added) = codec::decode_batch_op(operation)? else { return None };
         (!added.tasks.is_empty()).then_some(Rejection::TooManyTasks)
     }
 
-    /// Moves idle batches out of memory, and deletes closed ones whose time is over.
+    /// Moves idle batches and pages of closed ones out of memory, and deletes closed ones whose time is over.
     fn tidy(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.clocks.schedule;
         if self.edition == Edition::Legacy {
@@ -219,10 +288,19 @@ impl Feature for Batches {
         }
         self.archive.drop_slices(now, self.limits.kept_for);
         let idle = self.resident.quiet().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);
-        let small = idle.filter(|(_, row)| self.resident.get(*row).sums.bytes <= self.limits.dormant_bytes);
+        let small = idle.filter(|(_, row)| {
+            let batch = self.resident.get(*row);
+            batch.sums().bytes <= self.limits.dormant_bytes && batch.tasks() <= self.limits.dormant_tasks
+        });
         let rows: Vec<u64> = small.map(|(_, row)| row).take(DORMANT_PER_ENTRY).collect();
         for row in rows {
             self.archive.put_dormant(&self.resident.remove(row));
+        }
+        if self.next_page_at().is_some_and(|time| time <= now)
+            && let Some((row, batch)) = self.resident.take_closing()
+        {
+            let emptied = self.move_last_page(row, batch, now);
+            self.garbage.extend(emptied);
         }
     }
 }

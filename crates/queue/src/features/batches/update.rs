@@ -2,15 +2,18 @@
 
 use base::{Index, ScheduleTime, ShardId};
 
-use crate::features::batches::batch::{Batch, HeldResult};
+use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Edition;
+use crate::features::batches::header::Header;
+use crate::features::batches::part::{HeldResult, Part, Stage};
+use crate::features::batches::rules::Rules;
 use crate::features::batches::store::Batches;
 use crate::features::batches::{edition, legacy};
 use crate::features::outbox::Outbox;
 use crate::format::codec;
 use crate::task::context::Context;
-use crate::types::batch_limits::RESULTS_BYTES_MAX;
-use crate::types::batches::{AddTasks, BatchId, BatchOp, Report, batch_id, home_of};
+use crate::types::batch_limits::{BatchLimit, RESULTS_BYTES_MAX};
+use crate::types::batches::{AddTasks, BatchId, BatchOp, Parent, Report, batch_id, home_of};
 use crate::types::op::Op;
 use crate::types::options::{BatchPart, TaskMetadata};
 use crate::types::outcome::Outcome;
@@ -36,11 +39,15 @@ impl<'a> BatchUpdate<'a> {
 
     pub(crate) fn apply(&mut self, op: &BatchOp<'_>) -> Result<Outcome, Rejection> {
         match op {
+            BatchOp::Add(request) if request.is_extended() && self.batches.edition == Edition::Legacy => {
+                return Err(Rejection::RecordChanged);
+            }
+            BatchOp::Add(request @ AddTasks { parent: Some(parent), .. }) => self.add_children(request, *parent)?,
             BatchOp::Add(request) => self.add_tasks(request)?,
             BatchOp::Cancel { tenant, id } => {
                 let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
                 // A repetition reaches the tasks that were redriven since.
-                if self.batches.edition == Edition::Current || !self.batches.resident.get(row).is_cancelled {
+                if self.batches.edition == Edition::Current || !self.batches.resident.get(row).header.is_cancelled {
                     self.change_batch(row, Batch::cancel);
                 }
             }
@@ -63,31 +70,82 @@ impl<'a> BatchUpdate<'a> {
             None if batches.archive.may_have_closed(&id, absent_at) => return Err(Rejection::RecordChanged),
             None => {}
         }
-        let mut new = Batch::new(id, tenant, self.now);
+        let mut new = Batch::new(Header::new(id, tenant, self.now));
         let parts = known.map_or(&new, |row| batches.resident.get(row)).parts_of(tasks)?;
         if batches.edition == Edition::Legacy {
             let bytes: usize = tasks.iter().map(|new| new.task.payload.len()).sum();
             legacy::make_room(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
         } else {
             batches.check_limits(tenant, known, &parts)?;
-            new.created_in = self.index;
+            new.header.created_in = self.index;
+            new.header.details.description = request.description.clone();
         }
         let row = known.unwrap_or_else(|| batches.resident.insert(new));
-        self.change_batch(row, |batch, edition| batch.add(request, parts, edition));
+        self.change_batch(row, |batch, rules| batch.add(request, parts, rules));
         Ok(())
     }
 
-    /// Changes a batch, sends the resulting operations to the shards of its queues, and closes it if it is final.
-    fn change_batch(&mut self, row: u64, act: impl FnOnce(&mut Batch, Edition)) {
+    /// Adds the tasks of a running task to its batch, or to a new child batch.
+    fn add_children(&mut self, request: &AddTasks<'_>, parent: Parent) -> Result<(), Rejection> {
+        let row = self.batches.find(request.tenant, &parent.batch)?.ok_or(Rejection::NoBatch)?;
+        let batch = self.batches.resident.get(row);
+        if batch.knows(request)? {
+            return Ok(());
+        }
+        batch.check_parent(parent.number)?;
+        if request.is_new {
+            return self.add_child_batch(request, row);
+        }
+        let parts = batch.parts_of(&request.tasks)?;
+        self.batches.check_limits(request.tenant, Some(row), &parts)?;
+        self.change_batch(row, |batch, rules| batch.add(request, parts, rules));
+        Ok(())
+    }
+
+    fn add_child_batch(&mut self, request: &AddTasks<'_>, parent_row: u64) -> Result<(), Rejection> {
         let batches = &mut self.batches;
-        let now = self.now;
+        if batches.find(request.tenant, &request.id) != Ok(None) {
+            return Err(Rejection::BatchConflict);
+        }
+        let parent = batches.resident.get(parent_row);
+        let mut header = Header { created_in: self.index, ..Header::new(request.id, request.tenant, self.now) };
+        header.details.description = request.description.clone();
+        header.details.ancestors = [&parent.header.details.ancestors[..], &[parent.header.id]].concat();
+        header.details.number = parent.parts().len() as u32;
+        if header.details.ancestors.len() > batches.limits.depth {
+            return Err(Rejection::BatchLimit(BatchLimit::Depth));
+        }
+        let child = Batch::new(header);
+        let parts = child.parts_of(&request.tasks)?;
+        batches.check_limits(request.tenant, Some(parent_row), &[Part::new(self.shard, Stage::ChildRuns)])?;
+        batches.check_limits(request.tenant, None, &parts)?;
+        let row = batches.resident.insert(child);
+        self.change_batch(parent_row, |parent, _| parent.add_child(request));
+        self.change_batch(row, |child, rules| child.add(request, parts, rules));
+        Ok(())
+    }
+
+    /// Takes the next step of one batch that is behind.
+    pub(crate) fn take_step(&mut self) {
+        if let Some(row) = next_step(self.batches, self.outbox) {
+            self.change_batch(row, Batch::step);
+        }
+    }
+
+    /// Changes a batch, sends the resulting operations to its queues and to its parent, and closes it if it is final.
+    fn change_batch(&mut self, row: u64, act: impl FnOnce(&mut Batch, Rules)) {
+        let batches = &mut self.batches;
+        let (now, rules) = (self.now, batches.rules());
         let is_final = batches.resident.change(row, |batch| {
-            let was_starting = batch.sums.starting > 0;
-            act(batch, batches.edition);
-            batch.updated_at = now;
+            let (was_unsettled, ending) = (batch.unsettled() > 0, batch.ending());
+            act(batch, rules);
+            batch.header.updated_at = now;
+            if batch.ending() != ending {
+                batch.report_to_parent();
+            }
             batch.take_operations().into_iter().for_each(|(shard, operation)| self.outbox.send(shard, operation));
-            if was_starting && batch.sums.starting == 0 {
-                batches.settled.push(batch.id);
+            if was_unsettled && batch.unsettled() == 0 {
+                batches.settled.push(batch.header.id);
             }
             batch.is_final()
         });
@@ -100,7 +158,7 @@ impl<'a> BatchUpdate<'a> {
     fn wake_batch(&mut self, id: &BatchId, updated_at: ScheduleTime, record: &[u8]) -> Result<(), Rejection> {
         let mut batch = self.dormant_batch(id, updated_at, record)?;
         let reports = self.batches.archive.take_dormant(id);
-        batch.updated_at = self.now;
+        batch.header.updated_at = self.now;
         self.batches.resident.insert(batch);
         reports.iter().for_each(|report| self.apply_report(report));
         Ok(())
@@ -111,7 +169,7 @@ impl<'a> BatchUpdate<'a> {
         if self.batches.archive.dormant(id) != Some(updated_at) {
             return Err(Rejection::RecordChanged);
         }
-        let is_it = |batch: &Batch| batch.id == *id && batch.updated_at == updated_at;
+        let is_it = |batch: &Batch| batch.header.id == *id && batch.header.updated_at == updated_at;
         Batch::decode(record).ok().filter(is_it).ok_or(Rejection::RecordChanged)
     }
 
@@ -123,7 +181,7 @@ impl<'a> BatchUpdate<'a> {
         if !is_old || self.batches.edition == Edition::Legacy || self.batches.archive.has_reports(id) {
             return Err(Rejection::RecordChanged);
         }
-        let is_expected = |batch: &Batch| batch.updated_at == updated_at && batch.is_quiet();
+        let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_quiet();
         let row = match self.batches.resident.row_of(id) {
             Some(row) if is_expected(self.batches.resident.get(row)) => row,
             Some(_) => return Err(Rejection::RecordChanged),
@@ -134,7 +192,7 @@ impl<'a> BatchUpdate<'a> {
             }
         };
         let batch = self.batches.resident.get(row);
-        if batch.is_sealed && batch.sums.waiting == 0 {
+        if batch.header.is_sealed && batch.sums().counts.waiting == 0 {
             self.batches.close(row, now);
         } else {
             self.change_batch(row, Batch::cancel);
@@ -164,7 +222,7 @@ impl<'a> BatchUpdate<'a> {
                 result.map(|result| HeldResult::Stored(batches.archive.put_result(&report.id, report.number, result)))
             }
         };
-        self.change_batch(row, |batch, edition| batch.apply_report(report, result, edition));
+        self.change_batch(row, |batch, rules| batch.apply_report(report, result, rules));
     }
 
     /// Passes a report to its batch.
@@ -180,7 +238,7 @@ impl<'a> BatchUpdate<'a> {
     pub(crate) fn report_creation(&mut self, id: BatchId, number: u32, outcome: &Result<Outcome, Rejection>) {
         let (task, state) = match outcome {
             Ok(Outcome::Created(created)) => (Some(created.id), None),
-            // The shard has too many queues, or the queue no longer accepts payloads of this size.
+            // The shard has too many queues, or version 0.3 finds the payload too large.
             _ => (None, Some(State::Failed)),
         };
         self.send_report(Report { id, number, task, state, result: None });
@@ -198,6 +256,12 @@ impl<'a> BatchUpdate<'a> {
         let result = view.result.clone().filter(|result| state == Some(State::Completed) && is_wanted(result.len()));
         self.send_report(Report { id, number: part.number, task: Some(view.id), state, result });
     }
+}
+
+/// Returns the row of the batch that takes a step in the next entry. Steps wait while the outbox is long, so that a
+/// large batch does not delay the operations of others.
+pub(crate) fn next_step(batches: &Batches, outbox: &Outbox) -> Option<u64> {
+    batches.resident.most_behind().filter(|_| outbox.len() < batches.limits.step)
 }
 
 /// Returns the batch of a task with these options, and its place there.

@@ -10,6 +10,8 @@ pub(super) struct Usage {
     pub(super) running: usize,
     /// Tasks and callback tasks.
     pub(super) tasks: usize,
+    /// Those tasks that have not started.
+    pub(super) waiting: usize,
     /// The size of the waiting tasks, and of the results in memory.
     pub(super) bytes: usize,
 }
@@ -19,6 +21,7 @@ impl Usage {
         self.batches += other.batches;
         self.running += other.running;
         self.tasks += other.tasks;
+        self.waiting += other.waiting;
         self.bytes += other.bytes;
     }
 
@@ -26,6 +29,7 @@ impl Usage {
         self.batches -= other.batches;
         self.running -= other.running;
         self.tasks -= other.tasks;
+        self.waiting -= other.waiting;
         self.bytes -= other.bytes;
     }
 

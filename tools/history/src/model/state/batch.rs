@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{Answer, Call, Name, NewPart, Rejection, Report, State, Task};
+use crate::record::{Answer, Call, IfFailed, Name, NewPart, Rejection, Report, State, Task};
 
 /// A batch.
 #[derive(Clone)]
@@ -18,6 +18,21 @@ pub(crate) struct Batch {
     pub(crate) updated_at: u64,
     /// Reports that wait until the dormant batch wakes.
     pub(crate) parked: Vec<Report>,
+    /// The batch of which it is a child, and its number there.
+    pub(crate) parent: Option<(u64, u32)>,
+    /// The number of batches that contain it.
+    pub(crate) depth: u64,
+    /// Its last step has reached the limit.
+    pub(crate) behind: bool,
+    /// The next part that a cancellation must reach.
+    pub(crate) cancelling: Option<usize>,
+}
+
+/// What a change of a batch sends for the part with this number.
+#[derive(Clone, Copy)]
+pub(crate) enum Order {
+    Create(usize),
+    Cancel(usize),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -29,8 +44,10 @@ pub(crate) enum Residence {
 
 #[derive(Clone)]
 pub(crate) struct Part {
-    pub(crate) new: NewPart,
-    pub(crate) on: Vec<usize>,
+    /// `None`: the part stands for the batch `child`.
+    pub(crate) new: Option<NewPart>,
+    pub(crate) child: Option<u64>,
+    pub(crate) on: Vec<(usize, IfFailed)>,
     pub(crate) at: PartState,
     /// The task, once its queue has reported it.
     pub(crate) task: Option<Task>,
@@ -40,7 +57,8 @@ pub(crate) struct Part {
 pub(crate) enum PartState {
     Waiting,
     Started,
-    Live(Task),
+    /// A live task, or a child batch that has not ended.
+    Live,
     Ended(State),
 }
 
@@ -70,6 +88,37 @@ impl Exchange {
     }
 }
 
+impl Part {
+    fn when(&self) -> Option<u8> {
+        self.new.as_ref()?.when
+    }
+
+    pub(crate) fn counts(&self) -> bool {
+        self.when().is_none()
+    }
+
+    pub(crate) fn after_all(&self) -> Option<IfFailed> {
+        self.new.as_ref()?.after_all
+    }
+
+    pub(crate) fn runs(&self) -> bool {
+        matches!(self.at, PartState::Started | PartState::Live)
+    }
+
+    pub(crate) fn has_completed(&self) -> bool {
+        self.at == PartState::Ended(State::Completed)
+    }
+
+    fn has_failed(&self) -> bool {
+        matches!(self.at, PartState::Ended(_)) && !self.has_completed()
+    }
+
+    /// Whether it is a task that was created, or a child batch.
+    pub(crate) fn exists(&self) -> bool {
+        self.task.is_some() || self.child.is_some()
+    }
+}
+
 impl Batch {
     pub(crate) fn new(tenant: Name, created_in: u64) -> Batch {
         Batch {
@@ -83,11 +132,15 @@ impl Batch {
             created_in,
             updated_at: 0,
             parked: Vec::new(),
+            parent: None,
+            depth: 0,
+            behind: false,
+            cancelling: None,
         }
     }
 
     pub(crate) fn counted(&self) -> impl Iterator<Item = &Part> {
-        self.parts.iter().filter(|part| part.new.when.is_none())
+        self.parts.iter().filter(|part| part.counts())
     }
 
     pub(crate) fn tasks(&self) -> u64 {
@@ -99,7 +152,8 @@ impl Batch {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.parts.iter().filter(|part| part.at == PartState::Waiting).map(|part| part.new.bytes).sum()
+        let waiting = self.parts.iter().filter(|part| part.at == PartState::Waiting);
+        waiting.flat_map(|part| &part.new).map(|new| new.bytes).sum()
     }
 
     pub(crate) fn has_waiting_task(&self) -> bool {
@@ -107,64 +161,115 @@ impl Batch {
     }
 
     pub(crate) fn is_quiet(&self) -> bool {
-        self.parts.iter().all(|part| part.at != PartState::Started)
-            && !self.counted().any(|part| matches!(part.at, PartState::Live(_)))
+        !self.behind && self.parts.iter().all(|part| part.at != PartState::Started) && !self.counted().any(Part::runs)
     }
 
     pub(crate) fn is_final(&self) -> bool {
-        let is_done = |part: &Part| part.at == PartState::Ended(State::Completed) || part.task.is_none();
+        let is_done = |part: &Part| part.has_completed() || !part.exists();
         self.sealed && self.is_quiet() && !self.has_waiting_task() && self.counted().all(is_done)
     }
 
-    pub(crate) fn is_over(&self, on: usize) -> bool {
-        self.parts[on].at == PartState::Ended(State::Completed)
+    /// Returns the state in which the batch has ended.
+    pub(crate) fn ending(&self) -> Option<State> {
+        let state = match self.counted().all(Part::has_completed) {
+            _ if self.cancelled => State::Cancelled,
+            true => State::Completed,
+            false => State::Failed,
+        };
+        (self.sealed && !self.behind && !self.counted().any(Part::runs)).then_some(state)
     }
 
-    pub(crate) fn find(&self, name: Name) -> Option<usize> {
-        self.parts.iter().position(|part| part.new.name == Some(name))
+    fn find(&self, name: Name) -> Option<usize> {
+        self.parts.iter().position(|part| part.new.as_ref().is_some_and(|new| new.name == Some(name)))
     }
 
-    /// Adds new tasks, or none of them.
+    /// Adds new tasks. After an error, the caller drops the batch.
     pub(crate) fn add(&mut self, tasks: &[NewPart]) -> Result<(), Rejection> {
-        let known = self.parts.len();
         for (place, new) in (0..).zip(tasks) {
-            let on: Option<Vec<usize>> = new.depends_on.iter().map(|name| self.find(*name)).collect();
-            let is_taken = new.name.is_some_and(|name| self.find(name).is_some());
-            match on {
-                Some(on) if !is_taken => {
-                    self.parts.push(Part { new: new.clone(), on, at: PartState::Waiting, task: None })
-                }
-                on => {
-                    self.parts.truncate(known);
-                    let unknown = Rejection::UnknownDependency { place };
-                    return Err(if on.is_none() { unknown } else { Rejection::DuplicateName { place } });
-                }
+            let on = new.depends_on.iter().map(|(name, if_failed)| Some((self.find(*name)?, *if_failed)));
+            let on = on.collect::<Option<_>>().ok_or(Rejection::UnknownDependency { place })?;
+            if new.name.is_some_and(|name| self.find(name).is_some()) {
+                return Err(Rejection::DuplicateName { place });
             }
+            self.parts.push(Part { new: Some(new.clone()), child: None, on, at: PartState::Waiting, task: None });
         }
         Ok(())
     }
 
-    /// Starts all tasks that can start, and then the callback tasks. Returns their numbers.
-    pub(crate) fn start(&mut self, has_adopted: bool) -> Vec<usize> {
-        let mut started = Vec::new();
-        for calls_back in [false, true] {
-            for number in 0..self.parts.len() {
-                let tasks = || self.parts.iter().filter(|part| part.new.when.is_none());
-                let runs = |part: &Part| matches!(part.at, PartState::Started | PartState::Live(_));
-                let part = &self.parts[number];
-                let is_due = match part.new.when {
-                    None => part.on.iter().all(|on| self.is_over(*on)),
-                    Some(0) => self.sealed && !tasks().any(runs),
-                    Some(1) if self.cancelled && has_adopted => false,
-                    Some(1) => self.sealed && tasks().all(|part| part.at == PartState::Ended(State::Completed)),
-                    Some(_) => self.died,
-                };
-                if part.at == PartState::Waiting && part.new.when.is_some() == calls_back && is_due {
-                    self.parts[number].at = PartState::Started;
-                    started.push(number);
-                }
+    fn follows_all(&self, part: &Part) -> bool {
+        part.after_all().is_some() || part.on.iter().any(|(on, _)| self.follows_all(&self.parts[*on]))
+    }
+
+    /// Returns the state that a waiting task must enter now.
+    fn verdict(&self, part: &Part) -> Option<PartState> {
+        let named = || part.on.iter().map(|(on, if_failed)| (&self.parts[*on], *if_failed));
+        let awaited = || self.counted().filter(|other| !self.follows_all(other));
+        let of_all = part.after_all().into_iter().flat_map(|if_failed| awaited().map(move |other| (other, if_failed)));
+        if named().chain(of_all).any(|(other, if_failed)| other.has_failed() && if_failed == IfFailed::Cancel) {
+            return Some(PartState::Ended(State::Cancelled));
+        }
+        let are_named_over = named()
+            .all(|(other, if_failed)| other.has_completed() || (other.has_failed() && if_failed == IfFailed::Run));
+        let are_all_over = match part.after_all() {
+            None => true,
+            Some(IfFailed::Run) => self.sealed && !awaited().any(Part::runs),
+            Some(_) => self.sealed && awaited().all(Part::has_completed),
+        };
+        (are_named_over && are_all_over).then_some(PartState::Started)
+    }
+
+    /// Starts or cancels a waiting task if it is due. Returns whether it was.
+    pub(crate) fn decide(&mut self, number: usize, orders: &mut Vec<Order>) -> bool {
+        let part = &self.parts[number];
+        let Some(at) = self.verdict(part).filter(|_| part.at == PartState::Waiting && part.counts()) else {
+            return false;
+        };
+        self.parts[number].at = at;
+        orders.extend((at == PartState::Started).then_some(Order::Create(number)));
+        true
+    }
+
+    /// Continues a cancellation, or decides on tasks, up to `most` times.
+    pub(crate) fn step(&mut self, most: u64, has_adopted: bool, orders: &mut Vec<Order>) {
+        self.behind = (0..most).all(|_| {
+            if let Some(number) = self.cancelling {
+                self.cancel_part(number, has_adopted, orders);
+                self.cancelling = Some(number + 1).filter(|next| *next < self.parts.len());
+                return true;
+            }
+            let mut numbers: Vec<usize> = (0..self.parts.len()).collect();
+            numbers.sort_by_key(|number| self.parts[*number].after_all().is_some());
+            numbers.into_iter().any(|number| self.decide(number, orders))
+        });
+    }
+
+    fn cancel_part(&mut self, number: usize, has_adopted: bool, orders: &mut Vec<Order>) {
+        let part = &mut self.parts[number];
+        match part.at {
+            _ if !part.counts() => {}
+            PartState::Waiting => part.at = PartState::Ended(State::Cancelled),
+            PartState::Live => orders.push(Order::Cancel(number)),
+            PartState::Ended(_) if has_adopted && part.has_failed() && part.exists() => {
+                orders.push(Order::Cancel(number))
+            }
+            PartState::Started | PartState::Ended(_) => {}
+        }
+    }
+
+    /// Starts the callback tasks that are due.
+    pub(crate) fn call_back(&mut self, has_adopted: bool, orders: &mut Vec<Order>) {
+        for number in 0..self.parts.len() {
+            let is_due = match self.parts[number].when() {
+                None => false,
+                Some(0) => self.ending().is_some(),
+                Some(1) if has_adopted => self.ending() == Some(State::Completed),
+                Some(1) => self.sealed && self.counted().all(Part::has_completed),
+                Some(_) => self.died,
+            };
+            if is_due && self.parts[number].at == PartState::Waiting {
+                self.parts[number].at = PartState::Started;
+                orders.push(Order::Create(number));
             }
         }
-        started
     }
 }

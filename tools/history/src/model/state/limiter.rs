@@ -21,19 +21,16 @@ pub(crate) struct Tenant {
     pub(crate) limiter: Option<Limiter>,
 }
 
-/// The starts that a rate has counted, in units of 1/60,000 of a start, as they would be at the time `at`: each ms
-/// takes as many units away as the rate has starts per minute.
+/// The starts that a rate has counted, as they would be at the time `at`. A start adds as many units as the period
+/// has milliseconds, and each millisecond takes as many away as the period has starts.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RateUsage {
     pub(crate) used: u64,
     pub(crate) at: u64,
 }
 
-/// Starts per minute, and starts without a pause.
-pub(crate) type Rate = (u32, u32);
-
-/// One start.
-pub(crate) const START: u64 = 60_000;
+/// Starts in a period, starts without a pause, and the period in ms.
+pub(crate) type Rate = (u32, u32, u64);
 
 impl Limiter {
     /// Returns new rules. Their rate counts the starts that the old one has counted.
@@ -72,24 +69,24 @@ pub(crate) enum Access {
 
 impl RateUsage {
     /// Returns the counted starts as they are at the time `now`.
-    pub(crate) fn until(self, (per_minute, _): Rate, now: u64) -> RateUsage {
-        RateUsage { used: self.used.saturating_sub((now - self.at).saturating_mul(u64::from(per_minute))), at: now }
+    pub(crate) fn until(self, (starts, ..): Rate, now: u64) -> RateUsage {
+        RateUsage { used: self.used.saturating_sub((now - self.at).saturating_mul(u64::from(starts))), at: now }
     }
 
     pub(crate) fn start(&mut self, rate: Rate, now: u64) {
         *self = self.until(rate, now);
-        self.used += START;
+        self.used += rate.2;
     }
 
     /// Returns the time from which another start fits into the burst.
-    pub(crate) fn free_at(self, (per_minute, burst): Rate) -> Option<u64> {
-        let over = (self.used + START).saturating_sub(u64::from(burst) * START);
-        (over > 0).then(|| self.at + over.div_ceil(u64::from(per_minute)))
+    pub(crate) fn free_at(self, (starts, burst, period): Rate) -> Option<u64> {
+        let over = (self.used + period).saturating_sub(u64::from(burst) * period);
+        (over > 0).then(|| self.at + over.div_ceil(u64::from(starts)))
     }
 
     /// Returns what a new rate counts instead: the same starts, but not more than its own burst.
     pub(crate) fn under(self, old: Rate, new: Rate, now: u64) -> RateUsage {
         let counted = self.until(old, now);
-        RateUsage { used: counted.used.min(u64::from(new.1) * START), ..counted }
+        RateUsage { used: (counted.used * new.2).div_ceil(old.2).min(u64::from(new.1) * new.2), ..counted }
     }
 }

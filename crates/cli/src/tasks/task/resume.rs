@@ -1,0 +1,129 @@
+//! What a running task leaves for others: children in its batch, and saved state for its later attempts.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::process::{Command, ExitCode, Stdio};
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use client::{AnyRequest, Client, Repeat};
+use serde::Deserialize;
+use serde_json::value::{RawValue, to_raw_value};
+
+use crate::exit::usage_error;
+use crate::remote::tokens::Side;
+use crate::tasks::call::{CommandError, call_as};
+use crate::tasks::input::read_json;
+use crate::tasks::task::lease::LeaseArgs;
+
+/// The members of a body. They are sent unchanged, so that large numbers keep their precision.
+type Members = BTreeMap<String, Box<RawValue>>;
+
+#[derive(Args)]
+pub(crate) struct SpawnArgs {
+    #[command(flatten)]
+    lease: LeaseArgs,
+    /// JSON object with `tasks` or `batch`, and optionally `key`, or `-` for standard input.
+    #[arg(value_name = "JSON", default_value = "-")]
+    children: String,
+}
+
+#[derive(Args)]
+pub(crate) struct SaveArgs {
+    #[command(flatten)]
+    lease: LeaseArgs,
+    /// JSON object with the values by name, or `-` for standard input.
+    #[arg(value_name = "JSON", default_value = "-")]
+    state: String,
+}
+
+#[derive(Args)]
+pub(crate) struct StepArgs {
+    #[command(flatten)]
+    lease: LeaseArgs,
+    /// Name of the step, unique within the task.
+    #[arg(long)]
+    name: String,
+    /// Program to run, with its arguments.
+    #[arg(last = true, required = true, value_name = "PROGRAM")]
+    program: Vec<OsString>,
+}
+
+pub(super) fn spawn(SpawnArgs { lease, children }: &SpawnArgs) -> ExitCode {
+    let members = read_json(children).and_then(|json| serde_json::from_str(json.get()).context("expected an object"));
+    send(lease, "/children", members)
+}
+
+pub(super) fn save(SaveArgs { lease, state }: &SaveArgs) -> ExitCode {
+    send(lease, "/save", read_json(state).map(|state| Members::from([("state".into(), state)])))
+}
+
+fn send(lease: &LeaseArgs, rest: &str, members: anyhow::Result<Members>) -> ExitCode {
+    let members = match members {
+        Ok(members) => members,
+        Err(error) => return usage_error(&format!("{error:#}")),
+    };
+    call_as(Side::Worker, &lease.task.call.endpoint, |client| async move {
+        let answer = client.send(request(lease, rest, members)).await.map_err(CommandError::JsonRequest)?;
+        lease.task.call.print(&answer);
+        Ok(())
+    })
+}
+
+/// Returns a request with the lease token. Its repetition has no further effect.
+fn request(lease: &LeaseArgs, rest: &str, mut members: Members) -> AnyRequest {
+    members.extend(lease.lease_token.as_ref().map(|token| ("leaseToken".into(), json(token))));
+    AnyRequest::post(&lease.task.path(rest), json(&members).get().to_owned(), Repeat::Always)
+}
+
+fn json(value: &impl serde::Serialize) -> Box<RawValue> {
+    to_raw_value(value).expect("texts and maps of them are JSON")
+}
+
+/// Runs a step. The exit status is that of its program if that fails.
+pub(super) fn step(args: &StepArgs) -> ExitCode {
+    let mut failure = None;
+    let status = call_as(Side::Worker, &args.lease.task.call.endpoint, |client| async {
+        failure = run_step(client, args).await?;
+        Ok(())
+    });
+    failure.unwrap_or(status)
+}
+
+async fn run_step(
+    client: Client,
+    StepArgs { lease, name, program }: &StepArgs,
+) -> Result<Option<ExitCode>, CommandError> {
+    #[derive(Deserialize)]
+    struct Task {
+        #[serde(default, rename = "savedState")]
+        saved: Members,
+    }
+    let Task { saved } = client.send(AnyRequest::get(&lease.task.path(""))).await?.json()?;
+    let printed = match saved.get(name) {
+        Some(value) => serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()),
+        None => {
+            let mut command = Command::new(&program[0]);
+            command.args(&program[1..]).stdin(Stdio::inherit()).stderr(Stdio::inherit());
+            let output = command.output().with_context(|| format!("cannot run {}", program[0].display()))?;
+            if !output.status.success() {
+                print(&output.stdout)?;
+                return Ok(Some(output.status.code().map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8))));
+            }
+            let text =
+                String::from_utf8(output.stdout).map_err(|_| anyhow!("the output of step {name} is not UTF-8"))?;
+            let members = Members::from([("state".into(), json(&BTreeMap::from([(name, &text)])))]);
+            client.send(request(lease, "/save", members)).await?;
+            text
+        }
+    };
+    print(printed.as_bytes())?;
+    Ok(None)
+}
+
+/// Prints the output of a program byte for byte.
+fn print(bytes: &[u8]) -> anyhow::Result<()> {
+    let mut stdout = std::io::stdout().lock();
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).context("cannot write to standard output")
+}

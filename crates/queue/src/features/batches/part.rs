@@ -1,0 +1,164 @@
+//! A part of a batch: a task, a callback task or a child batch.
+
+use std::sync::Arc;
+
+use base::ShardId;
+
+use crate::types::batches::{BatchId, Counts, IfFailed, When};
+use crate::types::id::TaskId;
+use crate::types::options::StoredResult;
+use crate::types::task_state::State;
+
+/// The key and the digest of a request that has added parts.
+pub(super) type Request = ([u8; 16], [u8; 16]);
+
+/// A task of a batch, a callback task or a child batch.
+pub(super) struct Part {
+    pub(super) name: Arc<str>,
+    /// The numbers of the tasks on which it depends, ascending.
+    pub(super) depends_on: Box<[(u32, IfFailed)]>,
+    /// It depends on all parts that do not follow all.
+    pub(super) after_all: Option<IfFailed>,
+    /// It has `after_all`, or depends on a part that follows all. Set when the part enters its batch.
+    pub(super) follows_all: bool,
+    /// It is a callback task, which does not count.
+    pub(super) when: Option<When>,
+    /// The shard of its queue.
+    pub(super) shard: ShardId,
+    pub(super) stage: Stage,
+    pub(super) origin: Option<Box<Origin>>,
+}
+
+/// The request that has added a part. Only the first part of each request has it.
+pub(super) struct Origin {
+    pub(super) request: Request,
+    /// The child batch for which the part stands.
+    pub(super) child: Option<BatchId>,
+}
+
+pub(super) enum Stage {
+    /// Contains the creation of the task, encoded by `codec::encode`.
+    Waiting(Arc<[u8]>),
+    /// The shard of its queue has not reported it yet.
+    Started,
+    /// In its queue, or leased.
+    Live(TaskId),
+    /// A child batch that has not ended.
+    ChildRuns,
+    Ended {
+        task: Option<TaskId>,
+        state: State,
+        result: Option<HeldResult>,
+    },
+}
+
+/// A result that a batch holds for other tasks.
+pub(super) enum HeldResult {
+    /// In memory, under [`Edition::Legacy`](super::edition::Edition::Legacy).
+    Inline(Arc<[u8]>),
+    Stored(StoredResult),
+}
+
+impl Part {
+    /// Returns a part without a name that depends on nothing.
+    pub(super) fn new(shard: ShardId, stage: Stage) -> Part {
+        Part {
+            name: Arc::default(),
+            depends_on: Box::default(),
+            after_all: None,
+            follows_all: false,
+            when: None,
+            shard,
+            stage,
+            origin: None,
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.stage, Stage::Waiting(_))
+    }
+
+    /// Returns the state in which the part has ended.
+    pub(super) fn ending(&self) -> Option<State> {
+        if let Stage::Ended { state, .. } = self.stage { Some(state) } else { None }
+    }
+
+    pub(super) fn has_completed(&self) -> bool {
+        self.ending() == Some(State::Completed)
+    }
+
+    pub(super) fn task(&self) -> Option<TaskId> {
+        match &self.stage {
+            Stage::Waiting(_) | Stage::Started | Stage::ChildRuns => None,
+            Stage::Live(task) => Some(*task),
+            Stage::Ended { task, .. } => *task,
+        }
+    }
+
+    pub(super) fn child(&self) -> Option<BatchId> {
+        self.origin.as_ref()?.child
+    }
+
+    pub(super) fn stored_result(&self) -> Option<StoredResult> {
+        if let Stage::Ended { result: Some(HeldResult::Stored(stored)), .. } = self.stage { Some(stored) } else { None }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match &self.stage {
+            Stage::Waiting(bytes) | Stage::Ended { result: Some(HeldResult::Inline(bytes)), .. } => bytes.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// Sums over the parts of a batch.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PartSums {
+    /// All parts except callback tasks.
+    pub(super) counts: Counts,
+    /// Those of them that do not follow all.
+    pub(super) awaited: Counts,
+    /// Those of them that have not completed, and that a redrive can continue.
+    pub(super) redrivable: usize,
+    /// Tasks and callback tasks in [`Stage::Started`].
+    pub(super) starting: usize,
+    /// The size of the waiting tasks, and of the results in memory.
+    pub(super) bytes: usize,
+}
+
+impl PartSums {
+    pub(super) fn add(&mut self, part: &Part) {
+        self.count(part, 1);
+    }
+
+    pub(super) fn subtract(&mut self, part: &Part) {
+        self.count(part, -1);
+    }
+
+    fn count(&mut self, part: &Part, sign: isize) {
+        let change = |sum: &mut usize, by: usize| *sum = sum.wrapping_add_signed(sign * by as isize);
+        change(&mut self.starting, usize::from(matches!(part.stage, Stage::Started)));
+        change(&mut self.bytes, part.bytes());
+        if part.when.is_some() {
+            return;
+        }
+        let exists = part.task().is_some() || part.child().is_some();
+        change(&mut self.redrivable, usize::from(exists && !part.has_completed()));
+        let awaited = (!part.follows_all).then_some(&mut self.awaited);
+        for counts in awaited.into_iter().chain([&mut self.counts]) {
+            let count = count_of(counts, &part.stage);
+            *count = count.wrapping_add_signed(sign as i64);
+        }
+    }
+}
+
+fn count_of<'a>(counts: &'a mut Counts, stage: &Stage) -> &'a mut u64 {
+    match stage {
+        Stage::Waiting(_) => &mut counts.waiting,
+        Stage::Started | Stage::Live(_) | Stage::ChildRuns => &mut counts.active,
+        Stage::Ended { state: State::Completed, .. } => &mut counts.completed,
+        Stage::Ended { state: State::Failed, .. } => &mut counts.failed,
+        Stage::Ended { state: State::Dead, .. } => &mut counts.dead,
+        Stage::Ended { .. } => &mut counts.cancelled,
+    }
+}

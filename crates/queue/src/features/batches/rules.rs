@@ -1,0 +1,278 @@
+//! Which tasks of a batch start, which are cancelled, and which callback tasks are due. A task starts when its stage
+//! changes from [`Stage::Waiting`] to [`Stage::Started`], which happens once, also for callback tasks.
+//!
+//! After each change, the batch takes a *step*: it decides on waiting tasks in the order of their numbers, and last on
+//! those that depend on all. A step that reaches its limit leaves the batch *behind*. Changes then take no step, and
+//! the start of an entry takes the next one.
+
+use crate::features::batches::batch::Batch;
+use crate::features::batches::edition;
+use crate::features::batches::edition::Edition;
+use crate::features::batches::part::{HeldResult, Origin, Part, Stage};
+use crate::format::codec::encoded;
+use crate::format::create::{decode_creation, encoded_creation};
+use crate::types::batch_limits::RESULTS_BYTES_MAX;
+use crate::types::batches::{AddTasks, BatchOp, BatchState, CANCELLED, IfFailed, Report, When, batch_text, home_of};
+use crate::types::create::Create;
+use crate::types::op::Op;
+use crate::types::options::{BatchPart, Dependency, TaskMetadata};
+use crate::types::task_state::State;
+
+/// The rules under which a batch changes.
+#[derive(Clone, Copy)]
+pub(super) struct Rules {
+    pub(super) edition: Edition,
+    /// Maximum number of tasks on which a step decides.
+    pub(super) step: usize,
+}
+
+/// What a dependency means for its task. The greatest verdict of all dependencies applies.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Start,
+    Wait,
+    Cancel,
+}
+
+impl Verdict {
+    fn after_failure(if_failed: IfFailed) -> Verdict {
+        match if_failed {
+            IfFailed::Wait => Verdict::Wait,
+            IfFailed::Cancel => Verdict::Cancel,
+            IfFailed::Run => Verdict::Start,
+        }
+    }
+}
+
+impl Batch {
+    /// Adds the parts of a request, and decides on them. The size of a request is limited, so this needs no steps.
+    pub(super) fn add(&mut self, request: &AddTasks<'_>, mut parts: Vec<Part>, rules: Rules) {
+        self.remember(request, parts.first_mut(), rules.edition);
+        self.header.is_sealed |= request.is_sealed;
+        let first = self.parts().len() as u32;
+        parts.into_iter().for_each(|part| self.append(part));
+        for number in first..self.parts().len() as u32 {
+            if self.part(number).after_all.is_none() {
+                self.decide(number, rules.edition);
+            }
+        }
+        self.follow_change(rules);
+    }
+
+    /// Records a request, so that its repetition has no effect. The limit on tasks also bounds these records.
+    fn remember(&mut self, request: &AddTasks<'_>, first: Option<&mut Part>, edition: Edition) {
+        let record = (request.key, request.body);
+        if edition == Edition::Legacy {
+            self.header.requests.truncate(edition::REQUESTS_MAX - 1);
+            return self.header.requests.push_front(record);
+        }
+        if request.is_new {
+            self.header.requests.push_front(record);
+        } else if let Some(first) = first {
+            first.origin = Some(Box::new(Origin { request: record, child: None }));
+        }
+    }
+
+    /// Adds the part that stands for the child batch that `request` creates.
+    pub(super) fn add_child(&mut self, request: &AddTasks<'_>) {
+        let origin = Origin { request: (request.key, request.body), child: Some(request.id) };
+        self.append(Part { origin: Some(Box::new(origin)), ..Part::new(home_of(&request.id), Stage::ChildRuns) });
+    }
+
+    /// Cancels the batch. Tasks that have started are cancelled in their queues, the others do not start.
+    pub(super) fn cancel(&mut self, rules: Rules) {
+        (self.header.is_sealed, self.header.is_cancelled) = (true, true);
+        self.forget_candidates();
+        // A repetition must not send a cancellation that is under way back to its start.
+        if self.header.details.cancelling.is_none() && !self.parts().is_empty() {
+            self.header.details.cancelling = Some(0);
+        }
+        self.follow_change(rules);
+    }
+
+    fn cancel_part(&mut self, number: u32, edition: Edition) {
+        let part = self.part(number);
+        match part.stage {
+            _ if part.when.is_some() => {}
+            Stage::Waiting(_) => self.end_unstarted(number),
+            Stage::Live(_) | Stage::ChildRuns => self.send_cancellation(number),
+            // The task may have been redriven, with its report still under way.
+            Stage::Ended { .. } if edition == Edition::Current && !part.has_completed() => {
+                self.send_cancellation(number);
+            }
+            // A started task is cancelled when it is reported.
+            Stage::Started | Stage::Ended { .. } => {}
+        }
+    }
+
+    fn end_unstarted(&mut self, number: u32) {
+        self.enter(number, Stage::Ended { task: None, state: State::Cancelled, result: None });
+    }
+
+    fn send_cancellation(&mut self, number: u32) {
+        let (part, tenant) = (self.part(number), &*self.header.tenant);
+        let (shard, cancel) = match (part.task(), part.child()) {
+            (Some(task), _) => (task.shard, Op::Cancel { tenant, task: task.key, reason: CANCELLED, force: false }),
+            (None, Some(id)) => (home_of(&id), Op::Batch(BatchOp::Cancel { tenant, id })),
+            (None, None) => return,
+        };
+        let operation = encoded(&cancel);
+        self.send(shard, operation);
+    }
+
+    /// Applies a report about a change of a task or of a child batch.
+    pub(super) fn apply_report(&mut self, report: &Report, result: Option<HeldResult>, rules: Rules) {
+        let number = report.number;
+        let Some(part) = self.parts().get(number as usize) else { return };
+        let (counts, is_child) = (part.when.is_none(), part.child().is_some());
+        // A child batch that has failed can be dormant, and then does not receive a cancellation.
+        let has_missed_cancellation =
+            matches!(part.stage, Stage::Started) || (is_child && part.ending() == Some(State::Failed));
+        self.header.has_died |= counts && matches!(report.state, Some(State::Failed | State::Dead));
+        let stage = match (report.task, report.state) {
+            (Some(task), None) => Stage::Live(task),
+            (None, None) if is_child => Stage::ChildRuns,
+            (task, state) => Stage::Ended { task, state: state.unwrap_or(State::Failed), result },
+        };
+        self.enter(number, stage);
+        if self.header.is_cancelled && counts && has_missed_cancellation && self.part(number).ending().is_none() {
+            self.send_cancellation(number);
+        }
+        self.follow_change(rules);
+    }
+
+    /// Returns the state in which the batch has ended, as its parent counts it.
+    pub(super) fn ending(&self) -> Option<State> {
+        self.has_ended().then(|| match self.state() {
+            BatchState::Succeeded => State::Completed,
+            BatchState::Cancelled => State::Cancelled,
+            BatchState::Open | BatchState::Running | BatchState::Failed => State::Failed,
+        })
+    }
+
+    /// Tells the parent of a child batch that it has ended, or that a redrive has continued it.
+    pub(super) fn report_to_parent(&mut self) {
+        let details = &self.header.details;
+        if let Some(&id) = details.ancestors.last() {
+            let report = Report { id, number: details.number, task: None, state: self.ending(), result: None };
+            self.send(home_of(&id), encoded(&Op::Batch(BatchOp::Report(report))));
+        }
+    }
+
+    fn follow_change(&mut self, rules: Rules) {
+        if self.header.details.is_behind { self.call_back(rules.edition) } else { self.step(rules) }
+    }
+
+    /// Continues a cancellation, decides on the tasks that no longer have to wait, and starts the due callback tasks.
+    pub(super) fn step(&mut self, rules: Rules) {
+        self.header.details.is_behind = (0..rules.step).all(|_| self.decide_next(rules.edition));
+        self.call_back(rules.edition);
+    }
+
+    /// Returns false if nothing is left to decide.
+    fn decide_next(&mut self, edition: Edition) -> bool {
+        if let Some(number) = self.header.details.cancelling {
+            self.cancel_part(number, edition);
+            self.header.details.cancelling = Some(number + 1).filter(|next| (*next as usize) < self.parts().len());
+            return true;
+        }
+        while let Some(number) = self.next_candidate() {
+            if self.part(number).after_all.is_none() && self.decide(number, edition) {
+                return true;
+            }
+        }
+        (0..self.after_all().len()).any(|place| self.decide(self.after_all()[place], edition))
+    }
+
+    /// Starts or cancels a waiting task if its dependencies say so. Returns whether it has done either.
+    fn decide(&mut self, number: u32, edition: Edition) -> bool {
+        let part = self.part(number);
+        if !part.is_waiting() || part.when.is_some() {
+            return false;
+        }
+        let of_each = part.depends_on.iter().map(|(on, if_failed)| self.verdict_of(*on, *if_failed));
+        let of_all = part.after_all.map(|if_failed| self.verdict_of_all(if_failed));
+        match of_each.chain(of_all).max().unwrap_or(Verdict::Start) {
+            Verdict::Start => self.start(number, edition),
+            Verdict::Wait => return false,
+            Verdict::Cancel => self.end_unstarted(number),
+        }
+        true
+    }
+
+    fn verdict_of(&self, on: u32, if_failed: IfFailed) -> Verdict {
+        match self.part(on).ending() {
+            None => Verdict::Wait,
+            Some(State::Completed) => Verdict::Start,
+            Some(_) => Verdict::after_failure(if_failed),
+        }
+    }
+
+    /// The caller has decided on all other tasks, so those that still wait do so for a redrive.
+    fn verdict_of_all(&self, if_failed: IfFailed) -> Verdict {
+        let awaited = self.sums().awaited;
+        let has_failure = awaited.failed + awaited.dead + awaited.cancelled > 0;
+        let so_far = if has_failure { Verdict::after_failure(if_failed) } else { Verdict::Start };
+        let is_complete = self.header.is_sealed && awaited.active == 0;
+        if is_complete { so_far } else { so_far.max(Verdict::Wait) }
+    }
+
+    fn call_back(&mut self, edition: Edition) {
+        for place in 0..self.callbacks().len() {
+            let number = self.callbacks()[place];
+            let is_due = match self.part(number).when {
+                Some(When::Ended) => self.has_ended(),
+                Some(When::Succeeded) if self.header.is_cancelled && edition == Edition::Current => false,
+                Some(When::Succeeded) => self.has_ended() && self.sums().counts.has_completed(),
+                Some(When::Died) | None => self.header.has_died,
+            };
+            if is_due {
+                self.start(number, edition);
+            }
+        }
+    }
+
+    /// Sends the creation of a part, unless it has started before.
+    fn start(&mut self, number: u32, edition: Edition) {
+        let part = self.part(number);
+        let Stage::Waiting(task) = &part.stage else { return };
+        let (shard, creation) = (part.shard, encoded_creation(&self.creation(number, task, edition)));
+        self.send(shard, creation);
+        self.enter(number, Stage::Started);
+    }
+
+    /// Returns the creation of a part, with its place in the batch and with the tasks on which it depends.
+    fn creation<'a>(&self, number: u32, task: &'a [u8], edition: Edition) -> Create<'a> {
+        let part = self.part(number);
+        let mut left = if edition == Edition::Legacy { edition::RESULTS_BYTES_MAX } else { RESULTS_BYTES_MAX };
+        let dependency = |(on, _): &(u32, IfFailed)| {
+            let on = self.part(*on);
+            let task_id = on.task().map(|task| task.to_string()).unwrap_or_default().into();
+            let failure = on.ending().filter(|state| *state != State::Completed).map(|state| state.name().into());
+            let mut dependency = Dependency { name: (*on.name).into(), task_id, failure, ..Dependency::default() };
+            match &on.stage {
+                Stage::Ended { result: Some(HeldResult::Inline(result)), .. } if result.len() <= left => {
+                    dependency.result = str::from_utf8(result).ok().map(Into::into);
+                }
+                Stage::Ended { result: Some(HeldResult::Stored(stored)), .. } if stored.bytes as usize <= left => {
+                    dependency.stored = Some(*stored);
+                }
+                _ => {}
+            }
+            left -= dependency.result_bytes();
+            dependency
+        };
+        let batch = Some(Box::new(BatchPart {
+            id: batch_text(&self.header.id).into(),
+            number,
+            has_name: edition == Edition::Legacy && !part.name.is_empty(),
+            is_admitted: edition == Edition::Current,
+            reports_result: edition == Edition::Current && self.needs_result(number),
+            depends_on: part.depends_on.iter().map(dependency).collect(),
+            ancestors: self.header.details.ancestors.iter().map(|id| batch_text(id).into()).collect(),
+        }));
+        let create = decode_creation(task).expect("it was encoded here");
+        let options = create.options.as_deref().cloned().unwrap_or_default();
+        Create { options: TaskMetadata { batch, ..options }.stored(), ..create }
+    }
+}
