@@ -68,7 +68,7 @@ const CLUSTERS: Stage = &[
         "cargo xtask upgrade --latest",
         "cargo xtask documents",
         "cargo xtask dashboard",
-        "cargo xtask bench --quick --only table",
+        "cargo xtask bench --quick --only table --only crawl --only batches",
     ],
     &[
         "nice -n 19 cargo xtask determinism",

@@ -130,6 +130,12 @@ pub(crate) fn build_hello() -> Result<PathBuf> {
     built(&root(), &["test", "--workspace", "--test", "three_nodes", "--no-run"], "hello-cluster")
 }
 
+/// Builds the example application `crawl` and returns its path.
+pub(crate) fn build_crawl(is_optimised: bool) -> Result<PathBuf> {
+    let like_tests = ["test", "--workspace", "--test", "sums", "--no-run"];
+    built(&root(), if is_optimised { &["build", "--release", "--package", "crawl"] } else { &like_tests }, "crawl")
+}
+
 /// Builds the benchmark server that returns fixed responses, and returns its path.
 pub(crate) fn build_bare() -> Result<PathBuf> {
     built(&root(), &["bench", "--no-run", "--package", "codeq", "--bench", "bare"], "bare")

@@ -4,6 +4,8 @@
 //! they show each round, and the target that a change should keep. The command does not check any figure, because a
 //! shared machine is no reliable test.
 
+mod batches;
+mod crawl;
 mod dashboards;
 mod failover;
 mod lists;
@@ -11,6 +13,7 @@ mod load;
 mod memory;
 mod pairs;
 mod peers;
+mod probe;
 mod redrive;
 mod sections;
 mod setup;
@@ -51,6 +54,10 @@ enum Section {
     Failover,
     /// Measure the memory of waiting and of ended tasks.
     Memory,
+    /// Compare the time and the memory of a batch of a million tasks with those of a tenth.
+    Batches,
+    /// Crawl 100,000 folders with a growing batch while leaders and workers are killed, and measure other requests.
+    Crawl,
     /// Compare codeq with an HTTP server that returns fixed responses.
     Ratio,
     /// Compare the SDK's worker and producer with plain connections.
@@ -82,7 +89,8 @@ enum Section {
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 4] = [Section::Peers, Section::Three, Section::Failover, Section::Memory];
+const PAGE: [Section; 6] =
+    [Section::Peers, Section::Three, Section::Failover, Section::Memory, Section::Batches, Section::Crawl];
 
 /// Runs the selected sections.
 ///
@@ -101,6 +109,8 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
             Section::Peers => peers::peers(&bench)?,
             Section::Failover => failover::failover(&bench)?,
             Section::Memory => memory::memory(&bench, args.earlier.as_deref())?,
+            Section::Batches => batches::batches(&bench)?,
+            Section::Crawl => crawl::crawl(&bench)?,
             Section::Ratio => pairs::bare(&bench)?,
             Section::Sdk => pairs::sdk(&bench)?,
             Section::Earlier => args.earlier.as_ref().map_or(Ok(String::new()), |path| pairs::earlier(&bench, path))?,

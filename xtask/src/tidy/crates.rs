@@ -52,6 +52,7 @@ const TESTS_USE: &[(&str, &[&str])] = &[
     ("crates/cli", &["harness"]),
     ("examples/hello-cluster", &["harness"]),
     ("examples/checksum_tree", &["testserver"]),
+    ("examples/crawl", &["testserver"]),
     ("examples/render_service", &["testserver"]),
     ("compat/testserver", &["client", "cluster"]),
 ];
