@@ -54,6 +54,10 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
     with module.app.worker():
         for program in programs[1:]:
             run(program)
+    with module.app.worker(["visit", "total", "order"]):
+        assert module.order.call(7) == "receipt-7"
+        until(lambda: module.app.batches.get(module.crawl.id).state == "SUCCEEDED", "the crawl has ended")
+        assert module.app.wait(next(iter(module.app.batches.tasks(module.crawl.id))).task_id).result == {"value": 9}
     with module.app.testing():
         assert module.write_report.call(module.Report(7, module.date(2030, 1, 31))) == "7-2030-01.pdf"
         assert module.import_file.call("a.csv") == 1

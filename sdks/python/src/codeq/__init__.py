@@ -21,15 +21,15 @@ from .errors import Error, OutcomeUnknown, Problem, Refused, TaskFailed, Unavail
 from .function import TaskFunction, TaskHandle
 from .hooks import Creation, Event, Middleware
 from .job import Fail, Interruption, Job, Release, Retry, current_job
-from .options import Backoff, KeyMode, NewTask, TaskOptions
+from .options import Backoff, DependsOn, IfFailed, KeyMode, NewTask, TaskOptions
 from .routes.base import Listing
-from .routes.batches import Batch, BatchMember
+from .routes.batches import Batch, BatchMember, BatchOptions, BatchResult, BatchState
 from .routes.dead_letters import DeadGroup, DeadGroups
 from .routes.events import Change
 from .routes.filter import Filter
 from .routes.operations import Operation
 from .routes.queues import LeaseLengths, Limits, Policy, Queue, QueueBackoff, Retention, StoredPolicy
-from .routes.quotas import Quota, QuotaUsage, ShardUsage
+from .routes.quotas import Quota, QuotaUsage, ShardUsage, TenantLimits
 from .routes.schedules import Schedule
 from .routes.tasks import HistoryEntry, WorkerInfo, WorkerInstance
 from .routes.webhooks import Delivery
@@ -40,6 +40,9 @@ __all__ = [
     "Backoff",
     "Batch",
     "BatchMember",
+    "BatchOptions",
+    "BatchResult",
+    "BatchState",
     "Change",
     "Codeq",
     "Creation",
@@ -47,11 +50,13 @@ __all__ = [
     "DeadGroups",
     "Delivery",
     "Dependency",
+    "DependsOn",
     "Error",
     "Event",
     "Fail",
     "Filter",
     "HistoryEntry",
+    "IfFailed",
     "Interruption",
     "Job",
     "KeyMode",
@@ -82,6 +87,7 @@ __all__ = [
     "TaskFunction",
     "TaskHandle",
     "TaskOptions",
+    "TenantLimits",
     "Unavailable",
     "WorkerFailed",
     "WorkerInfo",

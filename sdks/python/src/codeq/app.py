@@ -20,6 +20,7 @@ from .http import Http, Tokens
 from .options import NewTask, TaskOptions
 from .routes.base import both
 from .routes.batches import Batches
+from .routes.children import Children
 from .routes.dead_letters import DeadLetters
 from .routes.events import Changes
 from .routes.operations import Operations
@@ -149,6 +150,9 @@ class Codeq(Tasks):
             raise TypeError("create_many() cannot use one idempotency key for several tasks; call create() for each")
         tasks = [NewTask(queue, payload, **options) for payload in payloads]
         return creation.surrounded(self.middleware, tasks, partial(creation.create_many, self._calls))
+
+    def _children(self, parent: Task, key: str | None) -> Children:
+        return Children(self, parent, key)
 
     def _request(self, method: str, path: str, body: object = None, *, is_idempotent: bool = False) -> Flow[Any]:
         """Calls a route of the server that has no method here, and returns the parsed answer.

@@ -26,6 +26,9 @@ ERROR_MAX = 1 << 16
 """Highest value of the server's `limits.maxErrorBytes`. The server truncates longer errors too."""
 LEASE_LOST = frozenset({"lease_lost", "not_in_progress", "not_owner", "task_not_found"})
 """The codes with which the server says that a worker no longer holds a task."""
+STATE_MAX = 64 << 10
+"""The server's limit for the names and values of a task's saved state, in bytes."""
+STATE_TOO_LARGE = "state_too_large"
 NO_SPACE = "no_space"
 """The code with which the server refuses a large result while its disk is full. It still accepts small ones."""
 
@@ -153,6 +156,15 @@ def progress(calls: Calls, task: Task, percent: float, text: str) -> Flow[None]:
     """Records the progress of a claimed task. Its lease keeps its length."""
     members = {"leaseToken": task.lease_token, "extendSeconds": task.lease, "progress": math.floor(percent), "progressText": text}
     yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/heartbeat", dump(members)))
+
+
+def save(calls: Calls, task: Task, name: str, text: bytes) -> Flow[None]:
+    """Saves the JSON `text` in the state of a claimed task."""
+    if (size := len(name.encode()) + len(text)) > STATE_MAX:
+        # A server may close the connection before it has read a large body.
+        raise Refused(Problem(413, STATE_TOO_LARGE, f"the value has {size} bytes, the limit is {STATE_MAX}", definite=True))
+    body = b'{"leaseToken":%b,"state":{%b:%b}}' % (dump(task.lease_token), dump(name), text)
+    yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/save", body))
 
 
 def release(calls: Calls, task: Task, delay: float) -> Flow[None]:

@@ -62,7 +62,17 @@ def _plain(value: Any) -> Any:
     raise TypeError(f"a value of type {type(value).__name__} cannot be converted to JSON")
 
 
+def dump_stable(value: object) -> bytes:
+    """Like `dump`, but sorts sets, whose order differs between processes."""
+    return _STABLE_ENCODER.encode(value).encode()
+
+
+def _stable(value: Any) -> Any:
+    return sorted(value, key=dump_stable) if isinstance(value, (set, frozenset)) else _plain(value)
+
+
 _ENCODER = json.JSONEncoder(default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_STABLE_ENCODER = json.JSONEncoder(default=_stable, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def _has_secret(value: Any) -> bool:
@@ -413,7 +423,7 @@ class Parameters:
     def _is_wrapper(self, stored: Any) -> bool:
         """Whether a stored result stands for another value. The server keeps objects: `{"value": v}`, or `{}` for `None`."""
         hint = self._result_hint
-        if is_record(hint) or not (isinstance(stored, dict) and stored.keys() <= {"value"}):
+        if is_record(hint) or not _may_wrap(stored):
             return False
         return _fits(hint, stored.get("value")) or not _fits(hint, stored)
 
@@ -460,6 +470,15 @@ def _fits(hint: Any, value: Any) -> bool:
     except Mismatch:
         return False
     return True
+
+
+def _may_wrap(stored: Any) -> bool:
+    return isinstance(stored, dict) and stored.keys() <= {"value"}
+
+
+def unwrapped(stored: Any) -> Any:
+    """Undoes `as_result` without a type hint."""
+    return stored.get("value") if _may_wrap(stored) else stored
 
 
 def as_result(value: object) -> bytes:

@@ -144,6 +144,11 @@ class TaskFunction(Generic[P, R, D]):
             raise self._invalid(mismatch) from mismatch
         return await handle.aresult()
 
+    def value_of(self, result: object) -> R:
+        """Converts the `result` of a `Dependency` or `BatchResult` to the return type. Raises `Mismatch` if it does not fit."""
+        value: R = self.parameters.result(result)
+        return value
+
     def _invalid(self, mismatch: Mismatch) -> TaskFailed:
         now = datetime.now(timezone.utc)
         return TaskFailed(Task("", self.queue, "FAILED", None, 0, 0, 0, now, error=f"invalid payload: {mismatch}"))

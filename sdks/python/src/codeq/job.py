@@ -5,19 +5,33 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextvars
+import copy
+import inspect
+import json
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from enum import Enum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from . import attempts
-from .options import seconds
+from .calls import Flow
+from .convert import dump
+from .errors import Problem, Refused
+from .options import NewTask, seconds
+from .parts import asplit, split
 from .task import Task
 
 if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
     from .app import Codeq
+    from .routes.base import Listing
+    from .routes.batches import Batch, BatchOptions, BatchResult
+
+NAME_BYTES_MAX = 128
+"""The server's limit for a name in the saved state."""
 
 
 class Interruption(str, Enum):
@@ -75,6 +89,9 @@ class Job:
         self._interruption: Interruption | None = None
         self._waiters: list[Callable[[], object]] = []
         """Wakes each running wait. A wait registers before it reads `_interruption`, so it misses none."""
+        self._saved = dict(task.saved_state or {})
+        self._steps: set[str] = set()
+        """The names of the steps that this attempt has begun."""
 
     @property
     def id(self) -> str:
@@ -143,6 +160,102 @@ class Job:
         for wake in self._waiters.copy():
             with suppress(RuntimeError):  # The event loop of the wait is closed.
                 wake()
+
+    # Saved state
+
+    def saved(self, name: str, default: Any = None) -> Any:
+        """Returns the JSON value that this or an earlier attempt has saved under `name`, or else `default`."""
+        return copy.deepcopy(self._saved[name]) if name in self._saved else default
+
+    def save(self, name: str, value: object) -> None:
+        """Saves a value for later attempts. Names and values together have at most 64 KiB.
+
+        Raises `Fail` if the value is too large or JSON cannot represent it, and `Error` if the call fails for another reason.
+        """
+        self.app._transport.drive(self._save(name, value))
+
+    async def asave(self, name: str, value: object) -> None:
+        """Like `save`, for handlers with `async def`."""
+        await self.app._transport.adrive(self._save(name, value))
+
+    def step(self, name: str, function: Callable[[], object]) -> Any:
+        """Calls `function` and saves its value under `name`, unless an earlier attempt has done so.
+
+        Returns the saved JSON value in both cases. The function runs again if the attempt ends before the value is saved.
+        Raises like `save`, and `ValueError` if this attempt has already begun a step with this name.
+        """
+        if self._begin_step(name):
+            self.save(name, function())
+        return self.saved(name)
+
+    async def astep(self, name: str, function: Callable[[], object]) -> Any:
+        """Like `step`, for handlers with `async def`. It awaits what `function` returns, if that is awaitable."""
+        if self._begin_step(name):
+            value = function()
+            await self.asave(name, await value if inspect.isawaitable(value) else value)
+        return self.saved(name)
+
+    def _begin_step(self, name: str) -> bool:
+        """Returns whether the function of the step must run."""
+        _check_name(name)
+        if name in self._steps:
+            raise ValueError(f"this attempt already has a step {name!r}; give each step its own name")
+        self._steps.add(name)
+        return name not in self._saved
+
+    def _save(self, name: str, value: object) -> Flow[None]:
+        _check_name(name)
+        try:
+            text = dump(value)
+        except (TypeError, ValueError) as error:
+            raise Fail(f"cannot save {name!r}: {error}") from error
+        try:
+            yield from attempts.save(self.app._calls, self.task, name, text)
+        except Refused as refusal:
+            if refusal.code == attempts.STATE_TOO_LARGE:
+                raise Fail(f"cannot save {name!r}: {refusal}") from refusal
+            raise
+        self._saved[name] = json.loads(text)
+
+    # The batch of the task
+
+    def add_tasks(self, tasks: Iterable[NewTask], *, key: str | None = None) -> None:
+        """Adds tasks to the batch of this task, even if it is sealed. A long list is read and sent part by part.
+
+        Equal calls have one effect for each task, also across its attempts. If the tasks can differ between attempts, pass a
+        `key`: of the calls with the same key, the first one counts.
+        """
+        children = self.app._children(self.task, key)
+        for part in split(tasks):
+            self.app._transport.drive(children.add(part))
+
+    async def aadd_tasks(self, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, key: str | None = None) -> None:
+        """Like `add_tasks`, for handlers with `async def`."""
+        children = self.app._children(self.task, key)
+        async for part in asplit(tasks):
+            await self.app._transport.adrive(children.add(part))
+
+    def add_batch(self, tasks: Iterable[NewTask], *, key: str | None = None, **options: Unpack[BatchOptions]) -> Batch:
+        """Creates a sealed batch of up to 10,000 tasks, which counts as one task in the batch of this task.
+
+        As with `add_tasks`, equal calls and calls with the same `key` have one effect.
+        """
+        return self.app._transport.drive(self.app._children(self.task, key).add_batch(tasks, options))
+
+    async def aadd_batch(self, tasks: Iterable[NewTask], *, key: str | None = None, **options: Unpack[BatchOptions]) -> Batch:
+        """Like `add_batch`, for handlers with `async def`."""
+        return await self.app._transport.adrive(self.app._children(self.task, key).add_batch(tasks, options))
+
+    def batch_results(self) -> Listing[BatchResult]:
+        """Lists the ended tasks of the batch of this task, like `Batches.results`."""
+        if self.task.batch_id is None:
+            raise Refused(Problem(409, "not_in_batch", f"task {self.id} belongs to no batch", definite=True))
+        return self.app.batches.results(self.task.batch_id)
+
+
+def _check_name(name: str) -> None:
+    if not 0 < len(name.encode()) <= NAME_BYTES_MAX:
+        raise ValueError(f"the name {name!r} must have 1 to {NAME_BYTES_MAX} bytes")
 
 
 _current: contextvars.ContextVar[Job] = contextvars.ContextVar("codeq_job")

@@ -32,6 +32,23 @@ KeyMode = Literal["window", "untilEnded", "replace"]
 """
 
 
+IfFailed = Literal["wait", "cancel", "run"]
+"""What happens to a task of a batch if a task on which it depends fails, is dead or is cancelled.
+
+- `wait`: it waits for a redrive. The default.
+- `cancel`: it is cancelled.
+- `run`: it starts nevertheless.
+"""
+
+
+@dataclass(frozen=True)
+class DependsOn:
+    """A dependency with its own `if_failed`, for `NewTask.after`."""
+
+    name: str
+    if_failed: IfFailed
+
+
 class TaskOptions(TypedDict, total=False):
     """Options of a new task."""
 
@@ -85,19 +102,27 @@ class NewTask:
         """Returns the task with a name, by which later tasks of its batch depend on it."""
         return self._with(name=name)
 
-    def after(self, *names: str) -> NewTask:
+    def after(self, *names: str | DependsOn, if_failed: IfFailed | None = None) -> NewTask:
         """Returns the task such that it starts when the named tasks of its batch have completed."""
-        return self._with(dependsOn=names)
+        items = [{"name": each.name, "ifFailed": each.if_failed} if isinstance(each, DependsOn) else each for each in names]
+        return self._with(dependsOn=items, ifFailed=if_failed)
+
+    def after_all(self, *, if_failed: IfFailed | None = None) -> NewTask:
+        """Returns the task such that it starts when its batch is sealed and all other tasks have completed.
+
+        These include the tasks that running ones add. `Job.batch_results` reads their results.
+        """
+        return self._with(dependsOnAll=True, ifFailed=if_failed)
 
     def _with(self, **members: object) -> NewTask:
         changed = copy.copy(self)
-        changed._in_batch = self._in_batch | members
+        changed._in_batch = self._in_batch | {name: value for name, value in members.items() if value is not None}
         return changed
 
     def members(self, *, in_batch: bool = False) -> dict[str, object]:
         """Returns the members of the task in a request."""
         if self._in_batch and not in_batch:
-            raise ValueError("named() and after() apply only to the tasks of a batch")
+            raise ValueError("named(), after() and after_all() apply only to the tasks of a batch")
         members = {"command": self.queue, "payload": self.payload, **self._in_batch}
         for name, value in self.options.items():
             if value is not None:

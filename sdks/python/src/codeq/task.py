@@ -7,6 +7,7 @@ from dataclasses import MISSING, dataclass, field, fields
 from datetime import datetime
 from typing import Any
 
+from .convert import unwrapped
 from .options import Backoff, KeyMode, TaskOptions
 
 # Programs also import the options from this module.
@@ -18,13 +19,22 @@ ENDED = frozenset({"COMPLETED", "FAILED", "DEAD", "CANCELLED"})
 
 @dataclass(frozen=True)
 class Dependency:
-    """A completed task of a batch, on which another one depends."""
+    """An ended task of a batch, on which another one depends."""
 
     name: str
     task_id: str
+    """Empty if the task was cancelled before it was created."""
     result: Any = None
+    """The result as the server stores it: an object."""
     result_omitted: bool = False
     """Whether the result was too large to be included. `Codeq.wait` reads it."""
+    state: str = "COMPLETED"
+    """With `if_failed="run"`, also `FAILED`, `DEAD` or `CANCELLED`. Then there is no result."""
+
+    @property
+    def value(self) -> Any:
+        """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint."""
+        return unwrapped(self.result)
 
 
 @dataclass(frozen=True)
@@ -102,6 +112,8 @@ class Task:
     """The class of the exception that `error` describes, in the language of the worker."""
     error_stack: str | None = None
     """Its stack trace."""
+    saved_state: dict[str, Any] | None = None
+    """What its attempts had saved when it was claimed or read. Lists omit it."""
 
     @staticmethod
     def parse(members: dict[str, Any], record: dict[str, Any] | None = None) -> Task:
@@ -132,7 +144,8 @@ class Task:
 
 
 def _dependency(members: dict[str, Any]) -> Dependency:
-    return Dependency(members["name"], members["taskId"], members.get("result"), members.get("resultOmitted", False))
+    is_omitted, state = members.get("resultOmitted", False), members.get("state", "COMPLETED")
+    return Dependency(members["name"], members["taskId"], members.get("result"), is_omitted, state)
 
 
 def _artifact(members: dict[str, Any]) -> Artifact:
@@ -181,5 +194,6 @@ _MEMBERS: dict[str, tuple[str, Callable[[Any], object] | None]] = {
     "warnings": ("warnings", lambda warnings: tuple(map(_warning, warnings))),
     "errorType": ("error_type", None),
     "errorStack": ("error_stack", None),
+    "savedState": ("saved_state", None),
 }
 """The optional members of a task in a response, each with its field and the conversion of its value."""

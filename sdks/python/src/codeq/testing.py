@@ -12,15 +12,19 @@ import json
 import re
 import threading
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
+from .attempts import STATE_MAX, STATE_TOO_LARGE
 from .calls import Answer, Attempt, Pause
+from .convert import dump
+from .errors import Refused
 from .execution import Execution
 from .hooks import Event, EventKind, emit
 from .job import Job, context_of
+from .memory_batches import MemoryBatches
 from .session import PREFIX
 from .task import ENDED, Task
 from .transport import Transport
@@ -29,6 +33,7 @@ if TYPE_CHECKING:
     from .app import Codeq
 
 TASKS = "/v1/codeq/tasks"
+BATCHES = "/v1/codeq/batches"
 QUEUE_NAME = re.compile(r"[A-Za-z0-9._:-]{1,128}")
 RELEASES_MAX = 100
 """A test that returns a task more often than this fails, because it would never end."""
@@ -46,7 +51,8 @@ class TestServer(Transport):
         self._records: dict[str, dict[str, Any]] = {}
         self._keys: dict[tuple[str, str], str] = {}
         self._files: dict[tuple[str, str], bytes] = {}
-        self._lock = threading.Lock()
+        self._batches = MemoryBatches(self._enqueue, self._records)
+        self._lock = threading.RLock()
         """Makes creating and claiming a task atomic. Handlers run without the lock, because they may create tasks in any thread."""
 
     def tasks(self, queue: str | None = None) -> list[Task]:
@@ -106,8 +112,12 @@ class TestServer(Transport):
         return [{"url": f"{TASKS}/{job.id}/artifacts/{each['name']}", **each} for each in job.artifacts]
 
     def _end(self, task: dict[str, Any], state: str, **record: Any) -> None:
-        task["state"] = state
-        self._records[task["id"]] = record
+        with self._lock:
+            task["state"] = state
+            self._records[task["id"]] = record
+            if state == "COMPLETED":
+                task.pop("savedState", None)
+            self._batches.advance()
 
     # The protocol of the server, as far as applications use it
 
@@ -119,10 +129,13 @@ class TestServer(Transport):
         request = attempt.request
         route = request.path.partition("?")[0]
         unsupported = _problem(404, "route_not_found", f"the test mode does not support {request.method} {route}")
+        body = json.loads(request.body) if request.body else {}
+        if route.startswith(BATCHES):
+            below, key = route.removeprefix(BATCHES).strip("/"), (request.headers or {}).get("Idempotency-Key", "")
+            return self._of_batches(lambda: self._batches.answer(request.method, below, body, key)) or unsupported
         path = route.removeprefix(TASKS).strip("/")
         if not route.startswith(TASKS) or request.method not in ("GET", "POST") or (request.method, path) == ("GET", ""):
             return unsupported
-        body = json.loads(request.body) if request.body else {}
         if request.method == "POST" and path in ("", "batch"):
             with self._lock:
                 created = [self._create(task) for task in (body["tasks"] if path else [body])]
@@ -137,6 +150,12 @@ class TestServer(Transport):
                 time.sleep(min(request.wait, 0.01))  # Another thread may run the task.
                 return _problem(404, "result_not_found", "the task has not finished")
             return _answer(200, {"task": task, "result": self._records[task["id"]]})
+        if action in ("save", "children") and task["state"] != "LEASED":
+            return _problem(409, "lease_lost", "the lease has ended")
+        if action == "save":
+            return self._save(task, body["state"])
+        if action == "children":
+            return self._of_batches(lambda: self._batches.add_children(task, body)) or unsupported
         if action == "cancel":
             if task["state"] in ENDED:
                 return _problem(409, "already_finished", "the task has ended")
@@ -154,6 +173,22 @@ class TestServer(Transport):
         """Answers a request."""
         return self.send(attempt)
 
+    def _of_batches(self, answer: Callable[[], dict[str, Any] | None]) -> Answer | None:
+        try:
+            with self._lock:
+                members = answer()
+        except Refused as refusal:
+            return _problem(refusal.problem.status, refusal.code, refusal.problem.text)
+        return None if members is None else _answer(200, members)
+
+    def _save(self, task: dict[str, Any], changes: dict[str, Any]) -> Answer:
+        with self._lock:
+            state = task.get("savedState", {}) | changes
+            if sum(len(name.encode()) + len(dump(value)) for name, value in state.items()) > STATE_MAX:
+                return _problem(413, STATE_TOO_LARGE, f"the saved state would exceed {STATE_MAX} bytes")
+            task["savedState"] = state
+        return _answer(200, {"ok": True})
+
     def _create(self, new: dict[str, Any]) -> dict[str, Any]:
         queue, key = str(new["command"]), (new["command"], new["idempotencyKey"])
         if not QUEUE_NAME.fullmatch(queue):
@@ -165,15 +200,19 @@ class TestServer(Transport):
             if mode != "replace" or first["state"] == "LEASED":
                 return {"task": first}
             self._end(first, "CANCELLED", error="REPLACED")
+        task = self._enqueue(new)
+        if new["idempotencyKey"].startswith(PREFIX):
+            del task["idempotencyKey"]  # As at the server, a task does not show the key of a session.
+        self._keys[key] = task["id"]
+        return {"task": task}
+
+    def _enqueue(self, new: dict[str, Any]) -> dict[str, Any]:
         now = datetime.now(timezone.utc).isoformat()
         task = {"id": f"test-{len(self._tasks) + 1}", "createdAt": now, "attempts": 0, "maxAttempts": 5, "state": "READY", **new}
         if new.get("delaySeconds") or new.get("runAt"):
             task["state"] = "DELAYED"
         self._tasks[task["id"]] = task
-        if new["idempotencyKey"].startswith(PREFIX):
-            del task["idempotencyKey"]  # As at the server, a task does not show the key of a session.
-        self._keys[key] = task["id"]
-        return {"task": task}
+        return task
 
 
 def _finish(result: Coroutine[Any, Any, Any]) -> Any:

@@ -4,16 +4,30 @@ from __future__ import annotations
 
 import functools
 import secrets
-from collections.abc import Iterable
-from dataclasses import dataclass
-from datetime import datetime
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from ..calls import Flow
+from ..convert import unwrapped
 from ..creation import surrounded
 from ..hooks import Creation
-from ..options import NewTask
+from ..options import NewTask, seconds
+from ..parts import Part, asplit, split
 from ..task import ServerWarning
 from .base import Listing, Routes, both, named, path, read
+from .filter import CURRENT, parameters
+from .operations import Operation, start
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+PAGE_MAX = 500
+"""The server's limit for the results on a page."""
+
+BatchState = Literal["OPEN", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED"]
+"""`OPEN`: not sealed. `FAILED`: nothing runs, and not all tasks have completed."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,6 +64,12 @@ class Batch:
     created_at: datetime
     called: tuple[BatchCallback, ...] = ()
     warnings: tuple[ServerWarning, ...] = ()
+    state: str | None = None
+    """A `BatchState`. A server of version 0.3 has none."""
+    name: str | None = None
+    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
+    parent_id: str | None = None
+    """The batch in which this one counts as a task."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,6 +82,43 @@ class BatchMember:
     name: str | None = None
     task_id: str | None = None
     """The id of the task, as soon as it is in its queue."""
+    depends_on: tuple[int, ...] = ()
+    """The numbers of the tasks on which it depends."""
+    depends_on_all: bool = False
+    child_batch_id: str | None = None
+    """Set if it is a child batch."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class BatchResult:
+    """An ended task of a batch."""
+
+    number: int
+    state: str
+    """`COMPLETED`, `FAILED`, `DEAD` or `CANCELLED`."""
+    name: str | None = None
+    task_id: str | None = None
+    child_batch_id: str | None = None
+    """Set if it is a child batch, which has no result."""
+    result: Any = None
+    """The result of a completed task as the server stores it: an object."""
+    result_omitted: bool = False
+    """Whether the task has completed, but the server no longer keeps its result."""
+
+    @property
+    def value(self) -> Any:
+        """What its function returned, as JSON. `TaskFunction.value_of` also applies the return hint."""
+        return unwrapped(self.result)
+
+
+class BatchOptions(TypedDict, total=False):
+    """Options of a new batch, as in `Batches.create`."""
+
+    name: str | None
+    labels: Mapping[str, str] | None
+    succeeded: NewTask | None
+    died: NewTask | None
+    ended: NewTask | None
 
 
 class Batches(Routes):
@@ -71,32 +128,30 @@ class Batches(Routes):
         self,
         tasks: Iterable[NewTask] = (),
         *,
+        name: str | None = None,
+        labels: Mapping[str, str] | None = None,
         succeeded: NewTask | None = None,
         died: NewTask | None = None,
         ended: NewTask | None = None,
         is_open: bool = False,
         key: str | None = None,
     ) -> Flow[Batch]:
-        """Creates a batch with all its tasks, or nothing.
+        """Creates a batch with all its tasks, or nothing. For more than 10,000 tasks, use `create_in_parts`.
 
         The server creates `succeeded` when all tasks have completed, `died` when the first one has failed, and `ended` when
-        none can run any more. An open batch accepts more tasks until it is sealed. `key` is the idempotency key.
+        none can run any more. An open batch accepts more tasks until it is sealed. `key` is the idempotency key. `list` finds
+        a batch by its `name` and `labels`.
         """
-        named_callbacks = {"succeeded": succeeded, "died": died, "ended": ended}
-        callbacks = {when: task.members() for when, task in named_callbacks.items() if task}
-        return self._with_tasks(path("batches"), tasks, {"callbacks": callbacks, "open": is_open}, key)
+        members = describe(name=name, labels=labels, succeeded=succeeded, died=died, ended=ended)
+        return self._with_tasks(path("batches"), tasks, {**members, "open": is_open}, key)
 
     def _add(self, batch: str, tasks: Iterable[NewTask] = (), *, seal: bool = False, key: str | None = None) -> Flow[Batch]:
         """Adds tasks to an open batch. With `seal`, they are the last ones."""
         return self._with_tasks(path("batches", batch, "tasks"), tasks, {"seal": seal}, key)
 
     def _with_tasks(self, route: str, tasks: Iterable[NewTask], members: dict[str, object], key: str | None) -> Flow[Batch]:
-        def send(creation: Creation) -> Flow[Batch]:
-            body = {"tasks": [task.members(in_batch=True) for task in creation.tasks], **members}
-            headers = {"Idempotency-Key": key or secrets.token_hex(16), **creation.headers}
-            return read(Batch, (yield from self._send("POST", route, body, headers=headers)))
-
-        return surrounded(self._app.middleware, list(tasks), send)
+        headers = {"Idempotency-Key": key or secrets.token_hex(16)}
+        return send_tasks(self, route, tasks, lambda listed: {"tasks": listed, **members}, headers)
 
     def _get(self, batch: str) -> Flow[Batch]:
         """Reads a batch."""
@@ -106,11 +161,136 @@ class Batches(Routes):
         """Cancels a batch with its tasks."""
         return read(Batch, (yield from self._send("POST", path("batches", batch, "cancel"))))
 
+    def _redrive(
+        self,
+        batch: str,
+        *,
+        priority: int | None = None,
+        delay: float | timedelta = 0,
+        keep_attempts: bool = False,
+        rate: int | None = None,
+        dry_run: bool = False,
+    ) -> Flow[Operation]:
+        """Starts to redrive the dead and failed tasks of a batch and of its descendants, `rate` tasks per second."""
+        members = {"priority": priority, "delaySeconds": seconds(delay), "attempts": "keep" if keep_attempts else "reset"}
+        return start(self, path("batches", batch, "redrive"), members, rate, dry_run)
+
     create, acreate = both(_create)
     add, aadd = both(_add)
     get, aget = both(_get)
     cancel, acancel = both(_cancel)
+    redrive, aredrive = both(_redrive)
+
+    # Long lists
+
+    def create_in_parts(
+        self, tasks: Iterable[NewTask], *, is_open: bool = False, key: str | None = None, **options: Unpack[BatchOptions]
+    ) -> Batch:
+        """Like `create`, for a list of any length, which it reads and sends part by part. The first tasks start at once.
+
+        After an error, the batch stays open with the parts so far. A call with the same `key` and tasks continues it.
+        """
+        return self._upload(Upload(self, None, seal=not is_open, key=key, options=options), tasks)
+
+    async def acreate_in_parts(
+        self,
+        tasks: Iterable[NewTask] | AsyncIterable[NewTask],
+        *,
+        is_open: bool = False,
+        key: str | None = None,
+        **options: Unpack[BatchOptions],
+    ) -> Batch:
+        """The asyncio version of `create_in_parts`."""
+        return await self._aupload(Upload(self, None, seal=not is_open, key=key, options=options), tasks)
+
+    def add_in_parts(self, batch: str, tasks: Iterable[NewTask], *, seal: bool = False, key: str | None = None) -> Batch:
+        """Like `add`, for a list of any length. After an error, a call with the same `key` and tasks adds the rest."""
+        return self._upload(Upload(self, batch, seal=seal, key=key, options={}), tasks)
+
+    async def aadd_in_parts(
+        self, batch: str, tasks: Iterable[NewTask] | AsyncIterable[NewTask], *, seal: bool = False, key: str | None = None
+    ) -> Batch:
+        """The asyncio version of `add_in_parts`."""
+        return await self._aupload(Upload(self, batch, seal=seal, key=key, options={}), tasks)
+
+    def _upload(self, upload: Upload, tasks: Iterable[NewTask]) -> Batch:
+        for part in split(tasks):
+            batch = self._app._transport.drive(upload.send(part))
+        return batch
+
+    async def _aupload(self, upload: Upload, tasks: Iterable[NewTask] | AsyncIterable[NewTask]) -> Batch:
+        async for part in asplit(tasks):
+            batch = await self._app._transport.adrive(upload.send(part))
+        return batch
+
+    # Lists
+
+    def list(
+        self,
+        *,
+        state: BatchState | Sequence[BatchState] | None = None,
+        name: str | None = None,
+        search: str | None = None,
+        labels: Mapping[str, str] | None = None,
+        parent_id: str | None = None,
+    ) -> Listing[Batch]:
+        """Lists the batches that meet all conditions, the newest first. `search` is a part of the name, in any case."""
+        given = {"state": state, "labels": labels}
+        query = parameters({condition: value for condition, value in given.items() if value is not None})
+        query |= {"name": name, "search": search, "parentId": parent_id}
+        return self._list(path("batches"), "batches", functools.partial(read, Batch), query, first_page=CURRENT)
 
     def tasks(self, batch: str) -> Listing[BatchMember]:
         """Lists the tasks of a batch in their order."""
         return self._list(path("batches", batch, "tasks"), "tasks", functools.partial(read, BatchMember))
+
+    def results(self, batch: str) -> Listing[BatchResult]:
+        """Lists the ended tasks of a batch in their order, except those with `after_all` and those that depend on one."""
+        return self._list(path("batches", batch, "results"), "results", functools.partial(read, BatchResult), {"limit": PAGE_MAX})
+
+
+class Upload:
+    """Sends the parts of one list."""
+
+    def __init__(self, batches: Batches, batch: str | None, *, seal: bool, key: str | None, options: BatchOptions) -> None:
+        """Without `batch`, the first part creates one with `options`. With `seal`, the last part seals it."""
+        self._batches, self._batch, self._seal, self._key, self._options = batches, batch, seal, key, options
+
+    def send(self, part: Part) -> Flow[Batch]:
+        """Sends the next part."""
+        seal, key = self._seal and part.is_last, None if self._key is None else part.key(self._key)
+        if self._batch is not None:
+            return (yield from self._batches._add(self._batch, part.tasks, seal=seal, key=key))
+        created = yield from self._batches._create(part.tasks, is_open=not seal, key=key, **self._options)
+        self._batch = created.id
+        return created
+
+
+def describe(
+    *,
+    name: str | None = None,
+    labels: Mapping[str, str] | None = None,
+    succeeded: NewTask | None = None,
+    died: NewTask | None = None,
+    ended: NewTask | None = None,
+) -> dict[str, object]:
+    """Returns the members of a new batch in a request, except its tasks."""
+    callbacks = {"succeeded": succeeded, "died": died, "ended": ended}
+    members = {"name": name, "labels": labels, "callbacks": {when: task.members() for when, task in callbacks.items() if task}}
+    return {member: value for member, value in members.items() if value is not None}
+
+
+def send_tasks(
+    routes: Routes,
+    route: str,
+    tasks: Iterable[NewTask],
+    body: Callable[[object], Mapping[str, object]],
+    headers: Mapping[str, str] | None = None,
+) -> Flow[Batch]:
+    """Sends tasks of a batch inside the middleware. `body` returns the members of the request, given the list of tasks."""
+
+    def send(creation: Creation) -> Flow[Batch]:
+        members = body([task.members(in_batch=True) for task in creation.tasks])
+        return read(Batch, (yield from routes._send("POST", route, members, headers={**(headers or {}), **creation.headers})))
+
+    return surrounded(routes._app.middleware, list(tasks), send)

@@ -19,6 +19,8 @@ class Filter(TypedDict, total=False):
     key: str
     """The idempotency key."""
     schedule: str
+    batch_id: str
+    """A batch, with the batches that its tasks have added."""
     worker_id: str | Sequence[str]
     priority: int | str
     """A priority, or a range such as `5-9`."""

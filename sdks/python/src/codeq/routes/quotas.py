@@ -1,4 +1,4 @@
-"""The quotas of tenants. Reading one needs the cluster role `viewer`, and setting one `operator`."""
+"""The quotas and limits of tenants. Reading them needs the cluster role `viewer`, and setting them `operator`."""
 
 from __future__ import annotations
 
@@ -43,6 +43,17 @@ class QuotaUsage(Usage):
     shards: tuple[ShardUsage, ...]
 
 
+@dataclass(frozen=True, kw_only=True)
+class TenantLimits:
+    """Limits for the running tasks of all queues of a tenant together. `None` means no limit."""
+
+    max_in_flight: int | None = None
+    claims_per_minute: int | None = None
+    claim_interval_seconds: int | None = None
+    """Instead of `claims_per_minute`, for slow rates: one start in this time on average."""
+    claim_burst: int | None = None
+
+
 class Quotas(Routes):
     """`app.quotas`. Needs version 0.4 of the server."""
 
@@ -54,5 +65,15 @@ class Quotas(Routes):
         """Replaces the quota of a tenant, or with the name `*` the default of all tenants. `Quota()` removes it."""
         return read(Quota, (yield from self._send("PUT", path("tenants", tenant, "quota"), write(quota))))
 
+    def _limits(self, tenant: str) -> Flow[TenantLimits]:
+        """Reads the limits of a tenant."""
+        return read(TenantLimits, (yield from self._send("GET", path("tenants", tenant))))
+
+    def _set_limits(self, tenant: str, limits: TenantLimits) -> Flow[TenantLimits]:
+        """Replaces the limits of a tenant. `TenantLimits()` removes them."""
+        return read(TenantLimits, (yield from self._send("PUT", path("tenants", tenant), write(limits))))
+
     get, aget = both(_get)
     set, aset = both(_set)
+    limits, alimits = both(_limits)
+    set_limits, aset_limits = both(_set_limits)
