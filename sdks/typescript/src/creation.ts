@@ -47,6 +47,7 @@ const MISTAKES = {
   cron: "codeq.schedules",
   parent: "codeq.batches",
   dependsOn: "codeq.batches",
+  dependsOnAll: "codeq.batches",
 };
 const BACKOFF_OPTIONS: Record<keyof Backoff, true> = { policy: true, baseMs: true, maxMs: true };
 const BACKOFF_MISTAKES = { type: "policy", delay: "baseMs", baseSeconds: "baseMs", maxSeconds: "maxMs" };

@@ -1,4 +1,5 @@
 /** The types of handlers. The types of payloads and results follow from them. */
+import type { Batch, BatchOptions, BatchResult, BatchTask, BatchTasks } from "./api/batches.js";
 import type { Interruption } from "./errors.js";
 import { type IsList, type Json, stringify } from "./json.js";
 import type { Dependency, Trace } from "./task.js";
@@ -7,7 +8,7 @@ import type { Dependency, Trace } from "./task.js";
 export type NewArtifact = { name: string; contentType?: string } & ({ content: string | Uint8Array } | { url: string });
 
 /** The task of a running handler. */
-export interface Job {
+export interface Job extends JobCalls {
   readonly id: string;
   readonly queue: string;
   /** The number of this attempt, from 1. */
@@ -16,7 +17,7 @@ export interface Job {
   readonly createdAt: Date;
   readonly labels: Readonly<Record<string, string>>;
   readonly batchId: string | undefined;
-  /** The tasks of the batch that had to complete first, with their results. */
+  /** The tasks of the batch that had to end first, with their results. */
   readonly dependsOn: readonly Dependency[];
   /** The name of the schedule that created the task, and the time for which it did. */
   readonly scheduleId: string | undefined;
@@ -35,6 +36,42 @@ export interface Job {
   /** Adds a file to the result. The server stores it if the task completes. */
   attach(artifact: NewArtifact): void;
 }
+
+/** The functions of a job for its saved state and its batch. */
+export interface JobCalls {
+  /** Returns the value that this or an earlier attempt has saved under `name`. */
+  readonly saved: <Value = unknown>(name: string) => Value | undefined;
+  /**
+   * Saves a value for later attempts. Names and values together have at most 64 KiB. Throws a `PermanentError` if the value
+   * is too large or JSON cannot represent it.
+   */
+  readonly save: (name: string, value: unknown) => Promise<void>;
+  /**
+   * Calls `run` and saves its value under `name`, unless an earlier attempt has done so. Returns the saved value in both
+   * cases. `run` is called again if the attempt ends before the value is saved. Each step of an attempt needs its own name.
+   */
+  readonly step: <Value>(name: string, run: () => Value) => Promise<Saved<Awaited<Value>>>;
+  /**
+   * Adds tasks to the batch of this task, even if it is sealed. A long list is read and sent part by part. Equal calls have
+   * one effect for each task, also across its attempts. `H` is the type of the handlers.
+   */
+  readonly addTasks: <H = Handlers>(tasks: BatchTasks<H>, options?: ChildOptions) => Promise<void>;
+  /** Creates a sealed batch of up to 10,000 tasks, which counts as one task in this batch. Equal calls have one effect. */
+  readonly addBatch: <H = Handlers>(tasks: readonly BatchTask<H>[], options?: ChildBatchOptions<H>) => Promise<Batch>;
+  /** Yields the ended tasks of the batch of this task, like `batches.results`. */
+  readonly batchResults: <Result = unknown>() => AsyncGenerator<BatchResult<Result>, void>;
+}
+
+export interface ChildOptions {
+  /** For tasks that can differ between attempts: of a task's calls with the same key, the first one counts. */
+  key?: string;
+}
+
+export type ChildBatchOptions<H = Handlers> = ChildOptions & Pick<BatchOptions<H>, "name" | "labels" | "callbacks">;
+
+/** What a value is after it was saved. Nothing becomes `null`. */
+// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- A function without `return` must fit.
+export type Saved<Value> = Value extends void ? null : Json<Value>;
 
 /** Processes the tasks of a queue. What it returns becomes the result of the task; what it throws fails the attempt. */
 // A parameter of type `unknown` would refuse every handler that declares the type of its payload.

@@ -1,12 +1,24 @@
 /** Producers and workers for codeq. */
 export type { Artifact, Artifacts } from "./api/artifacts.js";
-export type { Batch, Batches, BatchMember, BatchOptions, BatchTask, CallbackTask } from "./api/batches.js";
+export type {
+  Batch,
+  Batches,
+  BatchFilter,
+  BatchMember,
+  BatchOptions,
+  BatchResult,
+  BatchState,
+  BatchTask,
+  BatchTasks,
+  CallbackTask,
+  IfFailed,
+} from "./api/batches.js";
 export type { DeadFilter, DeadGroup, DeadLetters, RedriveOptions } from "./api/dead-letters.js";
 export type { EventOptions, HistoryEntry, StreamEvent } from "./api/events.js";
 export type { TaskFilter } from "./api/filter.js";
 export type { Operation, OperationOptions, Operations } from "./api/operations.js";
 export type { PolicyChanges, QueuePolicy, Queues, QueueStats, WorkerInfo } from "./api/queues.js";
-export type { Quota, Quotas, QuotaUsage } from "./api/quotas.js";
+export type { Quota, Quotas, QuotaUsage, TenantLimits } from "./api/quotas.js";
 export type { Schedule, ScheduleOptions, Schedules } from "./api/schedules.js";
 export { type Delivery, type VerifyOptions, verifyWebhook, type WebhookBody, type Webhooks } from "./api/webhooks.js";
 export { Codeq, type CodeqOptions } from "./client.js";
@@ -22,7 +34,7 @@ export {
   RetryError,
   TaskError,
 } from "./errors.js";
-export type { Handler, Handlers, Job, NewArtifact, PayloadOf, ResultOf } from "./handlers.js";
+export type { ChildBatchOptions, ChildOptions, Handler, Handlers, Job, NewArtifact, PayloadOf, ResultOf, Saved } from "./handlers.js";
 export type { Tls } from "./http/sockets.js";
 export { isolated, type IsolationOptions } from "./isolation/isolated.js";
 export type { Middleware } from "./middleware.js";

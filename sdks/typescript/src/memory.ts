@@ -2,13 +2,16 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
-import type { ErrorDetails, Problem } from "./errors.js";
+import { CodeqError, type ErrorDetails, type Problem } from "./errors.js";
+import { STATE_BYTES_MAX, STATE_TOO_LARGE } from "./job-calls.js";
 import { parse, stringify } from "./json.js";
+import { type BatchBody, type ChildrenBody, MemoryBatches } from "./memory-batches.js";
 import { SESSION_PREFIX } from "./session.js";
 import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
 
 /** Default limit of attempts on the server. */
 const ATTEMPTS_MAX = 5;
+const BATCHES = "/v1/codeq/batches";
 const EXACT = { hasBigints: true };
 
 interface Stored extends TaskRecord {
@@ -49,13 +52,18 @@ export class MemoryServer implements Endpoint {
   readonly #waiting = new Set<{ look: () => void; fail: (error: Error) => void }>();
   /** For each producer session, its highest floor and the tasks of the sequences from there on. */
   readonly #sessions = new Map<string, { floor: number; tasks: Map<number, Stored> }>();
+  readonly #batches = new MemoryBatches((task) => this.#enqueue(task as Stored));
   #grants = 0;
 
   async exchange({ method, path, body, headers, signal, withdrawal }: Exchange): Promise<Answer> {
     const url = new URL(path, "http://memory");
-    const input = body === undefined ? {} : (parse(body, true) as { tasks?: object[] });
-    for (const task of input.tasks ?? [input]) Object.assign(task, { traceParent: headers?.traceparent, traceState: headers?.tracestate });
-    const reply = await this.#route(`${method} ${url.pathname.replace("/v1/codeq/tasks", "")}`, input, url, signal ?? withdrawal);
+    const input = body === undefined ? {} : (parse(body, true) as { tasks?: object[]; batch?: BatchBody });
+    const trace = { traceParent: headers?.traceparent, traceState: headers?.tracestate };
+    for (const task of input.batch?.tasks ?? input.tasks ?? [input]) Object.assign(task, trace);
+    const { pathname } = url;
+    const reply = pathname.startsWith(BATCHES)
+      ? orRefusal(() => this.#batches.answer(method, pathname.slice(BATCHES.length), input as BatchBody, headers?.["idempotency-key"] ?? ""))
+      : await this.#route(`${method} ${pathname.replace("/v1/codeq/tasks", "")}`, input, url, signal ?? withdrawal);
     const status = reply === undefined ? 204 : "code" in reply ? (reply.status ?? 500) : 200;
     const isReplayed = reply !== undefined && "isReplayed" in reply;
     return { status, isReplayed, body: Buffer.from(stringify(reply, EXACT) ?? "") };
@@ -102,6 +110,9 @@ export class MemoryServer implements Endpoint {
     }
     if (action === "cancel") return this.#cancel(task, input as { reason?: string; force?: boolean });
     if (action === "heartbeat") return this.#extend({ ...(input as Report), taskId: task.id });
+    if ((action === "save" || action === "children") && !this.#leased(task.id, (input as Report).leaseToken)) return leaseLost();
+    if (action === "save") return this.#save(task, input as { state: object });
+    if (action === "children") return orRefusal(() => this.#batches.addChildren(task, input as ChildrenBody));
     if (action === "abandon") {
       // Delays are skipped, so a handler may return its task again at once. Others get their turn in between.
       await nextTurn();
@@ -130,15 +141,21 @@ export class MemoryServer implements Endpoint {
       const isSame = mode !== "window" || stringify(first.payload, EXACT) === stringify(payload, EXACT);
       return isSame ? Object.assign({ isReplayed: true }, first) : problem(409, "idempotency_conflict", "the key has another payload");
     }
+    return this.#enqueue(input);
+  }
+
+  #enqueue(input: Stored): Stored {
     const task: Stored = {
       id: `test-${this.#tasks.size + 1}`,
-      command,
-      payload,
+      command: input.command,
+      payload: input.payload,
       state: "READY",
       priority: input.priority,
       attempts: 0,
       maxAttempts: (input as Partial<Stored>).maxAttempts ?? ATTEMPTS_MAX,
-      idempotencyKey: key,
+      idempotencyKey: input.idempotencyKey,
+      batchId: input.batchId,
+      dependsOn: input.dependsOn,
       labels: input.labels,
       attemptTimeoutSeconds: input.attemptTimeoutSeconds,
       traceParent: input.traceParent,
@@ -185,6 +202,16 @@ export class MemoryServer implements Endpoint {
     const task = this.#leased(taskId, leaseToken);
     if (task && progress !== undefined) Object.assign(task, { progress, progressText });
     return task ? { taskId, leaseMs: task.leaseMs, cancelRequested: task.cancelRequested } : leaseLost();
+  }
+
+  #save(task: Stored, { state }: { state: object }): Reply {
+    const merged = { ...task.savedState, ...state };
+    const texts = Object.entries(merged).map(([name, value]) => name + stringify(value, EXACT)!);
+    if (Buffer.byteLength(texts.join("")) > STATE_BYTES_MAX) {
+      return problem(413, STATE_TOO_LARGE, `the saved state would exceed ${STATE_BYTES_MAX} bytes`);
+    }
+    task.savedState = merged;
+    return { ok: true };
   }
 
   #finish(report: Report): object {
@@ -239,6 +266,8 @@ export class MemoryServer implements Endpoint {
     task.error = error;
     task.finishedAt = new Date().toISOString();
     task.result = { taskId: task.id, status, result, error, attempt: task.attempts };
+    if (state === "COMPLETED") task.savedState = undefined;
+    this.#batches.advance();
     this.#changed();
   }
 
@@ -278,6 +307,15 @@ export class MemoryServer implements Endpoint {
 
 function problem(status: number, code: string, detail: string): Problem {
   return { status, code, detail, definite: true };
+}
+
+function orRefusal(answer: () => object): Reply {
+  try {
+    return answer();
+  } catch (error) {
+    if (error instanceof CodeqError) return error.toProblem();
+    throw error;
+  }
 }
 
 function leaseLost(): Problem {

@@ -6,8 +6,8 @@ import type { CompletedEvent, WorkerEvent } from "./worker/events.js";
 /** Each function is optional. The middleware that was added first is the outermost. */
 export interface Middleware {
   /**
-   * Runs around `create`, `createMany` and the requests that add tasks to a batch. It can change the members of the tasks
-   * and of their options before it calls `next`.
+   * Runs around `create`, `createMany` and the requests that add tasks to a batch, also those of handlers. It can change the
+   * members of the tasks and of their options before it calls `next`.
    */
   create?<Result>(tasks: readonly NewTask[], next: () => Promise<Result>): Promise<Result>;
   /** Runs around a handler. What it returns or throws is the outcome. `next` can get another payload. */

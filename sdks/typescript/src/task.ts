@@ -21,11 +21,14 @@ export interface Trace {
   state?: string | undefined;
 }
 
-/** A task of the same batch that had to complete first. */
+/** A task of the same batch that had to end first. */
 export interface Dependency {
   /** Its name in the batch. */
   name: string;
+  /** Empty if the task was cancelled before it was created. */
   taskId: string;
+  /** Present if the task did not complete, which `ifFailed: "run"` allows. Then there is no result. */
+  state?: "FAILED" | "DEAD" | "CANCELLED";
   result?: unknown;
   /** Whether the result is too large to be included. `codeq.result(taskId)` returns it. */
   resultOmitted?: boolean;
@@ -106,6 +109,7 @@ export interface TaskRecord extends ErrorDetails {
   workerId?: string;
   batchId?: string;
   dependsOn?: Dependency[];
+  savedState?: Record<string, unknown>;
   scheduleId?: string;
   scheduledFor?: string;
   traceParent?: string;
@@ -177,6 +181,8 @@ export class Task<Result = unknown> {
   readonly batchId: string | undefined;
   /** The tasks of the batch on which this one depends. Empty in lists. */
   readonly dependsOn: readonly Dependency[];
+  /** What its attempts have saved, until it completes. Empty in lists. */
+  readonly savedState: Readonly<Record<string, unknown>>;
   /** The name of the schedule that created the task, and the time for which it did. */
   readonly scheduleId: string | undefined;
   readonly scheduledFor: Date | undefined;
@@ -212,6 +218,7 @@ export class Task<Result = unknown> {
     this.workerId = record.workerId;
     this.batchId = record.batchId;
     this.dependsOn = record.dependsOn ?? [];
+    this.savedState = record.savedState ?? {};
     this.scheduleId = record.scheduleId;
     this.scheduledFor = dateOf(record.scheduledFor);
     this.trace = traceOf(record);

@@ -65,7 +65,7 @@ test("a refused failure is reported with its message and the reason, and then wi
 test("the time limit of an attempt has a type", async () => {
   const task = { id: "a", command: "mail", attemptTimeoutSeconds: 0.101 } as TaskRecord;
   const calls = new Calls([], { token: undefined, timeoutMs: 1, retryMs: 0, hasBigints: false, onWarning: () => undefined });
-  const verdict = await new Attempt(calls, task, 1).run(() => new Promise(() => undefined));
+  const verdict = await new Attempt({ calls, middleware: [] }, task, 1).run(() => new Promise(() => undefined));
   assert(verdict.kind === "outcome" && verdict.outcome.kind === "retry");
   assert.deepEqual(verdict.outcome.details, { errorType: "HandlerTimeout" });
 });

@@ -1,11 +1,15 @@
 /** Batches: groups of tasks with a common end. Their tasks can depend on each other. */
 import { randomUUID } from "node:crypto";
 
-import { checkNames } from "../checks.js";
-import { type NewTask, taskFields, traceHeaders, withPayload } from "../creation.js";
+import { checkNames, seconds } from "../checks.js";
 import type { Handlers, PayloadOf } from "../handlers.js";
-import { aroundCreate, type Middleware } from "../middleware.js";
+import type { Middleware } from "../middleware.js";
+import { partKey, split } from "../parts.js";
 import type { CreateOptions } from "../task.js";
+import { type AnyTask, BatchRequests } from "./batch-requests.js";
+import type { RedriveOptions } from "./dead-letters.js";
+import { CURRENT, filterQuery } from "./filter.js";
+import type { Operation, OperationOptions } from "./operations.js";
 import { pathOf, type Routes } from "./routes.js";
 
 /** A task that a batch creates when it reaches a state. */
@@ -14,14 +18,30 @@ export type CallbackTask<H = Handlers> = {
 }[keyof H & string] &
   Omit<CreateOptions, "idempotencyKey" | "idempotencyMode" | "trace">;
 
-export type BatchTask<H = Handlers> = CallbackTask<H> & {
+/** What a task does if one on which it depends fails, is dead or is cancelled. With `wait`, it waits for a redrive. */
+export type IfFailed = "wait" | "cancel" | "run";
+
+/** The relations of a task to the others of its batch. */
+export interface Relations {
   /** The name by which later tasks depend on it. */
   name?: string;
-  /** Names of earlier tasks that must complete first. */
-  dependsOn?: readonly string[];
-};
+  /** Earlier tasks that must complete first. */
+  dependsOn?: readonly (string | { name: string; ifFailed?: IfFailed })[];
+  /** Starts the task when the batch is sealed and all other tasks have completed, including those that running ones add. */
+  dependsOnAll?: boolean;
+  /** Applies to `dependsOnAll`, and to the items of `dependsOn` without their own. Default: `wait`. */
+  ifFailed?: IfFailed;
+}
+
+export type BatchTask<H = Handlers> = CallbackTask<H> & Relations;
+
+/** A list of any length, such as a generator. */
+export type BatchTasks<H = Handlers> = Iterable<BatchTask<H>> | AsyncIterable<BatchTask<H>>;
 
 export interface BatchOptions<H = Handlers> {
+  /** The name and the labels by which `list` finds the batch. The name need not be unique. */
+  name?: string;
+  labels?: Readonly<Record<string, string>>;
   /** `ended`: no task runs or can start. `succeeded`: all have completed. `died`: the first has failed or is dead. */
   callbacks?: Partial<Record<"ended" | "succeeded" | "died", CallbackTask<H>>>;
   /** Whether tasks can be added until the batch is sealed. */
@@ -30,8 +50,23 @@ export interface BatchOptions<H = Handlers> {
   idempotencyKey?: string;
 }
 
+interface AddOptions {
+  /** Whether these are the last tasks. */
+  seal?: boolean;
+  idempotencyKey?: string;
+}
+
+/** `OPEN`: not sealed. `FAILED`: nothing runs, and not all tasks have completed. */
+export type BatchState = "OPEN" | "RUNNING" | "SUCCEEDED" | "FAILED" | "CANCELLED";
+
 export interface Batch {
   batchId: string;
+  /** A server of version 0.3 has none. */
+  state?: BatchState;
+  name?: string;
+  labels?: Record<string, string>;
+  /** The batch in which this one counts as a task. */
+  parentId?: string;
   counts: Record<"waiting" | "active" | "completed" | "failed" | "dead" | "cancelled", number>;
   sealed: boolean;
   cancelled: boolean;
@@ -41,48 +76,90 @@ export interface Batch {
   updatedAt: string;
 }
 
+/** A batch must match all members. */
+export interface BatchFilter {
+  state?: BatchState | readonly BatchState[];
+  name?: string;
+  /** A part of the name, in any case. */
+  search?: string;
+  labels?: Readonly<Record<string, string>>;
+  parentId?: string;
+}
+
 export interface BatchMember {
   number: number;
   name?: string;
   state: "WAITING" | "ACTIVE" | "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
   /** Present as soon as the task is in its queue. */
   taskId?: string;
+  /** The numbers of the tasks on which it depends. */
+  dependsOn?: number[];
+  dependsOnAll?: boolean;
+  /** Present if it is a child batch. */
+  childBatchId?: string;
 }
 
-/** A task of a batch without the types of its handler. */
-type AnyTask = { queue: string; payload: unknown; name?: string; dependsOn?: readonly string[] } & CreateOptions;
-type Member = NewTask & Pick<AnyTask, "name" | "dependsOn">;
-
-interface Change {
-  tasks: readonly AnyTask[];
-  callbacks?: Partial<Record<string, AnyTask>> | undefined;
-  /** Further members of the body, as JSON. */
-  rest: string;
-  idempotencyKey: string | undefined;
+/** An ended task of a batch. `Result` is the type of its stored result, for example `ResultOf<typeof handler>`. */
+export interface BatchResult<Result = unknown> extends Pick<BatchMember, "number" | "name" | "taskId" | "childBatchId"> {
+  state: "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+  /** The result of a completed task. A child batch has none. */
+  result?: Result;
+  /** Whether the task has completed, but the server no longer keeps its result. */
+  resultOmitted?: boolean;
 }
+
+/** @internal The largest page of results. */
+export const RESULTS_PAGE = { limit: 500 };
+
+const OPTIONS: Record<keyof BatchOptions, true> = { name: true, labels: true, callbacks: true, open: true, idempotencyKey: true };
+const ADD_OPTIONS: Record<keyof AddOptions, true> = { seal: true, idempotencyKey: true };
 
 export class Batches<H = Handlers> {
   readonly #routes: Routes;
-  readonly #middleware: readonly Middleware[];
+  readonly #requests: BatchRequests;
 
   /** @internal */
   constructor(routes: Routes, middleware: readonly Middleware[]) {
     this.#routes = routes;
-    this.#middleware = middleware;
+    this.#requests = new BatchRequests(routes, middleware);
   }
 
-  /** Stores all tasks or none. */
+  /** Stores all tasks or none. For more than 10,000 tasks, use `createInParts`. */
   async create(tasks: readonly BatchTask<H>[], options: BatchOptions<H> = {}): Promise<Batch> {
-    checkNames(options, { callbacks: true, open: true, idempotencyKey: true });
-    const { callbacks, open, idempotencyKey } = options;
-    return this.#send(pathOf("batches"), { tasks, callbacks, rest: `"open":${String(open === true)}`, idempotencyKey });
+    checkNames(options, OPTIONS);
+    return this.#create(tasks, options);
+  }
+
+  /**
+   * Like `create`, for a list of any length, which it reads and sends part by part. The first tasks start at once. After an
+   * error, the batch stays open with the parts so far. A call with the same `idempotencyKey` and tasks continues it.
+   */
+  async createInParts(tasks: BatchTasks<H>, options: BatchOptions<H> = {}): Promise<Batch> {
+    checkNames(options, OPTIONS);
+    let batch: Batch | undefined;
+    for await (const part of split(tasks)) {
+      const idempotencyKey = keyOf(options, part.number);
+      const seal = part.isLast && options.open !== true;
+      if (batch) batch = await this.#add(batch.batchId, part.tasks, { seal, idempotencyKey });
+      else batch = await this.#create(part.tasks, { ...options, open: !seal, idempotencyKey });
+    }
+    return batch!;
   }
 
   /** Adds tasks to an open batch. With `seal`, they are the last ones. */
-  async add(id: string, tasks: readonly BatchTask<H>[], options: { seal?: boolean; idempotencyKey?: string } = {}): Promise<Batch> {
-    checkNames(options, { seal: true, idempotencyKey: true });
-    const { seal, idempotencyKey } = options;
-    return this.#send(pathOf("batches", id, "tasks"), { tasks, rest: `"seal":${String(seal === true)}`, idempotencyKey });
+  async add(id: string, tasks: readonly BatchTask<H>[], options: AddOptions = {}): Promise<Batch> {
+    checkNames(options, ADD_OPTIONS);
+    return this.#add(id, tasks, options);
+  }
+
+  /** Like `add`, for a list of any length. After an error, a call with the same `idempotencyKey` and tasks adds the rest. */
+  async addInParts(id: string, tasks: BatchTasks<H>, options: AddOptions = {}): Promise<Batch> {
+    checkNames(options, ADD_OPTIONS);
+    let batch: Batch | undefined;
+    for await (const part of split(tasks)) {
+      batch = await this.#add(id, part.tasks, { seal: part.isLast && options.seal, idempotencyKey: keyOf(options, part.number) });
+    }
+    return batch!;
   }
 
   /** Accepts no more tasks, so that an open batch can end. */
@@ -94,33 +171,44 @@ export class Batches<H = Handlers> {
     return this.#routes.get(pathOf("batches", id));
   }
 
+  /** Yields the batches that `filter` selects, the newest first. */
+  async *list(filter: BatchFilter = {}): AsyncGenerator<Batch, void> {
+    yield* this.#routes.pages<Batch>(pathOf("batches"), "batches", filterQuery(filter), CURRENT);
+  }
+
   tasks(id: string): AsyncGenerator<BatchMember, void> {
     return this.#routes.pages(pathOf("batches", id, "tasks"), "tasks");
+  }
+
+  /** Yields the ended tasks in their order, except those with `dependsOnAll` and those that depend on one. */
+  results<Result = unknown>(id: string): AsyncGenerator<BatchResult<Result>, void> {
+    return this.#routes.pages(pathOf("batches", id, "results"), "results", RESULTS_PAGE);
   }
 
   cancel(id: string): Promise<Batch> {
     return this.#routes.set("POST", pathOf("batches", id, "cancel"));
   }
 
-  #send(path: string, { tasks, callbacks = {}, rest, idempotencyKey = randomUUID() }: Change): Promise<Batch> {
-    const members = tasks.map(memberOf);
-    const called = Object.entries(callbacks).flatMap(([when, task]) => (task ? [{ when, member: memberOf(task) }] : []));
-    const all = [...members, ...called.map(({ member }) => member)];
-    return aroundCreate(this.#middleware, all, () => {
-      const parts = [rest, `"tasks":[${members.map((member) => this.#json(member)).join(",")}]`];
-      if (called.length > 0) {
-        parts.push(`"callbacks":{${called.map(({ when, member }) => `${JSON.stringify(when)}:${this.#json(member)}`).join(",")}}`);
-      }
-      const headers = { ...traceHeaders(all[0]?.options.trace), "idempotency-key": idempotencyKey };
-      return this.#routes.set("POST", path, `{${parts.join(",")}}`, headers);
-    });
+  /** Starts an operation that returns the dead and failed tasks of the batch and of its descendants to their queues. */
+  async redrive(id: string, { delayMs, ...options }: RedriveOptions & OperationOptions = {}): Promise<Operation> {
+    return this.#routes.act(pathOf("batches", id, "redrive"), { ...options, delaySeconds: seconds("delayMs", delayMs, 0) });
   }
 
-  #json({ queue, payload, options, name, dependsOn }: Member): string {
-    return withPayload({ ...taskFields(options), command: queue, name, dependsOn }, payload, this.#routes.calls.settings);
+  #create(tasks: readonly AnyTask[], { name, labels, callbacks, open, idempotencyKey }: BatchOptions<H>): Promise<Batch> {
+    const fields = { name, labels, open: open === true };
+    return this.#requests.send({ path: pathOf("batches"), tasks, callbacks, fields, headers: keyHeader(idempotencyKey) });
+  }
+
+  #add(id: string, tasks: readonly AnyTask[], { seal, idempotencyKey }: AddOptions): Promise<Batch> {
+    const fields = { seal: seal === true };
+    return this.#requests.send({ path: pathOf("batches", id, "tasks"), tasks, fields, headers: keyHeader(idempotencyKey) });
   }
 }
 
-function memberOf({ queue, payload, name, dependsOn, ...options }: AnyTask): Member {
-  return { queue, payload, name, dependsOn, options };
+function keyOf({ idempotencyKey }: Pick<AddOptions, "idempotencyKey">, part: number): string | undefined {
+  return idempotencyKey === undefined ? undefined : partKey("idempotencyKey", idempotencyKey, part);
+}
+
+function keyHeader(key: string = randomUUID()): Record<string, string> {
+  return { "idempotency-key": key };
 }

@@ -2,6 +2,7 @@
 import { checkDate } from "../checks.js";
 import { CodeqError } from "../errors.js";
 import type { State } from "../task.js";
+import type { BatchFilter } from "./batches.js";
 import type { Query } from "./routes.js";
 
 /** A task must match all members. */
@@ -12,6 +13,8 @@ export interface TaskFilter {
   labels?: Readonly<Record<string, string>>;
   workerId?: string;
   scheduleId?: string;
+  /** A batch, with the batches that its tasks have added. */
+  batchId?: string;
   idempotencyKey?: string;
   /** A number, or a range such as `3-5`. */
   priority?: number | `${number}-${number}`;
@@ -33,7 +36,7 @@ export interface TaskFilter {
 export const CURRENT: Query = { consistency: "linearizable", wait: "10s" };
 
 /** @internal Converts a filter to parameters. The server refuses unknown ones. */
-export function filterQuery({ queue, labels = {}, ...rest }: TaskFilter): Query {
+export function filterQuery({ queue, labels = {}, ...rest }: (TaskFilter | BatchFilter) & Pick<TaskFilter, "queue">): Query {
   for (const [field, value] of Object.entries({ queue, ...rest })) {
     if (value instanceof Date) checkDate(field, value);
     // Without a parameter, the filter would select all tasks.

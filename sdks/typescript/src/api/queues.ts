@@ -48,8 +48,11 @@ export interface QueuePolicy {
     maxInFlight?: number;
     maxInFlightPerKey?: number;
     claimsPerMinute?: number;
+    /** Instead of `claimsPerMinute`, for slow rates: one start in this time on average. */
+    claimIntervalSeconds?: number;
     claimBurst?: number;
     claimsPerMinutePerKey?: number;
+    claimIntervalSecondsPerKey?: number;
     claimBurstPerKey?: number;
     maxPending?: number;
     maxPayloadBytes?: number;

@@ -1,4 +1,4 @@
-/** Quotas: how much the delayed, ready and leased tasks of a tenant may occupy. They need a role of the cluster. */
+/** The quotas and limits of tenants: how much their live tasks may occupy, and how many may run. They need a role of the cluster. */
 import { checkNames, checkNumber } from "../checks.js";
 import { pathOf, type Routes } from "./routes.js";
 
@@ -17,6 +17,15 @@ export interface QuotaUsage extends Quota {
   own: Quota;
   /** A shard refuses tasks when it has reached its part of the quota. */
   shards: (Quota & { shard: number; tasks: number; bytes: number })[];
+}
+
+/** Limits for the running tasks of all queues of a tenant together. An absent member means no limit. */
+export interface TenantLimits {
+  maxInFlight?: number;
+  claimsPerMinute?: number;
+  /** Instead of `claimsPerMinute`, for slow rates: one start in this time on average. */
+  claimIntervalSeconds?: number;
+  claimBurst?: number;
 }
 
 export class Quotas {
@@ -39,5 +48,18 @@ export class Quotas {
     checkNumber("maxTasks", maxTasks, 1, Number.MAX_VALUE);
     checkNumber("maxBytes", maxBytes, 1, Number.MAX_VALUE);
     return this.#routes.set("PUT", pathOf("tenants", tenant, "quota"), { maxTasks, maxBytes });
+  }
+
+  limits(tenant: string): Promise<TenantLimits> {
+    return this.#routes.get(pathOf("tenants", tenant));
+  }
+
+  /** Replaces the limits of a tenant. `{}` removes them. */
+  async setLimits(tenant: string, limits: TenantLimits): Promise<TenantLimits> {
+    const { maxInFlight, claimsPerMinute, claimIntervalSeconds, claimBurst } = limits;
+    const body = { maxInFlight, claimsPerMinute, claimIntervalSeconds, claimBurst };
+    checkNames(limits, body);
+    for (const [field, value] of Object.entries(body)) checkNumber(field, value, 1, Number.MAX_VALUE);
+    return this.#routes.set("PUT", pathOf("tenants", tenant), body);
   }
 }

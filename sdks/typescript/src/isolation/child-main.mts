@@ -2,9 +2,11 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { parentPort, Worker as Thread } from "node:worker_threads";
 
-import { InterruptedError, type Interruption, PermanentError } from "../errors.js";
+import { CodeqError, InterruptedError, type Interruption, PermanentError } from "../errors.js";
 import type { Handler, Job } from "../handlers.js";
+import { jobCalls } from "../job-calls.js";
 import { stringify } from "../json.js";
+import { ChildLink } from "./link.js";
 import { type FromChild, type JobData, sendError, type ToChild, wrap } from "./messages.js";
 
 /** The argument of `process.kill` for this process and those that it has started. */
@@ -18,6 +20,7 @@ const WATCH_PARENT = `
 /** The task whose handler has started the code that runs now. The code of the module itself has none. */
 const owners = new AsyncLocalStorage<JobData>();
 let running: JobData | undefined;
+let runningLink: ChildLink | undefined;
 let handler: Handler | undefined;
 let controller = new AbortController();
 let interruption: Interruption | undefined;
@@ -44,12 +47,18 @@ function resultJson(value: unknown): string {
   }
 }
 
-async function run({ module, name, payload, job: data }: ToChild & { type: "run" }): Promise<void> {
+async function run({ module, name, payload, job: data, link: linkData }: ToChild & { type: "run" }): Promise<void> {
   controller = new AbortController();
   interruption = undefined;
   running = data;
+  const link = new ChildLink(linkData, (request) => {
+    if (running !== data) throw new CodeqError("lease_lost", "the handler has ended");
+    send(request);
+  });
+  runningLink = link;
   const job: Job = {
     ...data,
+    ...jobCalls(() => link),
     signal: controller.signal,
     get interruption() {
       return interruption;
@@ -84,6 +93,10 @@ function uncaught(thrown: unknown): void {
 function receive(message: ToChild): void {
   if (message.type === "run") {
     void run(message);
+    return;
+  }
+  if (message.type === "answer") {
+    runningLink?.receive(message);
     return;
   }
   interruption = message.reason;

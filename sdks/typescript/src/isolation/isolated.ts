@@ -4,12 +4,14 @@ import { pathToFileURL } from "node:url";
 
 import { checkNames, checkNumber } from "../checks.js";
 import { CodeqError, InterruptedError, ReleaseError } from "../errors.js";
-import type { Handler, Job } from "../handlers.js";
+import type { Handler } from "../handlers.js";
+import { LINK, type LinkedJob } from "../job-calls.js";
 import { parse } from "../json.js";
 import { withDetails, withType } from "../stacks.js";
 import { TIMER_MAX_MS } from "../time.js";
 import { type Child, startProcess, startThread } from "./child.js";
-import { type Ending, type FromChild, receiveError } from "./messages.js";
+import { perform } from "./link.js";
+import { type Ending, type FromChild, type LinkRequest, receiveError } from "./messages.js";
 
 export interface IsolationOptions {
   /** The name under which the module exports the handler. Default: `default`. */
@@ -68,7 +70,7 @@ function settingsOf(given: string | URL, options: IsolationOptions): Settings {
 }
 
 interface Running {
-  job: Job;
+  job: LinkedJob;
   resolve: (result: unknown) => void;
   reject: (error: unknown) => void;
 }
@@ -96,17 +98,18 @@ class Runner {
     });
   }
 
-  run(payload: unknown, job: Job): Promise<unknown> {
+  run(payload: unknown, job: LinkedJob): Promise<unknown> {
     const { module, name } = this.#settings;
     const { id, queue, attempt, maxAttempts, createdAt, labels, batchId, dependsOn, scheduleId, scheduledFor, trace } = job;
     const data = { id, queue, attempt, maxAttempts, createdAt, labels, batchId, dependsOn, scheduleId, scheduledFor, trace };
+    const { state = new Map<string, string>(), steps = new Set<string>(), settings = { hasBigints: false } } = job[LINK]?.() ?? {};
     return new Promise((resolve, reject) => {
       this.#running = { job, resolve, reject };
       this.#setLimit();
       job.signal.addEventListener("abort", this.#interrupt);
       try {
         job.signal.throwIfAborted();
-        this.#child.send({ type: "run", module, name, payload, job: data });
+        this.#child.send({ type: "run", module, name, payload, job: data, link: { state, steps, settings } });
       } catch (error) {
         this.#kill(error);
       }
@@ -149,6 +152,9 @@ class Runner {
         case "attach":
           job.attach(message.artifact);
           break;
+        case "request":
+          void this.#perform(this.#running, message);
+          break;
         case "uncaught": {
           const error = new Error(`the ${this.#settings.mode} of the handler failed`, { cause: receiveError(message.error) });
           this.#kill(withDetails(error, message.error.details));
@@ -160,6 +166,11 @@ class Runner {
     } catch (error) {
       this.#kill(error);
     }
+  }
+
+  async #perform(running: Running, request: LinkRequest): Promise<void> {
+    const answer = await perform(running.job[LINK]?.(), request);
+    if (this.#running === running) this.#child.send(answer);
   }
 
   #end({ resolve, reject }: Running, ending: Ending): void {

@@ -7,16 +7,29 @@ import {
   isError,
   messageOf,
   PermanentError,
+  type Problem,
   ReleaseError,
   RetryError,
 } from "../errors.js";
-import type { Job, NewArtifact } from "../handlers.js";
+import type { Job, JobCalls, NewArtifact } from "../handlers.js";
+import type { LinkData, LinkRequests } from "../job-calls.js";
 import { detailsOf, withDetails } from "../stacks.js";
 
-export type JobData = Omit<Job, "signal" | "interruption" | "progress" | "attach">;
+export type JobData = Omit<Job, "signal" | "interruption" | "progress" | "attach" | keyof JobCalls>;
+
+/** A call of a method of the job's `Link` in the worker. */
+export interface LinkRequest {
+  type: "request";
+  number: number;
+  name: keyof LinkRequests;
+  input: unknown[];
+}
+
+export type LinkAnswer = { type: "answer"; number: number } & ({ value: unknown } | { problem: Problem } | { error: SentError });
 
 export type ToChild =
-  | { type: "run"; module: string; name: string; payload: unknown; job: JobData }
+  | { type: "run"; module: string; name: string; payload: unknown; job: JobData; link: LinkData }
+  | LinkAnswer
   | { type: "interrupt"; reason: Interruption };
 
 /** `memoryBytes` is the resident memory of a process, or the used heap of a thread. */
@@ -24,6 +37,7 @@ export type Ending = ({ type: "returned"; json: string } | { type: "threw"; erro
 
 export type FromChild =
   | Ending
+  | LinkRequest
   /** The module is imported, and the first task starts. */
   | { type: "loaded" }
   | { type: "progress"; percent: number; text: string | undefined }

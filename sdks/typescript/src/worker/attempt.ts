@@ -3,9 +3,12 @@ import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
 import { CodeqError, describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
 import { type Job, type NewArtifact, storedResult } from "../handlers.js";
+import { jobCalls, type Link, LINK, type LinkedJob } from "../job-calls.js";
+import type { Middleware } from "../middleware.js";
 import { detailsOf, withDetails, withType } from "../stacks.js";
 import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
+import { ServerLink } from "./link.js";
 import type { Outcome } from "./reports.js";
 
 /** How long a handler may continue after its lease was lost. Then the worker gives its slot to another task. */
@@ -32,7 +35,9 @@ export class Attempt {
   readonly task: TaskRecord;
   readonly job: Job;
   readonly #calls: Calls;
+  readonly #middleware: readonly Middleware[];
   readonly #leaseMs: number;
+  #link: Link | undefined;
   /** Made on demand, because a signal costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
   #interruption: Interruption | undefined;
@@ -41,9 +46,10 @@ export class Attempt {
   /** Set while the handler runs. */
   #resolve: ((verdict: Verdict) => void) | undefined;
 
-  constructor(calls: Calls, task: TaskRecord, leaseMs: number) {
+  constructor({ calls, middleware }: { calls: Calls; middleware: readonly Middleware[] }, task: TaskRecord, leaseMs: number) {
     this.task = task;
     this.#calls = calls;
+    this.#middleware = middleware;
     this.#leaseMs = leaseMs;
     this.job = Attempt.#jobOf(this);
   }
@@ -132,8 +138,11 @@ export class Attempt {
   }
 
   /** The members are the object's own and need no `this`, so handlers can destructure and copy it. */
-  static #jobOf(attempt: Attempt): Job {
+  static #jobOf(attempt: Attempt): LinkedJob {
     const { task } = attempt;
+    const link = (): Link => (attempt.#link ??= new ServerLink(attempt.#calls, attempt.#middleware, task));
+    // Spreading them would be several times slower.
+    const { saved, save, step, addTasks, addBatch, batchResults } = jobCalls(link);
     return {
       id: task.id,
       queue: task.command,
@@ -155,6 +164,13 @@ export class Attempt {
       attach: (artifact) => {
         attempt.#attach(artifact);
       },
+      saved,
+      save,
+      step,
+      addTasks,
+      addBatch,
+      batchResults,
+      [LINK]: link,
       get signal() {
         return (attempt.#controller ??= new AbortController()).signal;
       },

@@ -163,10 +163,10 @@ export class Worker {
 
   /** Processes a task until the server has accepted its outcome. */
   async #work(task: TaskRecord): Promise<void> {
-    const { calls, middleware } = this.#owner;
+    const { middleware } = this.#owner;
     const { signal } = this.#draining;
     const key = leaseKey(task);
-    const attempt = new Attempt(calls, task, this.#settings.leaseMs);
+    const attempt = new Attempt(this.#owner, task, this.#settings.leaseMs);
     this.#attempts.set(key, attempt);
     // A task that arrives after the stop returns to its queue.
     const handler = signal.aborted ? undefined : this.#handlers.get(task.command);

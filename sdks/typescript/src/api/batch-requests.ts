@@ -1,0 +1,65 @@
+/** Writes the requests that add tasks to a batch, for producers and for handlers, and sends them within the middleware. */
+import { type NewTask, taskFields, traceHeaders, withPayload } from "../creation.js";
+import { aroundCreate, type Middleware } from "../middleware.js";
+import type { CreateOptions } from "../task.js";
+import type { Batch, Relations } from "./batches.js";
+import type { Routes } from "./routes.js";
+
+/** A task of a batch without the types of its handler. */
+export type AnyTask = { queue: string; payload: unknown } & Relations & CreateOptions;
+type Member = NewTask & Relations;
+
+/** Tasks with the other members of their object in a request. */
+export interface Content {
+  tasks: readonly AnyTask[];
+  callbacks?: Partial<Record<string, AnyTask>> | undefined;
+  fields: object;
+}
+
+interface BatchRequest extends Content {
+  path: string;
+  headers?: Record<string, string>;
+  /** Returns the body, given the JSON of the content. Default: the content is the body. */
+  wrap?: (json: string) => string;
+}
+
+export class BatchRequests {
+  readonly #routes: Routes;
+  readonly #middleware: readonly Middleware[];
+
+  constructor(routes: Routes, middleware: readonly Middleware[]) {
+    this.#routes = routes;
+    this.#middleware = middleware;
+  }
+
+  /** Sends a request whose key makes a repetition harmless. */
+  send({ path, tasks, callbacks = {}, fields, headers, wrap = (json) => json }: BatchRequest): Promise<Batch> {
+    const members = tasks.map(memberOf);
+    const called = Object.entries(callbacks).flatMap(([when, task]) => (task ? [{ when, member: memberOf(task) }] : []));
+    const all = [...members, ...called.map(({ member }) => member)];
+    return aroundCreate(this.#middleware, all, () => {
+      let json = withMember(JSON.stringify(fields), "tasks", `[${members.map((member) => this.#json(member)).join(",")}]`);
+      if (called.length > 0) {
+        const texts = called.map(({ when, member }) => `${JSON.stringify(when)}:${this.#json(member)}`);
+        json = withMember(json, "callbacks", `{${texts.join(",")}}`);
+      }
+      return this.#routes.set("POST", path, wrap(json), { ...traceHeaders(all[0]?.options.trace), ...headers });
+    });
+  }
+
+  #json({ queue, payload, options, name, dependsOn, dependsOnAll, ifFailed }: Member): string {
+    const names = dependsOn?.map((each) => (typeof each === "string" || each.ifFailed ? each : each.name));
+    // Spreading would be several times slower.
+    const fields = Object.assign(taskFields(options), { command: queue, name, dependsOn: names, dependsOnAll, ifFailed });
+    return withPayload(fields, payload, this.#routes.calls.settings);
+  }
+}
+
+/** Adds a member to an object. Both `object` and `value` are JSON. */
+export function withMember(object: string, name: string, value: string): string {
+  return `${object.slice(0, -1)}${object === "{}" ? "" : ","}${JSON.stringify(name)}:${value}}`;
+}
+
+function memberOf({ queue, payload, name, dependsOn, dependsOnAll, ifFailed, ...options }: AnyTask): Member {
+  return { queue, payload, name, dependsOn, dependsOnAll, ifFailed, options };
+}

@@ -1,0 +1,53 @@
+/** The handlers of workflows.test.ts, which it also runs in other processes and threads. */
+import { CodeqError, type Job, RetryError } from "../src/index.js";
+
+class Amount {
+  readonly #cents: number;
+
+  constructor(cents: number) {
+    this.#cents = cents;
+  }
+
+  toJSON(): number {
+    return this.#cents;
+  }
+}
+
+/** Adds children and finishes steps in each attempt. The first attempt then fails. */
+export async function grow(queue: string, job: Job): Promise<object> {
+  const { attempt, addTasks, addBatch, step, save, saved } = job;
+  const leaf = (payload: unknown): { queue: string; payload: unknown } => ({ queue, payload });
+  await addTasks((attempt === 1 ? [1, 2] : [2, 1]).map(leaf));
+  await addTasks([leaf(new Amount(10 * attempt))], { key: "varies" });
+  await addTasks([]);
+  const child = await addBatch([leaf(1000)], { name: "child", labels: { depth: "1" }, callbacks: { succeeded: leaf(0) } });
+  const ran: string[] = [];
+  const charged: { at: string; attempt: number } = await step("charge", () => {
+    ran.push("charge");
+    return Promise.resolve({ at: new Date(0), attempt });
+  });
+  const nothing: null = await step("__proto__", () => { ran.push("nothing"); });
+  const earlierChild = saved<string>("child");
+  await save("child", child.batchId);
+  if (attempt === 1) throw new RetryError(`${typeof charged.at} after ${ran.join(" and ")}`, { delayMs: 1 });
+  const refusal = await addTasks([{ ...leaf(0), dependsOn: ["nothing"] }]).catch((error: unknown) => error instanceof CodeqError && error.code);
+  return { value: 100 * attempt, charged, nothing, ran, refusal, child: [child.name, child.labels, child.batchId === earlierChild] };
+}
+
+export async function total(_: unknown, job: Job): Promise<number> {
+  let sum = 0;
+  for await (const { result } of job.batchResults<{ value: number }>()) sum += result?.value ?? 0;
+  return sum;
+}
+
+export async function mistake(what: string, job: Job): Promise<void> {
+  await job.step("a", () => "x".repeat(40_000));
+  if (what === "large") await job.step("b", () => "x".repeat(20 << 20));
+  if (what === "large together") await job.save("b", "x".repeat(40_000));
+  if (what === "no JSON") await job.step("b", () => 1n);
+  if (what === "same name") await job.step("a", () => 1);
+  if (what === "long name") await job.step("é".repeat(65), () => Promise.reject(new Error("the step has run")));
+  if (what === "long key") await job.addTasks([{ queue: "a", payload: 1 }], { key: "k".repeat(121) });
+  if (what === "add") await job.addTasks([{ queue: "a", payload: 1 }]);
+  if (what === "read") await job.batchResults().next();
+}
