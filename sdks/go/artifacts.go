@@ -38,9 +38,9 @@ func (a *artifacts) all() []NewArtifact {
 
 // Attach adds a file to the result of the handler to which ctx belongs. The worker sends it if the task completes.
 func Attach(ctx context.Context, artifact NewArtifact) error {
-	current, isHandler := ctx.Value(runningKey{}).(*running)
-	if !isHandler {
-		return invalid("Attach needs the context of a handler")
+	current, err := runningOf(ctx, "Attach")
+	if err != nil {
+		return err
 	}
 	current.artifacts.mutex.Lock()
 	defer current.artifacts.mutex.Unlock()

@@ -17,9 +17,18 @@ type running struct {
 	task      *Task
 	client    *Client
 	artifacts artifacts
+	saved     savedState
 }
 
 type runningKey struct{}
+
+// runningOf returns the attempt to which ctx belongs. caller is the name of the function that needs it.
+func runningOf(ctx context.Context, caller string) (*running, error) {
+	if current, isHandler := ctx.Value(runningKey{}).(*running); isHandler {
+		return current, nil
+	}
+	return nil, invalid("%s needs the context of a handler", caller)
+}
 
 // A verdict is what a handler has decided about its task.
 type verdict struct {

@@ -3,37 +3,33 @@ package codeq
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"net/url"
 	"time"
 )
 
 const batchesPath = "/v1/codeq/batches"
 
-// A NewBatch is a group of tasks that can depend on each other and have a common end.
-type NewBatch struct {
-	Tasks []BatchTask
-	// Open allows [Client.AddToBatch], until [Client.SealBatch] is called.
-	Open bool
-	// Key is the idempotency key of the batch. Without a key, the client generates one.
-	Key string
-	// WhenEnded is created when no task runs or can start, WhenSucceeded when all tasks have completed, and WhenDied
-	// when the first task has failed or is dead. Each can be nil.
-	WhenEnded, WhenSucceeded, WhenDied *NewTask
-}
+// A BatchState is the state of a batch.
+type BatchState string
 
-// A BatchTask is a task of a new batch.
-type BatchTask struct {
-	// Name is the name by which later tasks of the batch depend on this one.
-	Name string
-	// DependsOn contains the names of earlier tasks that must complete first.
-	DependsOn []string
-	// Task cannot have an idempotency key.
-	Task NewTask
-}
+// The states of a batch.
+const (
+	BatchOpen      BatchState = "OPEN"      // not sealed
+	BatchRunning   BatchState = "RUNNING"   // sealed, and a task runs or is in its queue
+	BatchSucceeded BatchState = "SUCCEEDED" // all tasks have completed
+	BatchFailed    BatchState = "FAILED"    // no task runs, and not all have completed
+	BatchCancelled BatchState = "CANCELLED" // cancelled
+)
 
 // A Batch is a batch as a server returned it.
 type Batch struct {
-	ID        string      `json:"batchId"`
+	ID     string            `json:"batchId"`
+	Name   string            `json:"name"`
+	Labels map[string]string `json:"labels"`
+	// ParentID is the batch in which this one counts as a task, or empty.
+	ParentID  string      `json:"parentId"`
+	State     BatchState  `json:"state"`
 	Sealed    bool        `json:"sealed"`
 	Cancelled bool        `json:"cancelled"`
 	Counts    BatchCounts `json:"counts"`
@@ -57,34 +53,6 @@ type BatchCallback struct {
 	TaskID string `json:"taskId"`
 }
 
-// A BatchMember is a task of a batch.
-type BatchMember struct {
-	Number int    `json:"number"`
-	Name   string `json:"name"`
-	// State is "WAITING", "ACTIVE", or the state in which the task has ended.
-	State State `json:"state"`
-	// TaskID is empty until the task is in its queue.
-	TaskID string `json:"taskId"`
-}
-
-type wireBatchTask struct {
-	*wireTask
-	Name      string   `json:"name,omitempty"`
-	DependsOn []string `json:"dependsOn,omitempty"`
-}
-
-func wireBatchTasks(tasks []BatchTask) ([]wireBatchTask, *Error) {
-	all := make([]wireBatchTask, len(tasks))
-	for place, member := range tasks {
-		wire, fault := member.Task.wire()
-		if fault != nil {
-			return nil, fault
-		}
-		all[place] = wireBatchTask{wire, member.Name, member.DependsOn}
-	}
-	return all, nil
-}
-
 func batchPath(id, action string) string { return batchesPath + "/" + url.PathEscape(id) + action }
 
 // changeBatch sends a request that has no further effect if the client repeats it.
@@ -96,29 +64,50 @@ func (c *Client) changeBatch(ctx context.Context, path, key string, body any) (*
 
 // CreateBatch creates a batch with all its tasks, or with none.
 func (c *Client) CreateBatch(ctx context.Context, batch NewBatch) (*Batch, error) {
-	tasks, fault := wireBatchTasks(batch.Tasks)
+	wire, fault := batch.wire()
 	if fault != nil {
 		return nil, fault
 	}
-	callbacks := map[string]*wireTask{}
-	for when, task := range map[string]*NewTask{"ended": batch.WhenEnded, "succeeded": batch.WhenSucceeded, "died": batch.WhenDied} {
-		if task == nil {
-			continue
-		}
-		if callbacks[when], fault = task.wire(); fault != nil {
-			return nil, fault
-		}
-	}
-	return c.changeBatch(ctx, batchesPath, batch.Key, map[string]any{"tasks": tasks, "callbacks": callbacks, "open": batch.Open})
+	return c.changeBatch(ctx, batchesPath, batch.Key, wire)
 }
 
-// AddToBatch adds tasks to an open batch.
+// AddToBatch adds tasks to an open batch, as [Client.AddToBatchFrom] does without a key.
 func (c *Client) AddToBatch(ctx context.Context, id string, tasks []BatchTask) (*Batch, error) {
-	wire, fault := wireBatchTasks(tasks)
-	if fault != nil {
-		return nil, fault
+	return c.AddToBatchFrom(ctx, id, "", func(yield func(BatchTask) bool) {
+		for _, task := range tasks {
+			if !yield(task) {
+				return
+			}
+		}
+	})
+}
+
+// AddToBatchFrom adds the tasks of an iterator to an open batch. It sends them in parts of up to 10,000 tasks or 4 MiB,
+// and keeps only one part in memory. After an error, the earlier parts remain in the batch.
+//
+// key can be empty, and has at most 120 bytes. A later call with the same key and the same tasks in the same order adds
+// only the missing parts.
+func (c *Client) AddToBatchFrom(ctx context.Context, id, key string, tasks func(yield func(BatchTask) bool)) (*Batch, error) {
+	var batch *Batch
+	parts := partWriter{key: cmp.Or(key, randomHex(16)), send: func(key string, part []json.RawMessage) (err error) {
+		batch, err = c.changeBatch(ctx, batchPath(id, "/tasks"), key, map[string]any{"tasks": part})
+		return err
+	}}
+	var err error
+	tasks(func(task BatchTask) bool {
+		if text, fault := task.encode(); fault != nil {
+			err = fault
+		} else {
+			err = parts.add(text)
+		}
+		return err == nil
+	})
+	if err := parts.finish(err); err != nil {
+		return nil, err
+	} else if batch == nil {
+		return c.Batch(ctx, id)
 	}
-	return c.changeBatch(ctx, batchPath(id, "/tasks"), "", map[string]any{"tasks": wire})
+	return batch, nil
 }
 
 // SealBatch closes an open batch, so that it can end.
@@ -136,7 +125,33 @@ func (c *Client) Batch(ctx context.Context, id string) (*Batch, error) {
 	return fetch[Batch](ctx, c, get(batchPath(id, "")))
 }
 
-// BatchTasks lists the tasks of a batch.
-func (c *Client) BatchTasks(ctx context.Context, id string, paging Paging) (*Page[BatchMember], error) {
-	return list[BatchMember](ctx, c, batchPath(id, "/tasks"), "tasks", query{}, paging)
+// A BatchRedrive contains the options of [Client.RedriveBatch]. For a field that is not set, the default of the server
+// applies.
+type BatchRedrive struct {
+	// KeepAttempts continues to count the attempts of each task, instead of starting again with 1.
+	KeepAttempts bool
+	// Delay postpones the tasks.
+	Delay time.Duration
+	// Priority replaces the priority of the tasks.
+	Priority *int
+	// RatePerSecond is the maximum number of tasks per second.
+	RatePerSecond int
+	// DryRun only counts the tasks.
+	DryRun bool
+}
+
+// RedriveBatch starts an operation that returns the dead and failed tasks of a batch and its descendants to their
+// queues.
+func (c *Client) RedriveBatch(ctx context.Context, id string, options BatchRedrive) (*Operation, error) {
+	body := struct {
+		Attempts string  `json:"attempts,omitempty"`
+		Delay    float64 `json:"delaySeconds,omitempty"`
+		Priority *int    `json:"priority,omitempty"`
+		Rate     int     `json:"ratePerSecond,omitempty"`
+		DryRun   bool    `json:"dryRun,omitempty"`
+	}{Delay: seconds(options.Delay), Priority: options.Priority, Rate: options.RatePerSecond, DryRun: options.DryRun}
+	if options.KeepAttempts {
+		body.Attempts = "keep"
+	}
+	return fetch[Operation](ctx, c, post(batchPath(id, "/redrive"), body).once())
 }

@@ -29,10 +29,12 @@ const (
 	IdempotencyConflict Code = "idempotency_conflict"
 	InvalidCommand      Code = "invalid_command"
 	NoSpace             Code = "no_space"
+	NotInBatch          Code = "not_in_batch"
 	Overloaded          Code = "overloaded"
 	PayloadTooLarge     Code = "payload_too_large"
 	QueueNotEmpty       Code = "queue_not_empty"
 	QuotaExceeded       Code = "quota_exceeded"
+	StateTooLarge       Code = "state_too_large"
 	TaskNotFound        Code = "task_not_found"
 
 	batchTooLarge  Code = "batch_too_large"

@@ -46,3 +46,19 @@ func ExampleUse() {
 	}
 	codeq.Run(codeq.Handle("mail", send), codeq.Use(limit), codeq.OnAttempt(observe))
 }
+
+func charge(context.Context, string) (string, error) { return "receipt 1", nil }
+
+func dispatch(context.Context, string, string) error { return nil }
+
+func ship(ctx context.Context, order string) error {
+	receipt, err := codeq.Step(ctx, "charge", func(ctx context.Context) (string, error) { return charge(ctx, order) })
+	if err != nil {
+		return err
+	}
+	return dispatch(ctx, order, receipt) // if this fails, the retry does not charge again
+}
+
+func ExampleStep() {
+	codeq.Run(codeq.Consume("orders", ship))
+}

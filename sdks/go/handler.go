@@ -72,9 +72,9 @@ func CurrentTask(ctx context.Context) *Task {
 // ReportProgress records the progress of the task of the handler to which ctx belongs: 0 to 100 percent, and a remark. Clients see both in
 // the task. The handler can ignore an error.
 func ReportProgress(ctx context.Context, percent int, text string) error {
-	current, isHandler := ctx.Value(runningKey{}).(*running)
-	if !isHandler {
-		return invalid("ReportProgress needs the context of a handler")
+	current, err := runningOf(ctx, "ReportProgress")
+	if err != nil {
+		return err
 	}
 	task := current.task
 	// The lease keeps its length.
@@ -84,7 +84,7 @@ func ReportProgress(ctx context.Context, percent int, text string) error {
 		Progress   int     `json:"progress"`
 		Text       string  `json:"progressText"`
 	}{task.LeaseToken, float64(task.LeaseMs) / 1000, percent, text}
-	_, err := current.client.do(ctx, post(taskPath(task.ID, "/heartbeat"), beat), nil)
+	_, err = current.client.do(ctx, post(taskPath(task.ID, "/heartbeat"), beat), nil)
 	return err
 }
 

@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// pageItems is the largest [Paging.Limit].
+const pageItems = 500
+
 // Paging selects a page of a list. The zero value is the first page.
 type Paging struct {
 	// Limit is the maximum number of items, up to 500. 0 uses the default of the server.
@@ -66,6 +69,28 @@ func list[T any](ctx context.Context, client *Client, path, name string, paramet
 	return page, nil
 }
 
+// allPages returns an iterator over the items of a list. It reads each page when it is needed, and ends after an error.
+func allPages[T any](read func(Paging) (*Page[T], error)) func(yield func(T, error) bool) {
+	return func(yield func(T, error) bool) {
+		for paging := (Paging{Limit: pageItems}); ; {
+			page, err := read(paging)
+			if err != nil {
+				var none T
+				yield(none, err)
+				return
+			}
+			for _, item := range page.Items {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			if paging.Cursor = page.NextCursor; paging.Cursor == "" {
+				return
+			}
+		}
+	}
+}
+
 // A Filter selects tasks. A task must match all fields that are set.
 type Filter struct {
 	Queues []string
@@ -76,7 +101,9 @@ type Filter struct {
 	// Key is an idempotency key.
 	Key                  string
 	WorkerID, ScheduleID string
-	ErrorContains        string
+	// BatchID selects the tasks of a batch and of its descendants.
+	BatchID       string
+	ErrorContains string
 	// Fingerprint selects the dead letters of a [DeadLetterGroup].
 	Fingerprint                   string
 	CreatedAfter, CreatedBefore   time.Time
@@ -86,16 +113,11 @@ type Filter struct {
 func (f *Filter) query() query {
 	parameters := query{
 		"command": f.Queues, "ids": f.IDs, "idempotencyKey": {f.Key}, "workerId": {f.WorkerID}, "scheduleId": {f.ScheduleID},
-		"errorContains": {f.ErrorContains}, "fingerprint": {f.Fingerprint},
+		"errorContains": {f.ErrorContains}, "fingerprint": {f.Fingerprint}, "batchId": {f.BatchID}, "label": labelTexts(f.Labels),
 	}
 	for _, state := range f.States {
 		parameters["state"] = append(parameters["state"], string(state))
 	}
-	for name, value := range f.Labels {
-		parameters["label"] = append(parameters["label"], name+":"+value)
-	}
-	// A cursor belongs to one filter, so the order must be the same for each page.
-	slices.Sort(parameters["label"])
 	for name, at := range map[string]time.Time{
 		"createdAfter": f.CreatedAfter, "createdBefore": f.CreatedBefore,
 		"finishedAfter": f.FinishedAfter, "finishedBefore": f.FinishedBefore,
@@ -105,6 +127,16 @@ func (f *Filter) query() query {
 		}
 	}
 	return parameters
+}
+
+func labelTexts(labels map[string]string) []string {
+	var texts []string
+	for name, value := range labels {
+		texts = append(texts, name+":"+value)
+	}
+	// A cursor belongs to one filter, so the order must be the same for each page.
+	slices.Sort(texts)
+	return texts
 }
 
 // check refuses an empty name or id. Leaving it out would select the tasks of all queues.

@@ -52,6 +52,10 @@ type PolicyLimits struct {
 	ClaimBurstPerKey      int `json:"claimBurstPerKey,omitempty"`
 	MaxPending            int `json:"maxPending,omitempty"`
 	MaxPayloadBytes       int `json:"maxPayloadBytes,omitempty"`
+	// ClaimIntervalSeconds is the average time between two starts. It replaces ClaimsPerMinute for slow rates, and
+	// also needs ClaimBurst.
+	ClaimIntervalSeconds       int `json:"claimIntervalSeconds,omitempty"`
+	ClaimIntervalSecondsPerKey int `json:"claimIntervalSecondsPerKey,omitempty"`
 }
 
 // PolicyRetention is how long ended tasks are kept, by state.

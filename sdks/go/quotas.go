@@ -34,7 +34,19 @@ type ShardUsage struct {
 	Quota
 }
 
-func quotaPath(tenant string) string { return "/v1/codeq/tenants/" + url.PathEscape(tenant) + "/quota" }
+// TenantLimits limit the running tasks of all queues of a tenant together. 0 means no limit.
+type TenantLimits struct {
+	MaxInFlight int `json:"maxInFlight,omitempty"`
+	// ClaimsPerMinute and ClaimIntervalSeconds, the average time between two starts, are alternatives. Each needs
+	// ClaimBurst.
+	ClaimsPerMinute      int `json:"claimsPerMinute,omitempty"`
+	ClaimIntervalSeconds int `json:"claimIntervalSeconds,omitempty"`
+	ClaimBurst           int `json:"claimBurst,omitempty"`
+}
+
+func tenantPath(tenant string) string { return "/v1/codeq/tenants/" + url.PathEscape(tenant) }
+
+func quotaPath(tenant string) string { return tenantPath(tenant) + "/quota" }
 
 // Quota returns the quota of a tenant and its usage. The token needs the cluster role viewer.
 func (c *Client) Quota(ctx context.Context, tenant string) (*QuotaUsage, error) {
@@ -45,5 +57,17 @@ func (c *Client) Quota(ctx context.Context, tenant string) (*QuotaUsage, error) 
 // its quota, a tenant's new tasks fail with [QuotaExceeded]. The token needs the cluster role operator.
 func (c *Client) SetQuota(ctx context.Context, tenant string, quota Quota) error {
 	_, err := c.do(ctx, write(http.MethodPut, quotaPath(tenant), quota), nil)
+	return err
+}
+
+// TenantLimits returns the limits of a tenant. The token needs the cluster role viewer.
+func (c *Client) TenantLimits(ctx context.Context, tenant string) (*TenantLimits, error) {
+	return fetch[TenantLimits](ctx, c, get(tenantPath(tenant)))
+}
+
+// SetTenantLimits replaces the limits of a tenant. The zero value removes them. The token needs the cluster role
+// operator.
+func (c *Client) SetTenantLimits(ctx context.Context, tenant string, limits TenantLimits) error {
+	_, err := c.do(ctx, write(http.MethodPut, tenantPath(tenant), limits), nil)
 	return err
 }

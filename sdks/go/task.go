@@ -78,6 +78,8 @@ type Task struct {
 	BatchID string `json:"batchId,omitempty"`
 	// DependsOn contains the tasks of the batch for which this one has waited, with their results.
 	DependsOn []Dependency `json:"dependsOn,omitempty"`
+	// SavedState contains the values that earlier attempts have saved; see [Saved]. Lists leave it out.
+	SavedState map[string]json.RawMessage `json:"savedState,omitempty"`
 	// ScheduleID is the name of the schedule that created the task, and ScheduledFor the time of that run.
 	ScheduleID   string    `json:"scheduleId,omitempty"`
 	ScheduledFor time.Time `json:"scheduledFor"`
@@ -96,18 +98,32 @@ type Warning struct {
 	Detail string `json:"detail"`
 }
 
-// A Dependency is a completed task on which another task of its batch depends.
+// A Dependency is an ended task on which another task of its batch depends.
 type Dependency struct {
 	// Name is its name in the batch.
-	Name   string          `json:"name"`
+	Name string `json:"name"`
+	// State is [Completed], unless the rule for the dependency is [RunAnyway].
+	State State `json:"state,omitempty"`
+	// TaskID is empty if the task was cancelled before it was created.
 	TaskID string          `json:"taskId"`
 	Result json.RawMessage `json:"result"`
 	// ResultOmitted reports whether the result is too large to be included. [Await] reads it.
 	ResultOmitted bool `json:"resultOmitted"`
 }
 
-// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the result is omitted.
+// UnmarshalJSON sets the state of a completed task, which the server leaves out.
+func (d *Dependency) UnmarshalJSON(text []byte) error {
+	type plain Dependency
+	d.State = Completed
+	return json.Unmarshal(text, (*plain)(d))
+}
+
+// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
+// omitted.
 func (d *Dependency) DecodeResult(target any) error {
+	if d.State.HasEnded() && d.State != Completed {
+		return fmt.Errorf("codeq: the dependency %q has no result: it is %s", d.Name, d.State)
+	}
 	if d.ResultOmitted {
 		return fmt.Errorf("codeq: the result of %q is too large to be included; read it from task %s", d.Name, d.TaskID)
 	}

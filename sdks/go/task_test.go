@@ -24,11 +24,11 @@ func TestResultsWithoutAType(t *testing.T) {
 	}
 }
 
-func TestServerInMemoryRefusesSchedulesAndBatches(t *testing.T) {
+func TestServerInMemoryRefusesSchedulesAndLists(t *testing.T) {
 	ctx, client, task := context.Background(), codeqtest.NewServer().Client(), codeq.NewTask{Queue: "a"}
 	_, schedule := client.SetSchedule(ctx, codeq.NewSchedule{Name: "daily", Cron: "0 8 * * *", Task: task})
-	_, batch := client.CreateBatch(ctx, codeq.NewBatch{Tasks: []codeq.BatchTask{{Task: task}}})
-	for _, err := range []error{schedule, batch} {
+	_, batches := client.Batches(ctx, codeq.BatchFilter{}, codeq.Paging{})
+	for _, err := range []error{schedule, batches} {
 		expect(t, fmt.Sprint(err), errors.Is(err, codeq.Code("route_not_found")) && strings.Contains(err.Error(), "codeq dev"), true)
 	}
 }

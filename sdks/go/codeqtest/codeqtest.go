@@ -7,8 +7,9 @@
 //	if tasks := server.Tasks("mail"); tasks[0].State != codeq.Completed { … }
 //
 // Creating, reading, awaiting, cancelling and processing tasks behave as with a real server, with two differences:
-// tasks are ready at once, whatever their delay or backoff, and leases do not expire. Other calls, such as those for
-// schedules and batches, fail with the code route_not_found.
+// tasks are ready at once, whatever their delay or backoff, and leases do not expire. Handlers can save state and add
+// to their batches. Batches can be created, extended and read with their results, without limits on their size. Other
+// calls, such as those for schedules and lists, fail with the code route_not_found.
 package codeqtest
 
 import (
@@ -48,6 +49,10 @@ type Server struct {
 	keys  map[string]*task
 	// sessions contains the producer sessions by their ids.
 	sessions map[string]*session
+	// batches contains the batches in the order of their creation.
+	batches []*batch
+	// applied contains the batch that a request has created or extended, by the identity of the request.
+	applied map[string]*batch
 	// worked contains the queues from which a worker has claimed tasks.
 	worked map[string]bool
 	// claims is the number of claims so far.
@@ -59,7 +64,7 @@ type Server struct {
 // NewServer returns a server without tasks.
 func NewServer() *Server {
 	server := &Server{tasks: map[string]*task{}, keys: map[string]*task{}, worked: map[string]bool{}, changed: make(chan struct{})}
-	server.sessions = map[string]*session{}
+	server.sessions, server.applied = map[string]*session{}, map[string]*batch{}
 	server.routes = server.mux()
 	server.client = server.NewClient()
 	return server
@@ -112,7 +117,7 @@ func (s *Server) Tasks(queue string) []*codeq.Task {
 				MaxAttempts: kept.MaxAttempts, Result: kept.result, Error: kept.Error, LastError: kept.LastError, Key: kept.Key,
 				CancelRequested: kept.CancelRequested, CreatedAt: kept.CreatedAt, Labels: kept.Labels, Progress: kept.Progress,
 				ProgressText: kept.ProgressText, TraceParent: kept.TraceParent, TraceState: kept.TraceState,
-				ErrorType: kept.ErrorType, ErrorStack: kept.ErrorStack,
+				ErrorType: kept.ErrorType, ErrorStack: kept.ErrorStack, BatchID: kept.BatchID, SavedState: kept.SavedState,
 			})
 		}
 	}
@@ -164,7 +169,13 @@ type task struct {
 	TraceParent    string  `json:"traceParent,omitempty"`
 	TraceState     string  `json:"traceState,omitempty"`
 
+	BatchID    string                     `json:"batchId,omitempty"`
+	DependsOn  []object                   `json:"dependsOn,omitempty"`
+	SavedState map[string]json.RawMessage `json:"savedState,omitempty"`
+
 	result json.RawMessage
+	// batch is the batch of which the task is a member. It is nil for a callback task.
+	batch *batch
 }
 
 type object = map[string]any
@@ -196,7 +207,7 @@ func (s *Server) mux() http.Handler {
 			}
 		})
 	}
-	const tasks = "/v1/codeq/tasks"
+	const tasks, batches = "/v1/codeq/tasks", "/v1/codeq/batches"
 	route("POST "+tasks, s.create)
 	route("POST "+tasks+"/batch", s.createMany)
 	route("POST "+tasks+"/claim/batch", s.claim)
@@ -205,10 +216,16 @@ func (s *Server) mux() http.Handler {
 	route("POST "+tasks+"/{id}/heartbeat", s.extendOne)
 	route("POST "+tasks+"/{id}/abandon", s.release)
 	route("POST "+tasks+"/{id}/cancel", s.cancel)
+	route("POST "+tasks+"/{id}/save", s.save)
+	route("POST "+tasks+"/{id}/children", s.addChildren)
 	route("GET "+tasks+"/{id}", s.find)
 	route("GET "+tasks+"/{id}/result", s.wait)
+	route("POST "+batches, s.createBatch)
+	route("POST "+batches+"/{id}/tasks", s.addToBatch)
+	route("GET "+batches+"/{id}", s.findBatch)
+	route("GET "+batches+"/{id}/results", s.batchResults)
 	route("/", func(request *http.Request) (int, any) {
-		return refuse(404, "route_not_found", "the server in memory only creates, reads, cancels and delivers tasks; "+
+		return refuse(404, "route_not_found", "the server in memory only runs tasks and batches; "+
 			request.Method+" "+request.URL.Path+" needs a real server, such as `codeq dev`")
 	})
 	return mux
@@ -224,8 +241,12 @@ func read[T any](request *http.Request) (body T) {
 	return body
 }
 
-// change wakes the requests that wait for a task. The caller holds the mutex.
+// change advances the batches and wakes the requests that wait for a task. The caller holds the mutex.
 func (s *Server) change() {
+	// A batch depends on the states of its children, which are newer.
+	for place := len(s.batches) - 1; place >= 0; place-- {
+		s.advance(s.batches[place])
+	}
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -243,17 +264,33 @@ func (s *Server) makeReady(t *task) {
 // taskID returns the id of the task with a number, from 0.
 func taskID(number int) string { return "task-" + strconv.Itoa(number+1) }
 
+// check returns the refusal of an invalid new task, or nil.
+func (t *task) check() (status int, refusal any) {
+	if !queueName.MatchString(t.Queue) {
+		return refuse(400, "invalid_command", fmt.Sprintf("invalid queue name %q", t.Queue))
+	}
+	if len(t.Payload) > payloadBytes {
+		return refuse(413, "payload_too_large", fmt.Sprintf("the payload has more than %d bytes", payloadBytes))
+	}
+	return 0, nil
+}
+
+// store gives a new task its id and makes it ready. The caller holds the mutex.
+func (s *Server) store(new *task) {
+	new.ID, new.CreatedAt = taskID(len(s.tasks)), time.Now()
+	if new.MaxAttempts == 0 {
+		new.MaxAttempts = maxAttempts
+	}
+	s.tasks[new.ID] = new
+	s.makeReady(new)
+}
+
 func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 	new.TraceParent, new.TraceState = header.Get("Traceparent"), header.Get("Tracestate")
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
-	if !queueName.MatchString(new.Queue) {
-		status, body := refuse(400, "invalid_command", fmt.Sprintf("invalid queue name %q", new.Queue))
-		return status, body, false
-	}
-	if len(new.Payload) > payloadBytes {
-		status, body := refuse(413, "payload_too_large", fmt.Sprintf("the payload has more than %d bytes", payloadBytes))
-		return status, body, false
+	if status, refusal := new.check(); refusal != nil {
+		return status, refusal, false
 	}
 	first, bind, isSettled := s.lookUpKey(new)
 	if isSettled {
@@ -274,13 +311,8 @@ func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 		}
 		return http.StatusAccepted, *first, true
 	}
-	new.ID, new.CreatedAt = taskID(len(s.tasks)), time.Now()
-	if new.MaxAttempts == 0 {
-		new.MaxAttempts = maxAttempts
-	}
-	s.tasks[new.ID] = new
+	s.store(new)
 	bind()
-	s.makeReady(new)
 	s.change()
 	return http.StatusAccepted, *new, false
 }
@@ -426,7 +458,7 @@ func (s *Server) settle(request *http.Request) (int, any) {
 		found.Error, found.ErrorType, found.ErrorStack = outcome.Error, outcome.ErrorType, outcome.ErrorStack
 		switch {
 		case outcome.Status == string(codeq.Completed):
-			found.State, found.result = codeq.Completed, outcome.Result
+			found.State, found.result, found.SavedState = codeq.Completed, outcome.Result, nil
 		case found.CancelRequested:
 			found.State, status = codeq.Cancelled, "cancelled"
 		case !outcome.Retryable:

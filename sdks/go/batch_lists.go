@@ -1,0 +1,96 @@
+package codeq
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+)
+
+// A BatchFilter selects batches. A batch must match all fields that are set.
+type BatchFilter struct {
+	States []BatchState
+	// Name is the whole name, and Search a part of it in any case.
+	Name, Search string
+	Labels       map[string]string
+	// ParentID selects the child batches of a batch.
+	ParentID string
+}
+
+// Batches lists batches, the newest first.
+func (c *Client) Batches(ctx context.Context, filter BatchFilter, paging Paging) (*Page[*Batch], error) {
+	if slices.Contains(filter.States, "") {
+		return nil, invalid("the filter contains an empty state")
+	}
+	parameters := query{
+		"name": {filter.Name}, "search": {filter.Search}, "label": labelTexts(filter.Labels), "parentId": {filter.ParentID},
+	}
+	for _, state := range filter.States {
+		parameters["state"] = append(parameters["state"], string(state))
+	}
+	if paging.Cursor == "" {
+		parameters = parameters.current()
+	}
+	return list[*Batch](ctx, c, batchesPath, "batches", parameters, paging)
+}
+
+// AllBatches returns an iterator over all pages of [Client.Batches]. It ends after an error.
+func (c *Client) AllBatches(ctx context.Context, filter BatchFilter) func(yield func(*Batch, error) bool) {
+	return allPages(func(paging Paging) (*Page[*Batch], error) { return c.Batches(ctx, filter, paging) })
+}
+
+// A BatchMember is a task of a batch, or a child batch.
+type BatchMember struct {
+	Number int    `json:"number"`
+	Name   string `json:"name"`
+	// State is "WAITING", "ACTIVE", or the state in which the task has ended.
+	State State `json:"state"`
+	// TaskID is empty until the task is in its queue.
+	TaskID       string `json:"taskId"`
+	ChildBatchID string `json:"childBatchId"`
+	// DependsOn contains the numbers of other members.
+	DependsOn    []int `json:"dependsOn"`
+	DependsOnAll bool  `json:"dependsOnAll"`
+}
+
+// BatchTasks lists the tasks of a batch.
+func (c *Client) BatchTasks(ctx context.Context, id string, paging Paging) (*Page[BatchMember], error) {
+	return list[BatchMember](ctx, c, batchPath(id, "/tasks"), "tasks", query{}, paging)
+}
+
+// A BatchResult is the outcome of a task of a batch, or of a child batch.
+type BatchResult struct {
+	Number int    `json:"number"`
+	Name   string `json:"name"`
+	// State is [Completed], [Failed], [Dead] or [Cancelled].
+	State        State  `json:"state"`
+	TaskID       string `json:"taskId"`
+	ChildBatchID string `json:"childBatchId"`
+	// Result is set for a completed task. A child batch has none.
+	Result json.RawMessage `json:"result"`
+	// ResultOmitted reports whether the task has completed, but the server no longer keeps its result.
+	ResultOmitted bool `json:"resultOmitted"`
+}
+
+// DecodeResult parses the result as [Task.DecodeResult] does. It fails if the task has not completed or the result is
+// omitted.
+func (r *BatchResult) DecodeResult(target any) error {
+	switch {
+	case r.State != Completed:
+		return fmt.Errorf("codeq: task number %d of the batch has no result: it is %s", r.Number, r.State)
+	case r.ResultOmitted:
+		return fmt.Errorf("codeq: the server no longer keeps the result of task number %d of the batch", r.Number)
+	}
+	return decodeResult(r.TaskID, r.Result, target)
+}
+
+// BatchResults lists the ended tasks of a batch by number, except those with [BatchTask.DependsOnAll] and their
+// dependents.
+func (c *Client) BatchResults(ctx context.Context, id string, paging Paging) (*Page[BatchResult], error) {
+	return list[BatchResult](ctx, c, batchPath(id, "/results"), "results", query{}, paging)
+}
+
+// AllBatchResults returns an iterator over all pages of [Client.BatchResults]. It ends after an error.
+func (c *Client) AllBatchResults(ctx context.Context, id string) func(yield func(BatchResult, error) bool) {
+	return allPages(func(paging Paging) (*Page[BatchResult], error) { return c.BatchResults(ctx, id, paging) })
+}
