@@ -4,19 +4,26 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.stream.Stream;
 
 /** Creates and reads batches of tasks with dependencies and callbacks; see {@link Codeq#batches}. */
 public final class Batches {
-    private static final String PATH = "/v1/codeq/batches";
+    static final String PATH = "/v1/codeq/batches";
+    /** The largest page that a server returns. */
+    private static final int PAGE_ITEMS = 500;
 
     private final Codeq codeq;
 
-    /** A batch as a server returned it. {@code called} contains the callback tasks that it has started. */
+    /**
+     * A batch as a server returned it. {@code called} contains the callback tasks that it has started. {@code parentId}
+     * is the batch in which this one counts as a task. It can be null, as can {@code name}.
+     */
     public record Batch(
-            @WireName("batchId") String id, boolean sealed, boolean cancelled, Counts counts, List<Callback> called, Instant createdAt,
-            List<ServerWarning> warnings) {
-        /** Replaces absent warnings with an empty list. */
+            @WireName("batchId") String id, String name, Map<String, String> labels, String parentId, BatchState state, boolean sealed,
+            boolean cancelled, Counts counts, List<Callback> called, Instant createdAt, List<ServerWarning> warnings) {
+        /** Replaces absent labels and warnings with empty ones. */
         public Batch {
+            labels = labels == null ? Map.of() : labels;
             warnings = Wire.list(warnings);
         }
     }
@@ -32,11 +39,18 @@ public final class Batches {
 
     /**
      * A task of a batch. {@code state} is {@code WAITING}, {@code ACTIVE}, or the state in which the task has ended.
-     * {@code taskId} is null until the task is in its queue.
+     * {@code taskId} is null until the task is in its queue. A child batch has {@code childBatchId} instead.
+     * {@code dependsOn} contains the numbers of other members.
      */
-    public record Member(int number, String name, String state, String taskId) {}
+    public record Member(
+            int number, String name, String state, String taskId, String childBatchId, List<Integer> dependsOn, boolean dependsOnAll) {
+        /** Replaces absent dependencies with an empty list. */
+        public Member {
+            dependsOn = Wire.list(dependsOn);
+        }
+    }
 
-    private record Page(List<Member> tasks) {}
+    private record Page(List<Batch> batches, List<Member> tasks, List<Wire.BatchResultData> results) {}
 
     Batches(Codeq codeq) {
         this.codeq = codeq;
@@ -44,16 +58,39 @@ public final class Batches {
 
     /** Creates a batch with all its tasks, or with none. */
     public Batch create(NewBatch batch) {
-        return change(PATH, batch.key, batch.wire(codeq));
+        var body = batch.wireOptions(codeq);
+        body.put("tasks", batch.wireTasks(codeq).toList());
+        return change(PATH, batch.key, body);
     }
 
-    /** Adds the tasks of {@code more} to an open batch. {@code more} cannot have callbacks or be open. */
+    /** Adds the tasks of {@code more} to an open batch as {@link #addAll} does. It can have only tasks and a key. */
     public Batch add(String id, NewBatch more) {
-        var body = more.wire(codeq);
-        if (body.size() > 1) {
+        if (!more.wireOptions(codeq).isEmpty()) {
             throw CodeqException.invalid("only tasks can be added to a batch");
         }
-        return change(PATH + Call.segment(id) + "/tasks", more.key, body);
+        return addInParts(id, more.key, more.wireTasks(codeq));
+    }
+
+    /**
+     * Adds the tasks of a stream to an open batch. It sends them in parts of up to 10,000 tasks or 4 MiB, and keeps
+     * only one part in memory. After an exception, the earlier parts remain in the batch.
+     */
+    public Batch addAll(String id, Stream<BatchTask> tasks) {
+        return addAll(id, null, tasks);
+    }
+
+    /**
+     * Adds the tasks of a stream with an idempotency key of at most 120 bytes. A later call with the same key and the
+     * same tasks in the same order adds only the missing parts.
+     */
+    public Batch addAll(String id, String key, Stream<BatchTask> tasks) {
+        return addInParts(id, key, tasks.map(task -> task.wire(codeq)));
+    }
+
+    private Batch addInParts(String id, String key, Stream<Json.Raw> tasks) {
+        var path = PATH + Call.segment(id) + "/tasks";
+        var last = Parts.send(orRandom(key), tasks, (partKey, part) -> change(path, partKey, Map.of("tasks", part)));
+        return last != null ? last : get(id);
     }
 
     /** Closes an open batch, so that it can end. */
@@ -66,6 +103,16 @@ public final class Batches {
         return codeq.send(Call.post(PATH + Call.segment(id) + "/cancel", null), Batch.class);
     }
 
+    /** Prepares an operation that returns the dead and failed tasks of a batch and its descendants to their queues. */
+    public BulkOperation.Plan redrive(String id) {
+        return new BulkOperation.Plan(codeq, PATH + Call.segment(id) + "/redrive", TaskFilter.all(), null);
+    }
+
+    /** Lists batches, the newest first. */
+    public ListPage<Batch> list(BatchFilter filter) {
+        return ListPage.read(codeq, PATH, filter.conditions.parameters(), Call.CURRENT, Page.class, Page::batches);
+    }
+
     /** Returns a batch. */
     public Batch get(String id) {
         return codeq.send(Call.get(PATH + Call.segment(id)), Batch.class);
@@ -76,8 +123,21 @@ public final class Batches {
         return ListPage.read(codeq, PATH + Call.segment(id) + "/tasks", Map.of(), Page.class, Page::tasks);
     }
 
+    /**
+     * Lists the ended tasks of a batch by number, except those with {@link BatchTask#dependsOnAll} and their
+     * dependents.
+     */
+    public ListPage<BatchResult> results(String id) {
+        return ListPage.read(codeq, PATH + Call.segment(id) + "/results", Map.of("limit", PAGE_ITEMS), Page.class,
+                page -> page.results().stream().map(data -> new BatchResult(codeq, data)).toList());
+    }
+
     /** Sends a request that has no further effect if the client repeats it. */
     private Batch change(String path, String key, Object body) {
-        return codeq.send(Call.post(path, body).header("Idempotency-Key", key == null ? UUID.randomUUID().toString() : key), Batch.class);
+        return codeq.send(Call.post(path, body).header("Idempotency-Key", orRandom(key)), Batch.class);
+    }
+
+    private static String orRandom(String key) {
+        return key == null || key.isEmpty() ? UUID.randomUUID().toString() : key;
     }
 }

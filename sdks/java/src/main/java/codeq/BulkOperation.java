@@ -1,5 +1,6 @@
 package codeq;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 
@@ -45,6 +46,29 @@ public final class BulkOperation {
         /** Sets the maximum number of tasks per second. */
         public Plan ratePerSecond(int rate) {
             body.put("ratePerSecond", rate);
+            return this;
+        }
+
+        /** Makes a redrive continue to count the attempts of each task, instead of starting again with 1. */
+        public Plan keepAttempts() {
+            return ofRedrive("attempts", "keep");
+        }
+
+        /** Postpones the tasks that a redrive returns to their queues. */
+        public Plan delay(Duration delay) {
+            return ofRedrive("delaySeconds", NewTask.seconds(delay));
+        }
+
+        /** Replaces the priority of the tasks that a redrive returns to their queues. */
+        public Plan priority(int priority) {
+            return ofRedrive("priority", priority);
+        }
+
+        private Plan ofRedrive(String field, Object value) {
+            if (!path.endsWith("/redrive")) {
+                throw CodeqException.invalid("only a redrive has the option " + field);
+            }
+            body.put(field, value);
             return this;
         }
 

@@ -193,7 +193,7 @@ final class Client {
         }
     }
 
-    private static String writeBody(Object body) {
+    static String writeBody(Object body) {
         try {
             return Json.standard().write(body);
         } catch (Exception failure) {

@@ -23,12 +23,16 @@ public class CodeqException extends RuntimeException {
     public static final String IDEMPOTENCY_CONFLICT = "idempotency_conflict";
     /** The server has no space for new tasks. */
     public static final String NO_SPACE = "no_space";
+    /** The task belongs to no batch. */
+    public static final String NOT_IN_BATCH = "not_in_batch";
     /** The payload is larger than the server allows. */
     public static final String PAYLOAD_TOO_LARGE = "payload_too_large";
     /** The queue has live tasks, dead letters or schedules, so it cannot be deleted. */
     public static final String QUEUE_NOT_EMPTY = "queue_not_empty";
     /** The tenant has as many live tasks as its quota allows. */
     public static final String QUOTA_EXCEEDED = "quota_exceeded";
+    /** The saved state of a task would have more than 64 KiB. */
+    public static final String STATE_TOO_LARGE = "state_too_large";
     /** There is no task with this id. */
     public static final String TASK_NOT_FOUND = "task_not_found";
 
@@ -69,8 +73,8 @@ public class CodeqException extends RuntimeException {
         return new CodeqException(INVALID_ARGUMENT, message, true, null);
     }
 
-    private CodeqException(CodeqException refusal) {
-        super("an earlier attempt may have taken effect; the last one failed: " + refusal.getMessage(), refusal);
+    private CodeqException(String effect, CodeqException refusal) {
+        super(effect + refusal.getMessage(), refusal);
         code = refusal.code;
         isDefinite = false;
         field = refusal.field;
@@ -82,7 +86,12 @@ public class CodeqException extends RuntimeException {
 
     /** Returns this error for a call of which an earlier attempt may have had an effect. */
     CodeqException indefinite() {
-        return isDefinite ? new CodeqException(this) : this;
+        return isDefinite ? after("an earlier attempt may have taken effect; the last one failed: ") : this;
+    }
+
+    /** Returns this error for a call that had an effect before it. {@code effect} is the beginning of the message. */
+    CodeqException after(String effect) {
+        return new CodeqException(effect, this);
     }
 
     CodeqException local() {

@@ -7,6 +7,9 @@ import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.Callable;
+import java.util.stream.Stream;
 
 /**
  * The attempt that a handler processes.
@@ -24,12 +27,21 @@ public final class Job {
         WORKER_STOPPING
     }
 
+    /** A step without a value; see {@link Job#step(String, Action)}. */
+    @FunctionalInterface
+    public interface Action {
+        /** Does the work of the step. */
+        void run() throws Exception;
+    }
+
     private final Task task;
     private volatile CancelReason reason;
     private volatile boolean isTimedOut;
     private final Slots slots;
     private final long received = System.nanoTime();
     private final List<Map<String, Object>> artifacts = new ArrayList<>();
+    /** Null until the handler uses it. */
+    private SavedState savedState;
     /** Replaces the interruption of the thread, or is null. */
     private Runnable onCancel;
     /** The thread that runs the handler, or null. */
@@ -63,6 +75,96 @@ public final class Job {
      */
     public void progress(int percent, String text) {
         task.codeq.progress(task, percent, text);
+    }
+
+    /**
+     * Adds tasks to the batch of this task, even if it is sealed.
+     *
+     * <p>The same tasks are added only once, however many calls and attempts of this task pass them. They must
+     * therefore not contain the current time, random values or a set without a fixed order; see
+     * {@link #addTasks(String, List)}. More than 10,000 tasks or 4 MiB need several requests, and must then also have
+     * the same order in each attempt.
+     *
+     * @throws CodeqException with the code {@link CodeqException#NOT_IN_BATCH} if this task has no batch
+     */
+    public void addTasks(List<BatchTask> tasks) {
+        addTasks(null, tasks);
+    }
+
+    /**
+     * Adds tasks that can differ between attempts. Only the first call of this task with a key has an effect. The key
+     * has at most 120 bytes.
+     */
+    public void addTasks(String key, List<BatchTask> tasks) {
+        new Children(task).addTasks(key, tasks);
+    }
+
+    /**
+     * Creates a child batch, which counts as one task in the batch of this task. It cannot be open. As with
+     * {@link #addTasks(List)}, this task creates it only once: for each {@link NewBatch#key}, or else for each content.
+     */
+    public Batches.Batch addBatch(NewBatch batch) {
+        return new Children(task).addBatch(batch);
+    }
+
+    /** Returns {@link Batches#results} of the batch of this task, and reads their pages as they are needed. */
+    public Stream<BatchResult> batchResults() {
+        if (task.batchId() == null) {
+            throw new CodeqException(CodeqException.NOT_IN_BATCH, "task " + id() + " belongs to no batch", true, null);
+        }
+        return task.codeq.batches().results(task.batchId()).all();
+    }
+
+    /** Returns the value that this attempt or an earlier one has saved under a name, unless that is null. */
+    public <T> Optional<T> saved(String name, Class<T> type) {
+        return savedState().get(name, type);
+    }
+
+    /** Returns a saved value as a generic type. */
+    public <T> Optional<T> saved(String name, JsonType<T> type) {
+        return savedState().get(name, type.type);
+    }
+
+    /**
+     * Stores a value for the later attempts of this task. It also does so if the thread is interrupted, so that a
+     * handler can save its position when the worker stops.
+     *
+     * @throws JobException that fails the task without a retry, if its names and values would exceed 64 KiB together
+     */
+    public void save(String name, Object value) {
+        savedState().save(name, value);
+    }
+
+    /**
+     * Returns the value that is saved under a name. If there is none, calls {@code body} and saves its value as
+     * {@link #save} does. Each attempt gets the value as it is parsed from JSON. A step runs again if the attempt ends
+     * between {@code body} and the save.
+     *
+     * @throws JobException that fails the task without a retry, if this attempt has another step with the same name
+     *         that has not failed
+     */
+    public <T> T step(String name, Class<T> type, Callable<? extends T> body) throws Exception {
+        return savedState().step(name, type, body);
+    }
+
+    /** Runs a step whose value has a generic type. */
+    public <T> T step(String name, JsonType<T> type, Callable<? extends T> body) throws Exception {
+        return savedState().step(name, type.type, body);
+    }
+
+    /** Runs a step without a value. */
+    public void step(String name, Action body) throws Exception {
+        step(name, Json.Raw.class, () -> {
+            body.run();
+            return null;
+        });
+    }
+
+    private synchronized SavedState savedState() {
+        if (savedState == null) {
+            savedState = new SavedState(task);
+        }
+        return savedState;
     }
 
     /** Adds a file to the result. The worker sends it if the task completes. {@code contentType} can be null. */

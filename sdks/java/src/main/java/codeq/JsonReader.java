@@ -464,6 +464,11 @@ final class JsonReader {
                 return constant;
             }
         }
+        for (var field : type.getFields()) {
+            if (field.isAnnotationPresent(WireDefault.class)) {
+                return constant(type, field.getName());
+            }
+        }
         throw new IllegalArgumentException();
     }
 

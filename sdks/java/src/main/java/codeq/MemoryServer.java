@@ -1,6 +1,8 @@
 package codeq;
 
-import java.time.Instant;
+import static codeq.MemoryReply.noRoute;
+import static codeq.MemoryReply.refuse;
+
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -18,76 +20,28 @@ import java.util.regex.Pattern;
  * whatever their delay or backoff, and leases do not expire.
  */
 final class MemoryServer implements Transport {
-    private static final int PAYLOAD_BYTES = 1 << 20;
-    private static final int MAX_ATTEMPTS = 5;
-    private static final Pattern QUEUE = Pattern.compile("[A-Za-z0-9._:-]{1,128}");
     private static final Pattern PATH = Pattern.compile(Pattern.quote(Call.TASKS) + "/([^/?]+)(/\\w+)?(\\?.*)?");
     private static final Pattern WAIT = Pattern.compile(".*waitSeconds=([0-9.]+)");
 
     /** In the order of their creation. */
-    private final Map<String, StoredTask> tasks = new LinkedHashMap<>();
-    private final Map<String, StoredTask> bound = new HashMap<>();
+    private final Map<String, MemoryTask> tasks = new LinkedHashMap<>();
+    private final Map<String, MemoryTask> bound = new HashMap<>();
     private final MemoryKeys keys = new MemoryKeys();
+    private final MemoryBatches batches = new MemoryBatches(this::store);
     /** The tasks that workers can claim, by priority and then in the order in which they became ready. */
-    private final List<StoredTask> ready = new ArrayList<>();
+    private final List<MemoryTask> ready = new ArrayList<>();
     /** The queues from which a worker has claimed tasks. */
     private final Set<String> worked = new HashSet<>();
 
-    private static final class StoredTask {
-        String id;
-        NewTaskBody body;
-        String key;
-        Map<String, String> headers;
-        TaskState state = TaskState.READY;
-        int attempts;
-        String leaseToken;
-        long leaseMs;
-        boolean isCancelRequested;
-        String error;
-        String lastError;
-        Cause cause = Cause.NONE;
-        Integer progress;
-        String progressText;
-        Json.Raw result;
-        Instant createdAt = Instant.now();
-        Instant finishedAt;
-
-        Map<String, Object> answer() {
-            return Wire.object(
-                    "id", id, "command", body.command(), "payload", body.payload(), "priority", body.priority(), "state", state,
-                    "attempts", attempts, "maxAttempts", maxAttempts(), "idempotencyKey", key, "leaseToken", leaseToken,
-                    "leaseMs", leaseMs, "cancelRequested", isCancelRequested, "error", error, "lastError", lastError,
-                    "errorType", cause.type(), "errorStack", cause.stack(),
-                    "createdAt", createdAt, "finishedAt", finishedAt, "labels", body.labels(), "progress", progress,
-                    "progressText", progressText, "attemptTimeoutSeconds", body.attemptTimeoutSeconds(),
-                    "traceParent", headers.get("traceparent"), "traceState", headers.get("tracestate"));
-        }
-
-        Map<String, Object> withResult() {
-            return Map.of("task", answer(), "result", Wire.object("status", state, "result", result, "error", error));
-        }
-
-        int maxAttempts() {
-            return body.maxAttempts() == 0 ? MAX_ATTEMPTS : body.maxAttempts();
-        }
-
-        void end(TaskState state) {
-            this.state = state;
-            finishedAt = Instant.now();
-        }
-    }
-
-    private record NewTaskBody(
-            String command, Json.Raw payload, int priority, int maxAttempts, String idempotencyKey, String idempotencyMode,
-            Map<String, String> labels, Double attemptTimeoutSeconds) {}
-
-    private record NewTasksBody(List<NewTaskBody> tasks) {}
+    private record NewTasksBody(List<MemoryTask.Body> tasks) {}
 
     private record ClaimBody(List<String> commands, int count, double leaseSeconds, double waitSeconds) {}
 
     private record LeaseBody(String taskId, String leaseToken) {}
 
     private record ProgressBody(String leaseToken, int progress, String progressText) {}
+
+    private record SaveBody(String leaseToken, Map<String, Json.Raw> state) {}
 
     private record CancelBody(String reason, boolean force) {}
 
@@ -99,16 +53,10 @@ final class MemoryServer implements Transport {
 
     private record OutcomesBody(List<OutcomeBody> results) {}
 
-    /** An answer before it is written as JSON. */
-    private record Reply(int status, Map<String, Object> body, boolean isReplayed) {
-        Reply(int status, Map<String, Object> body) {
-            this(status, body, false);
-        }
-    }
-
     @Override
     public synchronized Response send(Request request) throws InterruptedException {
-        var reply = answer(request);
+        var reply = request.path().startsWith(Batches.PATH) ? batches.answer(request) : answer(request);
+        batches.advance();
         return new Response(reply.status(), StandardJson.INSTANCE.write(reply.body()), reply.isReplayed());
     }
 
@@ -137,19 +85,19 @@ final class MemoryServer implements Transport {
         return StandardJson.INSTANCE.read(request.body(), type);
     }
 
-    private Reply answer(Request request) throws InterruptedException {
+    private MemoryReply answer(Request request) throws InterruptedException {
         var path = request.path().replace("?redirect=false", "");
         switch (path) {
             case Call.TASKS:
-                return create(read(request, NewTaskBody.class), request);
+                return create(read(request, MemoryTask.Body.class), request);
             case Call.TASKS + "/batch":
                 return all(read(request, NewTasksBody.class).tasks().stream().map(body -> item(create(body, request))).toList());
             case Call.TASKS + "/claim/batch":
                 return claim(read(request, ClaimBody.class));
             case Call.TASKS + "/batch/heartbeat":
-                return all(read(request, LeasesBody.class).heartbeats().stream().map(this::extend).map(Reply::body).toList());
+                return all(read(request, LeasesBody.class).heartbeats().stream().map(this::extend).map(MemoryReply::body).toList());
             case Call.TASKS + "/batch/results":
-                return all(read(request, OutcomesBody.class).results().stream().map(this::settle).map(Reply::body).toList());
+                return all(read(request, OutcomesBody.class).results().stream().map(this::settle).map(MemoryReply::body).toList());
             default:
                 var matcher = PATH.matcher(path);
                 if (!matcher.matches() || request.method().equals("PATCH") || path.equals(Call.TASKS + "/cancel")) {
@@ -159,14 +107,16 @@ final class MemoryServer implements Transport {
         }
     }
 
-    private Reply answer(Request request, Matcher path) throws InterruptedException {
+    private MemoryReply answer(Request request, Matcher path) throws InterruptedException {
         var task = tasks.get(path.group(1));
         if (task == null) {
             return refuse(404, "task_not_found", "there is no task " + path.group(1));
         }
         return switch (path.group(2) == null ? "" : path.group(2)) {
-            case "" -> new Reply(200, task.answer());
+            case "" -> new MemoryReply(200, task.answer());
             case "/heartbeat" -> progress(task, read(request, ProgressBody.class));
+            case "/save" -> save(task, read(request, SaveBody.class));
+            case "/children" -> addChildren(task, read(request, MemoryBatches.ChildrenBody.class));
             case "/abandon" -> release(task, read(request, LeaseBody.class).leaseToken());
             case "/cancel" -> cancel(task, read(request, CancelBody.class));
             case "/result" -> result(task, path.group(3) == null ? "" : path.group(3));
@@ -174,28 +124,18 @@ final class MemoryServer implements Transport {
         };
     }
 
-    private static Reply noRoute(String path) {
-        var text = "the server in memory only creates, reads, cancels and delivers tasks; ";
-        return refuse(404, "route_not_found", text + path + " needs a real server, such as `codeq dev`");
+    private static MemoryReply all(List<?> results) {
+        return new MemoryReply(200, Map.of("results", results));
     }
 
-    private static Reply refuse(int status, String code, String text) {
-        return new Reply(status, Wire.object("status", status, "code", code, "detail", text, "definite", true));
-    }
-
-    private static Reply all(List<?> results) {
-        return new Reply(200, Map.of("results", results));
-    }
-
-    private static Map<String, Object> item(Reply reply) {
+    private static Map<String, Object> item(MemoryReply reply) {
         return reply.status() >= 300 ? reply.body() : Wire.object("task", reply.body(), "replayed", reply.isReplayed());
     }
 
-    private Reply create(NewTaskBody body, Request request) {
-        if (!QUEUE.matcher(body.command()).matches()) {
-            return refuse(400, "invalid_command", "invalid queue name \"" + body.command() + "\"");
-        } else if (body.payload().text().length() > PAYLOAD_BYTES) {
-            return refuse(413, "payload_too_large", "the payload has more than " + PAYLOAD_BYTES + " bytes");
+    private MemoryReply create(MemoryTask.Body body, Request request) {
+        var refusal = body.refusal();
+        if (refusal != null) {
+            return refusal;
         }
         var key = keys.read(body.command(), body.idempotencyKey(), body.idempotencyMode());
         if (key.isSettled()) {
@@ -208,22 +148,25 @@ final class MemoryServer implements Transport {
         }
         if (first != null && !(isBoundByEnd && first.state.hasEnded())) {
             return isBoundByEnd || first.body.payload().equals(body.payload())
-                    ? new Reply(202, first.answer(), true)
+                    ? new MemoryReply(202, first.answer(), true)
                     : refuse(409, "idempotency_conflict", "the idempotency key was already used with a different body");
         }
-        var task = new StoredTask();
-        task.id = "task-" + (tasks.size() + 1);
-        task.body = body;
-        task.headers = request.headers();
-        tasks.put(task.id, task);
+        var task = new MemoryTask(body, request.headers());
         task.key = key.shown();
         bound.put(key.name(), task);
+        store(task);
+        return new MemoryReply(202, task.answer());
+    }
+
+    /** Gives a new task its id and makes it ready. */
+    private void store(MemoryTask task) {
+        task.id = "task-" + (tasks.size() + 1);
+        tasks.put(task.id, task);
         makeReady(task);
-        return new Reply(202, task.answer());
     }
 
     /** Puts a task behind the others of its priority. */
-    private void makeReady(StoredTask task) {
+    private void makeReady(MemoryTask task) {
         task.state = TaskState.READY;
         task.leaseToken = null;
         int place = 0;
@@ -235,7 +178,7 @@ final class MemoryServer implements Transport {
     }
 
     /** Calls {@code look} after each change, until it returns a reply or the time is over. */
-    private Reply until(double seconds, Supplier<Reply> look) throws InterruptedException {
+    private MemoryReply until(double seconds, Supplier<MemoryReply> look) throws InterruptedException {
         long end = System.nanoTime() + (long) (seconds * 1e9);
         while (true) {
             var found = look.get();
@@ -247,7 +190,7 @@ final class MemoryServer implements Transport {
         }
     }
 
-    private Reply claim(ClaimBody body) throws InterruptedException {
+    private MemoryReply claim(ClaimBody body) throws InterruptedException {
         worked.addAll(body.commands());
         var claimed = until(body.waitSeconds(), () -> {
             var found = ready.stream().filter(task -> body.commands().contains(task.body.command())).limit(body.count()).toList();
@@ -258,27 +201,27 @@ final class MemoryServer implements Transport {
                 task.leaseToken = task.id + "/" + task.attempts + "/" + System.nanoTime();
                 task.leaseMs = (long) (body.leaseSeconds() * 1000);
             }
-            return found.isEmpty() ? null : new Reply(200, Map.of("tasks", found.stream().map(StoredTask::answer).toList()));
+            return found.isEmpty() ? null : new MemoryReply(200, Map.of("tasks", found.stream().map(MemoryTask::answer).toList()));
         });
-        return claimed == null ? new Reply(204, Map.of()) : claimed;
+        return claimed == null ? new MemoryReply(204, Map.of()) : claimed;
     }
 
-    private static boolean isHeld(StoredTask task, String token) {
+    private static boolean isHeld(MemoryTask task, String token) {
         return task != null && task.state == TaskState.LEASED && task.leaseToken.equals(token);
     }
 
-    private static Reply leaseLost() {
+    private static MemoryReply leaseLost() {
         return refuse(409, "lease_lost", "the lease token is not the current one");
     }
 
-    private Reply extend(LeaseBody body) {
+    private MemoryReply extend(LeaseBody body) {
         var task = tasks.get(body.taskId());
         return isHeld(task, body.leaseToken())
-                ? new Reply(200, Wire.object("ok", true, "leaseMs", task.leaseMs, "cancelRequested", task.isCancelRequested))
+                ? new MemoryReply(200, Wire.object("ok", true, "leaseMs", task.leaseMs, "cancelRequested", task.isCancelRequested))
                 : leaseLost();
     }
 
-    private Reply progress(StoredTask task, ProgressBody body) {
+    private MemoryReply progress(MemoryTask task, ProgressBody body) {
         if (isHeld(task, body.leaseToken())) {
             task.progress = body.progress();
             task.progressText = body.progressText();
@@ -286,7 +229,15 @@ final class MemoryServer implements Transport {
         return extend(new LeaseBody(task.id, body.leaseToken()));
     }
 
-    private Reply settle(OutcomeBody outcome) {
+    private static MemoryReply save(MemoryTask task, SaveBody body) {
+        return isHeld(task, body.leaseToken()) ? task.save(body.state()) : leaseLost();
+    }
+
+    private MemoryReply addChildren(MemoryTask task, MemoryBatches.ChildrenBody body) {
+        return isHeld(task, body.leaseToken()) ? batches.addChildren(task, body) : leaseLost();
+    }
+
+    private MemoryReply settle(OutcomeBody outcome) {
         var task = tasks.get(outcome.taskId());
         if (!isHeld(task, outcome.leaseToken())) {
             return leaseLost();
@@ -309,23 +260,23 @@ final class MemoryServer implements Transport {
             task.end(outcome.retryable() ? TaskState.DEAD : TaskState.FAILED);
         }
         notifyAll();
-        return new Reply(200, Map.of("result", Map.of("status", status)));
+        return new MemoryReply(200, Map.of("result", Map.of("status", status)));
     }
 
-    private Reply release(StoredTask task, String token) {
+    private MemoryReply release(MemoryTask task, String token) {
         if (!isHeld(task, token)) {
             return leaseLost();
         } else if (task.isCancelRequested) {
             task.end(TaskState.CANCELLED);
             notifyAll();
-            return new Reply(200, Map.of("status", "cancelled"));
+            return new MemoryReply(200, Map.of("status", "cancelled"));
         }
         task.attempts--;
         makeReady(task);
-        return new Reply(200, Map.of("status", "requeued"));
+        return new MemoryReply(200, Map.of("status", "requeued"));
     }
 
-    private Reply cancel(StoredTask task, CancelBody body) {
+    private MemoryReply cancel(MemoryTask task, CancelBody body) {
         if (task.state.hasEnded()) {
             return refuse(409, "already_finished", "the task has finished");
         } else if (task.state == TaskState.LEASED && !body.force()) {
@@ -334,20 +285,20 @@ final class MemoryServer implements Transport {
             cancel(task, body.reason());
         }
         notifyAll();
-        return new Reply(200, task.answer());
+        return new MemoryReply(200, task.answer());
     }
 
-    private void cancel(StoredTask task, String reason) {
+    private void cancel(MemoryTask task, String reason) {
         ready.remove(task);
         task.error = reason;
         task.cause = Cause.NONE;
         task.end(TaskState.CANCELLED);
     }
 
-    private Reply result(StoredTask task, String query) throws InterruptedException {
+    private MemoryReply result(MemoryTask task, String query) throws InterruptedException {
         var wait = WAIT.matcher(query);
         var found = until(wait.matches() ? Double.parseDouble(wait.group(1)) : 0, () -> {
-            return task.state.hasEnded() ? new Reply(200, task.withResult()) : null;
+            return task.state.hasEnded() ? new MemoryReply(200, task.withResult()) : null;
         });
         return found == null ? refuse(404, "result_not_found", "the task has not finished") : found;
     }

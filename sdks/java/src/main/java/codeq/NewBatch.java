@@ -4,15 +4,20 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
+import java.util.stream.Stream;
 
-/** A group of tasks that can depend on each other and have a common end. The tasks cannot have idempotency keys. */
+/**
+ * A group of up to 10,000 tasks that can depend on each other and have a common end; {@link Batches#addAll} adds more.
+ * The tasks cannot have idempotency keys.
+ */
 public final class NewBatch {
-    private final List<Member> members = new ArrayList<>();
+    private final List<BatchTask> tasks = new ArrayList<>();
+    private final Map<String, String> labels = new TreeMap<>();
     private final Map<String, NewTask> callbacks = new LinkedHashMap<>();
+    private String name;
     private boolean isOpen;
     String key;
-
-    private record Member(String name, NewTask task, List<String> dependsOn) {}
 
     /** Returns a batch without tasks. */
     public NewBatch() {}
@@ -29,7 +34,24 @@ public final class NewBatch {
      * @param dependsOn the names of earlier tasks that must complete first
      */
     public NewBatch task(String name, NewTask task, String... dependsOn) {
-        members.add(new Member(name, task, List.of(dependsOn)));
+        return task(BatchTask.of(task).name(name).dependsOn(dependsOn));
+    }
+
+    /** Adds a task with any dependencies. */
+    public NewBatch task(BatchTask task) {
+        tasks.add(task);
+        return this;
+    }
+
+    /** Sets the name, by which lists find the batch. It need not be unique. */
+    public NewBatch name(String name) {
+        this.name = name;
+        return this;
+    }
+
+    /** Adds a label, by which lists find the batch. */
+    public NewBatch label(String name, String value) {
+        labels.put(name, value);
         return this;
     }
 
@@ -63,15 +85,17 @@ public final class NewBatch {
         return this;
     }
 
-    /** Returns the batch in the format of the API. */
-    Map<String, Object> wire(Codeq codeq) {
-        var tasks = members.stream().map(member -> {
-            var task = member.task().wire(codeq);
-            task.putAll(Wire.object("name", member.name(), "dependsOn", member.dependsOn().isEmpty() ? null : member.dependsOn()));
-            return task;
-        }).toList();
+    /** Returns the tasks in the format of the API. */
+    Stream<Json.Raw> wireTasks(Codeq codeq) {
+        return tasks.stream().map(task -> task.wire(codeq));
+    }
+
+    /** Returns all other fields in the format of the API. */
+    Map<String, Object> wireOptions(Codeq codeq) {
         var called = new LinkedHashMap<String, Object>();
         callbacks.forEach((when, task) -> called.put(when, task.wire(codeq)));
-        return Wire.object("tasks", tasks, "callbacks", called.isEmpty() ? null : called, "open", isOpen ? true : null);
+        return Wire.object(
+                "name", name, "labels", labels.isEmpty() ? null : labels, "callbacks", called.isEmpty() ? null : called,
+                "open", isOpen ? true : null);
     }
 }

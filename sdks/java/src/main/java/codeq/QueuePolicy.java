@@ -52,6 +52,12 @@ public final class QueuePolicy {
     public static final Field<Integer> CLAIMS_PER_MINUTE = new Field<>("limits.claimsPerMinute", Integer.class);
     /** How many tasks with the same fairness key can start in a minute. */
     public static final Field<Integer> CLAIMS_PER_MINUTE_PER_KEY = new Field<>("limits.claimsPerMinutePerKey", Integer.class);
+    /** The average time between two starts. It replaces {@link #CLAIMS_PER_MINUTE} for slow rates. */
+    public static final Field<Integer> CLAIM_INTERVAL_SECONDS = new Field<>("limits.claimIntervalSeconds", Integer.class);
+    /**
+     * The average time between two starts with the same fairness key. It replaces {@link #CLAIMS_PER_MINUTE_PER_KEY}.
+     */
+    public static final Field<Integer> CLAIM_INTERVAL_SECONDS_PER_KEY = new Field<>("limits.claimIntervalSecondsPerKey", Integer.class);
     /** How many tasks can start at once after a quiet time. */
     public static final Field<Integer> CLAIM_BURST = new Field<>("limits.claimBurst", Integer.class);
     /** How many tasks with the same fairness key can start at once after a quiet time. */

@@ -24,7 +24,7 @@ public final class Task {
      */
     public record Change(String type, Instant at, int attempt, String reason) {}
 
-    /** A completed task on which another task of its batch depends. */
+    /** An ended task on which another task of its batch depends. */
     public static final class Dependency {
         private final Codeq codeq;
         private final Wire.DependencyData data;
@@ -39,14 +39,23 @@ public final class Task {
             return data.name();
         }
 
-        /** Returns its id. */
+        /**
+         * Returns {@link TaskState#COMPLETED}, or with {@link BatchTask.IfFailed#RUN} the state in which it has ended.
+         */
+        public TaskState state() {
+            return data.state() == null ? TaskState.COMPLETED : TaskState.of(data.state());
+        }
+
+        /** Returns its id, or null if it was cancelled before it was created. */
         public String taskId() {
-            return data.taskId();
+            return "".equals(data.taskId()) ? null : data.taskId();
         }
 
         /**
          * Parses its result as {@link Task#result(Class)} does. If the result is too large to be included, reads it
          * from the server.
+         *
+         * @throws CodeqException if the task has not completed
          */
         public <T> T result(Class<T> type) {
             return parse(type);
@@ -58,6 +67,9 @@ public final class Task {
         }
 
         private <T> T parse(Type type) {
+            if (state() != TaskState.COMPLETED) {
+                throw CodeqException.invalid("the dependency \"" + name() + "\" has no result: it is " + data.state());
+            }
             return new Values(codeq, taskId()).result(data.resultOmitted() ? codeq.await(taskId(), null).result : data.result(), type);
         }
     }
@@ -202,6 +214,11 @@ public final class Task {
     /** Returns the tasks of the batch for which this one has waited. */
     public List<Dependency> dependsOn() {
         return Wire.list(data.dependsOn()).stream().map(earlier -> new Dependency(codeq, earlier)).toList();
+    }
+
+    /** Returns the values that earlier attempts have saved; see {@link Job#saved}. Lists leave them out. */
+    public Map<String, Json.Raw> savedState() {
+        return data.savedState() == null ? Map.of() : data.savedState();
     }
 
     /** Returns the name of the schedule that created the task, or null. */

@@ -1,14 +1,12 @@
 package codeq;
 
 import java.time.Instant;
-import java.util.ArrayList;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
 /** Selects tasks. A task must meet all conditions, and one of the values of a condition with several. */
 public final class TaskFilter {
-    private final Map<String, List<String>> parameters = new LinkedHashMap<>();
+    private final Conditions conditions = new Conditions();
 
     private TaskFilter() {}
 
@@ -52,6 +50,11 @@ public final class TaskFilter {
         return add("scheduleId", List.of(name));
     }
 
+    /** Selects the tasks of a batch and of its descendants. */
+    public TaskFilter batch(String id) {
+        return add("batchId", List.of(id));
+    }
+
     /** Selects the tasks whose error contains a text. */
     public TaskFilter errorContains(String text) {
         return add("errorContains", List.of(text));
@@ -73,9 +76,7 @@ public final class TaskFilter {
     }
 
     Map<String, List<String>> parameters() {
-        var copy = new LinkedHashMap<String, List<String>>();
-        parameters.forEach((name, values) -> copy.put(name, List.copyOf(values)));
-        return copy;
+        return conditions.parameters();
     }
 
     private TaskFilter between(String event, Instant after, Instant before) {
@@ -84,11 +85,7 @@ public final class TaskFilter {
     }
 
     private TaskFilter add(String name, List<?> values) {
-        // Without values, the condition would select all tasks.
-        if (values.isEmpty() || values.contains("")) {
-            throw CodeqException.invalid("the filter has an empty value for " + name);
-        }
-        values.forEach(value -> parameters.computeIfAbsent(name, absent -> new ArrayList<>()).add(value.toString()));
+        conditions.add(name, values);
         return this;
     }
 }

@@ -4,7 +4,7 @@ import java.lang.reflect.Type;
 import java.util.Map;
 import java.util.Set;
 
-/** Parses the payload and the result of a task with the client's converter. */
+/** Parses the payload, the result and the saved values of a task with the client's converter. */
 record Values(Codeq codeq, String taskId) {
     /** A result that is not a JSON object. */
     private record Wrapped(Json.Raw value) {}
@@ -48,7 +48,7 @@ record Values(Codeq codeq, String taskId) {
         return read(StandardJson.INSTANCE.read(text.text(), Wrapped.class).value(), type, "result");
     }
 
-    private <T> T read(Json.Raw text, Type type, String what) {
+    <T> T read(Json.Raw text, Type type, String what) {
         if (text == null) {
             return null;
         }

@@ -93,12 +93,12 @@ class OutcomeTest {
     }
 
     @Test
-    void refusesSchedulesAndBatchesInMemory() {
+    void refusesSchedulesAndListsInMemory() {
         try (var codeq = Codeq.inMemory()) {
             var task = NewTask.of("a", 1);
             List<Executable> calls = List.of(
                     () -> codeq.schedules().set("often", Schedules.Times.every(Duration.ofSeconds(1)), task),
-                    () -> codeq.batches().create(new NewBatch().task("first", task)));
+                    () -> codeq.batches().list(BatchFilter.all()));
             for (var call : calls) {
                 var refusal = assertThrows(CodeqException.class, call);
                 assertTrue(refusal.code().equals("route_not_found") && refusal.getMessage().contains("codeq dev"), refusal.toString());

@@ -113,7 +113,7 @@ class ServerTest {
         assertEquals(0, schedules.list(queue).all().count());
     }
 
-    private static long changed(BulkOperation.Plan plan) throws InterruptedException {
+    static long changed(BulkOperation.Plan plan) throws InterruptedException {
         var operation = plan.start();
         while (operation.status().state().equals("RUNNING")) {
             Thread.sleep(20);

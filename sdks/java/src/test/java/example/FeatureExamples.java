@@ -1,6 +1,7 @@
 package example;
 
 import codeq.Codeq;
+import codeq.Job;
 import codeq.NewBatch;
 import codeq.NewTask;
 import codeq.Schedules;
@@ -20,6 +21,19 @@ final class FeatureExamples {
                 .task("transcode", NewTask.of("video", "intro.mp4"))
                 .task("publish", NewTask.of("web", "intro.mp4"), "transcode")
                 .whenSucceeded(NewTask.of("mail", "you@example.org")));
+    }
+
+    static void ship(String order, Job job) throws Exception {
+        var receipt = job.step("charge", String.class, () -> charge(order));
+        dispatch(order, receipt); // if this fails, the retry does not charge again
+    }
+
+    private static String charge(String order) {
+        return "receipt for " + order;
+    }
+
+    private static void dispatch(String order, String receipt) {
+        System.out.println(order + ": " + receipt);
     }
 
     static Worker.Builder hooks(Codeq codeq) {

@@ -1,0 +1,67 @@
+package codeq;
+
+import java.lang.reflect.Type;
+
+/** The outcome of a task of a batch, or of a child batch; see {@link Batches#results}. */
+public final class BatchResult {
+    private final Codeq codeq;
+    private final Wire.BatchResultData data;
+
+    BatchResult(Codeq codeq, Wire.BatchResultData data) {
+        this.codeq = codeq;
+        this.data = data;
+    }
+
+    /** Returns its number in the batch. */
+    public int number() {
+        return data.number();
+    }
+
+    /** Returns its name in the batch, or null. */
+    public String name() {
+        return data.name();
+    }
+
+    /** Returns the state in which it has ended. */
+    public TaskState state() {
+        return TaskState.of(data.state());
+    }
+
+    /** Returns the id of the task, or null for a child batch and for a task that was never created. */
+    public String taskId() {
+        return data.taskId();
+    }
+
+    /** Returns the id of the child batch, or null for a task. */
+    public String childBatchId() {
+        return data.childBatchId();
+    }
+
+    /** Returns whether the task has completed, but the server no longer keeps its result. */
+    public boolean isResultOmitted() {
+        return data.resultOmitted();
+    }
+
+    /**
+     * Parses the result as {@link Task#result(Class)} does. Returns null for a child batch.
+     *
+     * @throws CodeqException if the task has not completed or the result is omitted
+     */
+    public <T> T result(Class<T> type) {
+        return parse(type);
+    }
+
+    /** Parses the result into a generic type. */
+    public <T> T result(JsonType<T> type) {
+        return parse(type.type);
+    }
+
+    private <T> T parse(Type type) {
+        if (state() != TaskState.COMPLETED) {
+            throw CodeqException.invalid("task number " + number() + " of the batch has no result: it is " + data.state());
+        } else if (isResultOmitted()) {
+            throw CodeqException.invalid("the server no longer keeps the result of task number " + number() + " of the batch");
+        }
+        return new Values(codeq, taskId()).result(data.result(), type);
+    }
+}

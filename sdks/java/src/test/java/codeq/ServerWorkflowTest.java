@@ -1,0 +1,98 @@
+package codeq;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
+
+/** Tests of batches and steps with the test server that {@code cargo xtask sdks java} starts. */
+@EnabledIfEnvironmentVariable(named = "CODEQ_PROGRAM", matches = ".+")
+@EnabledIfEnvironmentVariable(named = "CODEQ_ENDPOINTS", matches = ".+")
+class ServerWorkflowTest extends WorkflowTest {
+    @Override
+    Codeq connect() {
+        return Codeq.connect();
+    }
+
+    private List<String> ids(BatchFilter filter) {
+        return codeq.batches().list(filter).all().map(Batches.Batch::id).toList();
+    }
+
+    @Test
+    void listsAndRedrivesBatches() throws Exception {
+        var batches = codeq.batches();
+        var repaired = new CompletableFuture<Task>();
+        var idle = NewTask.of(queue + "-idle", null);
+        var tasks = new NewBatch().name(queue + " Import").label("test", queue).task("first", NewTask.of(queue, 1).maxAttempts(1))
+                .task(null, idle, "first").task(BatchTask.of(idle).dependsOnAll());
+        var failed = run(tasks, codeq.worker().consume(queue, int.class, (number, job) -> {
+            if (job.task().priority() == 0) {
+                throw JobException.retry("no paper");
+            }
+            repaired.complete(job.task());
+        }));
+        var open = batches.create(new NewBatch().name(queue).label("test", queue).open()).id();
+        assertEquals(queue, failed.labels().get("test"));
+        assertEquals(List.of(open, failed.id()), ids(BatchFilter.all().label("test", queue)));
+        assertEquals(List.of(failed.id()), ids(BatchFilter.all().label("test", queue).states(BatchState.FAILED, BatchState.RUNNING)));
+        assertEquals(List.of(open), ids(BatchFilter.all().name(queue)));
+        assertEquals(List.of(failed.id()), ids(BatchFilter.all().search(queue + " imp")));
+        assertEquals(List.of(), ids(BatchFilter.all().parent(failed.id())));
+        var members = batches.tasks(failed.id()).items();
+        assertEquals(List.of(members.get(0).number()), members.get(1).dependsOn());
+        assertTrue(members.get(2).dependsOnAll());
+
+        assertEquals(members.get(0).taskId(), codeq.deadLetters().list(TaskFilter.all().batch(failed.id())).items().get(0).id());
+        assertEquals(0, codeq.list(TaskFilter.all().batch(open)).all().count());
+        assertEquals(1, ServerTest.changed(batches.redrive(failed.id()).keepAttempts().priority(7).delay(Duration.ofMillis(1))));
+        var task = repaired.get();
+        assertEquals(List.of(7, 2), List.of(task.priority(), task.attempts()));
+    }
+
+    @Test
+    void readsResultsOfSeveralPages() throws Exception {
+        var tasks = new NewBatch();
+        Collections.nCopies(501, NewTask.of(queue, 2)).forEach(tasks::task);
+        var batch = run(tasks, codeq.worker().slots(100).handle(queue, int.class, number -> number));
+        assertEquals(1002, codeq.batches().results(batch.id()).all().mapToInt(each -> each.result(int.class)).sum());
+    }
+
+    @Test
+    void addsLongListsOnce() throws Exception {
+        var batches = codeq.batches();
+        // The tasks wait for the first one, so that they need no place in a queue. Their parts have the same content.
+        var waiting = BatchTask.of(NewTask.of(queue + "-idle", null)).dependsOn("first");
+        var id = batches.create(new NewBatch().open().task("first", NewTask.of(queue, null).maxAttempts(1))).id();
+        for (int round = 0; round < 2; round++) {
+            assertEquals(10_001, batches.addAll(id, "import", Stream.generate(() -> waiting).limit(10_001)).counts().waiting());
+        }
+        assertEquals(10_001, batches.addAll(id, Stream.empty()).counts().waiting());
+        codeq.worker().consume(queue, Object.class, (payload, job) -> {
+            job.addTasks(Collections.nCopies(20_000, waiting));
+            job.addTasks(Collections.nCopies(20_000, waiting));
+            throw JobException.fail("the others must not start");
+        }).start();
+        assertEquals("the others must not start", codeq.task(batches.tasks(id).items().get(0).taskId()).await().error());
+        assertEquals(30_001, batches.get(id).counts().waiting());
+        batches.cancel(id);
+    }
+
+    @Test
+    void setsSlowRates() {
+        codeq.queues().setPolicy(queue, QueuePolicy.EMPTY.with(QueuePolicy.CLAIM_INTERVAL_SECONDS, 600).with(QueuePolicy.CLAIM_BURST, 1)
+                .with(QueuePolicy.CLAIM_INTERVAL_SECONDS_PER_KEY, 3600).with(QueuePolicy.CLAIM_BURST_PER_KEY, 1));
+        var policy = codeq.queues().policy(queue);
+        assertEquals(600, policy.get(QueuePolicy.CLAIM_INTERVAL_SECONDS));
+        assertEquals(3600, policy.get(QueuePolicy.CLAIM_INTERVAL_SECONDS_PER_KEY));
+        for (var limits : List.of(new Quotas.Limits(3, null, 90, 2), new Quotas.Limits(null, null, null, null))) {
+            codeq.quotas().setLimits(queue, limits);
+            assertEquals(limits, codeq.quotas().limits(queue));
+        }
+    }
+}
