@@ -158,7 +158,8 @@ func TestBatchCallsAreRefusedOutsideTheirPlace(t *testing.T) {
 }
 
 func TestListsAndRedrivesBatches(t *testing.T) {
-	client, queue := realServer(t)
+	// The redrive of a batch can change any queue, so it conflicts with the operations of other tests.
+	client, queue := realServerAlone(t)
 	ctx, labels, repaired := context.Background(), map[string]string{"test": queue}, make(chan *codeq.Task, 1)
 	tasks := []codeq.BatchTask{
 		{Name: "first", Task: codeq.NewTask{Queue: queue, MaxAttempts: 1}},
@@ -171,7 +172,7 @@ func TestListsAndRedrivesBatches(t *testing.T) {
 				repaired <- task
 				return nil
 			}
-			return errors.New("no paper")
+			return errors.Join(errors.New("no paper"), codeq.Save(ctx, "page", 1))
 		}))
 	open := must(client.CreateBatch(ctx, codeq.NewBatch{Name: queue, Labels: labels, Open: true}))
 	for expected, filter := range map[string]codeq.BatchFilter{
@@ -194,7 +195,9 @@ func TestListsAndRedrivesBatches(t *testing.T) {
 	expect(t, "graph", fmt.Sprint(members[1].DependsOn, members[2].DependsOnAll), fmt.Sprint([]int{members[0].Number}, true))
 
 	own := codeq.Filter{BatchID: failed.ID}
-	expect(t, "dead letter", must(client.DeadLetters(ctx, own, codeq.Paging{})).Items[0].ID, members[0].TaskID)
+	letter := must(client.DeadLetters(ctx, own, codeq.Paging{})).Items[0]
+	expect(t, "dead letter", letter.ID, members[0].TaskID)
+	expect(t, "the list omits the saved state", letter.SavedStateOmitted, true)
 	expect(t, "tasks of another batch", len(must(client.Tasks(ctx, codeq.Filter{BatchID: open.ID}, codeq.Paging{})).Items), 0)
 	expect(t, "bulk filter", finished(client, must(client.PurgeDeadLetters(ctx, codeq.Bulk{Filter: own, DryRun: true}))).Processed, 1)
 	expect(t, "dry run", finished(client, must(client.RedriveBatch(ctx, failed.ID, codeq.BatchRedrive{DryRun: true}))).DryRun, true)
@@ -203,6 +206,7 @@ func TestListsAndRedrivesBatches(t *testing.T) {
 	expect(t, "redriven", finished(client, redrive).Changed, 1)
 	task := <-repaired
 	expect(t, "priority and attempt", fmt.Sprint(task.Priority, task.Attempt), "7 2")
+	expect(t, "saved state", string(task.SavedState["page"]), "1")
 }
 
 func TestResultsOfSeveralPages(t *testing.T) {

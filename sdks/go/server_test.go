@@ -17,10 +17,16 @@ import (
 
 // realServer returns a client of the test server that `cargo xtask sdks` starts, and the name of a new queue.
 func realServer(t *testing.T) (*codeq.Client, string) {
+	client, queue := realServerAlone(t)
+	t.Parallel()
+	return client, queue
+}
+
+// realServerAlone is realServer for a test that must not run beside others.
+func realServerAlone(t *testing.T) (*codeq.Client, string) {
 	if os.Getenv("CODEQ_PROGRAM") == "" || os.Getenv("CODEQ_ENDPOINTS") == "" {
 		t.Skip("the test needs a server; `cargo xtask sdks go` runs it")
 	}
-	t.Parallel()
 	return codeq.New(), fmt.Sprintf("go-%s-%d", t.Name(), rand.Uint32())
 }
 

@@ -78,8 +78,10 @@ type Task struct {
 	BatchID string `json:"batchId,omitempty"`
 	// DependsOn contains the tasks of the batch for which this one has waited, with their results.
 	DependsOn []Dependency `json:"dependsOn,omitempty"`
-	// SavedState contains the values that earlier attempts have saved; see [Saved]. Lists leave it out.
+	// SavedState contains the values that earlier attempts have saved; see [Saved].
 	SavedState map[string]json.RawMessage `json:"savedState,omitempty"`
+	// SavedStateOmitted reports whether a list has left out SavedState. [Client.Task] reads it.
+	SavedStateOmitted bool `json:"savedStateOmitted,omitempty"`
 	// ScheduleID is the name of the schedule that created the task, and ScheduledFor the time of that run.
 	ScheduleID   string    `json:"scheduleId,omitempty"`
 	ScheduledFor time.Time `json:"scheduledFor"`

@@ -216,9 +216,14 @@ public final class Task {
         return Wire.list(data.dependsOn()).stream().map(earlier -> new Dependency(codeq, earlier)).toList();
     }
 
-    /** Returns the values that earlier attempts have saved; see {@link Job#saved}. Lists leave them out. */
+    /** Returns the values that earlier attempts have saved; see {@link Job#saved}. */
     public Map<String, Json.Raw> savedState() {
         return data.savedState() == null ? Map.of() : data.savedState();
+    }
+
+    /** Returns whether a list has left out {@link #savedState}. {@link #refresh} reads it. */
+    public boolean isSavedStateOmitted() {
+        return data.savedStateOmitted();
     }
 
     /** Returns the name of the schedule that created the task, or null. */

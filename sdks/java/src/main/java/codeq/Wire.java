@@ -17,7 +17,8 @@ final class Wire {
             Instant finishedAt, Instant expiresAt, Map<String, String> labels, int progress, String progressText, String leaseToken,
             long leaseMs, String orderingKey, String fairnessKey, String webhook, double attemptTimeoutSeconds, String batchId,
             List<DependencyData> dependsOn, String scheduleId, Instant scheduledFor, String traceParent, String traceState,
-            Json.Raw result, List<ServerWarning> warnings, String errorType, String errorStack, Map<String, Json.Raw> savedState) {}
+            Json.Raw result, List<ServerWarning> warnings, String errorType, String errorStack, Map<String, Json.Raw> savedState,
+            boolean savedStateOmitted) {}
 
     record DependencyData(String name, String state, String taskId, Json.Raw result, boolean resultOmitted) {}
 

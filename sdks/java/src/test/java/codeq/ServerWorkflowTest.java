@@ -33,6 +33,7 @@ class ServerWorkflowTest extends WorkflowTest {
                 .task(null, idle, "first").task(BatchTask.of(idle).dependsOnAll());
         var failed = run(tasks, codeq.worker().consume(queue, int.class, (number, job) -> {
             if (job.task().priority() == 0) {
+                job.save("page", 1);
                 throw JobException.retry("no paper");
             }
             repaired.complete(job.task());
@@ -48,11 +49,14 @@ class ServerWorkflowTest extends WorkflowTest {
         assertEquals(List.of(members.get(0).number()), members.get(1).dependsOn());
         assertTrue(members.get(2).dependsOnAll());
 
-        assertEquals(members.get(0).taskId(), codeq.deadLetters().list(TaskFilter.all().batch(failed.id())).items().get(0).id());
+        var letter = codeq.deadLetters().list(TaskFilter.all().batch(failed.id())).items().get(0);
+        assertEquals(members.get(0).taskId(), letter.id());
+        assertTrue(letter.isSavedStateOmitted());
         assertEquals(0, codeq.list(TaskFilter.all().batch(open)).all().count());
         assertEquals(1, ServerTest.changed(batches.redrive(failed.id()).keepAttempts().priority(7).delay(Duration.ofMillis(1))));
         var task = repaired.get();
         assertEquals(List.of(7, 2), List.of(task.priority(), task.attempts()));
+        assertEquals("1", task.savedState().get("page").text());
     }
 
     @Test
