@@ -56,6 +56,13 @@ const WORK: readonly PageEntry[] = [
   },
   { name: "tasks", title: "Tasks", icon: "tasks", key: "t", load: async () => (await import("./pages/tasks")).Tasks },
   {
+    name: "batches",
+    title: "Batches",
+    icon: "batches",
+    key: "a",
+    load: async () => (await import("./pages/batches")).Batches,
+  },
+  {
     name: "dead",
     title: "Dead letters",
     icon: "dead",
@@ -326,7 +333,7 @@ function TopBar(): JSX.Element {
       </button>
       <button type="button" class="jump" onClick={openJump}>
         <Icon name="search" />
-        <span>Go to a task, queue or worker</span>
+        <span>Go to a task, batch, queue or worker</span>
         <kbd>/</kbd>
       </button>
       <Connection />
@@ -470,7 +477,7 @@ function useShortcuts(): void {
 
 function Shortcuts(): JSX.Element {
   const keys = [
-    ["/", "Go to a task, queue or worker"],
+    ["/", "Go to a task, batch, queue or worker"],
     ["p", "Pause or resume updates"],
     ...PAGES.map((page) => [page.key, page.title]),
     ["?", "This list"],

@@ -1,7 +1,7 @@
-/** Filters of tasks: the same names in the address of a page, in requests and in bulk operations, and as flags of the commands. */
+/** Filters of tasks and batches: the same names in the address of a page, in requests and in bulk operations, and as flags of the commands. */
 import { quoted } from "./ui/basics";
 
-interface Filter {
+export interface Filter {
   /** Name of the parameter. */
   name: string;
   label: string;
@@ -11,6 +11,8 @@ interface Filter {
   /** Whether requests carry a list. */
   isList?: boolean;
   isTime?: boolean;
+  /** It has no field: only links set it. */
+  isFromLink?: boolean;
 }
 
 export const FILTERS: readonly Filter[] = [
@@ -21,24 +23,37 @@ export const FILTERS: readonly Filter[] = [
   { name: "workerId", label: "Worker", flag: "--worker", isList: true },
   { name: "label", label: "Label", flag: "--label", placeholder: "region:eu", isList: true },
   { name: "scheduleId", label: "Schedule", flag: "--schedule" },
+  { name: "batchId", label: "Batch", flag: "--batch", placeholder: "bat-…" },
   { name: "idempotencyKey", label: "Idempotency key", flag: "--idempotency-key" },
   { name: "createdAfter", label: "Created after", flag: "--created-after", isTime: true },
   { name: "createdBefore", label: "Created before", flag: "--created-before", isTime: true },
   { name: "finishedAfter", label: "Ended after", flag: "--finished-after", isTime: true },
   { name: "finishedBefore", label: "Ended before", flag: "--finished-before", isTime: true },
-  { name: "fingerprint", label: "Error group", flag: "--fingerprint" },
-  { name: "ids", label: "Tasks", flag: "--id", isList: true },
+  { name: "fingerprint", label: "Error group", flag: "--fingerprint", isFromLink: true },
+  { name: "ids", label: "Tasks", flag: "--id", isList: true, isFromLink: true },
+];
+
+export const BATCH_FILTERS: readonly Filter[] = [
+  { name: "search", label: "Name contains", flag: "--search" },
+  { name: "label", label: "Label", flag: "--label", placeholder: "region:eu", isList: true },
+  { name: "name", label: "Name", flag: "--name", isFromLink: true },
+  { name: "parentId", label: "Parent batch", flag: "--parent", isFromLink: true },
 ];
 
 const STATE: Filter = { name: "state", label: "State", flag: "--state", isList: true };
 
 export type Chosen = Record<string, string[]>;
 
-/** The filters in the query of a page. */
+/** The filters of tasks in the query of a page. */
 export function chosenIn(query: URLSearchParams, withState = true): Chosen {
   const names = FILTERS.map((filter) => filter.name);
+  return valuesIn(query, withState ? ["state", ...names] : names);
+}
+
+/** The parameters of a query that have one of `names` and a value. */
+export function valuesIn(query: URLSearchParams, names: readonly string[]): Chosen {
   const chosen: Chosen = {};
-  for (const name of withState ? ["state", ...names] : names) {
+  for (const name of names) {
     const values = query.getAll(name).filter((value) => value !== "");
     if (values.length > 0) chosen[name] = values;
   }
@@ -53,8 +68,8 @@ export function bodyOf(chosen: Chosen): Record<string, unknown> {
 }
 
 /** The filters as flags, with a space in front of each. */
-export function flagsOf(chosen: Chosen): string {
-  const flags = [STATE, ...FILTERS].flatMap((filter) =>
+export function flagsOf(chosen: Chosen, filters = FILTERS): string {
+  const flags = [STATE, ...filters].flatMap((filter) =>
     (chosen[filter.name] ?? []).map((value) => ` ${filter.flag} ${quoted(value)}`),
   );
   return flags.join("");

@@ -1,11 +1,12 @@
-/** The box that leads to a task, queue or worker. */
+/** The box that leads to a task, batch, queue or worker. */
 import type { JSX } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
 
+import { routeOf, sizeOf } from "./batch";
 import { plural } from "./format";
 import { read } from "./http";
 import { go, to } from "./router";
-import type { QueuePage, TaskPage, Workers } from "./types";
+import type { Batch, QueuePage, TaskPage, Workers } from "./types";
 import { StateBadge } from "./ui/basics";
 import { Dialog, closeDialog, openDialog } from "./ui/dialog";
 import { Icon, type IconName } from "./ui/icons";
@@ -22,6 +23,7 @@ const OTHERS_MAX = 4;
 const PAUSE_MS = 150;
 
 const TASK_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const BATCH_ID = /^bat-[0-9a-f]{32}$/i;
 
 async function find(text: string, signal: AbortSignal): Promise<Target[]> {
   const ask = async <T, R>(
@@ -48,7 +50,16 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
       ),
       address: to(["tasks", task.id]),
     }));
+  const batches = (batch: Batch): Target[] => [
+    {
+      icon: "batches",
+      title: batch.name ?? batch.batchId,
+      detail: `batch of ${plural(sizeOf(batch), "task")}, ${batch.state.toLowerCase()}`,
+      address: to(["batches", batch.batchId]),
+    },
+  ];
   const found = await Promise.all([
+    BATCH_ID.test(text) ? ask<Batch, Target>(routeOf(text.toLowerCase()), {}, batches) : [],
     isId ? ask<TaskPage, Target>("v1/codeq/tasks", { ids: text.toLowerCase(), limit: 1 }, tasks) : [],
     ask<QueuePage, Target>("v1/codeq/queues", { search: text, limit: QUEUES_MAX }, (page) =>
       page.queues.map((queue) => ({
@@ -123,11 +134,11 @@ function Jump(): JSX.Element {
         <input
           type="text"
           role="combobox"
-          aria-label="Task id, queue or worker"
+          aria-label="Task id, batch id, queue or worker"
           aria-expanded={targets.length > 0}
           aria-controls={`${id}list`}
           aria-activedescendant={targets.length > 0 ? `${id}${at}` : undefined}
-          placeholder="Task id, queue or worker"
+          placeholder="Task id, batch id, queue or worker"
           autocomplete="off"
           spellcheck={false}
           value={text}
@@ -146,14 +157,15 @@ function Jump(): JSX.Element {
             onClick={() => open(target)}
           >
             <Icon name={target.icon} />
-            <b>{target.title}</b>
+            <b class="long">{target.title}</b>
             <span>{target.detail}</span>
           </li>
         ))}
       </ul>
       {wanted !== "" && found.text === wanted && targets.length === 0 && (
         <p class="fine" role="status">
-          Nothing found. Queues are found by any part of their name, workers by its beginning, tasks by their whole id.
+          Nothing found. Queues are found by any part of their name, workers by its beginning, tasks and batches by
+          their whole id.
         </p>
       )}
     </Dialog>

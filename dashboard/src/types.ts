@@ -108,15 +108,28 @@ export interface components {
       called: components["schemas"]["BatchCallback"][];
       /** @description Whether the batch was cancelled. */
       cancelled: boolean;
-      /** @description Its tasks by state. */
+      /** @description Its tasks by state. A child batch counts as one task. */
       counts: components["schemas"]["BatchCounts"];
       /**
        * Format: date-time
        * @description When the batch was created.
        */
       createdAt: string;
-      /** @description Whether the batch accepts no more tasks. */
+      /** @description Names with values, for searches. */
+      labels?: {
+        [key: string]: string;
+      };
+      /** @description Its name. */
+      name?: string;
+      /** @description The batch of which it is a child. */
+      parentId?: string;
+      /** @description Whether producers can no longer add tasks. */
       sealed: boolean;
+      /**
+       * @description `OPEN` until it is sealed. `FAILED`: no task runs or can start, and not all have completed.
+       * @enum {string}
+       */
+      state: "OPEN" | "RUNNING" | "SUCCEEDED" | "FAILED" | "CANCELLED";
       /**
        * Format: date-time
        * @description When it last changed.
@@ -161,6 +174,12 @@ export interface components {
     };
     /** @description A task of a batch. */
     BatchMember: {
+      /** @description The child batch for which it stands. */
+      childBatchId?: string;
+      /** @description The numbers of the tasks on which it depends. */
+      dependsOn?: number[];
+      /** @description Whether it depends on all other tasks. */
+      dependsOnAll?: boolean;
       /** @description The name by which other tasks depend on it. */
       name?: string;
       /** @description Its number in the batch. */
@@ -170,6 +189,46 @@ export interface components {
       /** @description The id of the task, as soon as it is in its queue. */
       taskId?: string;
     };
+    /** @description A page of batches. */
+    BatchPage: {
+      /** @description The batches, newest first. */
+      batches: components["schemas"]["Batch"][];
+      /** @description The `cursor` of the next page. The last page has none. */
+      nextCursor?: string;
+      /** @description Whether the page is short because the search ran out of time. */
+      partial?: boolean;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description A task of a batch that has ended. */
+    BatchResult: {
+      /** @description The child batch for which it stands. It has no result. */
+      childBatchId?: string;
+      /** @description The name by which other tasks depend on it. */
+      name?: string;
+      /** @description Its number in the batch. */
+      number: number;
+      /** @description The result of a completed task. */
+      result?: unknown;
+      /** @description The task has completed, but its result is no longer kept. */
+      resultOmitted?: boolean;
+      /**
+       * @description The state in which it has ended.
+       * @enum {string}
+       */
+      state: "COMPLETED" | "FAILED" | "DEAD" | "CANCELLED";
+      /** @description The id of the task, if it was created. */
+      taskId?: string;
+    };
+    /** @description A page of the results of a batch. */
+    BatchResultPage: {
+      /** @description The `cursor` of the next page. The last page has none. */
+      nextCursor?: string;
+      /** @description The ended tasks by number, without those that wait for all. A page can be short or empty. */
+      results: components["schemas"]["BatchResult"][];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description A task of a batch. */
     BatchTask: {
       /** @description Maximum duration of an attempt, including extensions of its lease. */
@@ -178,8 +237,10 @@ export interface components {
       command: string;
       /** @description Delay until the task becomes ready. */
       delaySeconds?: number | null;
-      /** @description Names of the tasks that must complete first. */
-      dependsOn?: string[] | null;
+      /** @description The tasks that must complete first. */
+      dependsOn?: components["schemas"]["DependsOn"][] | null;
+      /** @description Whether it starts after all other tasks of the sealed batch, apart from those that wait for all too. */
+      dependsOnAll?: boolean | null;
       /**
        * Format: date-time
        * @description Time from which no worker gets the task. Takes precedence over `expiresInSeconds`.
@@ -189,6 +250,11 @@ export interface components {
       expiresInSeconds?: number | null;
       /** @description The fairness keys of a queue share its workers. */
       fairnessKey?: string | null;
+      /**
+       * @description What happens if a task on which it depends fails, is dead or is cancelled. The default is `wait`.
+       * @enum {string|null}
+       */
+      ifFailed?: "wait" | "cancel" | "run" | null;
       /** @description Names with values, for searches. */
       labels?: {
         [key: string]: string;
@@ -334,6 +400,17 @@ export interface components {
       members: components["schemas"]["MemberCheckpoints"][];
       /** @description Whether every member has written them. */
       ok: boolean;
+    };
+    /** @description What a running task adds to its batch: either tasks or a child batch. */
+    Children: {
+      /** @description A child batch, which cannot be open. */
+      batch?: components["schemas"]["NewBatch"] | null;
+      /** @description Identifies the request among those of this task, in all its attempts. Without it, the content does. */
+      key?: string | null;
+      /** @description Lease token. */
+      leaseToken?: string | null;
+      /** @description Tasks for the same batch. */
+      tasks?: components["schemas"]["BatchTask"][] | null;
     };
     /** @description A claim of one or more tasks. */
     Claim: {
@@ -525,9 +602,16 @@ export interface components {
       result?: unknown;
       /** @description The result is too large to be included. Read it from the task. */
       resultOmitted?: boolean;
-      /** @description Its id. */
+      /**
+       * @description The state in which it has ended, unless it has completed.
+       * @enum {string}
+       */
+      state?: "FAILED" | "DEAD" | "CANCELLED";
+      /** @description Its id. Empty if it was cancelled before it started. */
       taskId: string;
     };
+    /** @description A dependency: the name of a task, or an object. */
+    DependsOn: string | components["schemas"]["NewDependency"];
     /** @description The numbers of tasks in a queue. */
     Depths: {
       /** @description The name of the queue. */
@@ -1184,10 +1268,26 @@ export interface components {
     NewBatch: {
       /** @description The tasks that the batch creates when it reaches a state. */
       callbacks?: components["schemas"]["BatchCallbacks"] | null;
+      /** @description Names with values, for searches. */
+      labels?: {
+        [key: string]: string;
+      } | null;
+      /** @description A name for people and for searches. It need not be unique. */
+      name?: string | null;
       /** @description Whether tasks can be added later. */
       open?: boolean | null;
       /** @description The tasks. */
       tasks?: components["schemas"]["BatchTask"][] | null;
+    };
+    /** @description A dependency that has its own `ifFailed`. */
+    NewDependency: {
+      /**
+       * @description What happens if that task fails, is dead or is cancelled.
+       * @enum {string|null}
+       */
+      ifFailed?: "wait" | "cancel" | "run" | null;
+      /** @description The name of the task that must complete first. */
+      name: string;
     };
     /** @description A schedule. */
     NewSchedule: {
@@ -1634,11 +1734,13 @@ export interface components {
        * @example not_finished
        * @example version_mismatch
        * @example batch_sealed
+       * @example not_in_batch
        * @example too_many_schedules
        * @example queue_not_empty
        * @example body_too_large
        * @example payload_too_large
        * @example result_too_large
+       * @example state_too_large
        * @example artifact_too_large
        * @example uri_too_long
        * @example unsupported_encoding
@@ -2067,6 +2169,8 @@ export interface components {
       priority?: number | null;
       /** @description The maximum number of tasks per second. The default is 100. */
       ratePerSecond?: number | null;
+      /** @description The states of the tasks: `DEAD`, `FAILED` or both. The default is `DEAD`, and for a batch both. */
+      states?: ("DEAD" | "FAILED")[] | null;
     };
     /** @description The result of a reload. */
     Reloaded: {
@@ -2178,6 +2282,22 @@ export interface components {
     };
     /** @description Where a task is after an attempt that has not finished it. */
     ReturnStatus: "requeued" | "dlq" | "cancelled";
+    /** @description Values that an attempt saves for later ones. */
+    SaveState: {
+      /** @description Lease token. */
+      leaseToken?: string | null;
+      /** @description The values by name. Each replaces an earlier value with its name. */
+      state: {
+        [key: string]: unknown;
+      };
+    };
+    /** @description The response to saved values. */
+    Saved: {
+      /** @description Always true. */
+      ok: boolean;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description A task that the server creates at the times of a cron expression or at an interval. */
     Schedule: {
       /** @description Why the schedule could not create its task now. */
@@ -2581,6 +2701,12 @@ export interface components {
        * @description The time at which the task becomes ready.
        */
       runAt?: string;
+      /** @description What the attempts have saved for later ones, by name. Absent in lists, and after the task has completed. */
+      savedState?: {
+        [key: string]: unknown;
+      };
+      /** @description In lists: the task has a `savedState`. */
+      savedStateOmitted?: boolean;
       /** @description The name of the schedule that created the task. */
       scheduleId?: string;
       /**
@@ -2716,6 +2842,8 @@ export interface components {
     TenantLimits: {
       /** @description How many tasks can start at once after a quiet time. */
       claimBurst?: number | null;
+      /** @description Average time between the starts of two tasks, for rates below one a minute. */
+      claimIntervalSeconds?: number | null;
       /** @description How many tasks can start in a minute, on average. */
       claimsPerMinute?: number | null;
       /** @description Maximum number of leased tasks at one time. */
@@ -2832,6 +2960,10 @@ export interface components {
         claimBurst?: number | null;
         /** @description How many tasks with the same fairness key can start at once after a quiet time. */
         claimBurstPerKey?: number | null;
+        /** @description Average time between the starts of two tasks, for rates below one a minute. */
+        claimIntervalSeconds?: number | null;
+        /** @description Average time between the starts of two tasks with the same fairness key, for rates below one a minute. */
+        claimIntervalSecondsPerKey?: number | null;
         /** @description How many tasks can start in a minute, on average. */
         claimsPerMinute?: number | null;
         /** @description How many tasks with the same fairness key can start in a minute, on average. */
@@ -2880,6 +3012,10 @@ export interface components {
       claimBurst?: number | null;
       /** @description How many tasks with the same fairness key can start at once after a quiet time. */
       claimBurstPerKey?: number | null;
+      /** @description Average time between the starts of two tasks, for rates below one a minute. */
+      claimIntervalSeconds?: number | null;
+      /** @description Average time between the starts of two tasks with the same fairness key, for rates below one a minute. */
+      claimIntervalSecondsPerKey?: number | null;
       /** @description How many tasks can start in a minute, on average. */
       claimsPerMinute?: number | null;
       /** @description How many tasks with the same fairness key can start in a minute, on average. */
@@ -3065,6 +3201,9 @@ export type BatchCallback = components["schemas"]["BatchCallback"];
 export type BatchCallbacks = components["schemas"]["BatchCallbacks"];
 export type BatchCounts = components["schemas"]["BatchCounts"];
 export type BatchMember = components["schemas"]["BatchMember"];
+export type BatchPage = components["schemas"]["BatchPage"];
+export type BatchResult = components["schemas"]["BatchResult"];
+export type BatchResultPage = components["schemas"]["BatchResultPage"];
 export type BatchTask = components["schemas"]["BatchTask"];
 export type BatchTaskPage = components["schemas"]["BatchTaskPage"];
 export type Blocked = components["schemas"]["Blocked"];
@@ -3074,6 +3213,7 @@ export type CallbackTask = components["schemas"]["CallbackTask"];
 export type Cancel = components["schemas"]["Cancel"];
 export type CancelMany = components["schemas"]["CancelMany"];
 export type Checkpoints = components["schemas"]["Checkpoints"];
+export type Children = components["schemas"]["Children"];
 export type Claim = components["schemas"]["Claim"];
 export type ClaimBatch = components["schemas"]["ClaimBatch"];
 export type ClaimedTasks = components["schemas"]["ClaimedTasks"];
@@ -3087,6 +3227,7 @@ export type CreatedTasks = components["schemas"]["CreatedTasks"];
 export type DeadGroup = components["schemas"]["DeadGroup"];
 export type DeadGroups = components["schemas"]["DeadGroups"];
 export type Dependency = components["schemas"]["Dependency"];
+export type DependsOn = components["schemas"]["DependsOn"];
 export type Depths = components["schemas"]["Depths"];
 export type Edit = components["schemas"]["Edit"];
 export type Election = components["schemas"]["Election"];
@@ -3131,6 +3272,7 @@ export type Nack = components["schemas"]["Nack"];
 export type Nacked = components["schemas"]["Nacked"];
 export type NewArtifact = components["schemas"]["NewArtifact"];
 export type NewBatch = components["schemas"]["NewBatch"];
+export type NewDependency = components["schemas"]["NewDependency"];
 export type NewSchedule = components["schemas"]["NewSchedule"];
 export type NewTask = components["schemas"]["NewTask"];
 export type NewTasks = components["schemas"]["NewTasks"];
@@ -3181,6 +3323,8 @@ export type ResultItem = components["schemas"]["ResultItem"];
 export type ResultRecord = components["schemas"]["ResultRecord"];
 export type Results = components["schemas"]["Results"];
 export type ReturnStatus = components["schemas"]["ReturnStatus"];
+export type SaveState = components["schemas"]["SaveState"];
+export type Saved = components["schemas"]["Saved"];
 export type Schedule = components["schemas"]["Schedule"];
 export type SchedulePage = components["schemas"]["SchedulePage"];
 export type ScheduledTask = components["schemas"]["ScheduledTask"];

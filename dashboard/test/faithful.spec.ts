@@ -1,9 +1,9 @@
 /** The dashboard sends what its user sees, and says what it leaves out. */
-import type { Locator, Page } from "@playwright/test";
+import type { Page } from "@playwright/test";
 
 import type { Task, TaskPage, Topic } from "../src/types";
 import { type Cluster, TOKENS } from "./support/cluster";
-import { create, expect, open, test, work } from "./support/dashboard";
+import { commandIn, create, expect, open, test, work } from "./support/dashboard";
 import { call } from "./support/traffic";
 
 const get = <T>(cluster: Cluster, path: string): Promise<T | undefined> =>
@@ -11,11 +11,6 @@ const get = <T>(cluster: Cluster, path: string): Promise<T | undefined> =>
 
 async function createMany(cluster: Cluster, command: string, count: number): Promise<void> {
   await Promise.all(Array.from({ length: count }, (_, payload) => create(cluster, { command, payload })));
-}
-
-async function commandIn(dialog: Locator): Promise<Locator> {
-  await dialog.getByText("Command", { exact: true }).click();
-  return dialog.getByLabel("Command", { exact: true });
 }
 
 /** Answers a list as a server does whose pages have one row, so that a few rows reach the end of a page. */

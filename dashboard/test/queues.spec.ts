@@ -1,4 +1,4 @@
-import { create, expect, open, test } from "./support/dashboard";
+import { commandIn, create, expect, open, run, test } from "./support/dashboard";
 
 /** Goal: an operator pauses a queue with a reason that everyone sees, and resumes it. */
 test("pause and resume a queue", async ({ dashboard, cluster }) => {
@@ -53,6 +53,36 @@ test("edit the policy of a queue @quick", async ({ dashboard, cluster }) => {
   await dialog.getByRole("button", { name: "Delete the policy" }).click();
   await dialog.getByRole("button", { name: "Delete", exact: true }).click();
   await expect(limits).toContainText("This queue has no limits");
+});
+
+/** Goal: an operator sets rates below one a minute, sees them as limits, and the command removes one again. */
+test("slow rates in a policy", async ({ dashboard, cluster }) => {
+  await create(cluster, { command: "test.seldom", payload: 1 });
+  await open(dashboard, cluster.url, "queues/test.seldom", "test.seldom");
+  const limits = dashboard.getByRole("region", { name: "Limits" });
+  const dialog = dashboard.getByRole("dialog");
+  const interval = dialog.getByLabel("Time between claims").first();
+  await dashboard.getByRole("button", { name: "Edit policy" }).click();
+  await interval.fill("1500ms");
+  await expect(dialog.getByRole("button", { name: /^Save.*in whole seconds/ })).toBeVisible();
+  await interval.fill("10m");
+  await dialog.getByLabel("Claims at once", { exact: true }).fill("2");
+  await dialog.getByLabel("Time between claims per key").fill("1d");
+  await dialog.getByLabel("Claims at once per key").fill("1");
+  await expect(await commandIn(dialog)).toContainText(
+    "--claim-interval 10m --claim-burst 2 --claim-interval-per-key 1d --claim-burst-per-key 1",
+  );
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(limits).toContainText("Time between claims 10m");
+  await expect(limits).not.toContainText("no limits");
+
+  await dashboard.getByRole("button", { name: "Edit policy" }).click();
+  await interval.fill("");
+  await dialog.getByLabel("Claims at once", { exact: true }).fill("");
+  await run(await (await commandIn(dialog)).innerText());
+  await open(dashboard, cluster.url, "queues/test.seldom", "test.seldom");
+  await expect(limits).toContainText("Time between claims per key 1d");
+  await expect(limits).not.toContainText("10m");
 });
 
 /** Goal: deleting tasks needs the name of the queue, and deletes only what was counted. */

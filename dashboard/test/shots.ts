@@ -26,6 +26,12 @@ async function openTask(page: Page): Promise<void> {
   await page.getByRole("region", { name: "History" }).waitFor();
 }
 
+async function openBatch(page: Page): Promise<void> {
+  await open(page, url, "batches", "Batches");
+  await page.getByRole("row").nth(1).getByRole("link").click();
+  await page.getByRole("region", { name: "Details" }).waitFor();
+}
+
 const chosen = process.argv.slice(2);
 const isChosen = (name: string): boolean => chosen.length === 0 || chosen.includes(name);
 
@@ -56,6 +62,10 @@ for (const colorScheme of ["light", "dark"] as const) {
     if (isChosen("task")) {
       await openTask(page);
       await take("task");
+    }
+    if (isChosen("batch")) {
+      await openBatch(page);
+      await take("batch");
     }
     await context.close();
   }

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "@playwright/test";
 
 import { duration, secondsIn, shortId, timeText, wallTime } from "../src/format";
+import { BOX, dependentsOf, drawingOf } from "../src/graph";
 import { elementTexts, indented, memberText } from "../src/json";
 import { periodsOf } from "../src/life";
 import { NO_EVENT, layoutOf, storyOf } from "../src/story";
@@ -147,6 +148,28 @@ test("the story of an election @quick", () => {
   expect((story.leaderless?.to ?? 0) - (story.leaderless?.from ?? 0)).toBeCloseTo(630);
   const places = layoutOf(story, 300).places;
   expect((places[2] ?? 0) - (places[1] ?? 0)).toBeGreaterThan(50);
+});
+
+/** Goal: `dependsOnAll` follows the server's rule, also for members that were added later, and no box covers another. */
+test("the graph of a batch @quick", () => {
+  const first = { number: 0 };
+  const report = { number: 3, dependsOn: [2] };
+  const members = [
+    first,
+    { number: 1, dependsOn: [0] },
+    { number: 2, dependsOnAll: true },
+    report,
+    { number: 4, dependsOnAll: true },
+    { number: 5 },
+  ];
+  expect(dependentsOf(first, members).map((member) => member.number)).toEqual([1, 2, 4]);
+  expect(dependentsOf(report, members)).toEqual([]);
+
+  const { boxes, lines } = drawingOf(members);
+  expect(lines.map(({ from, to }) => `${from}>${to}`)).toEqual(["0>1", "1>2", "5>2", "2>3", "1>4", "5>4"]);
+  const columns = [...new Set(boxes.map((box) => box.x))].map((x) => boxes.filter((box) => box.x === x));
+  expect(columns.map((column) => column.map((box) => box.member.number))).toEqual([[0, 5], [1], [2, 4], [3]]);
+  for (const [upper, lower] of columns) expect(lower?.y ?? Infinity).toBeGreaterThan((upper?.y ?? 0) + BOX.height);
 });
 
 /** Goal: the type checker compares the pages with the API as it is now. */

@@ -1,8 +1,8 @@
-/** Filters of tasks as fields. They live in the address of the page. */
+/** Filters as fields. They live in the address of the page. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { type Chosen, FILTERS } from "../filters";
+import { type Chosen, FILTERS, type Filter } from "../filters";
 import { setQuery } from "../router";
 import { Button } from "../ui/basics";
 import { Icon } from "../ui/icons";
@@ -12,15 +12,15 @@ import { QueueNames } from "./queue-actions";
 const DIRECT = 2;
 const TYPING_MS = 400;
 
-export function FilterBar({ chosen }: { chosen: Chosen }): JSX.Element {
-  const hidden = FILTERS.slice(DIRECT).filter((filter) => filter.name !== "ids" && filter.name !== "fingerprint");
+export function FilterBar({ chosen, filters = FILTERS }: { chosen: Chosen; filters?: readonly Filter[] }): JSX.Element {
+  const hidden = filters.slice(DIRECT).filter((filter) => filter.isFromLink !== true);
   // A field shows one value, but the address can have several.
-  const used = FILTERS.filter((filter, at) => (chosen[filter.name]?.length ?? 0) > (at < DIRECT ? 1 : 0));
+  const used = filters.filter((filter, at) => (chosen[filter.name]?.length ?? 0) > (at < DIRECT ? 1 : 0));
   const [isOpen, setOpen] = useState(false);
   return (
     <div class="filters">
       <div class="bar">
-        {FILTERS.slice(0, DIRECT).map((filter) => (
+        {filters.slice(0, DIRECT).map((filter) => (
           <FilterField
             key={filter.name}
             name={filter.name}
@@ -29,9 +29,11 @@ export function FilterBar({ chosen }: { chosen: Chosen }): JSX.Element {
             value={chosen[filter.name]?.[0] ?? ""}
           />
         ))}
-        <Button icon="settings" pressed={isOpen} onClick={() => setOpen(!isOpen)}>
-          More filters
-        </Button>
+        {hidden.length > 0 && (
+          <Button icon="settings" pressed={isOpen} onClick={() => setOpen(!isOpen)}>
+            More filters
+          </Button>
+        )}
       </div>
       {isOpen && (
         <div class="more">
@@ -51,7 +53,7 @@ export function FilterBar({ chosen }: { chosen: Chosen }): JSX.Element {
         <ul class="chips" aria-label="Active filters">
           {used.map((filter) => (
             <li key={filter.name}>
-              {filter.label}: <b>{chosen[filter.name]?.join(", ")}</b>
+              {filter.label}: <b class="long">{chosen[filter.name]?.join(", ")}</b>
               <button
                 type="button"
                 aria-label={`Remove the filter ${filter.label}`}

@@ -16,13 +16,16 @@ interface Rule {
   label: string;
   /** Flag of `codeq topic set`. */
   flag: string;
-  kind: "limit" | "count" | "seconds" | "text" | "numbers";
+  /** `interval`: a limit in whole seconds. */
+  kind: "limit" | "interval" | "count" | "seconds" | "text" | "numbers";
   /** Member that decides without a value. */
   general?: string;
   /** Setting that decides without a value. */
   setting?: string;
   options?: readonly string[];
   hint?: string;
+  /** `usesOf` tells how much of this limit is in use. */
+  isMeasured?: boolean;
 }
 
 const rule = (path: string, label: string, flag: string, kind: Rule["kind"], more: Partial<Rule> = {}): Rule => ({
@@ -34,22 +37,26 @@ const rule = (path: string, label: string, flag: string, kind: Rule["kind"], mor
 });
 const general = "retentionSeconds";
 const options = ["fixed", "linear", "exponential", "exp_equal_jitter", "exp_full_jitter"];
+const isMeasured = true;
+
+const LIMITS: readonly Rule[] = [
+  rule("limits.maxInFlight", "Leased tasks", "max-in-flight", "limit", { isMeasured }),
+  rule("maxConsumers", "Workers with tasks", "max-consumers", "limit", { isMeasured }),
+  rule("limits.maxPending", "Waiting tasks", "max-pending", "limit", { isMeasured }),
+  rule("limits.maxPayloadBytes", "Bytes of a payload", "max-payload-bytes", "limit"),
+  rule("limits.claimsPerMinute", "Claims per minute", "claims-per-minute", "limit", { isMeasured }),
+  rule("limits.claimIntervalSeconds", "Time between claims", "claim-interval", "interval", {
+    hint: "Instead of claims per minute, for example 10m",
+  }),
+  rule("limits.claimBurst", "Claims at once", "claim-burst", "limit"),
+  rule("limits.maxInFlightPerKey", "Leased tasks per fairness key", "max-in-flight-per-key", "limit"),
+  rule("limits.claimsPerMinutePerKey", "Claims per minute per key", "claims-per-minute-per-key", "limit"),
+  rule("limits.claimIntervalSecondsPerKey", "Time between claims per key", "claim-interval-per-key", "interval"),
+  rule("limits.claimBurstPerKey", "Claims at once per key", "claim-burst-per-key", "limit"),
+];
 
 const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
-  {
-    title: "Limits",
-    rules: [
-      rule("limits.maxInFlight", "Leased tasks", "max-in-flight", "limit"),
-      rule("maxConsumers", "Workers with tasks", "max-consumers", "limit"),
-      rule("limits.maxPending", "Waiting tasks", "max-pending", "limit"),
-      rule("limits.claimsPerMinute", "Claims per minute", "claims-per-minute", "limit"),
-      rule("limits.claimBurst", "Claims at once", "claim-burst", "limit"),
-      rule("limits.maxInFlightPerKey", "Leased tasks per fairness key", "max-in-flight-per-key", "limit"),
-      rule("limits.claimsPerMinutePerKey", "Claims per minute per key", "claims-per-minute-per-key", "limit"),
-      rule("limits.claimBurstPerKey", "Claims at once per key", "claim-burst-per-key", "limit"),
-      rule("limits.maxPayloadBytes", "Bytes of a payload", "max-payload-bytes", "limit"),
-    ],
-  },
+  { title: "Limits", rules: LIMITS },
   {
     title: "Attempts",
     rules: [
@@ -111,13 +118,15 @@ type Value = string | number | readonly number[];
 const first = (...texts: readonly (string | undefined)[]): string | undefined =>
   texts.find((text) => text !== undefined && text !== "");
 
+const isDuration = (kind: Rule["kind"]): boolean => kind === "seconds" || kind === "interval";
+
 function textsOf(policy: TopicPolicy | undefined): Texts {
   const texts = RULES.map(({ path, kind }) => {
     const value = path
       .split(".")
       .reduce<unknown>((from, name) => (from as Record<string, unknown> | undefined)?.[name], policy) as
       Value | undefined;
-    const text = value === undefined || value === 0 ? "" : kind === "seconds" ? timeText(Number(value)) : value;
+    const text = value === undefined || value === 0 ? "" : isDuration(kind) ? timeText(Number(value)) : value;
     return [path, String(text)];
   });
   return Object.fromEntries(texts) as Texts;
@@ -128,7 +137,7 @@ function valueOf({ kind }: Rule, text: string): Value | undefined {
   if (text === "") return undefined;
   if (kind === "text") return text;
   if (kind === "numbers") return text.split(",").map(Number);
-  return kind === "seconds" ? secondsIn(text) : Number(text);
+  return isDuration(kind) ? secondsIn(text) : Number(text);
 }
 
 /** Says how to correct a text that stands for no value. */
@@ -137,6 +146,8 @@ function adviceFor({ kind, label }: Rule, text: string): string | undefined {
   // The server would read 0 as no value.
   if (kind === "seconds" && !(secondsIn(text) > 0))
     return `${label}: write a duration such as 250ms, 30s, 5m, 12h or 7d, or leave it empty`;
+  if (kind === "interval" && !(secondsIn(text) > 0 && Number.isInteger(secondsIn(text))))
+    return `${label}: write a duration in whole seconds, such as 90s, 10m or 1d, or leave it empty`;
   if (kind === "numbers" && !/^\d+(, ?\d+)*$/.test(text)) return `${label}: write numbers such as 0,5,9`;
   return undefined;
 }
@@ -216,6 +227,8 @@ interface PanelProps {
 export function Limits({ queue, policy }: PanelProps): JSX.Element {
   const topic = policy.value?.topic;
   const uses = topic === undefined ? [] : usesOf(topic.policy, queue);
+  const texts = textsOf(topic?.policy);
+  const others = LIMITS.filter((one) => one.isMeasured !== true && texts[one.path] !== "");
   return (
     <Panel title="Limits">
       <div class="body stack">
@@ -228,7 +241,12 @@ export function Limits({ queue, policy }: PanelProps): JSX.Element {
             <progress max={use.limit} value={use.used} class={use.used >= use.limit ? "full" : ""} />
           </label>
         ))}
-        {uses.length === 0 && (
+        {others.map((one) => (
+          <p key={one.path} class="use">
+            <span>{one.label}</span> <b>{texts[one.path]}</b>
+          </p>
+        ))}
+        {uses.length === 0 && others.length === 0 && (
           <p class="none">{allows("operate").allowed ? "This queue has no limits" : "Only administrators see them"}</p>
         )}
       </div>
@@ -268,7 +286,7 @@ function RuleList({ queue, topic, settings }: Loaded & { queue: Queue }): JSX.El
   return (
     <div class="body wide-facts">
       <Facts>
-        {RULES.filter((one) => one.kind !== "limit").map((one) => {
+        {RULES.filter((one) => !LIMITS.includes(one)).map((one) => {
           const own = first(texts[one.path], texts[one.general ?? ""]);
           const setting = settings.find(({ name }) => name === one.setting);
           const value = first(own, setting?.value);
@@ -299,12 +317,12 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
   const [texts, setTexts] = useState(before);
   const changed = RULES.filter((one) => texts[one.path] !== before[one.path]);
   const advice = first(...changed.map((one) => adviceFor(one, texts[one.path] ?? "")));
-  const none = { limit: "none", count: "none", seconds: "0s", text: "", numbers: "" };
+  const none = { limit: "none", interval: "none", count: "none", seconds: "0s", text: "", numbers: "" };
   const flags = changed.map((one) => ` ${one.flag} ${quoted(first(texts[one.path]) ?? none[one.kind])}`);
   // No flag removes the priorities.
   const hasCommand = !changed.some((one) => one.kind === "numbers" && texts[one.path] === "");
   const placeholder = (one: Rule): string => {
-    const setting = settingOf(one) ?? (one.kind === "limit" ? "No limit" : "");
+    const setting = settingOf(one) ?? (LIMITS.includes(one) ? "No limit" : "");
     return one.options === undefined ? setting : `${setting} (setting)`;
   };
   const shown = (one: Rule, text: string | undefined): string => first(text, placeholder(one)) ?? "no value";

@@ -15,11 +15,12 @@ import type { History, HistoryEntry, Queue, Task, Workers } from "../types";
 import {
   Button,
   Command,
-  Empty,
   Fact,
   Facts,
   Failed,
+  Labels,
   Loading,
+  Missing,
   Panel,
   StateBadge,
   Table,
@@ -33,6 +34,7 @@ import { Icon, type IconName } from "../ui/icons";
 import { JsonText } from "../ui/json";
 import { notify } from "../ui/notices";
 import { cloneTask, editTask } from "./queue-actions";
+import { TaskBatch } from "./task-batch";
 import { ErrorPanel, ErrorQuote, StackRow } from "./task-error";
 import { retry } from "./tasks";
 
@@ -40,6 +42,7 @@ interface Loaded {
   task: Task;
   payload: string | undefined;
   result: string | undefined;
+  savedState: string | undefined;
   history: HistoryEntry[];
 }
 
@@ -57,6 +60,7 @@ async function load(id: string, signal: AbortSignal): Promise<Loaded> {
     task,
     payload: memberText(answer.text, "payload"),
     result,
+    savedState: memberText(answer.text, "savedState"),
     history: history.flatMap((page) => page.entries),
   };
 }
@@ -78,7 +82,14 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
   const { reload } = found;
   useEffect(() => subscribe("task", reload, { task: id }), [id, reload]);
   if (found.value === undefined) {
-    if (found.problem?.code === "task_not_found") return <Missing id={id} />;
+    if (found.problem?.code === "task_not_found") {
+      return (
+        <Missing what="task" id={id}>
+          It may belong to another tenant, or it was deleted after its retention time. Completed tasks are kept for a
+          day by default.
+        </Missing>
+      );
+    }
     return (
       <>
         <div class="title">
@@ -88,7 +99,7 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
       </>
     );
   }
-  const { task, payload, result, history } = found.value;
+  const { task, payload, result, savedState, history } = found.value;
   const periods = periodsOf(history);
   return (
     <>
@@ -129,10 +140,18 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
               </div>
             </Panel>
           )}
+          {savedState !== undefined && (
+            <Panel title="Saved state" aside={<span class="fine">The next attempt receives it</span>}>
+              <div class="body">
+                <JsonText text={savedState} label="Saved state" />
+              </div>
+            </Panel>
+          )}
           <Attempts periods={periods} />
           <Commands task={task} payload={payload} />
         </div>
         <div>
+          {task.batchId !== undefined && <TaskBatch task={task} id={task.batchId} />}
           <Panel title="Details">
             <div class="body">
               <Details task={task} history={history} />
@@ -141,27 +160,6 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
           <Events entries={history} id={task.id} />
         </div>
       </div>
-    </>
-  );
-}
-
-function Missing({ id }: { id: string }): JSX.Element {
-  return (
-    <>
-      <div class="title">
-        <h1 tabIndex={-1}>Task not found</h1>
-      </div>
-      <section class="panel" aria-label="Task">
-        <Empty icon="search" title="This tenant has no task with this id">
-          <p>
-            <code>{id}</code>
-          </p>
-          <p>
-            It may belong to another tenant, or it was deleted after its retention time. Completed tasks are kept for a
-            day by default.
-          </p>
-        </Empty>
-      </section>
     </>
   );
 }
@@ -443,17 +441,7 @@ function Options({ task }: { task: Task }): JSX.Element {
           <progress max={100} value={progress} aria-label="Progress" />
         </Fact>
       )}
-      {labels !== undefined && (
-        <Fact name="Labels">
-          <span class="links">
-            {Object.entries(labels).map(([name, value]) => (
-              <a key={name} href={to(["tasks"], { label: `${name}:${value}` })}>
-                {name}:{value}
-              </a>
-            ))}
-          </span>
-        </Fact>
-      )}
+      {labels !== undefined && <Labels labels={labels} page="tasks" />}
       {scheduleId !== undefined && (
         <Fact name="Schedule">
           <a href={to(["schedules", command, scheduleId])}>{scheduleId}</a>{" "}

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 
-import { plural, short } from "../format";
+import { plural } from "../format";
 import { type Chosen, FILTERS, chosenIn } from "../filters";
 import { problemOf, read, request } from "../http";
 import { place, setQuery } from "../router";
@@ -11,7 +11,7 @@ import { samples } from "../samples";
 import type { State } from "../names";
 import type { Task, TaskPage } from "../types";
 import { Button, Command, Empty, Failed, Loading, Time, endpoint } from "../ui/basics";
-import { PAGE_ROWS, Pager } from "../ui/list";
+import { PAGE_ROWS, Pager, StateTabs } from "../ui/list";
 import { notify } from "../ui/notices";
 import { cancelTasks, deleteDead, deleteWaiting, redriveDead } from "./bulk-actions";
 import { FilterBar } from "./filter-bar";
@@ -133,23 +133,13 @@ function TaskList(): JSX.Element {
           New task
         </Button>
       </div>
-      <ul class="tabs" aria-label="States">
-        {STATES.map((tab) => {
-          const total = tab.column === undefined ? null : samples.value.last(tab.column);
-          return (
-            <li key={tab.state}>
-              <button
-                type="button"
-                aria-pressed={tab.state === state}
-                onClick={() => setQuery({ state: tab.state, cursor: undefined })}
-              >
-                {tab.text}
-                {total !== null && <span>{short(total)}</span>}
-              </button>
-            </li>
-          );
-        })}
-      </ul>
+      <StateTabs
+        tabs={STATES.map((tab) => ({
+          ...tab,
+          total: tab.column === undefined ? null : samples.value.last(tab.column),
+        }))}
+        chosen={chosen.state ?? [""]}
+      />
       <FilterBar chosen={chosen} />
       {problem !== undefined && <Failed problem={problem} retry={reload} />}
       {page === undefined ? (

@@ -3,11 +3,12 @@ import { useComputed } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { NONE, age, duration, exact } from "../format";
+import { NONE, age, capital, duration, exact } from "../format";
 import type { Problem } from "../http";
 import { allows, now, ticks } from "../live";
 import { preferences, zone } from "../preferences";
 import type { PermissionName, State } from "../names";
+import { to } from "../router";
 import type { Task } from "../types";
 import { Icon, type IconName } from "./icons";
 import { notify } from "./notices";
@@ -248,6 +249,31 @@ export function Empty({
   );
 }
 
+/** The page for an id that the server does not know. `children` names the possible reasons. */
+export function Missing({
+  what,
+  id,
+  children,
+}: {
+  what: string;
+  id: string;
+  children: ComponentChildren;
+}): JSX.Element {
+  return (
+    <>
+      <div class="title">
+        <h1 tabIndex={-1}>{capital(what)} not found</h1>
+      </div>
+      <section class="panel" aria-label={capital(what)}>
+        <Empty icon="search" title={`This tenant has no ${what} with this id`}>
+          <code class="long">{id}</code>
+          <p>{children}</p>
+        </Empty>
+      </section>
+    </>
+  );
+}
+
 /** Grey bars, after a moment: data that comes at once should not flicker. */
 export function Loading({ rows = 5 }: { rows?: number }): JSX.Element {
   const [isSlow, setSlow] = useState(false);
@@ -307,7 +333,7 @@ export function Panel({
 }: {
   title: string;
   aside?: ComponentChildren;
-  children: ComponentChildren;
+  children?: ComponentChildren;
   id?: string;
 }): JSX.Element {
   return (
@@ -364,5 +390,20 @@ export function Fact({
       <dt data-tip={tip}>{name}</dt>
       <dd>{children}</dd>
     </div>
+  );
+}
+
+/** Labels as a fact. Each leads to the list `page`, filtered by it. */
+export function Labels({ labels, page }: { labels: Record<string, string>; page: string }): JSX.Element {
+  return (
+    <Fact name="Labels">
+      <span class="links long">
+        {Object.entries(labels).map(([name, value]) => (
+          <a key={name} href={to([page], { label: `${name}:${value}` })}>
+            {name}:{value}
+          </a>
+        ))}
+      </span>
+    </Fact>
   );
 }

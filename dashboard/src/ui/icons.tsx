@@ -5,6 +5,7 @@ const PATHS = {
   overview: "M2 9h2.5l2-5.5 3 9 2-3.5H14",
   queues: "M2.5 4h11M2.5 8h11M2.5 12h6",
   tasks: "M2.5 4.2l1.2 1.2 2-2.4M8.5 4.2h5M2.5 11.2l1.2 1.2 2-2.4M8.5 11.2h5",
+  batches: "M1.8 6h4v4h-4zM10.2 2h4v4h-4zM10.2 10h4v4h-4zM5.8 8H8M10.2 4H8v8h2.2",
   dead: "M5.3 2h5.4L14 5.3v5.4L10.7 14H5.3L2 10.7V5.3zM6 6l4 4M10 6l-4 4",
   schedules: "M2.5 3.5h11v10h-11zM2.5 6.8h11M5.5 2v3M10.5 2v3",
   workers: "M4.5 4.5h7v7h-7zM6.5 2v2.5M9.5 2v2.5M6.5 11.5V14M9.5 11.5V14M2 6.5h2.5M2 9.5h2.5M11.5 6.5H14M11.5 9.5H14",

@@ -1,10 +1,37 @@
-/** Parts of long tables: headers that sort, and pages. */
+/** Parts of long tables: tabs for states, headers that sort, and pages. */
 import type { ComponentChildren, JSX } from "preact";
 
+import { short } from "../format";
 import { place, setQuery } from "../router";
 import { Icon } from "./icons";
 
 export const PAGE_ROWS = 50;
+
+interface TabsProps {
+  /** The state `""` stands for all. */
+  tabs: readonly { state: string; text: string; total?: number | null }[];
+  chosen: readonly string[];
+}
+
+/** Buttons that set the filter `state` in the address. */
+export function StateTabs({ tabs, chosen }: TabsProps): JSX.Element {
+  return (
+    <ul class="tabs" aria-label="States">
+      {tabs.map(({ state, text, total }) => (
+        <li key={state}>
+          <button
+            type="button"
+            aria-pressed={chosen.includes(state)}
+            onClick={() => setQuery({ state, cursor: undefined })}
+          >
+            {text}
+            {total != null && <span>{short(total)}</span>}
+          </button>
+        </li>
+      ))}
+    </ul>
+  );
+}
 
 interface SortProps {
   /** The server's name for this order. */

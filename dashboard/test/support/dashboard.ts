@@ -1,9 +1,11 @@
 /** The browser tests' view of the product: a cluster with tasks, and pages that fail on what a user would not see. */
+import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
 
-import { type BrowserContext, type Page, test as base, expect } from "@playwright/test";
+import { type BrowserContext, type Locator, type Page, test as base, expect } from "@playwright/test";
 
-import { Cluster, SLOW, TOKENS } from "./cluster";
+import { BINARY, Cluster, SLOW, TOKENS } from "./cluster";
 import { serveFiles } from "./files";
 import { call, fill } from "./traffic";
 
@@ -97,6 +99,18 @@ export async function create(cluster: Cluster, task: object): Promise<string> {
   return created.id;
 }
 
+/** Opens the command of a dialog. */
+export async function commandIn(dialog: Locator): Promise<Locator> {
+  await dialog.getByText("Command", { exact: true }).click();
+  return dialog.getByLabel("Command", { exact: true });
+}
+
+/** Runs a `codeq` command that a page shows, as an administrator, and returns its output. */
+export async function run(command: string): Promise<string> {
+  const env = { ...process.env, PROGRAM: BINARY, CODEQ_TOKEN: TOKENS.admin };
+  return (await promisify(execFile)("sh", ["-ec", command.replace(/^codeq/, '"$PROGRAM"')], { env })).stdout;
+}
+
 const AXE = readFileSync(new URL("../../node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
 
 /** What axe finds, with the elements. The policy blocks added scripts, not the debugger. */
@@ -124,6 +138,7 @@ export const PAGES = [
   { path: "queues", heading: "Queues" },
   { path: "queues/email.welcome", heading: "email.welcome" },
   { path: "tasks", heading: "Tasks" },
+  { path: "batches", heading: "Batches" },
   { path: "dead", heading: "Dead letters" },
   { path: "schedules", heading: "Schedules" },
   { path: "schedules/email.digest/weekly", heading: "weekly" },

@@ -191,7 +191,27 @@ const SCHEDULES: Record<string, object> = {
   "search.reindex/changes": { intervalSeconds: 15, missed: "skip", task: { payload: { index: "products" } } },
 };
 
-/** Creates the schedules, and `count` tasks at once. */
+const step = (name: string, command: string, more: object = {}): object => ({
+  name,
+  command,
+  payload: { source: "uploads/intro.mov" },
+  ...more,
+});
+
+const BATCH = {
+  name: "publish intro.mov",
+  labels: { channel: "tutorials" },
+  tasks: [
+    step("inspect", "images.resize"),
+    step("720p", "video.transcode", { dependsOn: ["inspect"] }),
+    step("1080p", "video.transcode", { dependsOn: ["inspect"] }),
+    step("thumbnails", "images.resize", { dependsOn: ["inspect"] }),
+    step("publish", "search.reindex", { dependsOn: ["720p", "1080p"] }),
+    step("announce", "email.digest", { dependsOnAll: true }),
+  ],
+};
+
+/** Creates the schedules, a batch, and `count` tasks at once. */
 export async function fill(url: string, count: number, seed = 1): Promise<void> {
   const numbers = random(seed);
   const total = QUEUES.reduce((sum, plan) => sum + plan.rate, 0);
@@ -204,6 +224,7 @@ export async function fill(url: string, count: number, seed = 1): Promise<void> 
   for (const [name, schedule] of Object.entries(SCHEDULES)) {
     await call(url, TOKENS.admin, `v1/codeq/schedules/${name}`, schedule, "codeq-demo", "PUT");
   }
+  await call(url, TOKENS.admin, "v1/codeq/batches", BATCH);
 }
 
 interface Claimed {
