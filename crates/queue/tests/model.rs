@@ -338,7 +338,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// The tasks of [`Step::Batch`].
 fn tasks_of_batch() -> impl Strategy<Value = Vec<(u8, u8, bool, u8)>> {
-    collection::vec((0..4u8, 0..4u8, bool::weighted(0.2), 0..12u8), 0..4)
+    proptest::collection::vec((0..4u8, 0..4u8, proptest::bool::weighted(0.2), 0..12u8), 0..4)
 }
 
 /// Rare properties of a task.
