@@ -113,6 +113,9 @@ class Server:
         """Stops the process with SIGSTOP for the duration of the block."""
         self.signal(signal.SIGSTOP)
         try:
+            # The threads of the process run on until each has received the signal.
+            if self._process:
+                os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             yield
         finally:
             self.signal(signal.SIGCONT)
