@@ -212,6 +212,21 @@ impl Printed {
     }
 }
 
+/// Returns the processor time that the process `id` has used so far, in seconds.
+///
+/// # Errors
+/// Fails if `/proc` has no such value.
+pub fn processor_seconds(id: u32) -> Result<f64> {
+    /// The unit of the times in `/proc`, per second.
+    const TICKS: f64 = 100.0;
+    let stat = std::fs::read_to_string(format!("/proc/{id}/stat"))?;
+    // The process name may contain spaces, so split after it. The first field behind it is field 3; user and system
+    // time are fields 14 and 15.
+    let (_, rest) = stat.rsplit_once(") ").context("cannot parse /proc/PID/stat")?;
+    let ticks = rest.split(' ').skip(11).take(2).map(|field| field.parse::<f64>().context("ticks"));
+    Ok(ticks.sum::<Result<f64>>()? / TICKS)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Client, Server};
+use harness::{Client, Server, processor_seconds};
 use serde_json::{Value, json};
 
 use crate::bench::load::thousands;
@@ -19,39 +19,48 @@ const CLAIMED: &str = "100";
 const WORKERS: usize = 4;
 
 /// The columns of the table.
-const MEASURED: [&str; 5] = ["add", "start and complete", "read the results", "peak memory", "longest other request"];
+const MEASURED: [&str; 6] =
+    ["add", "start and complete", "read the results", "processor time", "peak memory", "longest other request"];
+
+/// Maximum time for all tasks to complete.
+const WORK_MAX: Duration = Duration::from_secs(900);
 
 pub(super) fn batches(bench: &Bench) -> Result<String> {
     let sizes = [bench.many() / 10, bench.many()];
     let [small, large] = [measure(bench, sizes[0])?, measure(bench, sizes[1])?];
     let mut rows = String::new();
-    for (tasks, [add, work, read, memory, longest]) in sizes.into_iter().zip([small, large]) {
+    for (tasks, [add, work, read, busy, memory, longest]) in sizes.into_iter().zip([small, large]) {
         let tasks = thousands(tasks);
-        writeln!(rows, "| {tasks} | {add:.1} s | {work:.1} s | {read:.1} s | {memory:.0} MB | {longest:.0} ms |")?;
+        let times = [add, work, read, busy].map(|seconds| format!("{seconds:.1} s")).join(" | ");
+        writeln!(rows, "| {tasks} | {times} | {memory:.0} MB | {longest:.0} ms |")?;
     }
     let ratios: Vec<String> = large.iter().zip(small).map(|(large, small)| format!("{:.1}", large / small)).collect();
     Ok(format!(
         "### A large batch\n\n\
-         One node. All tasks wait for a first one, and a last one depends on all. The memory is that above the idle \
-         server's.\n\n| tasks | {} |\n|--:|--:|--:|--:|--:|--:|\n{rows}| ratio | {} |\n",
+         One node. All tasks wait for a first one, and a last one depends on all. The processor time is the \
+         server's, and the\nmemory is that above the idle server's.\n\n\
+         | tasks | {} |\n|--:|--:|--:|--:|--:|--:|--:|\n{rows}| ratio | {} |\n",
         MEASURED.join(" | "),
         ratios.join(" | "),
     ))
 }
 
 /// Returns the values of [`MEASURED`].
-fn measure(bench: &Bench, tasks: u64) -> Result<[f64; 5]> {
+fn measure(bench: &Bench, tasks: u64) -> Result<[f64; 6]> {
     note(&format!("batches: {tasks} tasks"));
     let server = bench.start("batches", &["--limits-batch-claim", CLAIMED])?;
     let (addr, idle) = (server.addr(), server.process.resident_bytes()?);
+    // The first and the last task count towards the limit of a batch.
+    let parts = tasks - 2;
     let ([add, work, read], waits) = beside(&[addr], || {
-        let (path, add) = timed(|| create(addr, tasks))?;
+        let (path, add) = timed(|| create(addr, parts))?;
         let ((), work) = timed(|| work(addr))?;
         let (sum, read) = timed(|| sum(addr, &path))?;
-        ensure!(sum == tasks * (tasks - 1) / 2, "the results of {tasks} tasks add up to {sum}");
+        ensure!(sum == parts * (parts - 1) / 2, "the results of {parts} tasks add up to {sum}");
         Ok([add, work, read])
     })?;
-    Ok([add, work, read, peak_bytes(&server)?.saturating_sub(idle) as f64 / 1e6, waits.ms(100)])
+    let memory = peak_bytes(&server)?.saturating_sub(idle) as f64 / 1e6;
+    Ok([add, work, read, processor_seconds(server.process.id())?, memory, waits.ms(100)])
 }
 
 fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, f64)> {
@@ -79,8 +88,8 @@ fn create(addr: SocketAddr, tasks: u64) -> Result<String> {
     let batch = post(client, "/v1/codeq/batches", &json!({"open": true, "tasks": [first, last]}))?;
     let path = format!("/v1/codeq/batches/{}", batch["batchId"].as_str().context("the batch has no id")?);
     for from in (0..tasks).step_by(PART as usize) {
-        let part =
-            (from..from + PART).map(|number| json!({"command": "parts", "payload": number, "dependsOn": ["first"]}));
+        let part = (from..tasks.min(from + PART))
+            .map(|number| json!({"command": "parts", "payload": number, "dependsOn": ["first"]}));
         let body = json!({"tasks": part.collect::<Vec<Value>>(), "seal": from + PART >= tasks});
         post(client, &format!("{path}/tasks"), &body)?;
     }
@@ -89,10 +98,12 @@ fn create(addr: SocketAddr, tasks: u64) -> Result<String> {
 
 /// Completes tasks with their payloads as their results, until the last task is ready.
 fn work(addr: SocketAddr) -> Result<()> {
+    let begun = Instant::now();
     let worker = || {
         let client = &mut Client::connect(addr)?;
         let claim = json!({"commands": ["parts"], "count": CLAIMED.parse::<u64>()?});
         loop {
+            ensure!(begun.elapsed() < WORK_MAX, "the last task is not ready after {WORK_MAX:?}");
             let claimed = post(client, "/v1/codeq/tasks/claim/batch", &claim)?;
             if let Some(tasks) = claimed["tasks"].as_array() {
                 let results: Vec<Value> = tasks.iter().map(result_of).collect::<Result<_>>()?;
@@ -111,8 +122,7 @@ fn work(addr: SocketAddr) -> Result<()> {
 }
 
 fn result_of(task: &Value) -> Result<Value> {
-    // In codeQ's dialect, a payload is a string.
-    let number: u64 = task["payload"].as_str().context("the payload is not a string")?.parse()?;
+    let number = task["payload"].as_u64().context("the payload is not a number")?;
     Ok(json!({"taskId": task["id"], "leaseToken": task["leaseToken"], "status": "COMPLETED", "result": {"n": number}}))
 }
 

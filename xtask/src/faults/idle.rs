@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::faults::cluster::{Cluster, NAMES, NODES};
@@ -20,9 +20,6 @@ const BUSY_MAX_PERCENT: f64 = 1.0;
 
 /// Maximum number of new lines in a node's log.
 const LINES_MAX: usize = 3;
-
-/// Clock ticks per second in `/proc/PID/stat`.
-const TICKS: f64 = 100.0;
 
 /// What a node has done since its start.
 struct Activity {
@@ -62,17 +59,13 @@ pub(super) fn idle(run: &Run) -> Result<()> {
 }
 
 fn done(cluster: &mut Cluster, place: usize) -> Result<Activity> {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", cluster.process(place)?))?;
-    // The process name may contain spaces, so split after it. The first field behind it is field 3; user and system
-    // time are fields 14 and 15.
-    let (_, rest) = stat.rsplit_once(") ").context("cannot parse /proc/PID/stat")?;
-    let ticks = rest.split(' ').skip(11).take(2).map(|field| field.parse::<f64>().context("ticks"));
+    let seconds = harness::processor_seconds(cluster.process(place)?)?;
     let status = cluster.get(place, "/cluster/status")?.json()?;
     ensure!(status["lastIndex"].is_u64(), "{status}");
     let log = Cluster::logs("idle").join(NAMES[place]).with_extension("log");
     Ok(Activity {
         end: [status["lastIndex"].clone(), status["term"].clone()],
-        seconds: ticks.sum::<Result<f64>>()? / TICKS,
+        seconds,
         lines: std::fs::read_to_string(log)?.lines().count(),
     })
 }
