@@ -49,8 +49,8 @@ const POLICY: [FieldFlag; 30] = [
     ("limits.maxInFlight", "--max-in-flight", ""),
     ("maxConsumers", "--max-consumers", ""),
     ("limits.claimsPerMinute", "--claims-per-minute", ""),
-    ("limits.claimIntervalSeconds", "--claim-interval", ""),
-    ("limits.claimIntervalSecondsPerKey", "--claim-interval-per-key", ""),
+    ("limits.claimIntervalSeconds", "--claim-interval", " in seconds"),
+    ("limits.claimIntervalSecondsPerKey", "--claim-interval-per-key", " in seconds"),
     ("limits.claimBurst", "--claim-burst", ""),
     ("limits.maxPayloadBytes", "--max-payload-bytes", ""),
     ("limits.maxInFlightPerKey", "--max-in-flight-per-key", ""),
@@ -58,7 +58,7 @@ const POLICY: [FieldFlag; 30] = [
     ("limits.claimBurstPerKey", "--claim-burst-per-key", ""),
     ("maxInFlight", "--max-in-flight", ""),
     ("claimsPerMinute", "--claims-per-minute", ""),
-    ("claimIntervalSeconds", "--claim-interval", ""),
+    ("claimIntervalSeconds", "--claim-interval", " in seconds"),
     ("claimBurst", "--claim-burst", ""),
 ];
 

@@ -19,8 +19,8 @@ use crate::tasks::list::{List, PageArgs};
 
 const BATCHES: &str = "/v1/codeq/batches";
 
-/// Maximum number of lines in a request, and their size from which it takes no further one.
-const PART_LINES_MAX: usize = 1_000;
+/// Number of lines in a request without `--part-size`, and their size from which it takes no further one.
+const PART_LINES: u16 = 1_000;
 const PART_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Subcommand)]
@@ -44,9 +44,9 @@ pub(crate) enum BatchCommand {
     /// List the tasks of a batch.
     #[command(after_help = "Example:\n  codeq batch tasks bat-…")]
     Tasks(TasksArgs),
-    /// List the ended tasks of a batch with their results.
-    #[command(after_help = "Example:\n  codeq batch results bat-… --limit 1000000 --field result")]
-    Results(TasksArgs),
+    /// List all ended tasks of a batch with their results.
+    #[command(after_help = "Example:\n  codeq batch results bat-… --field result")]
+    Results(ResultsArgs),
     /// Redrive the dead and failed tasks of a batch and of its child batches.
     #[command(after_help = "Example:\n  codeq batch redrive bat-… --rate 1000")]
     Redrive(RedriveArgs),
@@ -63,6 +63,9 @@ pub(crate) struct CreateArgs {
     /// JSON object with `tasks`, `callbacks`, `name`, `labels` and `open`, or `-` for standard input.
     #[arg(value_name = "JSON", default_value = "-")]
     batch: String,
+    /// Key with which a repetition of the command returns the same batch.
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
     #[command(flatten)]
     call: CallArgs,
 }
@@ -85,6 +88,12 @@ pub(crate) struct AddArgs {
     /// Read one task from each line of standard input, and add them in as many requests as they need.
     #[arg(long, conflicts_with = "tasks")]
     lines: bool,
+    /// Maximum number of lines in a request. The default is 1000.
+    #[arg(long, value_name = "LINES", requires = "lines", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    part_size: Option<u16>,
+    /// Key with which a repetition of the command adds no task twice, and continues an interrupted list.
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
 }
 
 #[derive(Args)]
@@ -127,29 +136,42 @@ pub(crate) struct TasksArgs {
     target: BatchArgs,
 }
 
+#[derive(Args)]
+pub(crate) struct ResultsArgs {
+    /// Maximum number of results. Without it, all are listed.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    limit: Option<u32>,
+    #[command(flatten)]
+    target: BatchArgs,
+}
+
 pub(crate) fn run(command: &BatchCommand) -> ExitCode {
     match command {
-        BatchCommand::Create(args) => post(BATCHES, &args.batch, &args.call),
-        BatchCommand::Add(AddArgs { target, lines: true, .. }) => {
-            call(&target.call.endpoint, |client| add_lines(client, target))
+        BatchCommand::Create(args) => post(BATCHES, &args.batch, args.idempotency_key.as_deref(), &args.call),
+        BatchCommand::Add(args) if args.lines => call(&args.target.call.endpoint, |client| add_lines(client, args)),
+        BatchCommand::Add(AddArgs { target, tasks, idempotency_key, .. }) => {
+            post(&target.path("/tasks"), tasks, idempotency_key.as_deref(), &target.call)
         }
-        BatchCommand::Add(AddArgs { target, tasks, .. }) => post(&target.path("/tasks"), tasks, &target.call),
         BatchCommand::List(args) => call(&args.call.endpoint, |client| list(client, args)),
         BatchCommand::Redrive(RedriveArgs { id, options }) => options.run(&path_of(id, "/redrive"), &[]),
-        BatchCommand::Seal(target) => post(&target.path("/tasks"), r#"{"seal": true}"#, &target.call),
-        BatchCommand::Cancel(target) => post(&target.path("/cancel"), "{}", &target.call),
+        BatchCommand::Seal(target) => post(&target.path("/tasks"), r#"{"seal": true}"#, None, &target.call),
+        BatchCommand::Cancel(target) => post(&target.path("/cancel"), "{}", None, &target.call),
         BatchCommand::Show(target) => call(&target.call.endpoint, |client| async move {
             target.call.print(&client.send(AnyRequest::get(&target.path(""))).await?);
             Ok(())
         }),
-        BatchCommand::Tasks(args) => args.print("tasks", &["NUMBER", "NAME", "STATE", "TASK"], |task| {
-            let id = if task["childBatchId"].is_string() { "childBatchId" } else { "taskId" };
-            ["number", "name", "state", id].map(|name| cell(task, name)).to_vec()
-        }),
-        BatchCommand::Results(args) => args.print("results", &["NUMBER", "NAME", "STATE", "RESULT"], |task| {
-            let result = if task["childBatchId"].is_string() { "childBatchId" } else { "result" };
-            ["number", "name", "state", result].map(|name| cell(task, name)).to_vec()
-        }),
+        BatchCommand::Tasks(TasksArgs { page, target }) => {
+            target.print("tasks", page.limit, &["NUMBER", "NAME", "STATE", "TASK"], |task| {
+                let id = if task["childBatchId"].is_string() { "childBatchId" } else { "taskId" };
+                ["number", "name", "state", id].map(|name| cell(task, name)).to_vec()
+            })
+        }
+        BatchCommand::Results(ResultsArgs { limit, target }) => {
+            target.print("results", limit.unwrap_or(u32::MAX), &["NUMBER", "NAME", "STATE", "RESULT"], |task| {
+                let result = if task["childBatchId"].is_string() { "childBatchId" } else { "result" };
+                ["number", "name", "state", result].map(|name| cell(task, name)).to_vec()
+            })
+        }
     }
 }
 
@@ -161,16 +183,12 @@ impl BatchArgs {
     fn path(&self, rest: &str) -> String {
         path_of(&self.id, rest)
     }
-}
 
-impl TasksArgs {
-    /// Prints the list `member` of the batch.
-    fn print(&self, member: &str, header: &[&str], row: impl Fn(&Value) -> Vec<String>) -> ExitCode {
-        let TasksArgs { page, target } = self;
-        call(&target.call.endpoint, |client| async move {
-            let path = &target.path(&format!("/{member}"));
-            let list = List { path, query: Vec::new(), member, header, limit: page.limit };
-            list.print(&client, target.call.format(), row).await
+    /// Prints up to `limit` items of the list `member` of the batch.
+    fn print(&self, member: &str, limit: u32, header: &[&str], row: impl Fn(&Value) -> Vec<String>) -> ExitCode {
+        call(&self.call.endpoint, |client| async move {
+            let path = &self.path(&format!("/{member}"));
+            List { path, query: Vec::new(), member, header, limit }.print(&client, self.call.format(), row).await
         })
     }
 }
@@ -194,25 +212,28 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     list.print(&client, args.call.format(), row).await
 }
 
-fn post(path: &str, body: &str, given: &CallArgs) -> ExitCode {
+fn post(path: &str, body: &str, key: Option<&str>, given: &CallArgs) -> ExitCode {
     let body = match read_json(body) {
         Ok(body) => body,
         Err(error) => return usage_error(&format!("{error:#}")),
     };
     call(&given.endpoint, |client| async move {
-        given.print(&change(&client, path, body.get().to_owned()).await?);
+        let key = key.map_or_else(client::idempotency_key, str::to_owned);
+        given.print(&change(&client, path, body.get().to_owned(), &key).await?);
         Ok(())
     })
 }
 
 /// Sends a change. With its key, a repetition after a lost answer has no further effect.
-async fn change(client: &Client, path: &str, body: String) -> Result<Answer, CommandError> {
+async fn change(client: &Client, path: &str, body: String, key: &str) -> Result<Answer, CommandError> {
     let request = AnyRequest::post(path, body, Repeat::Always);
-    client.send(request.header("idempotency-key", &client::idempotency_key())).await.map_err(CommandError::JsonRequest)
+    client.send(request.header("idempotency-key", key)).await.map_err(CommandError::JsonRequest)
 }
 
 /// Adds the tasks on standard input. It reads them all first, so that a line that is not JSON adds none.
-async fn add_lines(client: Client, target: &BatchArgs) -> Result<(), CommandError> {
+async fn add_lines(client: Client, args: &AddArgs) -> Result<(), CommandError> {
+    let (target, part_size) = (&args.target, args.part_size.unwrap_or(PART_LINES).into());
+    let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).context("cannot read standard input")?;
     let text = base::text::decode(&bytes).context("cannot decode standard input")?;
@@ -228,10 +249,14 @@ async fn add_lines(client: Client, target: &BatchArgs) -> Result<(), CommandErro
             bytes += line.len();
             has_room
         };
-        let tasks: Vec<&str> = rest.iter().map(|(_, line)| *line).take(PART_LINES_MAX).take_while(has_room).collect();
-        let added = change(&client, &target.path("/tasks"), format!("{{\"tasks\":[{}]}}", tasks.join(","))).await;
-        added.inspect_err(|_| {
-            output::note(&format!("the tasks before line {first} are in the batch; tasks[0] below is that line"));
+        let tasks: Vec<&str> = rest.iter().map(|(_, line)| *line).take(part_size).take_while(has_room).collect();
+        let body = format!("{{\"tasks\":[{}]}}", tasks.join(","));
+        let key_of_part = format!("{key}/{}", lines.len() - rest.len());
+        change(&client, &target.path("/tasks"), body, &key_of_part).await.inspect_err(|_| {
+            output::note(&format!(
+                "the tasks before line {first} are in the batch, and tasks[0] below is that line; to continue, repeat \
+                 the command with --idempotency-key {key}"
+            ));
         })?;
         rest = &rest[tasks.len()..];
     }

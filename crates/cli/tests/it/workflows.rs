@@ -75,3 +75,41 @@ fn a_rate_can_be_slower_than_one_a_minute() {
     assert_eq!(server.json(&["tenant", "get", "acme"]), json!({"claimIntervalSeconds": 600, "claimBurst": 2}));
     server.stop();
 }
+
+/// Goal: with its key, a list that a full queue has interrupted continues, and adds no task twice. All results are
+/// listed, not only a first page.
+#[test]
+fn a_key_continues_an_interrupted_list() {
+    let server = MemoryServer::start(&[]);
+    let create = ["batch", "create", r#"{"open": true}"#, "--idempotency-key", "import"];
+    let batch = server.json(&create);
+    let id = batch["batchId"].as_str().unwrap();
+    assert_eq!(server.json(&create)["batchId"], id);
+    server.json(&["topic", "set", "rows", "--max-pending", "45"]);
+    let lines = "{\"command\": \"rows\", \"payload\": 1}\n".repeat(60);
+    let add = ["batch", "add", id, "--lines", "--part-size", "20", "--idempotency-key", "rows"];
+    let full = server.with_input(&add, lines.as_str());
+    assert!(String::from_utf8_lossy(&full.stderr).contains("before line 41 "), "{full:?}");
+    server.json(&["topic", "set", "rows", "--max-pending", "60"]);
+    assert!(server.with_input(&add, lines.as_str()).status.success());
+    assert_eq!(server.json(&["batch", "cancel", id])["counts"]["cancelled"], 60);
+    assert_eq!(server.run(&["batch", "results", id, "--field", "state"]).output.matches("CANCELLED").count(), 60);
+    server.stop();
+}
+
+/// Goal: a step whose output could not be saved does not run.
+#[test]
+fn a_step_needs_a_lease_and_a_valid_name() {
+    let server = MemoryServer::start(&[]);
+    let id = server.create("long", "1", &[]);
+    let folder = tempfile::tempdir().unwrap();
+    let mark = folder.path().join("mark");
+    let step = |name| server.run(&["task", "step", &id, "--name", name, "--", "touch", mark.to_str().unwrap()]).status;
+    assert_ne!(step("first"), Some(0));
+    server.json(&["task", "claim", "long"]);
+    assert_eq!(step(""), Some(2));
+    assert!(!mark.exists());
+    assert_eq!(step("first"), Some(0));
+    assert!(mark.exists());
+    server.stop();
+}

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::process::{Command, ExitCode, Stdio};
 
 use anyhow::{Context, anyhow};
+use api::v1::limits::NAME_BYTES_MAX;
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
 use serde::Deserialize;
@@ -43,11 +44,16 @@ pub(crate) struct StepArgs {
     #[command(flatten)]
     lease: LeaseArgs,
     /// Name of the step, unique within the task.
-    #[arg(long)]
+    #[arg(long, value_parser = step_name)]
     name: String,
     /// Program to run, with its arguments.
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     program: Vec<OsString>,
+}
+
+fn step_name(name: &str) -> Result<String, String> {
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len());
+    is_valid.then(|| name.to_owned()).ok_or_else(|| format!("the name of a step has 1 to {NAME_BYTES_MAX} bytes"))
 }
 
 pub(super) fn spawn(SpawnArgs { lease, children }: &SpawnArgs) -> ExitCode {
@@ -104,6 +110,8 @@ async fn run_step(
     let printed = match saved.get(name) {
         Some(value) => serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()),
         None => {
+            // A save without values checks the lease, so that the step does not run if its output would be lost.
+            client.send(request(lease, "/save", Members::from([("state".into(), json(&Members::new()))]))).await?;
             let mut command = Command::new(&program[0]);
             command.args(&program[1..]).stdin(Stdio::inherit()).stderr(Stdio::inherit());
             let output = command.output().with_context(|| format!("cannot run {}", program[0].display()))?;
