@@ -212,6 +212,14 @@ pub fn batch_row(row: BatchRow) -> Question<Option<Arc<[u8]>>> {
     })
 }
 
+/// Reads whether a batch in memory has received tasks from the request with this key.
+pub fn batch_request(id: BatchId, key: [u8; 16]) -> Question<bool> {
+    Question::new(Query::BatchRequest(id, key), |answer| match answer {
+        Answer::BatchRequest(is_known) => Some(is_known),
+        _ => None,
+    })
+}
+
 /// Reads what the leader must do for batches.
 pub fn batch_duties() -> Question<BatchDuties> {
     Question::new(Query::BatchDuties, |answer| match answer {

@@ -1,8 +1,8 @@
 //! Routes of batches.
 
-use api::ApiResult;
 use api::v1::resources::{Batch, BatchPage, BatchResultPage, BatchTaskPage};
 use api::v1::{AddTasksBody, BatchBody, ChildrenBody, NoBody};
+use api::{ApiResult, Code};
 use auth::rate_limits::Quota;
 use auth::{Access, scope};
 use hyper::Method;
@@ -98,7 +98,12 @@ async fn add_children(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> 
     let lease = lease_of(&service.reporting, call, id, body.lease_token.as_deref())?;
     let task = service.reporting.leased_task(&call.principal.tenant, lease).await?;
     let trace = trace_context(&service.creating, call);
-    let (position, batch) = service.batches.add_children(call.caller(), &task, &body, &trace).await?;
+    let added = service.batches.add_children(call.caller(), &task, &body, &trace).await;
+    if added.as_ref().is_err_and(|problem| matches!(problem.code, Code::BatchNotFound | Code::Overloaded)) {
+        // The cause can be that the task has ended meanwhile.
+        service.reporting.leased_task(&call.principal.tenant, lease).await?;
+    }
+    let (position, batch) = added?;
     Ok(Reply::of(200, &batch).at(position))
 }
 

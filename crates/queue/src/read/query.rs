@@ -110,6 +110,7 @@ pub(crate) fn answer(
             (Answer::Batch(located), wait)
         }
         Query::BatchRow(row) => (Answer::BatchRow(batches.unsaved(*row)), None),
+        Query::BatchRequest(id, key) => (Answer::BatchRequest(batches.has_request(id, key)), None),
         Query::BatchDuties => (Answer::BatchDuties(batches.duties(store.entry().index, now)), None),
         Query::IdleBatches(after) => (Answer::IdleBatches(batches.idle_page(*after, now)), None),
         Query::Unconfirmed => (Answer::Unconfirmed(outbox.unconfirmed()), None),

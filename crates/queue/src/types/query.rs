@@ -166,6 +166,8 @@ pub enum Query {
     Batch(BatchOf),
     /// Returns a row of a batch, if the checkpoint may not contain it yet.
     BatchRow(BatchRow),
+    /// Returns whether a batch in memory has received tasks from the request with this key.
+    BatchRequest(BatchId, [u8; 16]),
     /// Returns what the leader must do for the shard's batches.
     BatchDuties,
     /// Returns the batches after this id that can expire.
@@ -260,6 +262,8 @@ pub enum Answer {
     Batch(Located),
     /// The row of a result.
     BatchRow(Option<Arc<[u8]>>),
+    /// Whether a batch knows a request.
+    BatchRequest(bool),
     /// What the leader must do for batches.
     BatchDuties(BatchDuties),
     /// Batches that can expire.

@@ -241,3 +241,49 @@ async fn the_next_attempt_receives_the_saved_state() {
     assert_eq!(client.task(&id).await.get("savedState"), None);
     server.stop().await;
 }
+
+/// Goal: the tasks of a request fill their queue, and its repetition still gets the answer that they are stored.
+#[tokio::test]
+async fn a_full_queue_accepts_a_repetition() {
+    let server = Running::open().await;
+    let client = server.client();
+    client.send("PATCH", "/v1/codeq/admin/topics/leaf", Some(br#"{"limits": {"maxPending": 2}}"#)).await.expect(201);
+    client.post("/batches", json!({"tasks": [task("root")]})).await.expect(201);
+    let root = claim(&client, "root").await;
+    let children = json!({"tasks": [task("leaf"), task("leaf")]});
+    for _ in 0..2 {
+        assert_eq!(report(&client, &root, "children", children.clone()).await.expect(200)["counts"]["active"], 3);
+    }
+    report(&client, &root, "children", json!({"tasks": [task("leaf")]})).await.problem(429, "queue_full");
+    server.stop().await;
+}
+
+/// Goal: a callback task learns why it cannot add tasks, although its batch is closed.
+#[tokio::test]
+async fn a_callback_task_adds_no_children() {
+    let server = Running::open().await;
+    let client = server.client();
+    client.post("/batches", json!({"tasks": [task("a")], "callbacks": {"ended": task("last")}})).await.expect(201);
+    work(&client, "a", &json!({})).await;
+    let last = claim(&client, "last").await;
+    report(&client, &last, "children", json!({"tasks": [task("a")]})).await.problem(409, "batch_sealed");
+    server.stop().await;
+}
+
+/// Goal: a slow redrive of a batch starts no task after the batch is cancelled.
+#[tokio::test]
+async fn a_cancellation_stops_the_redrive() {
+    let server = Running::open().await;
+    let client = server.client();
+    let batch = client.post("/batches", json!({"tasks": vec![task("a"); 40]})).await.expect(201);
+    for _ in 0..40 {
+        let failed = json!({"status": "FAILED", "error": "no"});
+        report(&client, &claim(&client, "a").await, "result", failed).await.expect(200);
+    }
+    let path = format!("/batches/{}", text(&batch, "batchId"));
+    let redrive = client.post(&format!("{path}/redrive"), json!({"ratePerSecond": 1})).await.expect(202);
+    assert_eq!(client.post(&format!("{path}/cancel"), json!({})).await.expect(200)["state"], "CANCELLED");
+    let redrive = client.get(&format!("/v1/codeq/operations/{}", text(&redrive, "operationId"))).await.expect(200);
+    assert_eq!(redrive["state"], "STOPPED");
+    server.stop().await;
+}

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
-use queue::Rejection;
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchId, BatchOp, BatchView, batch_text, home_of};
 use queue::outbox::Mark;
+use queue::{Rejection, TaskId};
 
 use crate::batches::stored::{TRIES_MAX, find, not_found, page, summary_of, wake};
 use crate::error::unavailable;
@@ -79,9 +79,25 @@ impl Change<'_> {
         Err(unavailable(Unavailable::Overloaded))
     }
 
-    /// Returns whether the batch exists.
-    pub(super) async fn exists(&self) -> ApiResult<bool> {
-        Ok(self.find(Freshness::Linearizable).await?.1.is_some())
+    /// Returns whether `request` cannot add tasks, because it is a repetition or the batch is closed.
+    pub(super) async fn adds_nothing(&self, request: &AddTasks<'_>) -> ApiResult<bool> {
+        let (position, Some(found)) = self.find(Freshness::Linearizable).await? else { return Ok(false) };
+        Ok(match found {
+            _ if request.is_new => true,
+            Found::Closed(_) => true,
+            Found::Dormant(stored) => stored.has_request(&request.key),
+            Found::Resident(_) => {
+                let question = queries::batch_request(self.id, request.key);
+                self.shards.read(self.home(), question, self.at_least(position)).await?.1
+            }
+        })
+    }
+
+    /// Returns whether `task` is a callback task of the batch.
+    pub(super) async fn has_called(&self, task: TaskId) -> ApiResult<bool> {
+        let (_, found) = self.find(Freshness::Linearizable).await?;
+        let called = found.map(|found| found.view(&summary_of(self.id)).called).unwrap_or_default();
+        Ok(called.iter().any(|(_, called)| *called == Some(task)))
     }
 
     fn home(&self) -> ShardId {

@@ -12,6 +12,7 @@ use queue::batches::{AddTasks, Parent, batch_id, home_of, new_id};
 use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
 
+use crate::batches::changes::Change;
 use crate::batches::members::{parse_batch, parse_tasks};
 use crate::batches::service::{Batches, digest};
 use crate::caller::Caller;
@@ -29,6 +30,24 @@ impl Batches {
         trace: &TraceContext,
     ) -> ApiResult<(Position, Batch)> {
         let parent = parent_of(task)?;
+        let added = self.add_to_parent(caller, task, parent, body, trace).await;
+        if added.as_ref().is_err_and(|problem| matches!(problem.code, Code::BatchNotFound | Code::BatchSealed))
+            && (Change { shards: &self.shards, tenant: caller.tenant(), id: parent.batch }).has_called(task.id).await?
+        {
+            let detail = "a callback task cannot add to its batch; create another batch, or use dependsOnAll instead";
+            return Err(Box::new(Problem::new(Code::BatchSealed, detail)));
+        }
+        added
+    }
+
+    async fn add_to_parent(
+        &self,
+        caller: Caller<'_>,
+        task: &TaskView,
+        parent: Parent,
+        body: &ChildrenBody<'_>,
+        trace: &TraceContext,
+    ) -> ApiResult<(Position, Batch)> {
         let request = |content: &[&[&RawValue]]| {
             let key = request_key(task, body.key.as_deref(), content)?;
             ApiResult::Ok(AddTasks { id: parent.batch, key, parent: Some(parent), ..AddTasks::default() })

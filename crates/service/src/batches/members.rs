@@ -173,8 +173,9 @@ impl Admission<'_> {
         Err(Box::new(Problem::new(Code::EventTypeNotAllowed, detail).field("command")).map_field(&member.field))
     }
 
-    /// Refuses tasks that their queues would refuse now. Tasks that start later do not wait for room in their queues.
+    /// Refuses tasks that the cluster or their queues would refuse now. Tasks that start later do not wait for room.
     pub(super) async fn check(&self, shards: &Shards) -> ApiResult<()> {
+        shards.check_room()?;
         let mut by_queue: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (index, part) in self.parts.iter().enumerate() {
             by_queue.entry(part.task.command).or_default().push(index);

@@ -7,7 +7,7 @@ use api::v1::resources::Batch;
 use api::v1::{AddTasksBody, BatchBody};
 use base::{Position, ShardId};
 use config::settings::Settings;
-use queue::batches::{AddTasks, BatchId, batch_id, home_of, new_id};
+use queue::batches::{AddTasks, BatchId, batch_id, batch_text, home_of, new_id};
 use queue::idempotency;
 use queue::op::ReadyAt;
 
@@ -15,6 +15,7 @@ use crate::batches::changes::Change;
 use crate::batches::members::{Admission, Member, parse_batch, parse_tasks};
 use crate::batches::resources::batch_to_api;
 use crate::batches::stored::not_found;
+use crate::bulk::Bulk;
 use crate::caller::Caller;
 use crate::create::{Creating, TraceContext};
 use crate::ids;
@@ -26,6 +27,7 @@ pub struct Batches {
     pub(super) shards: Shards,
     settings: Arc<Settings>,
     creating: Creating,
+    bulk: Bulk,
 }
 
 /// What a request that adds tasks has beside its fields.
@@ -54,7 +56,12 @@ pub(super) fn digest(json: &[u8]) -> [u8; 16] {
 
 impl Batches {
     pub(crate) fn new(parts: &Parts, shards: &Shards) -> Batches {
-        Batches { shards: shards.clone(), settings: parts.settings.clone(), creating: Creating::new(parts, shards) }
+        Batches {
+            shards: shards.clone(),
+            settings: parts.settings.clone(),
+            creating: Creating::new(parts, shards),
+            bulk: Bulk::new(parts, shards),
+        }
     }
 
     /// Creates a batch.
@@ -100,13 +107,14 @@ impl Batches {
         if request.parent.is_some() {
             admission.check_event_types()?;
         }
-        // A batch frees its memory only when it ends, so a request that only seals it needs no room.
-        if request.is_new || !parts.is_empty() { self.creating.check_open() } else { self.shards.check_running() }?;
+        self.shards.check_running()?;
         let tenant = caller.tenant();
         let change = Change { shards: &self.shards, tenant, id: request.id };
-        if let Err(refusal) = admission.check(&self.shards).await
+        // A batch frees its memory only when it ends, so a request that only seals it needs no room.
+        if (request.is_new || !parts.is_empty())
+            && let Err(refusal) = admission.check(&self.shards).await
             // The tasks of the first request can be the cause, and its repetition adds none.
-            && !(request.is_new && change.exists().await?)
+            && !change.adds_nothing(&request).await?
         {
             return Err(refusal);
         }
@@ -123,6 +131,8 @@ impl Batches {
     pub async fn cancel(&self, caller: Caller<'_>, id: &str) -> ApiResult<(Position, Batch)> {
         let id = self.read_id(id)?;
         self.shards.check_running()?;
+        // A redrive that continued would start tasks again behind the cancellation.
+        self.bulk.stop_redrives_of(caller, &batch_text(&id)).await?;
         let (position, batch) = Change { shards: &self.shards, tenant: caller.tenant(), id }.cancel().await?;
         Ok((position, batch_to_api(&batch)))
     }

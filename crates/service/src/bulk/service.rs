@@ -211,6 +211,19 @@ impl Bulk {
         Ok(changed.map(|whole| operation_to_api(&whole.sum)))
     }
 
+    /// Stops the running redrives whose filter names the batch with the id `batch`.
+    pub(crate) async fn stop_redrives_of(&self, caller: Caller<'_>, batch: &str) -> ApiResult<()> {
+        for Whole { sum, parts } in read_all(&self.shards, caller.tenant(), |_| Freshness::Linearizable).await?.value {
+            let request: serde_json::Value = serde_json::from_slice(&sum.request).unwrap_or_default();
+            let is_running_redrive = sum.kind == BulkKind::DeadRedrive && sum.state == BulkState::Running;
+            if is_running_redrive && request["filter"]["batchId"] == batch {
+                let shards = parts.into_iter().map(|(shard, _)| shard).collect();
+                self.change(caller, StateChange { id: sum.id, to: BulkState::Stopped, shards }).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes ended tasks whose retention is over at a given time. The server deletes them by itself a little later.
     pub async fn clean_up(
         &self,

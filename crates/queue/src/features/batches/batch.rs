@@ -139,13 +139,18 @@ impl Batch {
         self.header.is_sealed && self.is_quiet() && self.sums.counts.waiting == 0 && self.sums.redrivable == 0
     }
 
+    /// Returns the digest of the request with this key, if that has taken effect.
+    pub(super) fn request(&self, key: &[u8; 16]) -> Option<&[u8; 16]> {
+        let in_header = self.header.requests.iter().find(|(known, _)| known == key).map(|(_, body)| body);
+        in_header.or_else(|| self.requests.get(key))
+    }
+
     /// Returns whether the request with this key has taken effect before.
     ///
     /// # Errors
     /// Another request has its key.
     pub(super) fn knows(&self, request: &AddTasks<'_>) -> Result<bool, Rejection> {
-        let in_header = self.header.requests.iter().find(|(key, _)| *key == request.key).map(|(_, body)| body);
-        match in_header.or_else(|| self.requests.get(&request.key)) {
+        match self.request(&request.key) {
             Some(body) if *body != request.body => Err(Rejection::BatchConflict),
             known => Ok(known.is_some()),
         }

@@ -148,6 +148,11 @@ impl StoredBatch {
         (from / page_len).max(1)..self.summary.parts.div_ceil(page_len)
     }
 
+    /// Returns whether the tasks in this row include some from the request with this key.
+    pub fn has_request(&self, key: &[u8; 16]) -> bool {
+        self.batch.request(key).is_some()
+    }
+
     /// Answers a request to a closed batch, which can only repeat an earlier one.
     ///
     /// # Errors

@@ -183,6 +183,11 @@ impl Batches {
         (located, None)
     }
 
+    /// Returns whether a batch in memory has received tasks from the request with this key.
+    pub(crate) fn has_request(&self, id: &BatchId, key: &[u8; 16]) -> bool {
+        self.resident.row_of(id).is_some_and(|row| self.resident.get(row).request(key).is_some())
+    }
+
     /// Returns a row if the checkpoint may not contain it yet.
     pub(crate) fn unsaved(&self, row: BatchRow) -> Option<Arc<[u8]>> {
         let (table, key) = row.place();
