@@ -15,7 +15,7 @@ const PAGE_ITEMS: u32 = 200;
 
 /// The pages of a list of the API.
 pub(super) struct Pages {
-    path: &'static str,
+    path: String,
     /// The name of the list in the response.
     member: &'static str,
     query: Vec<(&'static str, String)>,
@@ -24,11 +24,11 @@ pub(super) struct Pages {
 }
 
 impl Pages {
-    pub(super) fn new(path: &'static str, member: &'static str, mut query: Vec<(&'static str, String)>) -> Pages {
+    pub(super) fn new(path: &str, member: &'static str, mut query: Vec<(&'static str, String)>) -> Pages {
         query.push(("limit", PAGE_ITEMS.to_string()));
         query.push(("consistency", "linearizable".into()));
         query.push(("wait", format!("{}s", INDEX_WAIT_MAX.as_secs())));
-        Pages { path, member, query, cursor: None, has_ended: false }
+        Pages { path: path.into(), member, query, cursor: None, has_ended: false }
     }
 
     /// Returns the items of the next page, which can be empty, or `None` after the last page.
@@ -38,7 +38,7 @@ impl Pages {
         }
         let mut query = self.query.clone();
         query.extend(self.cursor.take().map(|cursor| ("cursor", cursor)));
-        let request = AnyRequest::get(&path_with(self.path, &query)).waiting(INDEX_WAIT_MAX);
+        let request = AnyRequest::get(&path_with(&self.path, &query)).waiting(INDEX_WAIT_MAX);
         let members: BTreeMap<String, Box<RawValue>> = client.send(request).await?.json()?;
         let read = |name: &str| members.get(name).map_or("null", |value| value.get());
         self.cursor = serde_json::from_str(read("nextCursor")).map_err(anyhow::Error::from)?;

@@ -32,5 +32,7 @@ mod terminal;
 mod tls;
 mod tokens;
 mod top;
+mod vocabulary;
+mod waiting;
 mod worker;
 mod workflows;
