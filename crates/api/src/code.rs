@@ -113,6 +113,10 @@ codes! {
     EventTypeNotAllowed "event_type_not_allowed" 403 "queue not allowed";
     /// The route requires a token with the role `admin`.
     AdminRequired "admin_required" 403 "administrator required";
+    /// The token has the role `viewer` or `observer`, which changes nothing.
+    ReadOnlyToken "read_only_token" 403 "token is read-only";
+    /// The token has the role `observer`, which cannot read payloads, results, logs or artifacts, nor search payloads.
+    PayloadsHidden "payloads_hidden" 403 "payloads are hidden";
     /// A server without authentication accepts requests only from its own machine and its own pages.
     OriginNotAllowed "origin_not_allowed" 403 "origin not allowed";
     /// Another worker holds the lease of the task.

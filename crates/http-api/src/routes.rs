@@ -19,6 +19,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         tasks::claim::routes(),
         tasks::result::routes(),
         tasks::lease::routes(),
+        tasks::logs::routes(),
         tasks::list::routes(),
         tasks::read::routes(),
         tasks::events::routes(),

@@ -53,7 +53,12 @@ fn whoami(node: &Node, call: &Call) -> ApiResult<Reply> {
     let rights = Whoami {
         subject: principal.subject.to_string(),
         tenant_id: principal.tenant.to_string(),
-        roles: principal.is_admin.then_some("admin").into_iter().collect(),
+        roles: principal
+            .is_admin
+            .then_some("admin")
+            .or(principal.read_only.map(|role| role.name()))
+            .into_iter()
+            .collect(),
         cluster_role: principal.cluster_role.map(|role| role.name()),
         scopes: principal.scopes().map(str::to_owned).collect(),
         event_types: match &principal.event_types {

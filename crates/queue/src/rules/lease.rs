@@ -1,5 +1,7 @@
 //! The operations of a worker on its lease: which worker may act on a task, and until when.
 
+use std::sync::Arc;
+
 use base::{LeaseTime, Millis};
 
 use crate::format::codec;
@@ -12,6 +14,7 @@ use crate::types::artifacts::ReportWithArtifacts;
 use crate::types::backoff::RetryDelay;
 use crate::types::failure::{ErrorDetails, Failure};
 use crate::types::history::HistoryKind;
+use crate::types::logs::AttemptLog;
 use crate::types::op::{Credential, LeaseRef, Op};
 use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, SAVED_BYTES_MAX, TaskMetadata};
 use crate::types::outcome::Outcome;
@@ -81,6 +84,23 @@ pub(crate) fn save(store: &mut TaskStore, lease: &LeaseRef<'_>, values: &[(&str,
     Ok(Outcome::Done)
 }
 
+/// Adds text to the log of the attempt.
+pub(crate) fn log(
+    store: &mut TaskStore,
+    lease: &LeaseRef<'_>,
+    offset: Option<u64>,
+    text: &str,
+) -> Result<Outcome, Rejection> {
+    let slot = leased_slot(store, lease)?;
+    let task = store.tasks().get(slot);
+    let held = task.lease().expect("it is held");
+    let empty =
+        AttemptLog::new(held.index, task.attempts, &held.instance().unwrap_or_default(), store.clocks().schedule);
+    let rare = store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default();
+    Arc::make_mut(rare.options.get_or_insert_default()).logs.get_or_insert_default().append(empty, offset, text);
+    Ok(Outcome::Done)
+}
+
 /// Records an action of the lease holder in the task's history.
 fn note_lease(store: &mut TaskStore, slot: Slot, what: HistoryKind, to: State, lease: Option<Millis>) {
     let task = store.tasks().get(slot);
@@ -137,7 +157,16 @@ pub(crate) fn release(
     let attempt = task.attempts;
     let delay = Some(delay).filter(|delay| *delay > Millis(0));
     let to = Some(if delay.is_some() { State::Delayed } else { State::Ready });
-    let note = HistoryNote { from: Some(State::Leased), to, worker: &worker, attempt, delay, ..HistoryNote::default() };
+    let instance = store.recorded_instance(slot);
+    let note = HistoryNote {
+        from: Some(State::Leased),
+        to,
+        worker: &worker,
+        instance,
+        attempt,
+        delay,
+        ..HistoryNote::default()
+    };
     store.note(slot, HistoryKind::Released, &note);
     store.give_back(slot, delay.map(|delay| Due::Lease(store.clocks().lease + delay)));
     Ok(Outcome::Released)

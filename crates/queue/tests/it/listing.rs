@@ -138,6 +138,7 @@ impl World {
                     tenant: "acme",
                     worker: if command == 0 { "w1" } else { "w2" },
                     instance: "",
+                    records_instances: false,
                     commands: vec![COMMANDS[usize::from(command)]],
                     order: ClaimOrder::Request,
                     count: 2,

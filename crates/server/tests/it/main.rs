@@ -15,6 +15,7 @@ mod call;
 mod client;
 mod damage;
 mod dashboard;
+mod diagnosis;
 mod dialect;
 mod document;
 mod events;

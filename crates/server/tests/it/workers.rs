@@ -36,6 +36,7 @@ async fn a_reply_that_is_never_read_is_given_back() {
     let shard = id.parse::<TaskId>().expect("an id").shard;
     let created = client.task(&id).await;
     let claim = Claim {
+        records_instances: false,
         tenant: text(&created, "tenantId"),
         worker: "w",
         instance: "",

@@ -209,6 +209,7 @@ impl Claiming {
             worker: claimant.name,
             // Older members know no limit that counts instances.
             instance: if has_instance { claimant.instance } else { "" },
+            records_instances: has_instance && is_supported(Claim::RECORDS_INSTANCES_SINCE),
             commands: Vec::new(),
             order: claim.order,
             count: claim.count,
