@@ -134,9 +134,11 @@ export function wallTime(text: string): string {
   return `${day} ${text.slice(0, 19).replace("T", " ").replace(/:00$/, "")}`;
 }
 
-/** The end of a task id differs between neighbours, its start does not. */
+/** The end of a task id differs between neighbours, its start does not. The filter `shortId` takes the digits. */
 export function shortId(id: string): string {
-  const parts = id.split("-");
-  const last = parts.at(-1);
-  return parts.length === 5 && last !== undefined ? `…${last.replace(/^0+(?=.{4})/, "")}` : id;
+  const [, digits] = /^(?:[0-9a-f]+-){3}8([0-9a-f]{3}-[0-9a-f]{12})$/.exec(id) ?? [];
+  return digits === undefined ? id : `…${digits.replace("-", "").replace(/^0+(?=.{4})/, "")}`;
 }
+
+/** The digits of a short id that a user has typed or copied from a list. */
+export const shortIdIn = (text: string): string => text.replace(/^(…|\.{3})/, "").toLowerCase();

@@ -2,9 +2,9 @@
 import type { JSX } from "preact";
 
 import { capital, count, duration, perSecond, plural, waited } from "../format";
-import { actIn, read, request } from "../http";
+import { read, request } from "../http";
 import { allows, health, me, now } from "../live";
-import { place, setQuery, to } from "../router";
+import { actIn, place, setQuery, to } from "../router";
 import { type Resource, useResource } from "../resource";
 import { type Samples, samples, useDay, useHistory } from "../samples";
 import type { Alarm, Overview as OverviewData, Queue, QueuePage } from "../types";

@@ -1,9 +1,11 @@
 /** One queue: what waits, how fast it moves, who works on it, and the rules that apply. */
 import type { JSX } from "preact";
 
+import { previewQuery } from "../access";
 import { count, duration, perSecond, plural, waited } from "../format";
 import { read } from "../http";
 import { now } from "../live";
+import { inOrder, processesOf } from "../processes";
 import { to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, TaskPage, Workers } from "../types";
@@ -272,7 +274,7 @@ function QueueWorkers({ name }: { name: string }): JSX.Element {
         <Empty icon="workers" title="No worker has asked for tasks of this queue in the last hour" />
       ) : (
         <>
-          <WorkerTable workers={workers.value.workers} />
+          <WorkerTable processes={inOrder(processesOf(workers.value.workers), now.value)} reload={workers.reload} />
           {workers.value.nextCursor !== undefined && (
             <p class="pager">This queue has more workers than this panel shows.</p>
           )}
@@ -286,8 +288,7 @@ function Latest({ name }: { name: string }): JSX.Element {
   const tasks = useResource(
     name,
     async (signal) =>
-      (await read<TaskPage>("v1/codeq/tasks", { command: name, limit: LATEST, include: "preview" }, signal)).value
-        .tasks,
+      (await read<TaskPage>("v1/codeq/tasks", { command: name, limit: LATEST, ...previewQuery() }, signal)).value.tasks,
     SLOWLY_MS / 2,
   );
   return (

@@ -1,0 +1,91 @@
+/** "What happened to order 100015?" `TASKS=1000000` asks it among that number of tasks. */
+import { hostname } from "node:os";
+
+import type { QueuePage, TaskPage } from "../src/types";
+import { SLOW, TOKENS } from "./support/cluster";
+import { expect as expectSoon, open, signIn, test, watch } from "./support/dashboard";
+import { DUE, Shop, WITHOUT_CARD } from "./support/shop";
+import { call } from "./support/traffic";
+
+const TASKS = Math.max(DUE, Number(process.env.TASKS ?? 2000));
+/** The time limits grow by 1 ms for each task. */
+const expect = expectSoon.configure({ timeout: (30_000 + TASKS) * SLOW });
+
+/** Goal: an operator finds one order, learns why and where it failed, and redrives exactly the tasks with that error. */
+test("find an order, read its failure, and redrive the tasks with that error", async ({ page, context }) => {
+  test.setTimeout((180_000 + 3 * TASKS) * SLOW);
+  const shop = await Shop.start();
+  try {
+    const { url } = shop.cluster;
+    const get = <T>(path: string): Promise<T | undefined> => call<T>(url, TOKENS.admin, `v1/codeq/${path}`);
+    const total = async (...states: ("ready" | "inProgress" | "delayed")[]): Promise<number | undefined> =>
+      (await get<QueuePage>("queues"))?.queues
+        .flatMap((queue) => states.map((state) => queue[state]))
+        .reduce((a, b) => a + b);
+    const deadOrders = async (): Promise<number[]> =>
+      ((await get<TaskPage>("dlq?include=payload&limit=100"))?.tasks ?? [])
+        .map((task) => (task.payload as { order: { id: number } }).order.id)
+        .sort();
+
+    await test.step(`create ${TASKS} tasks`, () => shop.load(TASKS));
+    const processes = await shop.startWorkers();
+    await expect.poll(() => total("ready", "inProgress")).toBe(0);
+    expect(await total("delayed")).toBe(TASKS - DUE);
+    expect((await get<QueuePage>("queues"))?.queues).toHaveLength(20);
+    const before = await deadOrders();
+
+    const mistakes = watch(page, [`${url}/`]);
+    await signIn(context, url, TOKENS.admin);
+    await open(page, url, "dead", "Dead letters");
+    for (const error of ["KeyError", "TimeoutError", "ZeroDivisionError", "TypeError", "RangeError"])
+      await expect(page.getByRole("link", { name: error }).first()).toBeVisible();
+
+    const find = async (order: number): Promise<void> => {
+      await page.keyboard.press("/");
+      await page.keyboard.type(`order.id:${order}`);
+      await page.getByRole("option", { name: /payload field/ }).click();
+      const finished = `Finished: ${TASKS.toLocaleString("en")} tasks examined, 1 found`;
+      await expect(page.getByRole("region", { name: "Search" })).toContainText(finished);
+      await page.getByRole("rowheader").getByRole("link").click();
+      await expect(page.getByRole("region", { name: "Payload", exact: true })).toContainText(`"id": ${order}`);
+    };
+    const attempt = page.getByRole("listitem", { name: "Attempt 1" });
+    const stack = attempt.getByRole("group", { name: "Stack trace" });
+    const log = attempt.getByRole("group", { name: "Log" });
+
+    await test.step("find an order of the Node.js worker", () => find(100_003));
+    await expect(stack).toContainText(/TypeError: Cannot read.*at .*ship\.mjs:\d+/s);
+    await expect(log).toContainText("shipping order 100003");
+    await expect(attempt).toContainText(`on ${processes.node}`);
+
+    await test.step("find an order of the Python worker", () => find(100_015));
+    await expect(stack).toContainText(/Traceback.*charge\.py", line \d+, in charge.*KeyError: 'last4'/s);
+    await expect(log).toContainText("charging order 100015");
+    await attempt.getByRole("link", { name: processes.python }).click();
+    await expect(page.getByRole("row", { name: processes.python })).toContainText(`host ${hostname()}`);
+    await page.goBack();
+
+    shop.repair();
+    await page.getByRole("link", { name: "All dead letters with this error" }).click();
+    await page.getByRole("button", { name: "Redrive matching" }).click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByRole("button", { name: `Redrive ${WITHOUT_CARD.length} tasks` }).click();
+    await dialog.getByRole("button", { name: "Start now" }).click();
+    await expect(dialog).toContainText(`Finished: ${WITHOUT_CARD.length} tasks redriven`);
+    await expect.poll(() => total("ready", "inProgress")).toBe(0);
+    expect(before).toEqual(expect.arrayContaining(WITHOUT_CARD));
+    expect(await deadOrders()).toEqual(before.filter((order) => !WITHOUT_CARD.includes(order)));
+
+    // Both real workers exit when they are drained.
+    await open(page, url, "workers", "Workers");
+    for (const name of Object.values(processes)) {
+      await page.getByRole("row", { name }).getByRole("button", { name: "Drain" }).click();
+      await dialog.getByRole("button", { name: "Drain" }).click();
+      await expect(dialog).toBeHidden();
+    }
+    await expect.poll(() => shop.statuses).toEqual([0, 0]);
+    expect(mistakes()).toEqual([]);
+  } finally {
+    await shop.stop();
+  }
+});
