@@ -13,6 +13,7 @@ use service::parts::Parts;
 use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
 use crate::bulk::BulkSteps;
+use crate::busy_workers::BusyWorkers;
 use crate::local::{FileWatch, IssuerKeys};
 use crate::memory::{MemoryWatch, Shed};
 use crate::outbox::Outbox;
@@ -84,12 +85,13 @@ impl Background {
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone()));
         let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget, shed));
+        let busy_workers = BusyWorkers { shards: shards.clone(), workers: parts.workers.clone() };
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),
             FileWatch::new(reload, node).map(|duty| Runner::new("codeq-reload").with(duty)),
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),
-            Some(Runner::new("codeq-live").with(sampler)),
+            Some(Runner::new("codeq-live").with(sampler).with(busy_workers)),
         ];
         Ok(Background { _of_node: start_all(of_node)?, of_leader: start_all(of_leader)? })
     }

@@ -104,6 +104,8 @@ impl Server {
         });
         let workers = parts.workers.clone();
         handle.report_with(move || workers.notes());
+        let workers = parts.workers.clone();
+        handle.on_notes(move |notes| workers.drains.adopt(notes));
         let auth = Arc::new(Authenticator::new(settings.auth.clone()));
         let rate_limits = Arc::new(RateLimits::new(settings.rates));
         let reload = Arc::new(Reload::new(settings.files.clone()));

@@ -37,4 +37,5 @@ mod top;
 mod vocabulary;
 mod waiting;
 mod worker;
+mod worker_processes;
 mod workflows;

@@ -134,6 +134,11 @@ fn named(key: &str) -> Vec<Value> {
             header["in"] = json!("header");
             vec![header]
         }
+        "worker" => {
+            let mut header = query("Codeq-Worker", text(), "The process, such as `host=web-1, slots=8, run=5f3a9c01`.");
+            header["in"] = json!("header");
+            vec![header]
+        }
         "deletionPolicy" => {
             let mut required = query("deletionPolicy", choice(&["Delete"]), "Confirms the deletion.");
             required["required"] = json!(true);

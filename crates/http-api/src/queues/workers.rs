@@ -1,7 +1,8 @@
-//! Routes that show the workers of a tenant, the rights of a token, and the settings of this node.
+//! Routes that show and drain the workers of a tenant, and show the rights of a token and the settings of this node.
 
 use api::ApiResult;
-use api::v1::resources::{self, Setting, Whoami, Workers};
+use api::v1::NoBody;
+use api::v1::resources::{self, Setting, Whoami, WorkerInstance, Workers};
 use auth::{Access, EventTypes};
 use config::settings::Settings;
 use hyper::Method;
@@ -22,6 +23,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("listWorkers", "List workers")
         .query(&["oneCommand", "prefix", "page"])
         .returns::<Workers>(200),
+        Route::new(Method::POST, "/v1/codeq/workers/{instance}/drain", Access::Admin, |ctx, call, instance| {
+            Box::pin(drain(&ctx.service.queues.workers, call, instance))
+        })
+        .named("drainWorker", "Drain the process of a worker")
+        .may_take::<NoBody<'_>>()
+        .returns::<WorkerInstance>(202),
         Route::new(Method::GET, "/v1/codeq/whoami", Access::Any, |ctx, call, _| ready(whoami(ctx.shards.node(), call)))
             .named("whoami", "Read the rights of the token")
             .returns::<Whoami>(200),
@@ -45,6 +52,12 @@ async fn list(workers: &WorkerList, call: &Call) -> ApiResult<Reply> {
     })?;
     let found = workers.list(call.caller(), &filter, &page).await?;
     Ok(Reply::of(200, &found).link(next_page(call, found.next_cursor.as_deref())))
+}
+
+async fn drain(workers: &WorkerList, call: &Call, instance: &str) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    call.no_body()?;
+    Ok(Reply::of(202, &workers.drain(call.caller(), instance).await?))
 }
 
 fn whoami(node: &Node, call: &Call) -> ApiResult<Reply> {

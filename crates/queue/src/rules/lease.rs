@@ -50,6 +50,7 @@ pub(crate) fn extend(
     let deadline = lease.deadline.max(latest.map_or(asked, |latest| asked.min(latest)));
     let remaining = deadline - store.clocks().lease;
     let until = store.clocks().schedule + remaining;
+    store.note_extension(store.tasks().get(slot).queue, lease.holder());
     store.move_deadline(slot, deadline, until);
     note_lease(store, slot, HistoryKind::Extended, State::Leased, Some(remaining));
     Ok(Outcome::Extended { remaining, until, cancel_requested: store.tasks().get(slot).cancel_requested })

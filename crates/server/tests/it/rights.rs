@@ -113,6 +113,7 @@ const ROUTES: &[(Group, &str)] = &[
     (Admin, "POST /v1/codeq/dlq/purge"),
     (Admin, "POST /v1/codeq/dlq/redrive"),
     (Admin, "POST /v1/codeq/batches/{id}/redrive"),
+    (Admin, "POST /v1/codeq/workers/{instance}/drain"),
     (Admin, "POST /v1/codeq/queues/{command}/pause"),
     (Admin, "DELETE /v1/codeq/queues/{command}"),
     (Admin, "POST /v1/codeq/queues/{command}/purge"),
@@ -235,6 +236,7 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
     let path = path.replace("{id}", id).replace("{command}", "mail").replace("{node}", "n1");
     let path = path
         .replace("{name}", "a")
+        .replace("{instance}", "web:7")
         .replace("{tenant}", "acme")
         .replace("{code}", "503")
         .replace("{check}", "leader")

@@ -1,6 +1,11 @@
 //! The workers that use this node: the program, the queues and the last requests of each. The state machine knows only
 //! workers that hold leases, and only their names. Health reports tell the other members, so that every node can list
 //! all workers.
+//!
+//! `profile` reads what a process says about itself, and `drains` keeps the orders to drain a process.
+
+mod drains;
+mod profile;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,6 +16,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::now;
+
+pub use drains::{Drains, Run};
+pub use profile::Profile;
 
 /// Maximum number of workers of this node; each instance counts. Beyond it, those with the oldest requests are
 /// forgotten.
@@ -46,11 +54,24 @@ pub struct Worker {
     /// Claims that wait for a task now.
     #[serde(rename = "w", default)]
     pub waiting: u32,
+    /// The last time at which it was known to be there without a new claim: it waited for a task, or held one.
+    #[serde(rename = "p", default)]
+    pub present_at: u64,
+    /// [`Profile::host`] of its last claim.
+    #[serde(rename = "h", default, skip_serializing_if = "String::is_empty")]
+    pub host: String,
+    /// [`Profile::slots`] of its last claim.
+    #[serde(rename = "s", default)]
+    pub slots: u32,
+    /// [`Profile::run`] of its last claim.
+    #[serde(rename = "r", default, skip_serializing_if = "String::is_empty")]
+    pub run: String,
 }
 
 impl Worker {
-    fn seen_at(&self) -> u64 {
-        self.claimed_at.max(self.extended_at)
+    /// The last time at which it was known to be there, apart from the claims that wait now.
+    pub fn seen_at(&self) -> u64 {
+        self.claimed_at.max(self.extended_at).max(self.present_at)
     }
 
     fn is_listed(&self, now: u64) -> bool {
@@ -81,6 +102,8 @@ pub struct Workers {
     all: Mutex<HashMap<Arc<str>, ByName>>,
     /// Until when a forgotten worker would have been listed, in milliseconds since the Unix epoch.
     incomplete_until: AtomicU64,
+    /// The orders to drain processes, whichever node they use.
+    pub drains: Drains,
 }
 
 /// A claim that waits for a task, until it is dropped.
@@ -91,13 +114,14 @@ pub struct WaitingClaim<'a> {
 
 impl Workers {
     /// Records a claim of the queues `commands`, or of any queue if there are none.
-    pub fn on_claim(&self, process: Process<'_>, agent: &str, commands: &[&str]) {
+    pub fn on_claim(&self, process: Process<'_>, agent: &str, profile: Profile<'_>, commands: &[&str]) {
         self.update(process, |worker| {
             worker.claimed_at = now();
             let agent = &agent[..agent.floor_char_boundary(AGENT_MAX)];
-            if worker.agent != agent {
-                worker.agent = agent.to_owned();
-            }
+            agent.clone_into(&mut worker.agent);
+            profile.host.clone_into(&mut worker.host);
+            profile.run.clone_into(&mut worker.run);
+            worker.slots = profile.slots;
             if worker.commands.len() != commands.len()
                 || !commands.iter().all(|command| worker.commands.contains(*command))
             {
@@ -109,6 +133,19 @@ impl Workers {
     /// Records an extension of a lease. It names no instance.
     pub fn on_extend(&self, tenant: &Arc<str>, name: &Arc<str>) {
         self.update(Process { tenant, name, instance: "" }, |worker| worker.extended_at = now());
+    }
+
+    /// Records that a process holds tasks, which it last claimed or extended at `seen_at`. Ignores the processes of
+    /// other nodes.
+    pub fn on_holding(&self, Process { tenant, name, instance }: Process<'_>, seen_at: u64) {
+        if let Some(worker) = self.all.lock().get_mut(tenant).and_then(|all| all.get_mut(name)?.get_mut(instance)) {
+            worker.present_at = worker.present_at.max(seen_at);
+        }
+    }
+
+    /// The tenants that have workers at this node.
+    pub fn tenants(&self) -> Vec<Arc<str>> {
+        self.all.lock().keys().cloned().collect()
     }
 
     /// Records that a claim waits for a task.
@@ -129,15 +166,16 @@ impl Workers {
         now() < self.incomplete_until.load(Ordering::Relaxed)
     }
 
-    /// The workers with the latest requests, as a health report contains them.
+    /// The orders to drain, and the workers with the latest requests, as a health report contains them.
     pub fn notes(&self) -> Vec<u8> {
+        let mut notes = self.drains.notes();
         let (all, now) = (self.all.lock(), now());
         let workers = all
             .iter()
             .flat_map(|(tenant, workers)| instances(workers).map(move |(name, worker)| (&**tenant, name, worker)));
         let mut listed: Vec<_> = workers.filter(|(_, _, worker)| worker.is_listed(now)).collect();
-        listed.sort_unstable_by_key(|(_, _, worker)| std::cmp::Reverse(worker.seen_at()));
-        let (mut notes, mut is_cut) = (Vec::new(), self.is_incomplete());
+        listed.sort_unstable_by_key(|(_, _, worker)| std::cmp::Reverse((worker.waiting > 0, worker.seen_at())));
+        let mut is_cut = self.is_incomplete();
         for worker in listed {
             let line = serde_json::to_vec(&worker).expect("a worker consists of text and numbers");
             if notes.len() + line.len() + CUT.len() + 1 >= NOTES_BYTES_MAX {
@@ -202,7 +240,10 @@ pub fn told(notes: &[u8], tenant: &str) -> OfTenant {
 
 impl Drop for WaitingClaim<'_> {
     fn drop(&mut self) {
-        self.workers.update(self.process, |worker| worker.waiting = worker.waiting.saturating_sub(1));
+        self.workers.update(self.process, |worker| {
+            worker.waiting = worker.waiting.saturating_sub(1);
+            worker.present_at = now();
+        });
     }
 }
 
@@ -219,10 +260,15 @@ mod tests {
     fn workers_are_known_everywhere() {
         let workers = Workers::default();
         let (tenant, name): (Arc<str>, Arc<str>) = ("acme".into(), "w-1".into());
-        workers.on_claim(process(&tenant, &name), "codeq-python/1.2", &["mail", "sms"]);
+        workers.on_claim(
+            process(&tenant, &name),
+            "codeq-python/1.2",
+            Profile::parse("host=a,slots=2"),
+            &["mail", "sms"],
+        );
         workers.on_extend(&tenant, &name);
         let waits = workers.wait(process(&tenant, &name));
-        workers.on_claim(process(&"other".into(), &name), "", &[]);
+        workers.on_claim(process(&"other".into(), &name), "", Profile::default(), &[]);
         let here = workers.of("acme");
         let [(_, worker)] = &*here else { panic!("{here:?}") };
         assert_eq!((worker.agent.as_str(), worker.commands.len(), worker.waiting), ("codeq-python/1.2", 2, 1));
@@ -240,7 +286,7 @@ mod tests {
         let held = workers.wait(process(&tenant, &waits));
         for number in 0..=WORKERS_MAX {
             let (name, instance) = (format!("w-{}", number % 100).into(), &format!("host:{number}"));
-            workers.on_claim(Process { tenant: &tenant, name: &name, instance }, "", &["mail"]);
+            workers.on_claim(Process { tenant: &tenant, name: &name, instance }, "", Profile::default(), &["mail"]);
         }
         let count = workers.of("acme").len();
         assert!(count <= WORKERS_MAX && workers.of("acme").iter().any(|(name, _)| name == "waits"), "{count}");
@@ -249,16 +295,44 @@ mod tests {
         drop(held);
     }
 
+    /// Goal: a report has room for 1,000 processes with the names of pods, and for an order to each.
+    #[test]
+    fn a_report_has_room_for_many_processes() {
+        let (workers, tenant, name): (Workers, Arc<str>, Arc<str>) = (Workers::default(), "acme".into(), "mail".into());
+        for number in 0..1_000 {
+            let (host, run) = (&format!("mail-worker-7c9d8f6b54-{number:05}"), &format!("{number:032}"));
+            let process = Process { tenant: &tenant, name: &name, instance: &format!("{host}:1") };
+            let profile = Profile { host, slots: 8, run };
+            workers.on_claim(process, "codeq-python/0.3.0", profile, &["mail.welcome", "mail.invoice", "sms"]);
+            workers.drains.order(Run { id: run, instance: process.instance, tenant: &tenant });
+        }
+        let notes = workers.notes();
+        assert_eq!((told(&notes, "acme").len(), is_cut(&notes)), (1_000, false));
+    }
+
+    /// Goal: a process that has not claimed for hours stays listed while it holds tasks.
+    #[test]
+    fn a_busy_process_stays_listed() {
+        let (workers, tenant, name): (Workers, Arc<str>, Arc<str>) = (Workers::default(), "acme".into(), "w".into());
+        workers.update(process(&tenant, &name), |worker| worker.claimed_at = now() - 2 * KEPT_MS);
+        assert_eq!((workers.of("acme").len(), workers.tenants()), (0, vec![tenant.clone()]));
+        workers.on_holding(process(&tenant, &name), now());
+        workers.on_holding(process(&tenant, &"of another node".into()), now());
+        assert_eq!(told(&workers.notes(), "acme").len(), 1);
+    }
+
     /// Goal: a report without room for all workers says so, and a worker is listed with all queues of its claim.
     #[test]
     fn a_report_that_omits_workers_is_marked() {
         let (workers, tenant): (Workers, Arc<str>) = (Workers::default(), "acme".into());
         let queues: Vec<String> = (0..100).map(|number| format!("queue-{number}")).collect();
         let queues: Vec<&str> = queues.iter().map(String::as_str).collect();
-        workers.on_claim(process(&tenant, &"first".into()), "", &queues);
+        workers.on_claim(process(&tenant, &"first".into()), "", Profile::default(), &queues);
         assert_eq!(told(&workers.notes(), "acme")[0].1.commands.len(), 100);
         assert!(!is_cut(&workers.notes()));
-        (0..100).for_each(|number| workers.on_claim(process(&tenant, &format!("w-{number}").into()), "", &queues));
+        for number in 0..1_000 {
+            workers.on_claim(process(&tenant, &format!("w-{number}").into()), "", Profile::default(), &queues);
+        }
         assert!(is_cut(&workers.notes()) && !workers.is_incomplete());
         assert!(!told(&workers.notes(), "acme").is_empty());
     }
