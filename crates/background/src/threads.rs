@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use auth::rate_limits::RateLimits;
 use config::reload::Reload;
+use observe::charts::Archivist;
 use observe::live::Sampler;
 use observe::metrics::Metrics;
 use observe::traces::{Exporter, SpanQueue};
@@ -38,6 +39,8 @@ pub struct Dependencies<'a> {
     pub reload: &'a Arc<Reload>,
     /// Keeps the live figures.
     pub sampler: Sampler,
+    /// Keeps the charts.
+    pub archivist: Archivist,
     /// The spans to send, if tracing is on.
     pub spans: Option<SpanQueue>,
 }
@@ -59,7 +62,8 @@ impl Background {
     /// # Errors
     /// The operating system cannot create a thread.
     pub fn start(dependencies: Dependencies<'_>) -> io::Result<Background> {
-        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, spans, shed } = dependencies;
+        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, archivist, spans, shed } =
+            dependencies;
         let Parts { shards, settings, webhooks, .. } = parts;
         let node = shards.node();
 
@@ -92,6 +96,8 @@ impl Background {
             FileWatch::new(reload, node).map(|duty| Runner::new("codeq-reload").with(duty)),
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),
             Some(Runner::new("codeq-live").with(sampler).with(busy_workers)),
+            // It stops after the sampler, whose last second it writes.
+            Some(Runner::new("codeq-charts").with(archivist)),
         ];
         Ok(Background { _of_node: start_all(of_node)?, of_leader: start_all(of_leader)? })
     }

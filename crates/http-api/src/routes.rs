@@ -38,6 +38,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         queues::tenants::routes(),
         queues::workers::routes(),
         dashboard::overview::routes(),
+        dashboard::chart::routes(),
         dashboard::stream::routes(),
         compat::raft::routes(),
         compat::orchestrator::routes(),

@@ -1,6 +1,7 @@
 //! The catalogue of parameters. A route names its own by their keys.
 
 use api::v1::cluster::members::ACTION_MS_MAX;
+use api::v1::dashboard::chart::ChartRange;
 use api::v1::limits::QUEUE_NAME_PATTERN;
 use api::v1::task::{State, Status};
 use observe::live::queues::Order;
@@ -146,6 +147,9 @@ fn named(key: &str) -> Vec<Value> {
         }
         "range" => {
             vec![query("range", choice(&["15m", "24h"]), "15 minutes by the second, or 24 hours by the minute.")]
+        }
+        "chartRange" => {
+            vec![query("range", choice(ChartRange::NAMES), "How far the chart reaches back. Default: 15m.")]
         }
         "tenants" => vec![query("include", choice(&["tenants"]), "Lists the tenants, for operators of the cluster.")],
         "topics" => vec![query("topics", text(), "The names of the events to send, separated by commas.")],

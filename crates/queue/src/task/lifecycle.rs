@@ -244,6 +244,8 @@ impl TaskStore {
             lease: None,
         };
         self.note(slot, what, &note);
+        let queue = self.tasks.queue(self.tasks.get(slot).queue);
+        self.effects.signals.push(Signal::Retried { tenant: queue.tenant.clone(), command: queue.command.clone() });
         AttemptEnd::Retried { delay, attempts }
     }
 

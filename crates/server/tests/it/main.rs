@@ -12,6 +12,7 @@ mod batches;
 mod binding;
 mod bulk;
 mod call;
+mod charts;
 mod client;
 mod damage;
 mod dashboard;

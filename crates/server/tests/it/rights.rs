@@ -92,6 +92,8 @@ const ROUTES: &[(Group, &str)] = &[
     (Any, "GET /v1/codeq/raft/status"),
     (Any, "GET /v1/codeq/workers"),
     (Any, "GET /v1/codeq/overview"),
+    (Any, "GET /v1/codeq/overview/chart"),
+    (Any, "GET /v1/codeq/queues/{command}/chart"),
     (Any, "GET /v1/codeq/stream"),
     (Any, "GET /ui/me"),
     (Admin, "GET /v1/codeq/admin/queues"),
