@@ -40,8 +40,12 @@ impl Servers {
 
     /// Calls a gRPC method of the server that answered last. Returns the body of the response, or `None` if the server
     /// does not offer the method.
-    pub(crate) async fn open_grpc<B: Upload + Unpin>(&self, path: &str, body: B) -> Option<Incoming> {
-        let mut metadata = HeaderMap::new();
+    pub(crate) async fn open_grpc<B: Upload + Unpin>(
+        &self,
+        path: &str,
+        mut metadata: HeaderMap,
+        body: B,
+    ) -> Option<Incoming> {
         self.identify(&mut metadata);
         let opened = self.current().open_grpc(path, metadata, body);
         timeout(self.connect_timeout, opened).await.ok()?
