@@ -120,8 +120,8 @@ pub(crate) enum Command {
         after_help = "Examples:\n  codeq events --queue mail --type task.dead\n  codeq events --field data.taskId"
     )]
     Events(events::EventsArgs),
-    /// Process tasks with an external program.
-    #[command(subcommand, after_help = "Example:\n  codeq worker run --queue greet -- ./greet")]
+    /// Process tasks with an external program, and list or drain workers.
+    #[command(subcommand, after_help = "Example:\n  codeq worker run greet -- ./greet")]
     Worker(worker::WorkerCommand),
     /// The former name of `codeq member list`.
     #[command(hide = true)]

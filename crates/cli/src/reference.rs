@@ -44,8 +44,8 @@ fn the_page_of_commands_is_what_clap_knows() {
          JSON has `taskId`, `batchId` or `operationId`. Dots select nested fields: `counts.failed`,\n\
          `nextRuns.0.at`. An absent field is printed as empty text. It causes a warning if no item has it, but does\n\
          not change the exit status.\n\n`--field` is an option of `leader`, `member list`, `events`, `token create`, \
-         `token list`, and the subcommands of\n`task`, `queue`, `tenant`, `batch`, `schedule`, `dlq`, \
-         `webhook` and `operation`.\n",
+         `token list`, `worker list`,\n`worker drain`, and the subcommands of `task`, `queue`, `tenant`, `batch`, \
+         `schedule`, `dlq`, `webhook` and `operation`.\n",
     );
     let statuses = exit::HELP.trim_start_matches("Exit status:\n");
     write!(page, "\n## Exit status\n\n```text\n{statuses}\n```\n").expect("writing to a String never fails");
