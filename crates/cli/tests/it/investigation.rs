@@ -115,7 +115,7 @@ fn a_running_task_is_followed() {
 }
 
 /// Starts a server that answers every request with `page`, and returns its URL.
-fn server_of(page: serde_json::Value) -> String {
+fn server_of(page: &serde_json::Value) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
     let body = page.to_string();
@@ -133,7 +133,7 @@ fn server_of(page: serde_json::Value) -> String {
 
 #[test]
 fn a_long_search_shows_its_progress_and_stops_at_ctrl_c() {
-    let url = server_of(json!({"tasks": [], "partial": true, "scanned": 1000, "nextCursor": "more"}));
+    let url = server_of(&json!({"tasks": [], "partial": true, "scanned": 1000, "nextCursor": "more"}));
     let mut search = OnTerminal::start(&url, "task list --payload-contains 100015");
     search.wait_for("searching: 3000 tasks examined, 0 found");
     assert_eq!(search.interrupt("the search has stopped and is incomplete"), "");
@@ -143,7 +143,7 @@ fn a_long_search_shows_its_progress_and_stops_at_ctrl_c() {
 #[test]
 fn a_short_id_must_name_one_task() {
     let ids = ["11111111-1111-8000-8000-000000070001", "22222222-2222-8001-8000-000000070001"];
-    let url = server_of(json!({"tasks": ids.map(|id| json!({"id": id, "command": "mail"}))}));
+    let url = server_of(&json!({"tasks": ids.map(|id| json!({"id": id, "command": "mail"}))}));
     let end = crate::process::run(&["task", "cancel", "70001", "--endpoints", &url], &[]);
     assert!(end.status == Some(1) && ids.iter().all(|id| end.output.contains(id)), "{end:?}");
     let server = MemoryServer::start(&[]);

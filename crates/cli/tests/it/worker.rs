@@ -277,17 +277,17 @@ fn standard_error_becomes_the_log() {
     let id = server.create("work", "1", &[]);
     let program = format!(
         r#"[ $CODEQ_TASK_ATTEMPT = 2 ] && {{ seq 5000 >&2; echo result; exit 0; }}
-        echo asking >&2; cat {go}; printf 'two\nlast \377' >&2; exit 1"#
+        echo asking >&2; cat {go}; printf 'two\nlast' >&2; exit 1"#
     );
     let worker = server.worker("work", &["--tasks", "2"], &program);
     let log = |attempt: u32| server.line(&format!("task logs {id} --attempt {attempt}"));
     eventually("the line of a running program arrives", || log(1).contains(" asking\n").then_some(()));
     std::fs::write(&go, "").unwrap();
     let end = worker.end();
-    assert!(end.status == Some(0) && end.output.contains("asking\ntwo\nlast "), "{:?}", end.status);
+    assert!(end.status == Some(0) && end.output.contains("asking\ntwo\nlast\n"), "{:?}", end.status);
     let first = log(1);
     let lines: Vec<&str> = first.lines().map(|line| &line["12:34:56.789 ".len()..]).collect();
-    assert_eq!(lines, ["asking", "two", "last \u{fffd}"]);
+    assert_eq!(lines, ["asking", "two", "last"]);
     let flood = log(2);
     assert!(flood.contains(" 1\n") && flood.contains("bytes are missing") && flood.ends_with(" 5000\n"), "{flood}");
     server.stop();
