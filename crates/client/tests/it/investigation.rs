@@ -7,7 +7,7 @@ use codeq_client::{Bulk, Client, Code, Failure, Job, Paging, State, TaskFilter, 
 use codeq_testserver::TestServer;
 use serde_json::json;
 use tokio::sync::{Barrier, Notify};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::worker::{LONG, create, finished};
 
@@ -33,9 +33,7 @@ async fn each_attempt_has_its_log_and_its_process() {
     let worker = client.worker().instance("web-1:1").handle("pay", |order: u32, job: Job| async move {
         job.log(format_args!("order {order}\n"));
         assert!(job.attempt() > 1, "declined");
-        while lines(job.client(), &job.task().id).await.len() < 2 {
-            sleep(Duration::from_millis(50)).await;
-        }
+        while lines(job.client(), &job.task().id).await.len() < 2 {}
         assert_eq!(ids(job.client(), TaskFilter::new().instance("web-1:1")).await, [job.task().id.clone()]);
         std::thread::spawn(move || job.log("größer als 5 €")).join().unwrap();
         Ok::<_, Failure>(())
