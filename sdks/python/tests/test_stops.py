@@ -66,4 +66,7 @@ def test_an_idle_worker_hangs_up_on_its_long_claim(app: Codeq, monkeypatch: pyte
         until(lambda: app.request("GET", "/v1/codeq/queues/python.idle")["waiters"], "the claim waits")
         begun = time.monotonic()
     assert time.monotonic() - begun < claims.LONG_WAIT / 2
-    assert app.get(function.create().id).state == "READY"
+    # The server may still lease the task to the ended claim. It then returns the task at once, without an attempt.
+    task = function.create()
+    until(lambda: app.get(task.id).state == "READY", "the task is ready")
+    assert app.get(task.id).attempts == 0
