@@ -49,7 +49,7 @@ fn listen() {
         signals.forever().next();
         // The lock stays until the end, so that the command cannot finish meanwhile.
         let texts = TEXTS.lock();
-        output::progress::clear();
+        output::status_line::clear();
         texts.iter().rev().for_each(|text| output::note(&format!("interrupted: {text}")));
         emulate_default_handler(SIGINT).expect("SIGINT has a default action");
     });

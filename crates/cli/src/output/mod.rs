@@ -7,13 +7,14 @@
 //! process if the write fails. Every command calls [`end`] last.
 //!
 //! The modules produce the text: `table` for lists, `record` for one object, `fields` for `--field`, `names` for the
-//! names of fields, `escape` for text from others, and `progress` for waits.
+//! names of fields, `escape` for text from others, and `progress` and `status_line` for waits.
 
 pub(crate) mod escape;
 pub(crate) mod fields;
 mod names;
 pub(crate) mod progress;
 pub(crate) mod record;
+pub(crate) mod status_line;
 pub(crate) mod table;
 
 use std::io::{ErrorKind, Write};
@@ -38,7 +39,7 @@ static WRITE_FAILURE: OnceLock<WriteFailure> = OnceLock::new();
 
 /// Prints a result and a line break.
 pub(crate) fn data(text: &str) {
-    progress::clear();
+    status_line::clear();
     if WRITE_FAILURE.get().is_none() {
         note_failure(writeln!(std::io::stdout(), "{text}"));
     }
@@ -105,7 +106,7 @@ pub(crate) fn pass(bytes: &[u8]) {
 
 /// Prints a message on standard error.
 pub(crate) fn note(text: &str) {
-    progress::clear();
+    status_line::clear();
     // There is no other place to report the error.
     let _ = writeln!(std::io::stderr(), "{}", escaped(text));
 }

@@ -3,19 +3,16 @@
 //! A terminal gets one line that each update overwrites, and that disappears before any other output. A file or a pipe
 //! gets a line of its own for a change, but only if the command waits for long.
 
-use std::io::{IsTerminal, Write};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use crate::output;
 use crate::output::escape::escaped_line;
+use crate::output::status_line::{clear, overwrite};
 use crate::output::table::shortened;
 
 /// Minimum time before the first line in a file or a pipe, and between two lines.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Whether the cursor is in a line of progress.
-static IS_SHOWN: AtomicBool = AtomicBool::new(false);
 
 /// The progress of one wait. Dropping it clears the line.
 pub(crate) struct Progress {
@@ -52,20 +49,6 @@ impl Drop for Progress {
     fn drop(&mut self) {
         clear();
     }
-}
-
-/// Removes the line of progress, if there is one.
-pub(crate) fn clear() {
-    if IS_SHOWN.load(Ordering::Relaxed) {
-        overwrite("");
-    }
-}
-
-/// Replaces the current line of the terminal.
-pub(crate) fn overwrite(text: &str) {
-    IS_SHOWN.store(!text.is_empty(), Ordering::Relaxed);
-    // There is no other place to report the error.
-    let _ = write!(std::io::stderr(), "\r\x1b[2K{text}");
 }
 
 #[cfg(test)]

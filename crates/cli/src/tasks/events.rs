@@ -9,7 +9,7 @@ use crate::output;
 use crate::output::record::Format;
 use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, call};
-use crate::tasks::filter::path_with;
+use crate::tasks::pages::path_with;
 use crate::tasks::spelling::warn_if_unknown;
 
 #[derive(Args)]

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use client::{Client, path_segment};
+use client::Client;
 use serde_json::{Map, Value};
 
 use crate::tasks::call::CommandError;
@@ -224,16 +224,10 @@ pub(crate) fn as_object(pairs: &[(&'static str, String)]) -> Value {
     Value::Object(object)
 }
 
-/// Adds parameters to a path, which may have some already.
-pub(crate) fn path_with(path: &str, pairs: &[(&'static str, String)]) -> String {
-    let pairs: Vec<String> = pairs.iter().map(|(name, value)| format!("{name}={}", path_segment(value))).collect();
-    let separator = if path.contains('?') { '&' } else { '?' };
-    if pairs.is_empty() { path.to_owned() } else { format!("{path}{separator}{}", pairs.join("&")) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tasks::pages::path_with;
 
     #[test]
     fn a_time_can_be_a_date_or_a_duration() {

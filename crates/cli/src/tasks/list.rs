@@ -1,7 +1,5 @@
 //! Requests a list and prints it page by page.
 
-use std::time::Duration;
-
 use clap::Args;
 use client::{Answer, AnyRequest, Client, Error};
 use serde::Deserialize;
@@ -14,7 +12,7 @@ use crate::output::progress::Progress;
 use crate::output::record::Format;
 use crate::output::table::{cell, columns_from};
 use crate::tasks::call::CommandError;
-use crate::tasks::filter::path_with;
+use crate::tasks::pages::{INDEX_WAIT_MAX, path_with};
 
 /// Limits the length of a list.
 #[derive(Args)]
@@ -26,9 +24,6 @@ pub(crate) struct PageArgs {
 
 /// Maximum number of items per page.
 const PAGE_MAX: u32 = 500;
-
-/// Time for a server to index recent changes, in addition to `--timeout`. Thousands of new tasks take a while.
-pub(super) const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Requests a list that includes the effects of all earlier commands. If no server can guarantee that, returns the
 /// possibly outdated list of one server and sets `is_latest` to false, so that the remaining pages are requested in the

@@ -22,6 +22,7 @@ pub(crate) mod dlq;
 pub(crate) mod events;
 pub(crate) mod filter;
 mod input;
+mod limit;
 mod list;
 pub(crate) mod moving;
 pub(crate) mod operation;

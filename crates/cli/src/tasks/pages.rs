@@ -1,14 +1,16 @@
 //! Reads a whole list for a command that acts on it. Unlike a list that is printed, it is never outdated.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use client::{AnyRequest, Client};
+use client::{AnyRequest, Client, path_segment};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::tasks::call::CommandError;
-use crate::tasks::filter::path_with;
-use crate::tasks::list::INDEX_WAIT_MAX;
+
+/// Time for a server to index recent changes, in addition to `--timeout`. Thousands of new tasks take a while.
+pub(super) const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Number of items per page.
 const PAGE_ITEMS: u32 = 200;
@@ -54,4 +56,11 @@ impl Pages {
         }
         Ok(items)
     }
+}
+
+/// Adds parameters to a path, which may have some already.
+pub(crate) fn path_with(path: &str, pairs: &[(&'static str, String)]) -> String {
+    let pairs: Vec<String> = pairs.iter().map(|(name, value)| format!("{name}={}", path_segment(value))).collect();
+    let separator = if path.contains('?') { '&' } else { '?' };
+    if pairs.is_empty() { path.to_owned() } else { format!("{path}{separator}{}", pairs.join("&")) }
 }

@@ -13,6 +13,7 @@ use crate::output::record::{Format, Record};
 use crate::output::table::cell;
 use crate::remote::wording::policy_flag;
 use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::limit::{Limit, limit};
 use crate::tasks::list::{List, PageArgs};
 use crate::tasks::rate::{RateOptions, interval};
 use crate::tasks::spelling::{warn_if_similar, warn_if_unknown};
@@ -145,18 +146,6 @@ pub(crate) struct SetArgs {
     idempotency_window: Option<Duration>,
     #[command(flatten)]
     target: PolicyArgs,
-}
-
-/// The value of a limit. `None` removes the limit.
-pub(crate) type Limit = Option<i64>;
-
-/// Parses a limit.
-pub(crate) fn limit(text: &str) -> Result<Limit, String> {
-    match text.parse() {
-        Ok(number @ 1..) => Ok(Some(number)),
-        _ if text.eq_ignore_ascii_case("none") => Ok(None),
-        _ => Err("expected at least 1, or none to remove the limit; to stop a queue, run codeq queue pause".into()),
-    }
 }
 
 /// Parses the weight of a key.

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use crate::tasks::policy::Limit;
+use crate::tasks::limit::Limit;
 
 /// The options of one rate, as far as the user has given them.
 pub(super) struct RateOptions {

@@ -10,7 +10,7 @@ use crate::output;
 use crate::output::record::{Format, render};
 use crate::output::table::{cell, columns};
 use crate::tasks::call::{CallArgs, CommandError, call};
-use crate::tasks::policy::{Limit, limit};
+use crate::tasks::limit::{Limit, limit};
 use crate::tasks::rate::{RateOptions, interval};
 
 #[derive(Subcommand)]

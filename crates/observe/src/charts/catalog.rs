@@ -89,7 +89,7 @@ impl Catalog {
         if subject.is_queue() { &self.queues } else { &self.tenants }
     }
 
-    /// Notes that these subjects had these numbers of events. Gives series to the busiest ones, as far as there is room.
+    /// Notes that these subjects had these numbers of events. Gives series to the busiest ones, if there is room.
     pub(super) fn admit<'a>(&mut self, active: impl Iterator<Item = (&'a Subject, u64)>, now: u64) {
         let named = active.filter(|(subject, _)| !subject.tenant.is_empty());
         let (queues, tenants) = named.partition(|(subject, _)| subject.is_queue());

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::remote::tokens::Side;
 use crate::tasks::call::{CallArgs, CommandError, call_as};
-use crate::tasks::filter::path_with;
+use crate::tasks::pages::path_with;
 use crate::tasks::short_id::{self, Found};
 
 #[derive(Args)]

@@ -19,7 +19,7 @@ use crate::output::record::{Format, Record, render};
 use crate::output::table::cell;
 use crate::remote::tokens::Side;
 use crate::tasks::call::CommandError;
-use crate::tasks::filter::path_with;
+use crate::tasks::pages::path_with;
 use crate::tasks::task::target::{Target, TaskArgs};
 
 /// Interval between two queries of a task that has not ended.

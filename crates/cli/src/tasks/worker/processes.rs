@@ -12,8 +12,8 @@ use crate::output;
 use crate::output::record::Format;
 use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, call};
-use crate::tasks::filter::path_with;
 use crate::tasks::list::Table;
+use crate::tasks::pages::path_with;
 use crate::tasks::spelling::warn_if_unknown;
 
 const WORKERS: &str = "/v1/codeq/workers";

@@ -1,3 +1,5 @@
+//! Tests of what the charts keep, over time and across restarts.
+
 use std::path::Path;
 
 use base::Millis;
@@ -134,8 +136,8 @@ fn old_points_expire() {
     assert!(archive.file.used_bytes().expect("it can be read") < 128 << 10);
 }
 
-/// Goal: of 10,000 queues the busiest get a history, the others say why they have none, and a place that is unused for a
-/// day passes to another queue.
+/// Goal: of 10,000 queues the busiest get a history, the others say why they have none, and a place that is unused for
+/// a day passes to another queue.
 #[test]
 fn the_number_of_queues_is_limited() {
     let folder = folder();
