@@ -3,15 +3,18 @@ import { hostname } from "node:os";
 
 import type { QueuePage, TaskPage } from "../src/types";
 import { SLOW, TOKENS } from "./support/cluster";
-import { expect as expectSoon, open, signIn, test, watch } from "./support/dashboard";
-import { DUE, Shop, WITHOUT_CARD } from "./support/shop";
+import { expect as expectSoon, open, run, signIn, test, watch } from "./support/dashboard";
+import { DUE, Shop, WITHOUT_ADDRESS, WITHOUT_CARD } from "./support/shop";
 import { call } from "./support/traffic";
 
 const TASKS = Math.max(DUE, Number(process.env.TASKS ?? 2000));
 /** The time limits grow by 1 ms for each task. */
 const expect = expectSoon.configure({ timeout: (30_000 + TASKS) * SLOW });
 
-/** Goal: an operator finds one order, learns why and where it failed, and redrives exactly the tasks with that error. */
+/**
+ * Goal: an operator finds one order, learns why and where it failed, and redrives exactly the tasks with that error: in the
+ * dashboard, and on the command line.
+ */
 test("find an order, read its failure, and redrive the tasks with that error", async ({ page, context }) => {
   test.setTimeout((180_000 + 3 * TASKS) * SLOW);
   const shop = await Shop.start();
@@ -75,6 +78,22 @@ test("find an order, read its failure, and redrive the tasks with that error", a
     await expect.poll(() => total("ready", "inProgress")).toBe(0);
     expect(before).toEqual(expect.arrayContaining(WITHOUT_CARD));
     expect(await deadOrders()).toEqual(before.filter((order) => !WITHOUT_CARD.includes(order)));
+
+    await test.step("the same on the command line", async () => {
+      const codeq = async (words: string): Promise<string> => (await run(`codeq ${words} --endpoints ${url}`)).trim();
+      const id = await codeq("task list --payload-field order.id:100003 --field id");
+      expect(id.split("\n")).toHaveLength(1);
+      const shown = await codeq(`task get ${id}`);
+      expect(shown).toMatch(/TypeError: Cannot read.*at .*ship\.mjs:\d+.*Log:.*shipping order 100003/s);
+      expect(shown).toContain(` on ${processes.node}`);
+      expect(await codeq("worker list --field instance,host")).toContain(`${processes.node}\t${hostname()}`);
+      const fingerprint = await codeq(`dlq groups --id ${id} --field fingerprint`);
+      const changed = await codeq(`dlq redrive --fingerprint ${fingerprint} --field changed`);
+      expect(changed).toBe(String(WITHOUT_ADDRESS.length));
+      await expect.poll(() => total("ready", "inProgress")).toBe(0);
+      const repaired = [...WITHOUT_CARD, ...WITHOUT_ADDRESS];
+      expect(await deadOrders()).toEqual(before.filter((order) => !repaired.includes(order)));
+    });
 
     // Both real workers exit when they are drained.
     await open(page, url, "workers", "Workers");

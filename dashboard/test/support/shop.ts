@@ -26,7 +26,13 @@ const FLAWS = {
 const BATCH_MAX = 1000;
 const LOADERS = 4;
 
-function taskOf(number: number): { command: string; payload: { order: { id: number; card: object } } } {
+interface Order {
+  id: number;
+  card: object;
+  address: object | null;
+}
+
+function taskOf(number: number): { command: string; payload: { order: Order } } {
   const command = QUEUES[number % QUEUES.length] ?? "";
   const flaws = SHIPPING.includes(command) ? FLAWS.shipping : FLAWS.charging;
   const flaw = number < DUE && number % 3 === 0 ? flaws[(number / 3 + 1) % flaws.length] : {};
@@ -35,10 +41,15 @@ function taskOf(number: number): { command: string; payload: { order: { id: numb
   return { command, payload, ...(number < DUE ? { maxAttempts: 1 } : { delaySeconds: 86_400 }) };
 }
 
+const dueOrders = (matches: (order: Order) => boolean): number[] =>
+  Array.from({ length: DUE }, (_, number) => taskOf(number).payload.order)
+    .filter(matches)
+    .map((order) => order.id);
+
 /** The numbers of the orders that fail with a `KeyError`. */
-export const WITHOUT_CARD = Array.from({ length: DUE }, (_, number) => taskOf(number).payload.order)
-  .filter((order) => !("last4" in order.card))
-  .map((order) => order.id);
+export const WITHOUT_CARD = dueOrders((order) => !("last4" in order.card));
+/** The numbers of the orders that fail with a `TypeError`. */
+export const WITHOUT_ADDRESS = dueOrders((order) => order.address === null);
 
 export class Shop {
   private readonly workers: ChildProcess[] = [];
@@ -86,14 +97,15 @@ export class Shop {
       this.workers.push(child);
       return `${hostname()}:${child.pid ?? 0}`;
     };
-    const charge = ["python3", "test/workers/charge.py", join(this.folder, "repaired")];
+    const repaired = join(this.folder, "repaired");
+    const charge = ["python3", "test/workers/charge.py", repaired];
     return {
       python: start(BINARY, ["worker", "run", "--queue", CHARGING.join(), "--slots", "2", "--", ...charge]),
-      node: start(process.execPath, ["test/workers/ship.mjs", sdk, ...SHIPPING]),
+      node: start(process.execPath, ["test/workers/ship.mjs", sdk, repaired, ...SHIPPING]),
     };
   }
 
-  /** From now on, orders without a card succeed. */
+  /** From now on, orders without a card or an address succeed. */
   repair(): void {
     writeFileSync(join(this.folder, "repaired"), "");
   }
