@@ -10,7 +10,7 @@ import { to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, TaskPage, Workers } from "../types";
 import { Badge, Button, Empty, Failed, Loading, Panel, Quantity, Time } from "../ui/basics";
-import { Chart } from "../ui/chart";
+import { Activity } from "./activity";
 import { deleteWaiting } from "./bulk-actions";
 import { Limits, Rules, usePolicy } from "./policy";
 import { createTask, pauseOrResume } from "./queue-actions";
@@ -118,7 +118,7 @@ export function QueueDetail({ name }: { name: string }): JSX.Element {
               address={to(["dead"], dead)}
             />
           </section>
-          <Activity queue={queue} />
+          <Activity queue={name} />
           <div class="grid">
             <Panel title="Ready tasks by priority">
               <Bars rows={priorities(queue.readyByPriority)} empty="No task is ready" />
@@ -164,31 +164,6 @@ function Figure({
     <a class="figure plain" href={address}>
       {content}
     </a>
-  );
-}
-
-function Activity({ queue }: { queue: Queue }): JSX.Element | null {
-  const { series } = queue;
-  if (series === undefined) return null;
-  const length = series.created.length;
-  const times = Array.from({ length }, (_, at) => series.end - (length - 1 - at) * series.intervalMs);
-  const rate = (values: readonly number[]): number[] => values.map((value) => value / (series.intervalMs / 1000));
-  return (
-    <div class="charts">
-      <Chart
-        title="Activity"
-        finding={`${perSecond(queue.inPerSecond)} tasks/s arrive, ${perSecond(queue.outPerSecond)} tasks/s end`}
-        times={times}
-        lines={[
-          { name: "created", tone: "ready", values: rate(series.created) },
-          { name: "claimed", tone: "leased", dash: [2, 3], values: rate(series.claimed) },
-          { name: "completed", tone: "completed", values: rate(series.completed) },
-          { name: "failed", tone: "retrying", dash: [6, 3], values: rate(series.failed) },
-          { name: "dead", tone: "dead", values: rate(series.dead) },
-        ]}
-        format={(value) => (value == null ? "–" : `${perSecond(value)}/s`)}
-      />
-    </div>
   );
 }
 
