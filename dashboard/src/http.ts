@@ -1,6 +1,4 @@
 /** Requests to the server. All of them go through `request`, relative to the page, so that the dashboard works under any path. */
-import { chosenTenant } from "./router";
-import type { Overview, TenantTasks } from "./types";
 import { notify } from "./ui/notices";
 
 /** Description of a failed request, from the server or from here. */
@@ -74,11 +72,20 @@ export function includesChanges(position: string): boolean {
 /** Called when the server no longer accepts us. */
 export const onSignedOut = { call: (): void => undefined };
 
+/** The tenant in which an operator of the cluster acts. It lasts as long as the tab. */
+export const otherTenant: string | undefined = sessionStorage.getItem("tenant") ?? undefined;
+
+/** Acts in another tenant, or without a name in one's own again. */
+export function actIn(tenant: string): void {
+  if (tenant === "") sessionStorage.removeItem("tenant");
+  else sessionStorage.setItem("tenant", tenant);
+  location.reload();
+}
+
 /** The URL of a route, such as `v1/codeq/tasks`, with its query. */
 export function urlOf(path: string, query: Query = {}): string {
   const url = new URL(`../${path}`, document.baseURI);
-  // Only some lists accept all tenants, and ask for them in `query`.
-  if (chosenTenant !== undefined && !path.startsWith("cluster/")) url.searchParams.set("tenant", chosenTenant);
+  if (otherTenant !== undefined && !path.startsWith("cluster/")) url.searchParams.set("tenant", otherTenant);
   for (const [name, value] of Object.entries(query)) {
     if (value === undefined || value === "") continue;
     for (const one of typeof value === "object" ? value : [value]) url.searchParams.append(name, String(one));
@@ -200,12 +207,6 @@ export async function readPages<T extends { nextCursor?: string }>(
 /** Reads a route of the cluster. */
 export async function readCluster<T>(path: string, query: Query = {}, signal?: AbortSignal): Promise<T> {
   return (await request<T>("GET", `cluster/${path}`, { query, signal })).value;
-}
-
-/** Reads the tenants that have queues. `now` is the server's time: the response then has no samples. */
-export async function readTenants(now: number, signal: AbortSignal): Promise<TenantTasks[]> {
-  const query = { include: "tenants", after: now };
-  return (await request<Overview>("GET", "v1/codeq/overview", { query, signal })).value.tenants ?? [];
 }
 
 /** 96 random bits. `crypto.randomUUID` exists only on HTTPS and localhost. */

@@ -299,10 +299,6 @@ class Call:
         """Whether the request creates tasks."""
         return self.method == "POST" and self.path.partition("?")[0] in ("/v1/codeq/tasks", "/v1/codeq/tasks/batch")
 
-    def is_log(self) -> bool:
-        """Whether the request sends log lines of a handler."""
-        return self.method == "POST" and self.path.partition("?")[0].endswith("/logs")
-
     def is_report(self) -> bool:
         """Whether the request reports the outcome of an attempt."""
         path = self.path.partition("?")[0]

@@ -37,7 +37,6 @@ type leases struct {
 
 type lease struct {
 	task     *Task
-	log      *attemptLog
 	received time.Time
 	length   time.Duration
 	since    time.Time
@@ -52,10 +51,9 @@ type lease struct {
 	isIgnored bool
 }
 
-func (l *leases) hold(ctx context.Context, current *running, received time.Time, cancel context.CancelCauseFunc, isRunning bool) *lease {
-	task := current.task
+func (l *leases) hold(ctx context.Context, task *Task, received time.Time, cancel context.CancelCauseFunc, isRunning bool) *lease {
 	held := &lease{
-		task: task, log: &current.log, length: time.Duration(task.LeaseMs) * time.Millisecond, received: received, since: received,
+		task: task, length: time.Duration(task.LeaseMs) * time.Millisecond, received: received, since: received,
 		ctx: ctx, cancel: cancel, isFinished: !isRunning,
 	}
 	l.mutex.Lock()
@@ -125,18 +123,18 @@ func (l *leases) interrupt(cause error) {
 	}
 }
 
-// abandon forgets the leases of all running handlers, and returns them.
-func (l *leases) abandon() []*lease {
+// abandon forgets the leases of all running handlers, and returns their tasks.
+func (l *leases) abandon() []*Task {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	var left []*lease
+	var tasks []*Task
 	for held := range l.held {
 		if !held.isFinished {
-			left = append(left, held)
+			tasks = append(tasks, held.task)
 			delete(l.held, held)
 		}
 	}
-	return left
+	return tasks
 }
 
 // check cancels the handlers of expired leases. It returns the leases to extend now, the tasks whose handlers ignore

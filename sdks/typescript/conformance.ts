@@ -24,7 +24,6 @@ interface Payload {
   ms?: number;
   bytes?: number;
   inResult?: boolean;
-  log?: string[];
 }
 
 interface Command {
@@ -54,7 +53,6 @@ const GARBLED = "before \ud83d after";
 
 const codeq = new Codeq();
 let worker: Worker | undefined;
-let stopped: Worker | undefined;
 
 function write(message: object): void {
   process.stdout.write(`${JSON.stringify(message)}\n`);
@@ -91,19 +89,13 @@ async function act(payload: Payload, job: Job): Promise<unknown> {
   }
 }
 
-function log({ payload, job }: Item<Payload | null>): void {
-  for (const line of payload?.log ?? []) job.log(line);
-}
-
 function handleMany(items: Item<Payload>[]): unknown[] {
-  items.forEach(log);
   write({ event: "called", tasks: items.map(({ job }) => job.id) });
   return items.map(({ payload }) => (payload.act === "fail" ? new PermanentError(payload.error) : payload.value));
 }
 
 async function handle(payload: Payload | null, job: Job): Promise<unknown> {
   if (payload?.act === "nothing") return undefined;
-  log({ payload, job });
   write({ event: "started", task: job.id, attempt: job.attempt });
   job.signal.addEventListener("abort", () => {
     write({ event: "interrupted", task: job.id, reason: job.interruption });
@@ -125,16 +117,6 @@ async function result({ task, timeoutMs }: Command): Promise<object> {
     }
     if (error instanceof CodeqError && error.code === "result_not_found") return { state: null };
     throw error;
-  }
-}
-
-/** Reports it if a worker ends by itself. */
-async function reportEnd(running: Worker): Promise<void> {
-  try {
-    await running.finished;
-    if (running !== stopped) write({ event: "drained" });
-  } catch (error) {
-    write({ event: "ended", code: CodeqError.from(error).code });
   }
 }
 
@@ -166,11 +148,10 @@ async function run(command: Command): Promise<object> {
       const handler = command.many === undefined ? handle : many(handleMany, { size: command.many, waitMs: 1_000 });
       const handlers = Object.fromEntries(command.queues.map((name) => [name, handler]));
       worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs });
-      void reportEnd(worker);
+      worker.finished.catch((error: unknown) => { write({ event: "ended", code: CodeqError.from(error).code }); });
       return { ok: true };
     }
     case "stop":
-      stopped = worker;
       await worker?.stop({ graceMs: command.graceMs });
       return { ok: true };
   }

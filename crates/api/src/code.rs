@@ -113,10 +113,6 @@ codes! {
     EventTypeNotAllowed "event_type_not_allowed" 403 "queue not allowed";
     /// The route requires a token with the role `admin`.
     AdminRequired "admin_required" 403 "administrator required";
-    /// The token has the role `viewer` or `observer`, which changes nothing.
-    ReadOnlyToken "read_only_token" 403 "token is read-only";
-    /// The token has the role `observer`, which cannot read payloads, results, logs or artifacts, nor search payloads.
-    PayloadsHidden "payloads_hidden" 403 "payloads are hidden";
     /// A server without authentication accepts requests only from its own machine and its own pages.
     OriginNotAllowed "origin_not_allowed" 403 "origin not allowed";
     /// Another worker holds the lease of the task.
@@ -133,9 +129,6 @@ codes! {
     SubscriptionNotFound "subscription_not_found" 404 "subscription not found";
     /// The tenant has no batch with this id. The server deletes a batch 7 days after nothing can change it any more.
     BatchNotFound "batch_not_found" 404 "batch not found";
-    /// No process with this name has claimed within the last hour. A node learns of the processes of other nodes within
-    /// `cluster.healthInterval`.
-    WorkerNotFound "worker_not_found" 404 "worker not found";
     /// The queue has no schedule with this name.
     ScheduleNotFound "schedule_not_found" 404 "schedule not found";
     /// The result has no artifact with this name, or the server does not store its content.
@@ -174,10 +167,6 @@ codes! {
     TooManySchedules "too_many_schedules" 409 "too many schedules";
     /// The queue has live tasks, dead letters or schedules, so it cannot be deleted. Remove them first.
     QueueNotEmpty "queue_not_empty" 409 "queue not empty";
-    /// An administrator has drained this process. Claim no more tasks, finish the running ones, and exit.
-    WorkerDraining "worker_draining" 409 "worker draining";
-    /// The claims of the process have no `run` in the header `Codeq-Worker`. Upgrade its SDK, or stop it with a signal.
-    DrainUnsupported "drain_unsupported" 409 "worker cannot be drained";
     /// The request body exceeds `limits.maxBodyBytes`.
     BodyTooLarge "body_too_large" 413 "body too large";
     /// The payload exceeds `limits.maxPayloadBytes`, or the limit of its queue.

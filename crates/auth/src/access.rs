@@ -15,8 +15,6 @@ pub enum Access {
     Any,
     /// A producer token of a tenant administrator, or the token of an operator of the cluster.
     Admin,
-    /// The same, or a producer token with a read-only role. Reads of a route with [`Access::Admin`] require it.
-    AdminRead,
     /// A token with a cluster role that can view the cluster.
     Viewer,
     /// A token with a cluster role that can connect nodes to each other.

@@ -182,10 +182,9 @@ impl Authenticator {
         match access {
             _ if self.is_open() => within(access, self.anybody.clone(), tenant),
             Access::Worker(_) | Access::WorkerStream => Err(missing_token()),
-            Access::Producer | Access::Admin | Access::AdminRead if tenant.is_none() => Err(missing_token()),
+            Access::Producer | Access::Admin if tenant.is_none() => Err(missing_token()),
             Access::Producer
             | Access::Admin
-            | Access::AdminRead
             | Access::Open
             | Access::Any
             | Access::Viewer
@@ -200,10 +199,9 @@ impl Authenticator {
         match access {
             Access::Open => Ok(self.anybody.clone()),
             Access::Producer => self.producer_or_operator(token),
-            Access::Admin | Access::AdminRead => {
+            Access::Admin => {
                 let principal = self.producer_or_operator(token)?;
-                // The changes of a read-only role are refused later, with that reason.
-                if principal.is_admin || principal.operates() || principal.read_only.is_some() {
+                if principal.is_admin || principal.operates() {
                     return Ok(principal);
                 }
                 let problem =
@@ -308,10 +306,9 @@ fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Res
     if let Some(binding) = &principal.binding {
         binding.check_access(access)?;
     }
-    let changes_a_tenant = match access {
+    let is_about_a_tenant = match access {
         Access::Producer | Access::Worker(_) | Access::WorkerStream | Access::Admin => true,
         Access::Open
-        | Access::AdminRead
         | Access::Any
         | Access::Viewer
         | Access::Join
@@ -319,10 +316,6 @@ fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Res
         | Access::ClusterAdmin
         | Access::Metrics => false,
     };
-    if let Some(role) = principal.read_only.filter(|_| changes_a_tenant) {
-        let detail = format!("a token with the role {} can only read", role.name());
-        return Err(Box::new(Problem::new(Code::ReadOnlyToken, detail)));
-    }
     match named {
         Some(named) if *named != *principal.tenant => {
             if !principal.operates() {
@@ -331,28 +324,19 @@ fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Res
                 return Err(Box::new(Problem::new(Code::OperatorRequired, detail)));
             }
             // Some lists show all tenants. The other routes with this access refuse it later.
-            let is_all = named == ALL_TENANTS && matches!(access, Access::Any | Access::AdminRead);
+            let is_all = named == ALL_TENANTS && matches!(access, Access::Any | Access::Admin);
             if !is_tenant(named) && !is_all {
                 let detail = "a tenant name matches [a-z][a-z0-9-]{1,62}";
                 return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
             }
             Ok(Arc::new(principal.in_tenant(named)))
         }
-        _ if (changes_a_tenant || access == Access::AdminRead) && principal.tenant.is_empty() => {
-            Err(no_tenant(&principal))
+        _ if is_about_a_tenant && principal.tenant.is_empty() => {
+            let detail = "the token belongs to no tenant; name one with the header Codeq-Tenant";
+            Err(Box::new(Problem::new(Code::TenantInvalid, detail).error("invalid tenant claims")))
         }
         _ => Ok(principal),
     }
-}
-
-/// The problem for a request about a tenant from a token that has none.
-pub fn no_tenant(principal: &Principal) -> Box<Problem> {
-    let detail = if principal.operates() {
-        "the token belongs to no tenant; name one with the header Codeq-Tenant"
-    } else {
-        "the token belongs to no tenant, so it shows only the cluster; use a token of the tenant or of an operator"
-    };
-    Box::new(Problem::new(Code::TenantInvalid, detail).error("invalid tenant claims"))
 }
 
 fn not_configured(error: &'static str) -> Box<Problem> {

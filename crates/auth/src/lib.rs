@@ -35,7 +35,7 @@ mod static_tokens;
 mod throttle;
 
 pub use access::Access;
-pub use authenticator::{AuthSettings, Authenticator, Credentials, is_ambient, no_tenant, token_of};
+pub use authenticator::{AuthSettings, Authenticator, Credentials, is_ambient, token_of};
 pub use binding::Binding;
 pub use issuer::{Issuer, key_set_url};
 pub use key_fetcher::KeyFetcher;
@@ -43,5 +43,5 @@ pub use open::{OpenMode, is_own_site};
 pub use principal::{EventTypes, Principal, Rules, is_tenant};
 pub use provider::Provider;
 pub use role_tokens::RoleTokens;
-pub use roles::{ClusterRole, ReadOnlyRole};
+pub use roles::ClusterRole;
 pub use static_tokens::StaticTokens;

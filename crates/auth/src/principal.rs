@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::{ApiResult, Code, Problem};
 use base::Millis;
 use serde_json::{Map, Value};
 
 use crate::access::Refusal;
 use crate::binding::Binding;
-use crate::roles::{ClusterRole, ReadOnlyRole};
+use crate::roles::ClusterRole;
 use crate::scope;
 
 /// The claims that can contain the tenant.
@@ -26,8 +25,6 @@ pub struct Principal {
     pub event_types: EventTypes,
     /// Whether it can administer its tenant.
     pub is_admin: bool,
-    /// The role that limits it to reading, if it has one.
-    pub read_only: Option<ReadOnlyRole>,
     /// Cluster role. An operator of the cluster administers every tenant.
     pub cluster_role: Option<ClusterRole>,
     /// The only queue that it can use, if its issuer has bound it to one.
@@ -137,7 +134,6 @@ impl Principal {
             subject: "default".into(),
             event_types: EventTypes::Any,
             is_admin: true,
-            read_only: None,
             cluster_role: Some(ClusterRole::Admin),
             binding: None,
             scopes: scope::OF_WORKERS.iter().map(|scope| (*scope).to_owned()).collect(),
@@ -151,7 +147,6 @@ impl Principal {
             subject: name.into(),
             event_types: EventTypes::Listed(BTreeSet::new()),
             is_admin: false,
-            read_only: None,
             cluster_role: Some(role),
             binding: None,
             scopes: BTreeSet::new(),
@@ -171,9 +166,8 @@ impl Principal {
         }
         let listed: BTreeSet<String> = claims.event_types.iter().map(|name| name.trim().to_owned()).collect();
         let scopes: BTreeSet<String> = claims.scopes.iter().cloned().collect();
-        let role = claims.role.as_deref().unwrap_or_default().trim();
-        let read_only = ReadOnlyRole::named(role);
-        let is_admin = read_only.is_none() && (role.eq_ignore_ascii_case("admin") || scopes.contains(scope::ADMIN));
+        let is_admin = claims.role.as_ref().is_some_and(|role| role.trim().eq_ignore_ascii_case("admin"))
+            || scopes.contains(scope::ADMIN);
         let is_operator = scopes.contains(scope::OPERATOR) || (is_admin && rules.admin_is_operator);
         let cluster_role = match claims.cluster_role.as_deref().and_then(ClusterRole::named) {
             Some(role) if role.operates() => Some(role),
@@ -185,7 +179,6 @@ impl Principal {
             subject: subject.into(),
             event_types: if listed.contains("*") { EventTypes::Any } else { EventTypes::Listed(listed) },
             is_admin: is_admin || cluster_role.is_some_and(ClusterRole::operates),
-            read_only: read_only.filter(|_| !cluster_role.is_some_and(ClusterRole::operates)),
             cluster_role,
             binding: None,
             scopes,
@@ -210,7 +203,7 @@ impl Principal {
     }
 
     /// This principal, an operator of the cluster, as an administrator of a tenant.
-    pub fn in_tenant(&self, tenant: &str) -> Principal {
+    pub(crate) fn in_tenant(&self, tenant: &str) -> Principal {
         Principal { tenant: tenant.into(), is_admin: true, ..self.clone() }
     }
 
@@ -226,20 +219,6 @@ impl Principal {
     /// Whether it operates the cluster.
     pub fn operates(&self) -> bool {
         self.cluster_role.is_some_and(ClusterRole::operates)
-    }
-
-    /// Whether it may read payloads, and what workers make of them.
-    pub fn reads_payloads(&self) -> bool {
-        self.read_only != Some(ReadOnlyRole::Observer)
-    }
-
-    /// Checks that it may read payloads, and what workers make of them.
-    ///
-    /// # Errors
-    /// It has the role `observer`.
-    pub fn check_reads_payloads(&self) -> ApiResult<()> {
-        let detail = "a token with the role observer cannot read or search payloads, results, logs or artifacts";
-        if self.reads_payloads() { Ok(()) } else { Err(Box::new(Problem::new(Code::PayloadsHidden, detail))) }
     }
 
     /// Checks that the token has the claims of a worker.

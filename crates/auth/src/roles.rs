@@ -1,4 +1,4 @@
-//! Roles on the cluster, and read-only roles in a tenant.
+//! Cluster roles.
 
 /// The rights of a token on the cluster. Independent of tenant administration. Ordered from the weakest to the
 /// strongest.
@@ -44,29 +44,5 @@ impl ClusterRole {
     /// Whether the role can change members and leaders.
     pub fn operates(self) -> bool {
         matches!(self, ClusterRole::Operator | ClusterRole::Admin)
-    }
-}
-
-/// A role that reads the data of its tenant and changes nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadOnlyRole {
-    /// Reads everything.
-    Viewer,
-    /// Reads no payloads, results, saved state, logs or artifacts.
-    Observer,
-}
-
-impl ReadOnlyRole {
-    /// The role with this name, in any letter case.
-    pub(crate) fn named(name: &str) -> Option<ReadOnlyRole> {
-        [ReadOnlyRole::Viewer, ReadOnlyRole::Observer].into_iter().find(|role| role.name().eq_ignore_ascii_case(name))
-    }
-
-    /// The name of the role.
-    pub fn name(self) -> &'static str {
-        match self {
-            ReadOnlyRole::Viewer => "viewer",
-            ReadOnlyRole::Observer => "observer",
-        }
     }
 }

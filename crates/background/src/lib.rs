@@ -21,7 +21,6 @@
 mod backups;
 mod batch_upkeep;
 mod bulk;
-mod busy_workers;
 mod local;
 mod memory;
 mod outbox;

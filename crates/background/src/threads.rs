@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use auth::rate_limits::RateLimits;
 use config::reload::Reload;
-use observe::charts::Archivist;
 use observe::live::Sampler;
 use observe::metrics::Metrics;
 use observe::traces::{Exporter, SpanQueue};
@@ -14,7 +13,6 @@ use service::parts::Parts;
 use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
 use crate::bulk::BulkSteps;
-use crate::busy_workers::BusyWorkers;
 use crate::local::{FileWatch, IssuerKeys};
 use crate::memory::{MemoryWatch, Shed};
 use crate::outbox::Outbox;
@@ -39,8 +37,6 @@ pub struct Dependencies<'a> {
     pub reload: &'a Arc<Reload>,
     /// Keeps the live figures.
     pub sampler: Sampler,
-    /// Keeps the charts.
-    pub archivist: Archivist,
     /// The spans to send, if tracing is on.
     pub spans: Option<SpanQueue>,
 }
@@ -62,8 +58,7 @@ impl Background {
     /// # Errors
     /// The operating system cannot create a thread.
     pub fn start(dependencies: Dependencies<'_>) -> io::Result<Background> {
-        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, archivist, spans, shed } =
-            dependencies;
+        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, spans, shed } = dependencies;
         let Parts { shards, settings, webhooks, .. } = parts;
         let node = shards.node();
 
@@ -89,15 +84,12 @@ impl Background {
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone()));
         let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget, shed));
-        let busy_workers = BusyWorkers { shards: shards.clone(), workers: parts.workers.clone() };
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),
             FileWatch::new(reload, node).map(|duty| Runner::new("codeq-reload").with(duty)),
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),
-            Some(Runner::new("codeq-live").with(sampler).with(busy_workers)),
-            // It stops after the sampler, whose last second it writes.
-            Some(Runner::new("codeq-charts").with(archivist)),
+            Some(Runner::new("codeq-live").with(sampler)),
         ];
         Ok(Background { _of_node: start_all(of_node)?, of_leader: start_all(of_leader)? })
     }

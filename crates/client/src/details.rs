@@ -34,12 +34,6 @@ pub struct TaskDetails {
     pub result: Option<Box<RawValue>>,
     /// What its attempts have saved for later ones, by name. Not in lists.
     pub saved_state: BTreeMap<String, Box<RawValue>>,
-    /// The process that holds the lease.
-    pub instance: String,
-    /// Whether [`Client::logs`](crate::Client::logs) has a log of the task.
-    pub has_logs: bool,
-    /// Whether the token may not read the payload, the result, the saved state and the logs.
-    pub redacted: bool,
 }
 
 /// A task that has ended, with its result.
@@ -71,9 +65,6 @@ struct More {
     result: Option<Box<RawValue>>,
     artifacts: Vec<Artifact>,
     saved_state: BTreeMap<String, Box<RawValue>>,
-    instance: String,
-    has_logs: bool,
-    redacted: bool,
 }
 
 /// Parses an object twice, because `serde(flatten)` cannot keep the bytes of a payload.
@@ -93,9 +84,6 @@ impl<'de> Deserialize<'de> for TaskDetails {
             attempt_timeout_seconds,
             result,
             saved_state,
-            instance,
-            has_logs,
-            redacted,
             ..
         } = more;
         Ok(TaskDetails {
@@ -108,9 +96,6 @@ impl<'de> Deserialize<'de> for TaskDetails {
             attempt_timeout_seconds,
             result,
             saved_state,
-            instance,
-            has_logs,
-            redacted,
         })
     }
 }

@@ -14,7 +14,7 @@ use crate::values::{Given, Origin, Values};
 use crate::{disk, machine, memory};
 
 /// Variables that start with `CODEQ_` but belong to other subcommands or to codeQ's tools.
-const OTHERS: [&str; 17] = [
+const OTHERS: [&str; 16] = [
     "CODEQ_TOKEN",
     "CODEQ_TOKEN_FILE",
     "CODEQ_CA",
@@ -29,7 +29,6 @@ const OTHERS: [&str; 17] = [
     "CODEQ_WORKER_TOKEN",
     "CODEQ_ADMIN",
     "CODEQ_PROFILE",
-    "CODEQ_TENANT",
     "CODEQ_CONFIG_DIR",
     "CODEQ_IMAGE",
 ];

@@ -31,8 +31,6 @@ pub(crate) struct Opening {
     pub(super) requests: Requests,
     pub(super) replies: Replies,
     pub(super) proof: Proof,
-    /// The metadata `Codeq-Worker`. May be empty.
-    pub(super) profile: Box<str>,
 }
 
 impl Opening {

@@ -222,10 +222,8 @@ impl Observer for Metrics {
                 Signal::Created { tenant, command } => self.counts(&mut commands, tenant, command).created += 1,
                 Signal::Claimed { tenant, command, .. } => self.counts(&mut commands, tenant, command).claimed += 1,
                 Signal::LeaseExpired { tenant, command } => self.counts(&mut commands, tenant, command).expired += 1,
-                // Only for streams, webhooks and charts.
+                // Only for streams and webhooks.
                 Signal::Begun { .. }
-                | Signal::Retried { .. }
-                | Signal::QueueDeleted { .. }
                 | Signal::Events(_)
                 | Signal::Stopping(_)
                 | Signal::Traced(_)

@@ -123,7 +123,6 @@ impl QueueMachine {
                 lease::report_progress(store, lease, *length, *percent, text)
             }
             Op::Save { lease, values } => lease::save(store, lease, values),
-            Op::Log { lease, offset, text } => lease::log(store, lease, *offset, text),
             Op::Nack { lease, delay, reason } => {
                 let delay = delay.map_or(RetryDelay::Backoff, RetryDelay::Limited);
                 lease::nack(store, lease, delay, Failure::plain(reason), observers)

@@ -650,26 +650,13 @@ impl World {
                 let lease = lease.map(|lease| Millis(u64::from(lease)));
                 let instance = if *instance { "i" } else { "" };
                 let count = u16::from(*count);
-                let claim = Claim {
-                    tenant,
-                    worker,
-                    instance,
-                    records_instances: count % 2 == 0,
-                    commands: names,
-                    order,
-                    count,
-                    lease,
-                    bytes_max: None,
-                };
+                let claim = Claim { tenant, worker, instance, commands: names, order, count, lease, bytes_max: None };
                 self.apply(&Op::Claim(claim), joined)
             }
             Step::Extend { task, by, progress, as_token, worker } => {
                 let length = by.map(|by| Millis(u64::from(by)));
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match *progress {
                     None => Op::Extend { lease, length },
-                    Some(value) if value % 3 == 0 => {
-                        Op::Log { lease, offset: (value % 2 == 0).then_some(u64::from(value / 8)), text: "a line\n" }
-                    }
                     Some(value) if value % 2 == 0 => {
                         let [name, value] = [value / 2, value / 4].map(|number| PAYLOADS[usize::from(number % 2)]);
                         Op::Save { lease, values: vec![(name, value)] }

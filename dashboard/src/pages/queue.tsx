@@ -1,16 +1,14 @@
 /** One queue: what waits, how fast it moves, who works on it, and the rules that apply. */
 import type { JSX } from "preact";
 
-import { previewQuery } from "../access";
 import { count, duration, perSecond, plural, waited } from "../format";
 import { read } from "../http";
 import { now } from "../live";
-import { inOrder, processesOf } from "../processes";
 import { to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, TaskPage, Workers } from "../types";
 import { Badge, Button, Empty, Failed, Loading, Panel, Quantity, Time } from "../ui/basics";
-import { Activity } from "./activity";
+import { Chart } from "../ui/chart";
 import { deleteWaiting } from "./bulk-actions";
 import { Limits, Rules, usePolicy } from "./policy";
 import { createTask, pauseOrResume } from "./queue-actions";
@@ -118,7 +116,7 @@ export function QueueDetail({ name }: { name: string }): JSX.Element {
               address={to(["dead"], dead)}
             />
           </section>
-          <Activity queue={name} />
+          <Activity queue={queue} />
           <div class="grid">
             <Panel title="Ready tasks by priority">
               <Bars rows={priorities(queue.readyByPriority)} empty="No task is ready" />
@@ -164,6 +162,31 @@ function Figure({
     <a class="figure plain" href={address}>
       {content}
     </a>
+  );
+}
+
+function Activity({ queue }: { queue: Queue }): JSX.Element | null {
+  const { series } = queue;
+  if (series === undefined) return null;
+  const length = series.created.length;
+  const times = Array.from({ length }, (_, at) => series.end - (length - 1 - at) * series.intervalMs);
+  const rate = (values: readonly number[]): number[] => values.map((value) => value / (series.intervalMs / 1000));
+  return (
+    <div class="charts">
+      <Chart
+        title="Activity"
+        finding={`${perSecond(queue.inPerSecond)} tasks/s arrive, ${perSecond(queue.outPerSecond)} tasks/s end`}
+        times={times}
+        lines={[
+          { name: "created", tone: "ready", values: rate(series.created) },
+          { name: "claimed", tone: "leased", dash: [2, 3], values: rate(series.claimed) },
+          { name: "completed", tone: "completed", values: rate(series.completed) },
+          { name: "failed", tone: "retrying", dash: [6, 3], values: rate(series.failed) },
+          { name: "dead", tone: "dead", values: rate(series.dead) },
+        ]}
+        format={(value) => (value == null ? "–" : `${perSecond(value)}/s`)}
+      />
+    </div>
   );
 }
 
@@ -249,7 +272,7 @@ function QueueWorkers({ name }: { name: string }): JSX.Element {
         <Empty icon="workers" title="No worker has asked for tasks of this queue in the last hour" />
       ) : (
         <>
-          <WorkerTable processes={inOrder(processesOf(workers.value.workers), now.value)} reload={workers.reload} />
+          <WorkerTable workers={workers.value.workers} />
           {workers.value.nextCursor !== undefined && (
             <p class="pager">This queue has more workers than this panel shows.</p>
           )}
@@ -263,7 +286,8 @@ function Latest({ name }: { name: string }): JSX.Element {
   const tasks = useResource(
     name,
     async (signal) =>
-      (await read<TaskPage>("v1/codeq/tasks", { command: name, limit: LATEST, ...previewQuery() }, signal)).value.tasks,
+      (await read<TaskPage>("v1/codeq/tasks", { command: name, limit: LATEST, include: "preview" }, signal)).value
+        .tasks,
     SLOWLY_MS / 2,
   );
   return (

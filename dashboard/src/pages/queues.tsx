@@ -2,25 +2,22 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 
-import { isAllTenants, readsPolicies } from "../access";
 import { count, perSecond, plural, waited } from "../format";
 import { includesChanges, read, readPages } from "../http";
-import { columns, now, server, subscribe } from "../live";
+import { allows, columns, now, server, subscribe } from "../live";
 import { place, setQuery, to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, QueuePage, TopicPage, TopicPolicy } from "../types";
-import { Badge, Button, Choice, Command, Empty, Failed, Loading, Quantity, Region, tenantFlags } from "../ui/basics";
+import { Badge, Button, Choice, Command, Empty, Failed, Loading, Quantity, Region, endpoint } from "../ui/basics";
 import { PAGE_ROWS, Pager, SortHeader } from "../ui/list";
 import { Priorities, Spark } from "../ui/spark";
 import { type Use, usesOf } from "./policy";
 import { QueueDetail } from "./queue";
 import { pauseOrResume } from "./queue-actions";
-import { QueuesOfTenants } from "./queues-of-tenants";
 
 export function Queues({ rest }: { rest: readonly string[] }): JSX.Element {
   const [name] = rest;
-  if (name !== undefined) return <QueueDetail name={name} />;
-  return isAllTenants() ? <QueuesOfTenants /> : <QueueList />;
+  return name === undefined ? <QueueList /> : <QueueDetail name={name} />;
 }
 
 /** Numbers of a queue that the stream keeps current. */
@@ -77,7 +74,7 @@ function usePolicies(): Policies | undefined {
   const { value } = useResource(
     "policies",
     async (signal) =>
-      (await readsPolicies(signal))
+      allows("operate").allowed
         ? readPages<TopicPage>("v1/codeq/admin/topics", { limit: POLICIES_PAGE }, signal)
         : undefined,
     RELOAD_MS,
@@ -365,7 +362,7 @@ function NoQueues({ isFiltered }: { isFiltered: boolean }): JSX.Element {
           </p>
           <Command
             label="Command that creates a queue"
-            text={`codeq task create greet '{"name":"Ada"}'${tenantFlags()}`}
+            text={`codeq task create greet '{"name":"Ada"}' --endpoints ${endpoint()}`}
           />
         </Empty>
       )}

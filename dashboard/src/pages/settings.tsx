@@ -2,14 +2,13 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isOperator } from "../access";
-import { readCluster } from "../http";
+import { actIn, otherTenant, readCluster } from "../http";
 import { allows, me, server } from "../live";
 import { prefer, preferences } from "../preferences";
 import { useResource } from "../resource";
 import type { Settings as ServerSettings } from "../types";
 import { Button, Choice, Command, Fact, Facts, Failed, Loading, Panel, Table } from "../ui/basics";
-import { chooseTenant, tenantText } from "./tenants";
+import { ActionDialog, Field, openDialog } from "../ui/dialog";
 
 export function Settings(): JSX.Element {
   const who = me.value;
@@ -71,10 +70,10 @@ export function Settings(): JSX.Element {
                 {who?.clusterRole !== undefined && <small> cluster role {who.clusterRole}</small>}
               </Fact>
               <Fact name="Tenant">
-                {tenantText()}
-                {isOperator() && (
+                {who?.tenantId === "" ? "all, for the overview alone" : who?.tenantId}
+                {(who?.clusterRole === "operator" || who?.clusterRole === "admin") && who.signIn !== "none" && (
                   <span class="small">
-                    <Button kind="quiet" onClick={chooseTenant}>
+                    <Button kind="quiet" onClick={() => openDialog(() => <OtherTenant />)}>
                       Change
                     </Button>
                   </span>
@@ -89,6 +88,23 @@ export function Settings(): JSX.Element {
       </div>
       <OfServer />
     </>
+  );
+}
+
+function OtherTenant(): JSX.Element {
+  const [name, setName] = useState(otherTenant ?? "");
+  return (
+    <ActionDialog
+      title="Act in another tenant"
+      action="Change"
+      act={() => {
+        actIn(name.trim());
+        return Promise.resolve("The tenant changes");
+      }}
+    >
+      <p>Your cluster role lets you see and change the tasks of every tenant.</p>
+      <Field label="Tenant" value={name} onInput={setName} hint="Leave it empty for your own" />
+    </ActionDialog>
   );
 }
 

@@ -39,8 +39,8 @@ export function SignIn({ onSignIn }: { onSignIn: () => void }): JSX.Element {
             onInput={(event) => setToken(event.currentTarget.value)}
           />
           <small>
-            A token of a viewer, producer or administrator, or one with a cluster role. Tokens of workers only show
-            their own queues.
+            A token of a producer or administrator, or one with a cluster role. Tokens of workers only show their own
+            queues.
           </small>
         </label>
         {problem !== undefined && <Failed problem={problem} />}

@@ -1,11 +1,10 @@
 /** Tasks as a table: what they are, where they stand, and what happens next. */
 import type { JSX } from "preact";
 
-import { isAllTenants } from "../access";
 import { shortId } from "../format";
 import { errorText } from "../life";
 import { now } from "../live";
-import { inTenant, to } from "../router";
+import { to } from "../router";
 import type { Task } from "../types";
 import { Region, StateBadge, Time } from "../ui/basics";
 
@@ -44,7 +43,6 @@ export function TaskTable(props: {
               </th>
             )}
             <th scope="col">Task</th>
-            {isAllTenants() && <th scope="col">Tenant</th>}
             <th scope="col">State</th>
             <th scope="col" class="wide-only">
               Details
@@ -108,7 +106,7 @@ function Row({
         </td>
       )}
       <th scope="row" class="what">
-        <a href={to(["tasks", task.id], { tenant: isAllTenants() ? task.tenantId : undefined })} data-tip={task.id}>
+        <a href={to(["tasks", task.id])} data-tip={task.id}>
           {!isOneQueue && <b>{task.command}</b>} <code>{shortId(task.id)}</code>
         </a>
         {task.payloadPreview !== undefined && <code class="preview">{task.payloadPreview}</code>}
@@ -120,11 +118,6 @@ function Row({
           </span>
         )}
       </th>
-      {isAllTenants() && (
-        <td>
-          <a href={inTenant(task.tenantId)}>{task.tenantId}</a>
-        </td>
-      )}
       <td>
         <StateBadge task={task} />
       </td>
@@ -150,7 +143,7 @@ function Details({ task }: { task: Task }): JSX.Element | null {
     const { progress, progressText = "" } = task;
     return (
       <span data-tip={progressText}>
-        {task.instance === undefined ? `by ${task.workerId ?? ""}` : `on ${task.instance}`}
+        by {task.workerId}
         {progress !== undefined && (
           <small>
             {" "}

@@ -1,8 +1,8 @@
 /** Results of tasks that wait for their webhook, or could not reach it. */
 import type { JSX } from "preact";
 
-import { readsPolicies } from "../access";
 import { problemOf, read, request } from "../http";
+import { allows } from "../live";
 import { useResource } from "../resource";
 import { place, setQuery, to } from "../router";
 import type { Callback, CallbackPage } from "../types";
@@ -22,12 +22,13 @@ export function Webhooks(): JSX.Element {
   const { query } = place.value;
   const cursor = query.get("cursor") ?? "";
   const state = SHOWN.find((one) => one.value === query.get("state"))?.value ?? "";
+  const permission = allows("operate");
   const page = useResource(
     `${state} ${cursor}`,
     async (signal) =>
-      (await readsPolicies(signal))
+      permission.allowed
         ? (await read<CallbackPage>("v1/codeq/webhooks", { state, limit: PAGE_ROWS, cursor }, signal)).value
-        : "hidden",
+        : undefined,
     EVERY_MS,
   );
   const found = page.value;
@@ -43,8 +44,8 @@ export function Webhooks(): JSX.Element {
         />
       </div>
       {page.problem !== undefined && <Failed problem={page.problem} retry={page.reload} />}
-      {found === "hidden" ? (
-        <p class="none">Not allowed: only administrators and viewers see webhooks</p>
+      {!permission.allowed ? (
+        <p class="none">Not allowed: {permission.reason}</p>
       ) : found === undefined ? (
         page.problem === undefined && <Loading />
       ) : (

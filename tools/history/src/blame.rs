@@ -35,7 +35,6 @@ pub(crate) fn answer(
         (
             Call::Extend { lease, .. }
             | Call::Save { lease, .. }
-            | Call::Log { lease, .. }
             | Call::Release { lease, .. }
             | Call::Nack { lease, .. }
             | Call::Complete { lease, .. }

@@ -108,7 +108,6 @@ impl Model {
             Call::Claim(claim) => Ok(Answer::Claimed(self.claim(claim).into())),
             Call::Extend { lease, length, progress } => self.extend(lease, *length, *progress),
             Call::Save { lease, values } => self.save(lease, values),
-            Call::Log { lease, offset, bytes } => self.log(lease, *offset, *bytes),
             Call::Release { lease, delay } => self.release(lease, *delay),
             Call::Nack { lease, delay, is_exact, reason } => self.nack(lease, *delay, *is_exact, *reason),
             Call::Complete { lease, result, error } => self.finish(lease, State::Completed, Some(*result), *error),
@@ -707,17 +706,6 @@ impl Model {
         options.saved.extend(values);
         options.saved.sort();
         item.options = Options::of(options);
-        Ok(Answer::Done)
-    }
-
-    fn log(&mut self, lease: &Lease, offset: Option<u64>, bytes: u64) -> Result<Answer, Rejection> {
-        let key = self.held(lease)?;
-        let item = self.item(key);
-        let Stage::Leased { index, .. } = item.stage else { panic!("it is held") };
-        let options = item.options.values();
-        let before = options.logged.filter(|(claim, _)| *claim == index).map_or(0, |(_, length)| length);
-        let logged = Some((index, before.max(offset.unwrap_or(before) + bytes)));
-        item.options = Options::of(OptionValues { logged, ..options });
         Ok(Answer::Done)
     }
 

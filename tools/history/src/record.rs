@@ -185,15 +185,6 @@ pub enum Call {
         /// Digests of the names and the values.
         values: Vec<(Digest, Digest)>,
     },
-    /// Add text to the log of the attempt.
-    Log {
-        /// The lease.
-        lease: Lease,
-        /// The position of the text in the log. `None`: its end.
-        offset: Option<u64>,
-        /// The length of the text.
-        bytes: u64,
-    },
     /// Release a task without counting the attempt.
     Release {
         /// The lease.
@@ -718,8 +709,6 @@ pub struct OptionValues {
     pub ordering_key: Option<Digest>,
     /// Digest of the fairness key.
     pub fairness_key: Option<Digest>,
-    /// The index of the last claim whose attempt has logged, and the length of its log.
-    pub logged: Option<(u64, u64)>,
     /// The batch of the task, and its number there.
     pub part: Option<(u64, u32)>,
     /// Digests of the names and the values that its attempts have saved, ascending.

@@ -114,7 +114,6 @@ fn task_of(call: &Call) -> Option<Task> {
     match call {
         Call::Extend { lease, .. }
         | Call::Save { lease, .. }
-        | Call::Log { lease, .. }
         | Call::Release { lease, .. }
         | Call::Nack { lease, .. }
         | Call::Complete { lease, .. }

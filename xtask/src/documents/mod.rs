@@ -80,7 +80,6 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/use/retries.md",
     "docs/use/dead-letters.md",
     "docs/use/errors.md",
-    "docs/use/logs.md",
     "docs/use/tasks.md",
     "docs/use/task-options.md",
     "docs/use/find-tasks.md",

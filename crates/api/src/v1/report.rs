@@ -248,7 +248,7 @@ mod tests {
     }
 }
 
-/// The response to saved values, or to text for a log.
+/// The response to saved values.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
 pub struct Saved {

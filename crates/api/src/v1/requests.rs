@@ -163,22 +163,6 @@ json_object! {
 }
 
 json_object! {
-    /// Text for the log of an attempt.
-    #[schemars(rename = "AppendLog", deny_unknown_fields)]
-    pub struct LogBody<'a> {
-        /// Lease token.
-        lease_token: Text<'a> = "leaseToken",
-        /// The text, with its line breaks. At most 16 KiB.
-        #[schemars(required)]
-        text: Text<'a> = "text",
-        /// The number of bytes that the attempt has logged before this text. With it, a repetition has no effect.
-        #[schemars(range(min = 0))]
-        offset: Int = "offset",
-        ..unknown
-    }
-}
-
-json_object! {
     /// The release of a claimed task. The attempt is not counted.
     #[schemars(rename = "Abandon")]
     pub struct ReleaseBody<'a> {

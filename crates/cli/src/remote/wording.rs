@@ -6,7 +6,7 @@ use client::{Code, Error, Problem};
 type FieldFlag = (&'static str, &'static str, &'static str);
 
 /// Fields of task filters.
-const CONDITIONS: [FieldFlag; 22] = [
+const CONDITIONS: [FieldFlag; 19] = [
     ("command", "--queue", ""),
     ("ids", "--id", ""),
     ("workerId", "--worker", ""),
@@ -25,17 +25,14 @@ const CONDITIONS: [FieldFlag; 22] = [
     ("idempotencyKey", "--idempotency-key", ""),
     ("errorContains", "--error-contains", ""),
     ("fingerprint", "--fingerprint", ""),
-    ("topic", "--dead-letter-label", ""),
-    ("instance", "--instance", ""),
-    ("payloadContains", "--payload-contains", ""),
-    ("payloadField", "--payload-field", ""),
+    ("topic", "--topic", ""),
 ];
 
 /// Fields of the policy of a queue and of the limits of a tenant, by their whole paths.
 const POLICY: [FieldFlag; 30] = [
     ("priorityTiers", "--priority-tiers", ""),
     ("maxAttempts", "--max-attempts", ""),
-    ("deadLetterTopicRef", "--dead-letter-label", ""),
+    ("deadLetterTopicRef", "--dead-letter-topic", ""),
     ("retentionSeconds", "--retention", " in seconds"),
     ("retention.completedSeconds", "--retention-completed", " in seconds"),
     ("retention.failedSeconds", "--retention-failed", " in seconds"),
@@ -66,8 +63,7 @@ const POLICY: [FieldFlag; 30] = [
 ];
 
 /// Other fields.
-const OPTIONS: [FieldFlag; 21] = [
-    ("tenant", "--tenant", ""),
+const OPTIONS: [FieldFlag; 20] = [
     ("instance", "--instance", ""),
     ("priority", "--priority", ""),
     ("attempts", "--attempts", ""),
@@ -132,12 +128,7 @@ pub(crate) fn of_message(message: &str, code: &str, field: &str) -> String {
     if code == Code::MissingCredentials.name() {
         return "the server requires a token: set CODEQ_TOKEN or --token-file".into();
     }
-    with_flag_names(&message.replace("the header Codeq-Tenant", "--tenant or CODEQ_TENANT"), code, field)
-}
-
-/// The flag that sets the field of a policy at `path`, without its dashes.
-pub(crate) fn policy_flag(path: &str) -> Option<&'static str> {
-    flag(Code::PolicyInvalid.name(), path).map(|(_, flag, _)| flag.trim_start_matches('-'))
+    with_flag_names(message, code, field)
 }
 
 /// Replaces field names in `text` with their flags: all camelCase names, and `field` if it is the first word.

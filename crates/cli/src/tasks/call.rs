@@ -4,12 +4,11 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use client::{Answer, Client, Error};
-use serde_json::Value;
 
 use crate::exit::{NOT_FOUND, status_of};
 use crate::output;
 use crate::output::fields::FieldArgs;
-use crate::output::record::{Format, render};
+use crate::output::record::{Format, render_with};
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
 use crate::remote::wording;
@@ -116,19 +115,13 @@ impl CallArgs {
 
     /// Prints a response.
     pub(crate) fn print(&self, answer: &Answer) {
-        print_warnings(answer);
-        output::data(&render(&answer.body, self.format()));
+        self.print_with(answer, &[]);
     }
 
-    /// Prints a response. `text` replaces its table.
-    pub(crate) fn print_as(&self, answer: &Answer, text: impl FnOnce(&Value) -> String) -> Result<(), CommandError> {
-        if self.format() == Format::Table {
-            print_warnings(answer);
-            output::data(&text(&answer.json()?));
-        } else {
-            self.print(answer);
-        }
-        Ok(())
+    /// Prints an answer. A table shows other `names` for some fields.
+    pub(crate) fn print_with(&self, answer: &Answer, names: &[(&str, &str)]) {
+        print_warnings(answer);
+        output::data(&render_with(&answer.body, self.format(), names));
     }
 }
 

@@ -3,20 +3,17 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
-use client::{AnyRequest, Repeat};
+use client::{AnyRequest, Repeat, path_segment};
 use serde_json::Value;
 
 use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, call};
-use crate::tasks::filter::OneQueueArgs;
 use crate::tasks::list::{List, PageArgs};
-use crate::tasks::spelling::warn_if_unknown;
-use crate::tasks::task::target::{Target, with_task};
 
 #[derive(Subcommand)]
 pub(crate) enum WebhookCommand {
     /// List results that wait for delivery, or could not be delivered.
-    #[command(after_help = "Example:\n  codeq webhook list mail --state failed")]
+    #[command(after_help = "Example:\n  codeq webhook list --state failed --queue mail")]
     List(ListArgs),
     /// Send the results of ended tasks to their webhooks again.
     #[command(after_help = "Example:\n  codeq webhook redeliver 0192f3c4-…")]
@@ -28,8 +25,9 @@ pub(crate) struct ListArgs {
     /// Only deliveries in this state.
     #[arg(long, value_enum)]
     state: Option<DeliveryState>,
-    #[command(flatten)]
-    queue: OneQueueArgs,
+    /// Only tasks of this queue.
+    #[arg(long, value_name = "NAME")]
+    queue: Option<String>,
     #[command(flatten)]
     page: PageArgs,
     #[command(flatten)]
@@ -46,7 +44,7 @@ enum DeliveryState {
 
 #[derive(Args)]
 pub(crate) struct RedeliverArgs {
-    /// Task IDs or short IDs.
+    /// Task IDs.
     #[arg(required = true, value_name = "TASK")]
     tasks: Vec<String>,
     #[command(flatten)]
@@ -56,14 +54,11 @@ pub(crate) struct RedeliverArgs {
 pub(crate) fn run(command: &WebhookCommand) -> ExitCode {
     match command {
         WebhookCommand::List(args) => call(&args.call.endpoint, |client| async move {
-            if let Some(queue) = args.queue.name() {
-                warn_if_unknown(&client, queue).await;
-            }
             let header = ["TASK", "QUEUE", "STATE", "TRIES", "ENDED", "WEBHOOK", "ERROR"];
             let names = ["taskId", "command", "state", "tries", "endedAt", "webhook", "error"];
             let row = |one: &Value| names.iter().map(|name| cell(one, name)).collect();
             let state = args.state.map(|state| if state == DeliveryState::Failed { "FAILED" } else { "PENDING" });
-            let pairs = [("state", state.map(str::to_owned)), ("command", args.queue.name().map(str::to_owned))];
+            let pairs = [("state", state.map(str::to_owned)), ("command", args.queue.clone())];
             let pairs = pairs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
             let list = List {
                 path: "/v1/codeq/webhooks",
@@ -76,10 +71,8 @@ pub(crate) fn run(command: &WebhookCommand) -> ExitCode {
         }),
         WebhookCommand::Redeliver(args) => call(&args.call.endpoint, |client| async move {
             for task in &args.tasks {
-                let redeliver = async |task: &Target| {
-                    Ok(client.send(AnyRequest::post(&task.path("/redeliver"), "{}", Repeat::Always)).await?)
-                };
-                args.call.print(&with_task(&client, task, redeliver).await?);
+                let path = format!("/v1/codeq/tasks/{}/redeliver", path_segment(task));
+                args.call.print(&client.send(AnyRequest::post(&path, "{}", Repeat::Always)).await?);
             }
             Ok(())
         }),

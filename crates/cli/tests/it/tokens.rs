@@ -77,7 +77,7 @@ impl ClosedCluster {
     }
 
     fn voters(&self) -> Value {
-        let End { output, .. } = self.command(&["member", "list", "-o", "json"]);
+        let End { output, .. } = self.command(&["members", "-o", "json"]);
         serde_json::from_str::<Value>(&output).expect("it is JSON")["quorum"]["voters"].clone()
     }
 
@@ -126,7 +126,7 @@ fn the_printed_command_joins_a_node_and_a_dead_token_does_not() {
     let (_, command) = closed.create(&["--replica"]);
     let replica = closed.join(5, "replica", &command, &[]);
     eventually("it learns", || {
-        let members = closed.command(&["member", "list"]).output;
+        let members = closed.command(&["members"]).output;
         members.lines().any(|line| line.starts_with("replica ") && line.contains("  false  ")).then_some(())
     });
     assert_eq!(closed.voters(), 2);

@@ -5,7 +5,6 @@ mod calls;
 mod encrypted;
 mod failures;
 mod features;
-mod investigation;
 mod limits;
 mod many;
 mod stopping;

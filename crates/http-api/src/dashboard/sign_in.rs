@@ -4,7 +4,7 @@
 use api::v1::dashboard::session::{Me, Mode, Permission, Permissions, SignIn};
 use api::v1::{NoBody, SignInBody};
 use api::{ApiResult, Code, Problem};
-use auth::{Access, Principal, no_tenant};
+use auth::{Access, Principal};
 use cluster::view::BUILD;
 use config::settings::DashboardMode;
 use hyper::Method;
@@ -106,8 +106,6 @@ fn describe(state: &HttpState, principal: &Principal, rights: &Rights<'_>, sign_
                 Some("this node accepts no cluster actions (readOnly); use another node".into())
             }
             _ if access == Access::Any && principal.tenant.is_empty() => Some(NO_TENANT.into()),
-            // Such a token is unknown to the provider of producers, which would call it invalid.
-            Changes::Tasks if principal.tenant.is_empty() => Some(no_tenant(principal).detail),
             _ => rights.refusal(access),
         };
         Permission { allowed: reason.is_none(), reason }
@@ -124,10 +122,7 @@ fn describe(state: &HttpState, principal: &Principal, rights: &Rights<'_>, sign_
         public_url: settings.node.url.clone(),
         permissions: Permissions {
             view: permission(Access::Any, Changes::Nothing),
-            view_payloads: match principal.check_reads_payloads() {
-                Ok(()) => permission(Access::Any, Changes::Nothing),
-                Err(problem) => Permission { allowed: false, reason: Some(problem.detail) },
-            },
+            view_payloads: permission(Access::Any, Changes::Nothing),
             produce: permission(Access::Producer, Changes::Tasks),
             operate: permission(Access::Admin, Changes::Tasks),
             delete: permission(Access::Admin, Changes::Tasks),

@@ -1,7 +1,6 @@
 //! The catalogue of parameters. A route names its own by their keys.
 
 use api::v1::cluster::members::ACTION_MS_MAX;
-use api::v1::dashboard::chart::ChartRange;
 use api::v1::limits::QUEUE_NAME_PATTERN;
 use api::v1::task::{State, Status};
 use observe::live::queues::Order;
@@ -48,14 +47,6 @@ fn named(key: &str) -> Vec<Value> {
             query("scheduleId", text(), "Only tasks of this schedule."),
             query("batchId", pattern(BATCH_ID), "Only tasks of this batch and of its child batches."),
             query("ids", list(text()), "Only these tasks."),
-            query("shortId", pattern("^[0-9a-fA-F]{4,16}$"), "Only the tasks with this short id: one in each shard."),
-            query("instance", text(), "Only tasks that this process holds."),
-            query(
-                "payloadContains",
-                json!({"type": "string", "minLength": 2, "maxLength": 200}),
-                "A text in the payload.",
-            ),
-            query("payloadField", list(pattern("^[^:.]+(\\.[^:.]+)*:")), "Values in the payload, as path:value."),
             query("priority", pattern(RANGE), "A priority, or a range of priorities."),
             query("attempts", pattern(RANGE), "A number of attempts, or a range."),
             query("createdAfter", time(), "Only tasks that were created after this time."),
@@ -135,11 +126,6 @@ fn named(key: &str) -> Vec<Value> {
             header["in"] = json!("header");
             vec![header]
         }
-        "worker" => {
-            let mut header = query("Codeq-Worker", text(), "The process, such as `host=web-1, slots=8, run=5f3a9c01`.");
-            header["in"] = json!("header");
-            vec![header]
-        }
         "deletionPolicy" => {
             let mut required = query("deletionPolicy", choice(&["Delete"]), "Confirms the deletion.");
             required["required"] = json!(true);
@@ -147,9 +133,6 @@ fn named(key: &str) -> Vec<Value> {
         }
         "range" => {
             vec![query("range", choice(&["15m", "24h"]), "15 minutes by the second, or 24 hours by the minute.")]
-        }
-        "chartRange" => {
-            vec![query("range", choice(ChartRange::NAMES), "How far the chart reaches back. Default: 15m.")]
         }
         "tenants" => vec![query("include", choice(&["tenants"]), "Lists the tenants, for operators of the cluster.")],
         "topics" => vec![query("topics", text(), "The names of the events to send, separated by commas.")],

@@ -1,8 +1,7 @@
-//! Routes that show and drain the workers of a tenant, and show the rights of a token and the settings of this node.
+//! Routes that show the workers of a tenant, the rights of a token, and the settings of this node.
 
 use api::ApiResult;
-use api::v1::NoBody;
-use api::v1::resources::{self, Setting, Whoami, WorkerInstance, Workers};
+use api::v1::resources::{self, Setting, Whoami, Workers};
 use auth::{Access, EventTypes};
 use config::settings::Settings;
 use hyper::Method;
@@ -23,12 +22,6 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("listWorkers", "List workers")
         .query(&["oneCommand", "prefix", "page"])
         .returns::<Workers>(200),
-        Route::new(Method::POST, "/v1/codeq/workers/{instance}/drain", Access::Admin, |ctx, call, instance| {
-            Box::pin(drain(&ctx.service.queues.workers, call, instance))
-        })
-        .named("drainWorker", "Drain the process of a worker")
-        .may_take::<NoBody<'_>>()
-        .returns::<WorkerInstance>(202),
         Route::new(Method::GET, "/v1/codeq/whoami", Access::Any, |ctx, call, _| ready(whoami(ctx.shards.node(), call)))
             .named("whoami", "Read the rights of the token")
             .returns::<Whoami>(200),
@@ -54,24 +47,13 @@ async fn list(workers: &WorkerList, call: &Call) -> ApiResult<Reply> {
     Ok(Reply::of(200, &found).link(next_page(call, found.next_cursor.as_deref())))
 }
 
-async fn drain(workers: &WorkerList, call: &Call, instance: &str) -> ApiResult<Reply> {
-    check_parameters(call)?;
-    call.no_body()?;
-    Ok(Reply::of(202, &workers.drain(call.caller(), instance).await?))
-}
-
 fn whoami(node: &Node, call: &Call) -> ApiResult<Reply> {
     check_parameters(call)?;
     let principal = &call.principal;
     let rights = Whoami {
         subject: principal.subject.to_string(),
         tenant_id: principal.tenant.to_string(),
-        roles: principal
-            .is_admin
-            .then_some("admin")
-            .or(principal.read_only.map(|role| role.name()))
-            .into_iter()
-            .collect(),
+        roles: principal.is_admin.then_some("admin").into_iter().collect(),
         cluster_role: principal.cluster_role.map(|role| role.name()),
         scopes: principal.scopes().map(str::to_owned).collect(),
         event_types: match &principal.event_types {

@@ -63,7 +63,6 @@ impl Op<'_> {
             | Op::Subscription(_) => V0_3,
             Op::Retry { .. }
             | Op::Save { .. }
-            | Op::Log { .. }
             | Op::ReportWithDetails { .. }
             | Op::SetQuota { .. }
             | Op::DeleteQueue { .. } => V0_4,
@@ -96,16 +95,12 @@ impl Claim<'_> {
     /// The version of [`Claim::instance`].
     pub const INSTANCE_SINCE: Version = V0_3;
 
-    /// The version of [`Claim::records_instances`].
-    pub const RECORDS_INSTANCES_SINCE: Version = V0_4;
-
     /// The version of [`Claim::bytes_max`].
     pub const BYTES_MAX_SINCE: Version = V0_3;
 
     fn since(&self) -> Version {
         latest([
             (!self.instance.is_empty(), Claim::INSTANCE_SINCE),
-            (self.records_instances, Claim::RECORDS_INSTANCES_SINCE),
             (self.bytes_max.is_some(), Claim::BYTES_MAX_SINCE),
             (self.count > u16::from(u8::MAX), V0_3),
         ])
@@ -135,7 +130,6 @@ impl TaskMetadata {
             batch,
             error,
             saved,
-            logs,
         } = self;
         latest([
             (trace_parent.is_some(), V0_3),
@@ -157,7 +151,6 @@ impl TaskMetadata {
             (batch.is_some(), batch.as_deref().map_or(V0_3, BatchPart::since)),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
-            (logs.is_some(), V0_4),
         ])
     }
 }

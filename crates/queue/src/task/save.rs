@@ -221,7 +221,6 @@ impl TaskStore {
             next_callback: None,
             batches: None,
             first_session_task: self.first_session_task,
-            records_instances: self.records_instances,
         }
     }
 

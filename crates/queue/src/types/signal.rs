@@ -40,20 +40,6 @@ pub enum Signal {
         /// The time for which the task was ready.
         waited: Millis,
     },
-    /// An attempt failed or its lease expired, and the task gets another one.
-    Retried {
-        /// The tenant of the queue.
-        tenant: Arc<str>,
-        /// The name of the queue.
-        command: Arc<str>,
-    },
-    /// A queue was deleted.
-    QueueDeleted {
-        /// The tenant of the queue.
-        tenant: Arc<str>,
-        /// The name of the queue.
-        command: Arc<str>,
-    },
     /// A task ended.
     Ended {
         /// The tenant of the queue.

@@ -218,7 +218,6 @@ fn operations() {
         tenant: "acme",
         worker: "w1",
         instance: "",
-        records_instances: false,
         commands: vec!["mail", "print"],
         order: ClaimOrder::Request,
         count: 10,
@@ -313,7 +312,7 @@ fn operations() {
         Op::BulkSetState { tenant: "acme", id: [7; 16], to: BulkState::Failed, error: "no" },
         Op::Amend(Amend { tenant: "acme", task: TaskKey(300), ended_at: Index(99), record: &[1, 0, 2] }),
         Op::Create(Create { options: options(), ..mail() }),
-        Op::Claim(Claim { count: 300, instance: "host-7", bytes_max: Some(4 << 20), ..claim.clone() }),
+        Op::Claim(Claim { count: 300, instance: "host-7", bytes_max: Some(4 << 20), ..claim }),
         Op::Discard(Discard {
             tenant: "acme",
             task: TaskKey(300),
@@ -419,8 +418,6 @@ fn operations() {
             tenant: "acme",
             limits: TenantLimits { in_flight: None, rate: Some(Rate { starts: 1, burst: 2, period: Millis(300) }) },
         },
-        Op::Claim(Claim { instance: "host-7", records_instances: true, ..claim }),
-        Op::Log { lease: lease(Credential::Token(token)), offset: Some(300), text: "a line\n" },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -444,7 +441,6 @@ fn outcomes() -> Vec<Outcome> {
     let id = TaskId { incarnation: 0xba98_7654_3210, shard: ShardId(5), key: TaskKey::new(Index(77), 2) };
     let at = |offset: u64| ScheduleTime(1_767_225_600_000 + offset);
     let bare = TaskView {
-        instance: None,
         id,
         tenant: "acme".into(),
         command: "mail".into(),
@@ -624,7 +620,6 @@ fn checkpoint() {
         tenant: "acme",
         worker: "w1",
         instance: "",
-        records_instances: false,
         commands: vec!["mail"],
         order: ClaimOrder::Request,
         count: 4,

@@ -138,7 +138,6 @@ impl World {
                     tenant: "acme",
                     worker: if command == 0 { "w1" } else { "w2" },
                     instance: "",
-                    records_instances: false,
                     commands: vec![COMMANDS[usize::from(command)]],
                     order: ClaimOrder::Request,
                     count: 2,

@@ -258,7 +258,6 @@ impl Script {
             Some(_) => return Err("request, priority or fair".into()),
         };
         let claim = Claim {
-            records_instances: false,
             tenant: args.take_key("tenant").unwrap_or("acme"),
             worker: args.take_key("worker").unwrap_or("w1"),
             instance: args.take_key("instance").unwrap_or(""),

@@ -42,7 +42,7 @@ use Group::{
     Viewer,
 };
 
-const ROUTES: &[(Group, &str)] = &[
+const ROUTES: [(Group, &str); 129] = [
     (Producer, "POST /v1/codeq/tasks"),
     (Producer, "POST /v1/codeq/tasks/batch"),
     (Producer, "POST /v1/codeq/tasks/{id}/cancel"),
@@ -60,7 +60,6 @@ const ROUTES: &[(Group, &str)] = &[
     (Heartbeat, "POST /v1/codeq/tasks/{id}/heartbeat"),
     (Heartbeat, "POST /v1/codeq/tasks/batch/heartbeat"),
     (Heartbeat, "POST /v1/codeq/tasks/{id}/save"),
-    (Heartbeat, "POST /v1/codeq/tasks/{id}/logs"),
     (Result, "POST /v1/codeq/tasks/{id}/children"),
     (Abandon, "POST /v1/codeq/tasks/{id}/abandon"),
     (Nack, "POST /v1/codeq/tasks/{id}/nack"),
@@ -74,7 +73,6 @@ const ROUTES: &[(Group, &str)] = &[
     (Any, "GET /v1/codeq/tasks/{id}"),
     (Any, "GET /v1/codeq/tasks/{id}/events"),
     (Any, "GET /v1/codeq/tasks/{id}/history"),
-    (Any, "GET /v1/codeq/tasks/{id}/logs"),
     (Any, "GET /v1/codeq/tasks/{id}/result"),
     (Any, "GET /v1/codeq/tasks/{id}/artifacts/{name}"),
     (Any, "GET /v1/codeq/batches"),
@@ -92,8 +90,6 @@ const ROUTES: &[(Group, &str)] = &[
     (Any, "GET /v1/codeq/raft/status"),
     (Any, "GET /v1/codeq/workers"),
     (Any, "GET /v1/codeq/overview"),
-    (Any, "GET /v1/codeq/overview/chart"),
-    (Any, "GET /v1/codeq/queues/{command}/chart"),
     (Any, "GET /v1/codeq/stream"),
     (Any, "GET /ui/me"),
     (Admin, "GET /v1/codeq/admin/queues"),
@@ -115,7 +111,6 @@ const ROUTES: &[(Group, &str)] = &[
     (Admin, "POST /v1/codeq/dlq/purge"),
     (Admin, "POST /v1/codeq/dlq/redrive"),
     (Admin, "POST /v1/codeq/batches/{id}/redrive"),
-    (Admin, "POST /v1/codeq/workers/{instance}/drain"),
     (Admin, "POST /v1/codeq/queues/{command}/pause"),
     (Admin, "DELETE /v1/codeq/queues/{command}"),
     (Admin, "POST /v1/codeq/queues/{command}/purge"),
@@ -180,7 +175,7 @@ const ROUTES: &[(Group, &str)] = &[
 ];
 
 /// The refusals in the tables of rights: status, code, and codeQ's text if it has one. `+` allows the request.
-const REFUSALS: [(&str, u16, &str, &str); 12] = [
+const REFUSALS: [(&str, u16, &str, &str); 10] = [
     ("missing", 401, "missing_credentials", "missing Authorization header"),
     ("unknown", 401, "invalid_credentials", "invalid token"),
     ("expired", 401, "token_expired", "invalid token"),
@@ -191,32 +186,14 @@ const REFUSALS: [(&str, u16, &str, &str); 12] = [
     ("admin", 403, "admin_required", "unauthorized. Admin only"),
     ("tenant", 403, "tenant_invalid", "invalid tenant claims"),
     ("role", 403, "operator_required", ""),
-    ("reader", 403, "read_only_token", ""),
-    ("hidden", 403, "payloads_hidden", ""),
 ];
-
-/// Returns the word for one route. Some words in the tables of rights allow only a part of their group.
-fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
-    let path = route.strip_prefix("GET /v1/codeq/");
-    let is_of_cluster = path.is_none_or(|path| ["whoami", "raft/status", "overview", "stream"].contains(&path));
-    let spans_tenants = path.is_some_and(|path| ["tasks", "dlq", "dlq/groups", "queues"].contains(&path));
-    let shows_payloads = ["/result", "/results", "/logs", "/artifacts/{name}"].iter().any(|end| route.ends_with(end));
-    let (is_allowed, refusal) = match word {
-        "cluster" => (is_of_cluster, "tenant"),
-        "lists" => (is_of_cluster || spans_tenants, "tenant"),
-        "reads" => (route.starts_with("GET "), "reader"),
-        "outline" => (!shows_payloads, "hidden"),
-        _ => (false, word),
-    };
-    if is_allowed { "+" } else { refusal }
-}
 
 /// Calls every route as `client`. `rights` has a word for each group but `Open`, in their order.
 pub(crate) async fn check(client: &Client, rights: &str) {
     let rights: Vec<&str> = rights.split_whitespace().collect();
     assert_eq!(rights.len(), Open as usize, "{rights:?}");
     for (number, (group, route)) in ROUTES.iter().enumerate() {
-        let expected = word_for(rights.get(*group as usize).copied().unwrap_or("+"), route);
+        let expected = rights.get(*group as usize).copied().unwrap_or("+");
         // Each route from its own address, so that refused tokens are not limited.
         let client = client.from([127, 0, 2, number as u8]);
         let answer = call(&client, route, "00001234-5678-8000-8000-000000000007").await;
@@ -238,7 +215,6 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
     let path = path.replace("{id}", id).replace("{command}", "mail").replace("{node}", "n1");
     let path = path
         .replace("{name}", "a")
-        .replace("{instance}", "web:7")
         .replace("{tenant}", "acme")
         .replace("{code}", "503")
         .replace("{check}", "leader")
@@ -254,7 +230,7 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
 
 /// A `multi` provider of static tokens. Each row has a token, its tenant, its scopes, its event types, and further
 /// claims.
-pub(crate) fn tokens(rows: &[(&str, &str, &[&str], &[&str], Value)], more: &[Value]) -> String {
+fn tokens(rows: &[(&str, &str, &[&str], &[&str], Value)], more: &[Value]) -> String {
     let members = rows.iter().map(|(token, tenant, scopes, event_types, claims)| {
         let mut raw = claims.clone();
         raw["tenantId"] = json!(tenant);
@@ -296,8 +272,6 @@ async fn each_token_has_its_rights() {
     let producers = [
         ("producer", "acme", &["codeq:claim", "codeq:administrator"][..], &["*"][..], none.clone()),
         ("tenant-admin", "acme", &[], &[], json!({"role": "Admin"})),
-        ("tenant-viewer", "acme", &["codeq:admin"], &[], json!({"role": "Viewer"})),
-        ("observer", "acme", &[], &[], json!({"role": "observer"})),
         ("admin-by-scope", "acme", &["codeq:admin"], &[], none.clone()),
         ("operator-by-claim", "acme", &[], &[], json!({"clusterRole": "operator"})),
         ("operator-by-scope", "acme", &["codeq:operator"], &[], none.clone()),
@@ -340,10 +314,6 @@ async fn each_token_has_its_rights() {
                                role    role    +"),
         ("tenant-admin",      "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
                                role    role    +"),
-        ("tenant-viewer",     "reader  unknown unknown unknown unknown unknown unknown +       reads   role    role    \
-                               role    role    +"),
-        ("observer",          "reader  unknown unknown unknown unknown unknown unknown outline reads   role    role    \
-                               role    role    +"),
         ("admin-by-scope",    "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
                                role    role    +"),
         ("worker",            "unknown +       +       +       +       +       +       +       unknown role    role    \
@@ -366,11 +336,11 @@ async fn each_token_has_its_rights() {
                                role    role    +"),
         ("join",              "unknown unknown unknown unknown unknown unknown unknown role    unknown role    +       \
                                role    role    +"),
-        ("viewer",            "unknown unknown unknown unknown unknown unknown unknown cluster unknown +       role    \
+        ("viewer",            "unknown unknown unknown unknown unknown unknown unknown +       unknown +       role    \
                                role    role    +"),
-        ("operator",          "tenant  unknown unknown unknown unknown unknown unknown lists   tenant  +       +       \
+        ("operator",          "tenant  unknown unknown unknown unknown unknown unknown +       tenant  +       +       \
                                +       role    +"),
-        ("admin",             "tenant  unknown unknown unknown unknown unknown unknown lists   tenant  +       +       \
+        ("admin",             "tenant  unknown unknown unknown unknown unknown unknown +       tenant  +       +       \
                                +       +       +"),
     ];
     for (token, rights) in rows {

@@ -54,7 +54,7 @@ impl Selection {
             tenant: principal.tenant.clone(),
             commands: visible_queues(filter.commands, &principal.event_types),
             types: filter.types,
-            is_admin: principal.is_admin || principal.read_only.is_some(),
+            is_admin: principal.is_admin,
         }
     }
 

@@ -5,7 +5,6 @@
 
 mod check;
 mod details;
-mod log;
 mod refusal;
 mod reporting;
 mod request;

@@ -9,4 +9,3 @@ mod view;
 
 pub use request::ScheduleFields;
 pub use service::{NewSchedule, ScheduleRef, Schedules, StoredSchedule};
-pub use view::redact;

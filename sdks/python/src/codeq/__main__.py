@@ -34,7 +34,7 @@ class NotFound(ValueError):
 def main() -> int:
     """Starts a worker and returns the exit status.
 
-    0: stopped by a signal, or drained. 1: the worker cannot run, or the server refused it. 2: invalid arguments.
+    0: stopped by a signal. 1: the worker cannot run, or the server refused it. 2: invalid arguments.
     """
     parser = argparse.ArgumentParser(prog="python -m codeq", description="Process tasks of codeq.")
     worker = parser.add_subparsers(dest="command", required=True).add_parser(

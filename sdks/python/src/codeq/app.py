@@ -202,7 +202,7 @@ class Codeq(Tasks):
         return Worker(self, {name: self.tasks[name] for name in names}, Settings(**options))
 
     def work(self, queues: Iterable[str] | None = None, **options: Unpack[WorkerOptions]) -> None:
-        """Processes tasks until the process receives SIGINT or SIGTERM, or is drained. The parameters are those of `worker`."""
+        """Processes tasks until the process receives SIGINT or SIGTERM. The parameters are those of `worker`."""
         self.worker(queues, **options).run()
 
     # Tests and connections

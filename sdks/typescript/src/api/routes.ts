@@ -5,14 +5,6 @@ import { checkDate } from "../checks.js";
 type Value = string | number | boolean | Date | readonly string[] | undefined;
 export type Query = Readonly<Record<string, Value>>;
 
-/** Options of a list of tasks. A search in payloads can take long without finding one. */
-export interface ListOptions {
-  /** Ends the list with the reason of the signal. */
-  signal?: AbortSignal;
-  /** After each page, receives the number of tasks that the server has examined so far. */
-  onProgress?: (scanned: number) => void;
-}
-
 /** Joins the escaped `parts` to a path of the API. */
 export function pathOf(...parts: readonly string[]): string {
   return `/v1/codeq/${parts.map(encodeURIComponent).join("/")}`;
@@ -35,8 +27,8 @@ export function withQuery(path: string, query: Query): string {
 export class Routes {
   constructor(readonly calls: Calls) {}
 
-  async get<Body>(path: string, query: Query = {}, signal?: AbortSignal): Promise<Body> {
-    return (await this.calls.call<Body>({ method: "GET", path: withQuery(path, query), isIdempotent: true, signal })).body;
+  async get<Body>(path: string, query: Query = {}): Promise<Body> {
+    return (await this.calls.call<Body>({ method: "GET", path: withQuery(path, query), isIdempotent: true })).body;
   }
 
   /** Sends a request whose repetition is harmless. `body` is an object, or its JSON. */
@@ -50,21 +42,11 @@ export class Routes {
   }
 
   /** Yields the items of the list `member` from all pages. Only the request for the first page has `firstQuery`. */
-  async *pages<Item>(
-    path: string,
-    member: string,
-    query: Query = {},
-    { firstQuery = {}, signal, onProgress }: ListOptions & { firstQuery?: Query } = {},
-  ): AsyncGenerator<Item, void> {
+  async *pages<Item>(path: string, member: string, query: Query = {}, firstQuery: Query = {}): AsyncGenerator<Item, void> {
     let cursor: string | undefined;
-    let scanned = 0;
     do {
-      signal?.throwIfAborted();
-      const page = await this.get<Record<string, unknown>>(path, { ...query, ...(cursor === undefined ? firstQuery : { cursor }) }, signal);
-      const items = page[member] as Item[];
-      scanned += (page.scanned as number | undefined) ?? items.length;
-      onProgress?.(scanned);
-      yield* items;
+      const page = await this.get<Record<string, unknown>>(path, { ...query, ...(cursor === undefined ? firstQuery : { cursor }) });
+      yield* page[member] as Item[];
       cursor = page.nextCursor as string | undefined;
     } while (cursor !== undefined);
   }

@@ -26,8 +26,7 @@ export interface Claim {
 
 export interface KeeperSettings {
   leaseMs: number;
-  /** The headers of claims. */
-  headers: Record<string, string>;
+  userAgent: string;
 }
 
 export interface Keeper {
@@ -48,9 +47,9 @@ export class LocalKeeper implements Keeper {
   readonly #brief = new AbortController();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(calls: Calls, { leaseMs, headers }: KeeperSettings, interrupt: Interrupt) {
+  constructor(calls: Calls, { leaseMs, userAgent }: KeeperSettings, interrupt: Interrupt) {
     this.#calls = calls;
-    this.#headers = headers;
+    this.#headers = { "user-agent": userAgent };
     this.leases = new Leases(calls, leaseMs, interrupt);
     setMaxListeners(0, this.#long.signal, this.#brief.signal);
   }

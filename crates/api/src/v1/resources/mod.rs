@@ -5,7 +5,6 @@ mod bulk;
 mod callbacks;
 mod events;
 mod lists;
-mod logs;
 mod node;
 mod queues;
 mod schedules;
@@ -23,7 +22,6 @@ pub use bulk::{CancelMany, Lenient, Operation, OperationPage, PurgeDead, PurgeQu
 pub use callbacks::{Callback, CallbackPage};
 pub use events::{Actor, Gap, History, HistoryEntry, QueueActor, QueueEvent, TaskEnd, TaskEvent};
 pub use lists::{CleanedUp, DeadGroup, DeadGroups, TaskAndResult, TaskPage};
-pub use logs::{AttemptLog, TaskLogs};
 pub use node::{Setting, Settings, Whoami};
 pub use queues::{
     AllDepths, Depths, NewTopicPolicy, PerSecond, Queue, QueuePage, QueueSeries, ReadyAge, TopicChanges, TopicPage,

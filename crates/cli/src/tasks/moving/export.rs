@@ -10,7 +10,6 @@ use std::process::ExitCode;
 use clap::Args;
 use client::Client;
 
-use crate::interrupt::Notice;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call};
@@ -39,7 +38,6 @@ pub(crate) struct ExportArgs {
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
         let file = Writer::create(&args.file)?;
-        let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
         let written = Export { client: &client, args }.write(file).await;
         if written.is_err() {
             // If this fails too, the import refuses the file because it has no end.

@@ -1,6 +1,5 @@
 //! `codeq task create` for a single task.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,9 +12,6 @@ use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, print_warnings};
 use crate::tasks::input::read_json;
 use crate::tasks::options::TaskOptionArgs;
-use crate::tasks::spelling::warn_if_similar;
-use crate::tasks::task::lines;
-use crate::tasks::task::target::Target;
 use crate::tasks::task::watch::wait_for_result;
 
 #[derive(Args)]
@@ -28,7 +24,7 @@ pub(crate) struct CreateArgs {
     /// Create one task per line of standard input and print the task IDs. Rejected lines are reported on standard error
     /// and do not affect the others. The order in which the tasks are created is not defined.
     #[arg(long, conflicts_with_all = ["payload", "idempotency_key"])]
-    lines: bool,
+    pub(super) lines: bool,
     #[command(flatten)]
     options: TaskOptionArgs,
     /// Delay before the task becomes ready, for example 90s, 10m or 2h.
@@ -62,11 +58,7 @@ pub(crate) struct CreateArgs {
     pub(super) call: CallArgs,
 }
 
-pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<bool>) -> Result<(), CommandError> {
-    warn_if_similar(&client, &args.command).await;
-    if args.lines {
-        return lines::create(client, args.call.format(), |payload| args.task(payload)).await;
-    }
+pub(super) async fn create(client: Client, args: &CreateArgs, completed: &mut bool) -> Result<(), CommandError> {
     let payload = read_json(args.payload.as_deref().unwrap_or("-"))?;
     let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
     let body = serde_json::to_string(&args.task(&payload)?.idempotency_key(&key)).map_err(anyhow::Error::from)?;
@@ -82,8 +74,7 @@ pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<b
     match args.wait {
         None => Ok(()),
         Some(longest) => {
-            let task = Target::new(&cell(&answer.json()?, "id"));
-            wait_for_result(&client, &task, longest, args.call.format(), completed).await
+            wait_for_result(client, &cell(&answer.json()?, "id"), longest, args.call.format(), completed).await
         }
     }
 }
@@ -100,7 +91,7 @@ fn replay_note(key: &str, task: &Value) -> String {
 }
 
 impl CreateArgs {
-    fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
+    pub(super) fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
         let mut task = self.options.add_to(NewTask::new(&self.command, payload)?);
         if let Some(delay) = self.delay {
             task = task.delay(delay);

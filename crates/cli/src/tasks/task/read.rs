@@ -1,14 +1,14 @@
-//! `codeq task history|list`.
+//! `codeq task get|history|list`.
 
 use clap::Args;
-use client::Client;
+use client::{AnyRequest, Client};
 use serde_json::Value;
 
 use crate::output::table::{cell, error_cell};
 use crate::tasks::call::{CallArgs, CommandError};
-use crate::tasks::filter::{SelectionArgs, StateArgs};
+use crate::tasks::filter::{FilterArgs, StateArgs};
 use crate::tasks::list::{List, PageArgs};
-use crate::tasks::task::target::{Target, TaskArgs};
+use crate::tasks::task::target::TaskArgs;
 
 #[derive(Args)]
 pub(crate) struct HistoryArgs {
@@ -24,14 +24,19 @@ pub(crate) struct ListArgs {
     #[command(flatten)]
     states: StateArgs,
     #[command(flatten)]
-    filter: SelectionArgs,
+    filter: FilterArgs,
     #[command(flatten)]
     page: PageArgs,
     #[command(flatten)]
     pub(super) call: CallArgs,
 }
 
-pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) -> Result<(), CommandError> {
+pub(super) async fn get(client: Client, args: &TaskArgs) -> Result<(), CommandError> {
+    args.call.print(&client.send(AnyRequest::get(&args.path(""))).await?);
+    Ok(())
+}
+
+pub(super) async fn history(client: Client, args: &HistoryArgs) -> Result<(), CommandError> {
     let header = ["AT", "TYPE", "WHO", "ATTEMPT", "STATE", "DETAILS"];
     let row = |entry: &Value| {
         let named = |name: &str, unit: &str| entry[name].as_u64().map(|number| format!("{unit}{number}"));
@@ -44,7 +49,7 @@ pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) 
         ];
         let details: Vec<String> = details.into_iter().flatten().collect();
         let actor = &entry["actor"];
-        let who = ["kind", "workerId", "instance"].map(|name| cell(actor, name)).into_iter().filter(|part| part != "-");
+        let who = [cell(actor, "kind"), cell(actor, "workerId")].into_iter().filter(|part| part != "-");
         let who: Vec<String> = who.collect();
         vec![
             cell(entry, "at"),
@@ -55,9 +60,14 @@ pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) 
             details.join(" "),
         ]
     };
-    let list =
-        List { path: &task.path("/history"), query: Vec::new(), member: "entries", header: &header, limit: args.limit };
-    list.print(client, args.task.call.format(), row).await
+    let list = List {
+        path: &args.task.path("/history"),
+        query: Vec::new(),
+        member: "entries",
+        header: &header,
+        limit: args.limit,
+    };
+    list.print(&client, args.task.call.format(), row).await
 }
 
 pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
@@ -73,8 +83,7 @@ pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandE
         }
         cells
     };
-    let mut pairs = args.filter.conditions(&client).await?;
-    pairs.extend(args.states.pairs());
+    let pairs: Vec<(&'static str, String)> = args.filter.pairs().into_iter().chain(args.states.pairs()).collect();
     let list = List { path: "/v1/codeq/tasks", query: pairs, member: "tasks", header: &header, limit: args.page.limit };
     list.print(&client, args.call.format(), row).await
 }

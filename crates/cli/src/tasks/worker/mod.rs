@@ -1,19 +1,18 @@
 //! `codeq worker run`: runs an external program for each task: payload on standard input, result from standard output,
-//! the exit status decides. `codeq worker list` and `drain` are in `processes`.
+//! the exit status decides.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `program` | finds the program, runs it for a task and maps its exit status to an outcome |
 //! | `environment` | the variables that describe a task to its program |
 //! | `guard` | kills the programs of a killed worker |
-//! | `stderr` | passes on the standard error of programs, and logs it |
+//! | `stderr` | passes on the standard error of programs |
 //! | `messages` | prints failed attempts, connection problems, new queues and the summary |
 //! | `shutdown` | handles signals |
 
 mod environment;
 mod guard;
 mod messages;
-mod processes;
 mod program;
 mod shutdown;
 mod stderr;
@@ -49,14 +48,13 @@ pub(crate) enum WorkerCommand {
     /// stored unchanged, other text as {"output": …}. Its exit status determines the outcome: 0 completes the task; 65
     /// fails it permanently; 75 returns it to the queue without counting the attempt; any other status fails the
     /// attempt, and the task is retried while attempts remain. The end of its standard error becomes the error message,
-    /// and all of it the stack. The worker also prints it, and stores it as the log of the attempt (`codeq task logs`).
+    /// and all of it the stack.
     ///
     /// The worker extends the lease while the program runs. The program receives SIGTERM if the lease is lost, the task
     /// is cancelled or the worker stops.
     ///
     /// SIGINT (Ctrl-C), SIGTERM or SIGHUP stops the worker: it claims no more tasks and waits for running programs. A
-    /// second SIGINT or SIGTERM kills them and returns their tasks to the queue. After `codeq worker drain`, the worker
-    /// waits for running programs without a time limit, and exits.
+    /// second SIGINT or SIGTERM kills them and returns their tasks to the queue.
     ///
     /// Environment of the program: CODEQ_TASK_ID, CODEQ_TASK_COMMAND (the queue), CODEQ_TASK_ATTEMPT,
     /// CODEQ_TASK_MAX_ATTEMPTS, CODEQ_TASK_PRIORITY, CODEQ_TASK_TENANT, CODEQ_TASK_CREATED_AT, CODEQ_LEASE_TOKEN. If
@@ -65,24 +63,12 @@ pub(crate) enum WorkerCommand {
     /// JSON object), CODEQ_TASK_IDEMPOTENCY_KEY, CODEQ_TASK_EXPIRES_AT, CODEQ_TASK_LAST_ERROR, CODEQ_TASK_PROGRESS,
     /// CODEQ_TASK_PROGRESS_TEXT.
     #[command(after_help = "Examples:\n  \
-        codeq worker run mail --slots 4 -- ./send-mail\n  \
-        codeq worker run sums -- sh -c 'jq -r .path | xargs sha256sum'\n\n\
+        codeq worker run --queue mail --slots 4 -- ./send-mail\n  \
+        codeq worker run --queue sums -- sh -c 'jq -r .path | xargs sha256sum'\n\n\
         Exit status:\n  \
-        0  stopped by a signal or --tasks, or drained; the server has received all outcomes\n  \
+        0  stopped by a signal or --tasks; the server has received all outcomes\n  \
         1  cannot start the program, request rejected, or an outcome was lost")]
     Run(Box<RunArgs>),
-    /// List the processes of workers, with their hosts, versions, queues, slots and running tasks.
-    ///
-    /// The list has the processes that hold tasks, or have sent a request to any node within the last hour. A process
-    /// is working if it holds tasks, waiting if it waits for one, and otherwise inactive: it may have ended. After
-    /// `codeq worker drain`, it is draining, and drained once it holds no tasks.
-    #[command(after_help = "Examples:\n  codeq worker list\n  codeq worker list mail --field instance,tasks")]
-    List(Box<processes::ListArgs>),
-    /// Order the process of a worker to claim no more tasks, finish its running ones and exit.
-    ///
-    /// The command returns at once. The order does not affect a later process with the same name.
-    #[command(after_help = "Example:\n  codeq worker drain web-1:4711")]
-    Drain(Box<processes::DrainArgs>),
     /// Kill the programs of a worker that was killed. Workers start this command.
     #[command(hide = true)]
     Guard,
@@ -91,10 +77,7 @@ pub(crate) enum WorkerCommand {
 #[derive(Args)]
 pub(crate) struct RunArgs {
     /// Queues to claim tasks from, separated by commas. The worker claims the most urgent task of all queues.
-    #[arg(value_name = "QUEUE", required_unless_present = "queue")]
-    command: Option<String>,
-    /// The same as QUEUE.
-    #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with = "command")]
+    #[arg(long, required = true, value_name = "NAME,…", value_delimiter = ',')]
     queue: Vec<String>,
     /// Number of programs that run concurrently.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -125,8 +108,6 @@ pub(crate) struct RunArgs {
 pub(crate) fn run(command: WorkerCommand) -> ExitCode {
     match command {
         WorkerCommand::Run(args) => call_as(Side::Worker, &args.endpoint, |client| until_stopped(client, &args)),
-        WorkerCommand::List(args) => processes::list(&args),
-        WorkerCommand::Drain(args) => processes::drain(&args),
         WorkerCommand::Guard => guard::run(),
     }
 }
@@ -156,8 +137,6 @@ impl Handler {
 
 async fn until_stopped(client: Client, args: &RunArgs) -> Result<(), CommandError> {
     let program = Program::find(&args.program)?;
-    let queues = args.command.as_ref().map(|names| names.split(',').map(str::to_owned).collect());
-    let queues: Vec<String> = queues.unwrap_or_else(|| args.queue.clone());
     let signals = Signals::listen().map_err(|why| anyhow!("cannot install signal handlers: {why}"))?;
     let (requests_tx, requests_rx) = watch::channel(Shutdown::NotRequested);
     tokio::spawn(signals.watch(requests_tx));
@@ -175,7 +154,7 @@ async fn until_stopped(client: Client, args: &RunArgs) -> Result<(), CommandErro
         worker = worker.instance(name);
     }
     worker = worker.on_event(move |event| events.print(event));
-    for queue in &queues {
+    for queue in &args.queue {
         let handler = handler.clone();
         worker = worker.handle(queue, move |payload, job| handler.clone().handle(payload, job));
     }
@@ -191,7 +170,7 @@ async fn until_stopped(client: Client, args: &RunArgs) -> Result<(), CommandErro
         tokio::time::sleep(RELEASE_TIMEOUT).await;
     };
     let new_queues = async {
-        messages::warn_about_new_queues(&client, &queues).await;
+        messages::warn_about_new_queues(&client, &args.queue).await;
         std::future::pending::<Infallible>().await
     };
     let summary = tokio::select! {

@@ -91,7 +91,7 @@ impl Program {
             tokio::join!(
                 feed,
                 read(&mut stdout, |piece| printed.add(piece)),
-                read(&mut stderr, |piece| errors.add(piece, job))
+                read(&mut stderr, |piece| errors.add(piece))
             );
             std::future::pending::<Infallible>().await
         };
@@ -100,8 +100,8 @@ impl Program {
             never = streams => match never {},
         };
         read_rest(&stdout, |piece| printed.add(piece));
-        read_rest(&stderr, |piece| errors.add(piece, job));
-        errors.end(job);
+        read_rest(&stderr, |piece| errors.add(piece));
+        errors.end();
         let status = status.map_err(|why| Failure::retry(format!("cannot wait for the program: {why}")))?;
         if status.success() {
             group.leave();

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import importlib
 import logging
 import os
@@ -22,9 +21,8 @@ from typing import TYPE_CHECKING, Any
 from ..causes import stack_of
 from ..execution import Execution, Outcome
 from ..job import Job, context_of
-from ..log_handler import LogHandler
 from . import django, signals
-from .messages import LENGTH, Ended, Failure, Interrupt, Logged, Ready, Start, encode
+from .messages import LENGTH, Ended, Failure, Interrupt, Ready, Start, encode
 
 if TYPE_CHECKING:
     from ..app import Codeq
@@ -64,10 +62,8 @@ def _load(recipe: Recipe) -> Codeq:
         importlib.import_module(module)
     if missing := [name for name in recipe.queues if name not in app.tasks]:
         raise LookupError(f"importing {recipe.module} does not register the function of the queue {missing[0]!r}")
-    handlers = logging.getLogger().handlers
-    # A `LogHandler` alone does not show that the application has configured the log of the process.
-    if recipe.log_level is not None and all(isinstance(handler, LogHandler) for handler in handlers):
-        logging.basicConfig(level=recipe.log_level, format=LOG_FORMAT, handlers=[logging.StreamHandler(), *handlers], force=True)
+    if recipe.log_level is not None:
+        logging.basicConfig(level=recipe.log_level, format=LOG_FORMAT)
     return app
 
 
@@ -82,9 +78,6 @@ class Child:
         self._calls: queue.SimpleQueue[list[Job] | None] = queue.SimpleQueue()
         self._jobs: list[Job] = []
         """The jobs of the running call."""
-        self._process = os.getpid()
-        self._sending = threading.RLock()
-        """Keeps the lines of a function's threads apart, and before the end of their call."""
 
     def serve(self) -> None:
         """Runs calls until the supervisor closes the channel."""
@@ -92,16 +85,8 @@ class Child:
         self._channel.sendall(encode(Ready()))
         while jobs := self._calls.get():
             outcomes = context_of(jobs[0]).run(self._run, jobs)
-            with self._sending:
-                self._jobs = []
+            self._jobs = []
             self._channel.sendall(encode(Ended([(each.report, _failure(each.error), each.delay) for each in outcomes], _memory())))
-
-    def _log(self, job: Job, line: bytes) -> None:
-        if os.getpid() != self._process:
-            return  # A process that the function has forked has no channel.
-        with self._sending, contextlib.suppress(OSError):  # The supervisor has died, and `_listen` ends this process.
-            if job in self._jobs:
-                self._channel.sendall(encode(Logged(self._jobs.index(job), line)))
 
     def _run(self, jobs: list[Job]) -> list[Outcome]:
         function, middleware = self._app.tasks[jobs[0].task.queue], self._app.middleware
@@ -121,7 +106,7 @@ class Child:
                 break
             message = pickle.loads(text)
             if isinstance(message, Start):
-                self._jobs = [Job(task, self._app, self._log) for task in message.tasks]
+                self._jobs = [Job(task, self._app) for task in message.tasks]
                 self._calls.put(self._jobs)
             elif isinstance(message, Interrupt):
                 for job in self._jobs:

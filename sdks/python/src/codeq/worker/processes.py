@@ -25,7 +25,7 @@ from ..function import TaskFunction
 from ..http.waiting import resolve
 from ..job import Interruption, Job
 from . import child
-from .messages import LENGTH, Ended, Failure, Interrupt, Logged, Ready, Start, encode
+from .messages import LENGTH, Ended, Failure, Interrupt, Ready, Start, encode
 from .runner import Call
 from .settings import Settings
 
@@ -79,17 +79,11 @@ class Process:
         self._streams[1].write(encode(message))
 
     async def receive(self) -> Ready | Ended | None:
-        """Passes log lines to their jobs until another message arrives. Returns `None` when the process has ended."""
-        while isinstance(message := await self._read(), Logged):
-            if self.call:
-                self.call.jobs[message.place]._add_line(message.line)
-        return message
-
-    async def _read(self) -> Ready | Logged | Ended | None:
+        """Waits for the next message. Returns `None` when the process has ended."""
         self._streams = self._streams or await asyncio.open_connection(sock=self._socket)
         try:
             header = await self._streams[0].readexactly(LENGTH.size)
-            message: Ready | Logged | Ended = pickle.loads(await self._streams[0].readexactly(*LENGTH.unpack(header)))
+            message: Ready | Ended = pickle.loads(await self._streams[0].readexactly(*LENGTH.unpack(header)))
         except (asyncio.IncompleteReadError, OSError):
             return None
         return message

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 from dataclasses import dataclass
 
-from .identity import INSTANCE_MAX, default_instance
+INSTANCE_MAX = 64
 
 
 @dataclass(frozen=True)
@@ -44,4 +45,9 @@ class Settings:
 
     def instance_name(self) -> str:
         """Returns `instance`, or a name for this process."""
-        return default_instance() if self.instance is None else self.instance
+        if self.instance is not None:
+            return self.instance
+        process = f":{os.getpid()}"
+        host = re.sub("[^A-Za-z0-9._-]", "-", socket.gethostname())
+        # The end of a long name tells the pods of a deployment apart.
+        return host.partition(".")[0][len(process) - INSTANCE_MAX :] + process

@@ -23,8 +23,6 @@ import java.util.function.Function;
  * <p>A running worker keeps the program alive. {@link #close} stops it: it claims no more tasks, finishes the running ones and reports
  * their outcomes. The worker also stops in this way if the program ends, for example after SIGTERM.
  *
- * <p>If an operator drains the worker, it claims no more tasks, waits for running handlers without a time limit, and stops.
- *
  * <p>If the server refuses its claims, the worker stops and {@link #join} throws. If the program has nothing else to do
  * then, it ends with status 1.
  *
@@ -48,7 +46,6 @@ public final class Worker implements AutoCloseable {
     private final Claims claims;
     private final Leases leases;
     private final Reports reports;
-    private final LogSender logSender;
     private final Attempts attempts;
     private final CountDownLatch stopped = new CountDownLatch(1);
     private final Thread exitHook = new Thread(this::closeAtExit, "codeq-exit");
@@ -298,7 +295,7 @@ public final class Worker implements AutoCloseable {
     private Worker(Builder options, int count) {
         codeq = options.codeq;
         grace = options.grace;
-        ownExecutor = options.executor == null ? threads(count, "codeq-handler") : null;
+        ownExecutor = options.executor == null ? handlerThreads(count) : null;
         // A thread waits for each result, and the executor of the program may have no more threads than slots.
         slots = new Slots(count, ownExecutor == null ? 0 : count);
         var instance = options.instance == null ? Identity.instance() : options.instance;
@@ -306,13 +303,11 @@ public final class Worker implements AutoCloseable {
         int maxOverdue = Objects.requireNonNullElse(options.maxOverdue, ownExecutor == null ? 0 : DEFAULT_MAX_OVERDUE);
         leases = new Leases(options.client, options.lease, new Overdue(slots, maxOverdue));
         reports = new Reports(options.client);
-        logSender = new LogSender(options.client, threads(count, "codeq-log"));
         var handlers = new Attempts.Handlers(Map.copyOf(options.handlers), List.copyOf(options.middleware), List.copyOf(options.hooks));
-        var executor = ownExecutor == null ? options.executor : ownExecutor;
-        attempts = new Attempts(options.client, handlers, executor, slots, leases, reports, logSender);
+        attempts = new Attempts(options.client, handlers, ownExecutor == null ? options.executor : ownExecutor, slots, leases, reports);
     }
 
-    private static ExecutorService threads(int slots, String name) {
+    private static ExecutorService handlerThreads(int slots) {
         try {
             if (slots > PLATFORM_THREADS) {
                 // The SDK is compiled for Java 17, so it finds the method by its name.
@@ -321,7 +316,7 @@ public final class Worker implements AutoCloseable {
         } catch (ReflectiveOperationException olderRuntime) {
             LOG.log(Level.DEBUG, "this runtime has no virtual threads");
         }
-        return Executors.newCachedThreadPool(task -> daemon(task, name));
+        return Executors.newCachedThreadPool(task -> daemon(task, "codeq-handler"));
     }
 
     static Thread daemon(Runnable task, String name) {
@@ -352,46 +347,27 @@ public final class Worker implements AutoCloseable {
         var error = cause instanceof CodeqException refusal
                 ? refusal
                 : new CodeqException(CodeqException.UNAVAILABLE, "the claims have ended: " + cause, true, cause);
-        if (error.code().equals("worker_draining")) {
-            drain();
-            return;
-        } else if (!failure.compareAndSet(null, error)) {
+        if (!failure.compareAndSet(null, error)) {
             return;
         }
         LOG.log(Level.ERROR, "the worker stops, because it cannot claim tasks", error);
-        startClosing(() -> {
+        // This thread inherits that it keeps the program alive.
+        var closing = new Thread(() -> {
             close();
             if (!isObserved && ProgramEnd.isNear()) {
                 // The program would end with status 0, and its supervisor would not restart it.
                 System.exit(1);
             }
-        });
-    }
-
-    /** Stops the worker when its running tasks have finished, or when the program stops it before. */
-    private void drain() {
-        if (!slots.stop()) {
-            return;
-        }
-        LOG.log(Level.INFO, "an operator drains the worker; it stops when its running tasks have finished");
-        leases.overdue.freeKeptSlots();
-        startClosing(() -> {
-            slots.awaitIdleOrClosed();
-            close();
-        });
-    }
-
-    /** Runs {@code closing} in a thread that inherits from a claim's thread that it keeps the program alive. */
-    private void startClosing(Runnable closing) {
+        }, "codeq-close");
         try {
-            new Thread(closing, "codeq-close").start();
+            closing.start();
         } catch (OutOfMemoryError noThread) {
             close();
         }
     }
 
     /**
-     * Waits until the worker has stopped, also after an operator has drained it.
+     * Waits until the worker has stopped.
      *
      * @throws CodeqException if the worker stopped because the server refused its claims
      */
@@ -428,11 +404,11 @@ public final class Worker implements AutoCloseable {
 
     /** {@code whenStopping} runs as soon as the worker starts no more handlers. */
     private boolean stop(Duration grace, Runnable whenStopping) {
-        boolean isFirst = slots.close();
+        boolean isFirst = slots.stop();
         whenStopping.run();
         if (isFirst) {
             try {
-                haveHandlersReturned = finish(grace);
+                haveHandlersReturned = drain(grace);
             } finally {
                 end();
             }
@@ -452,7 +428,7 @@ public final class Worker implements AutoCloseable {
     }
 
     /** Waits for the handlers, claims and reports. Returns whether all handlers have returned. */
-    private boolean finish(Duration grace) {
+    private boolean drain(Duration grace) {
         long begun = System.nanoTime();
         claims.hurry();
         leases.overdue.freeKeptSlots();
@@ -477,7 +453,6 @@ public final class Worker implements AutoCloseable {
 
     private void end() {
         reports.close();
-        logSender.close();
         leases.close();
         if (ownExecutor != null) {
             ownExecutor.shutdown();
