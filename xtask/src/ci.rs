@@ -81,7 +81,11 @@ struct Report {
     step: &'static str,
     took: Duration,
     passed: bool,
+    printed: String,
 }
+
+/// Number of last lines of a failed step that the summary repeats. A long log is often cut in the middle.
+const REPEATED_LINES: usize = 15;
 
 /// Runs the steps, also after a failed one, and prints a summary. Until a step ends, its output is in `ci-LANE.log` in
 /// the build folder.
@@ -110,8 +114,12 @@ pub(crate) fn run(args: &CiArgs) -> Result<()> {
         });
     }
 
+    for Report { step, printed, .. } in reports.iter().filter(|report| !report.passed) {
+        let lines: Vec<&str> = printed.trim_end().lines().collect();
+        println!("== last lines of: {step}\n{}", lines[lines.len().saturating_sub(REPEATED_LINES)..].join("\n"));
+    }
     println!("== summary");
-    for Report { step, took, passed } in &reports {
+    for Report { step, took, passed, .. } in &reports {
         println!("{:6} {:6.0} s  {step}", if *passed { "ok" } else { "FAILED" }, took.as_secs_f64());
     }
     println!("ran {} of {} steps in {:.1} min", reports.len(), all().count(), begun.elapsed().as_secs_f64() / 60.0);
@@ -126,7 +134,7 @@ fn run_step(step: &'static str, xtask: &Path, log: &Path) -> Report {
     println!("== started: {step}");
     let (passed, printed) = execute(step, xtask, log).unwrap_or_else(|error| (false, format!("{error:#}")));
     println!("== {}: {step}\n{printed}", if passed { "passed" } else { "FAILED" });
-    Report { step, took: begun.elapsed(), passed }
+    Report { step, took: begun.elapsed(), passed, printed }
 }
 
 /// Returns whether the step passed, and its output.
