@@ -3,8 +3,9 @@ import { signal } from "@preact/signals";
 import type { ComponentType, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
+import { isAllTenants, isOperator, permissionFor, samplesFit } from "./access";
 import { capital, clock, duration } from "./format";
-import { Failure, type Problem, problemOf, request } from "./http";
+import { Failure, type Problem, problemOf } from "./http";
 import {
   health,
   heardAt,
@@ -23,10 +24,12 @@ import {
 import { openJump } from "./jump";
 import { Overview } from "./pages/overview";
 import { SignIn } from "./pages/sign-in";
+import { NeedsTenant, NoAccess, TenantButton, tenantText } from "./pages/tenants";
 import { prefer, preferences, zone } from "./preferences";
-import { go, place, to } from "./router";
+import { addressedTenant, go, place, to } from "./router";
 import { samples, useSamples } from "./samples";
-import { Button, Failed, Loading } from "./ui/basics";
+import { signOut } from "./session";
+import { Badge, Button, Failed, Loading } from "./ui/basics";
 import { Dialog, OpenDialog, closeDialog, openDialog } from "./ui/dialog";
 import { Icon, type IconName } from "./ui/icons";
 import { Notices } from "./ui/notices";
@@ -149,6 +152,9 @@ export function App(): JSX.Element {
       <main class="alone">
         <h1>codeq</h1>
         <Failed problem={problem} retry={begin} />
+        {addressedTenant !== undefined && problem.status >= 400 && problem.status < 500 && (
+          <Button onClick={() => location.assign(document.baseURI)}>Open your own tenant</Button>
+        )}
       </main>
     );
   }
@@ -184,6 +190,10 @@ function Shell(): JSX.Element {
     </>
   );
 }
+
+/** The API has lists of all tenants for these pages. The list of tasks also finds the tenant of one task. */
+const showsAllTenants = (name: string, rest: readonly string[]): boolean =>
+  name === "tasks" || name === "dead" || (name === "queues" && rest.length === 0);
 
 /** Loaded pages, so that a second visit does not wait. */
 const loaded = new Map<string, ComponentType<PageProps>>();
@@ -236,6 +246,11 @@ function CurrentPage(): JSX.Element {
     }
   }, [path, isReady]);
 
+  if (entry !== undefined && entry.name !== "" && WORK.includes(entry)) {
+    const { allowed, reason } = permissionFor("view");
+    if (!allowed) return <NoAccess title={entry.title} reason={reason} />;
+    if (isAllTenants() && !showsAllTenants(entry.name, rest)) return <NeedsTenant title={entry.title} />;
+  }
   if (problem !== undefined) return <Failed problem={problem} retry={() => location.reload()} />;
   return Page === undefined ? <Loading /> : <Page key={path} rest={rest} />;
 }
@@ -253,7 +268,7 @@ function NoPage(): JSX.Element {
 
 function Navigation(): JSX.Element {
   const current = place.value.path.split("/")[0] ?? "";
-  const dead = samples.value.last("deadLetters") ?? 0;
+  const dead = samplesFit() ? (samples.value.last("deadLetters") ?? 0) : 0;
   const state = health.value?.status;
   const mark = (page: PageEntry): JSX.Element | null => {
     if (page.name === "dead" && dead > 0) return <span class="count">{dead.toLocaleString("en")}</span>;
@@ -281,20 +296,17 @@ function Navigation(): JSX.Element {
         <img src="icon.svg" alt="" width="24" height="24" />
         <span>
           <b>codeq</b>
-          <small>{who?.tenantId === "" ? "all tenants" : who?.tenantId}</small>
+          {!isOperator() && <small>{tenantText()}</small>}
         </span>
       </a>
-      {who?.tenantId === "" && (
-        <a class="button" href="settings">
-          Choose a tenant
-        </a>
-      )}
+      <TenantButton />
       {list(WORK)}
       {list(CLUSTER)}
       <footer>
+        <Restriction />
         {who?.signIn === "cookie" && (
           <div class="who">
-            <span data-tip={who.subject}>{who.subject}</span>
+            <span data-tip={who.subject}>{who.sso?.name ?? who.subject}</span>
             <Button kind="quiet" icon="signout" label="Sign out" onClick={signOut} />
           </div>
         )}
@@ -308,9 +320,17 @@ function Navigation(): JSX.Element {
   );
 }
 
-async function signOut(): Promise<void> {
-  await request("POST", "ui/logout");
-  location.reload();
+/** Says once why all buttons are grey. */
+function Restriction(): JSX.Element | null {
+  const [view, payloads, produce, operate] = (["view", "viewPayloads", "produce", "operate"] as const).map(
+    permissionFor,
+  );
+  if (isAllTenants() || view?.allowed !== true || produce?.allowed === true || operate?.allowed === true) return null;
+  return (
+    <Badge tone="accent" icon="shield" tip={capital(produce?.reason ?? "")}>
+      {payloads?.allowed === true ? "Read-only" : "Read-only, no payloads"}
+    </Badge>
+  );
 }
 
 const THEMES = ["system", "light", "dark"] as const;
@@ -333,7 +353,7 @@ function TopBar(): JSX.Element {
       </button>
       <button type="button" class="jump" onClick={openJump}>
         <Icon name="search" />
-        <span>Go to a task, batch, queue or worker</span>
+        <span>Find a task, batch, payload, queue or worker</span>
         <kbd>/</kbd>
       </button>
       <Connection />
@@ -435,6 +455,17 @@ function Banners(): JSX.Element | null {
       </div>
     );
   }
+  if (place.value.path === "" && isAllTenants() && !samplesFit()) {
+    return (
+      <div class="banner info">
+        <Icon name="info" />
+        <p>
+          The figures and charts are those of your own tenant, {me.value?.tenantId}. The table at the end has all
+          tenants.
+        </p>
+      </div>
+    );
+  }
   return null;
 }
 
@@ -477,7 +508,7 @@ function useShortcuts(): void {
 
 function Shortcuts(): JSX.Element {
   const keys = [
-    ["/", "Go to a task, batch, queue or worker"],
+    ["/", "Find a task, batch, payload, queue or worker"],
     ["p", "Pause or resume updates"],
     ...PAGES.map((page) => [page.key, page.title]),
     ["?", "This list"],

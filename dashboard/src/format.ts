@@ -114,8 +114,17 @@ const two = (value: number): string => String(value).padStart(2, "0");
 export function exact(ms: number, zone: "local" | "utc"): string {
   const date = new Date(ms);
   if (zone === "utc") return `${date.toISOString().slice(0, 19).replace("T", " ")}Z`;
-  const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
-  return `${day} ${clock(ms, "local")}`;
+  const calendar = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
+  return `${calendar} ${clock(ms, "local")}`;
+}
+
+/** `Jan 31`. */
+export function day(ms: number, zone: "local" | "utc"): string {
+  return new Date(ms).toLocaleDateString("en", {
+    month: "short",
+    day: "numeric",
+    ...(zone === "utc" && { timeZone: "UTC" }),
+  });
 }
 
 /** `09:05:00`, with milliseconds if `precise`. */
@@ -130,13 +139,18 @@ export function clock(ms: number, zone: "local" | "utc", precise = false): strin
 
 /** `Sat 2026-01-31 02:30`: the text of a time with an offset, as clocks at that place show it. */
 export function wallTime(text: string): string {
-  const day = new Date(`${text.slice(0, 10)}T00:00Z`).toLocaleDateString("en", { weekday: "short", timeZone: "UTC" });
-  return `${day} ${text.slice(0, 19).replace("T", " ").replace(/:00$/, "")}`;
+  const weekday = new Date(`${text.slice(0, 10)}T00:00Z`).toLocaleDateString("en", {
+    weekday: "short",
+    timeZone: "UTC",
+  });
+  return `${weekday} ${text.slice(0, 19).replace("T", " ").replace(/:00$/, "")}`;
 }
 
-/** The end of a task id differs between neighbours, its start does not. */
+/** The end of a task id differs between neighbours, its start does not. The filter `shortId` takes the digits. */
 export function shortId(id: string): string {
-  const parts = id.split("-");
-  const last = parts.at(-1);
-  return parts.length === 5 && last !== undefined ? `…${last.replace(/^0+(?=.{4})/, "")}` : id;
+  const [, digits] = /^(?:[0-9a-f]+-){3}8([0-9a-f]{3}-[0-9a-f]{12})$/.exec(id) ?? [];
+  return digits === undefined ? id : `…${digits.replace("-", "").replace(/^0+(?=.{4})/, "")}`;
 }
+
+/** The digits of a short id that a user has typed or copied from a list. */
+export const shortIdIn = (text: string): string => text.replace(/^(…|\.{3})/, "").toLowerCase();

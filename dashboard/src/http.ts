@@ -1,4 +1,6 @@
-/** Requests to the server. All of them go through `request`, relative to the page, so that the dashboard works under any path. */
+/** Requests to the server. All of them go through `send`, relative to the page, so that the dashboard works under any path. */
+import { chosenTenant } from "./router";
+import type { Overview, TenantTasks } from "./types";
 import { notify } from "./ui/notices";
 
 /** Description of a failed request, from the server or from here. */
@@ -72,20 +74,14 @@ export function includesChanges(position: string): boolean {
 /** Called when the server no longer accepts us. */
 export const onSignedOut = { call: (): void => undefined };
 
-/** The tenant in which an operator of the cluster acts. It lasts as long as the tab. */
-export const otherTenant: string | undefined = sessionStorage.getItem("tenant") ?? undefined;
-
-/** Acts in another tenant, or without a name in one's own again. */
-export function actIn(tenant: string): void {
-  if (tenant === "") sessionStorage.removeItem("tenant");
-  else sessionStorage.setItem("tenant", tenant);
-  location.reload();
-}
+/** Called when the server refuses our token. Returns whether there is a new one. */
+export const onRefused: { call: (problem: Problem) => Promise<boolean> } = { call: () => Promise.resolve(false) };
 
 /** The URL of a route, such as `v1/codeq/tasks`, with its query. */
 export function urlOf(path: string, query: Query = {}): string {
   const url = new URL(`../${path}`, document.baseURI);
-  if (otherTenant !== undefined && !path.startsWith("cluster/")) url.searchParams.set("tenant", otherTenant);
+  // Only some lists accept all tenants, and ask for them in `query`.
+  if (chosenTenant !== undefined && !path.startsWith("cluster/")) url.searchParams.set("tenant", chosenTenant);
   for (const [name, value] of Object.entries(query)) {
     if (value === undefined || value === "") continue;
     for (const one of typeof value === "object" ? value : [value]) url.searchParams.append(name, String(one));
@@ -102,9 +98,24 @@ interface Options {
   version?: number;
   /** A repeated request with the same key creates no second task. */
   idempotencyKey?: string;
+  /** The browser stores the cookies of the response even if the page has closed. */
+  keepalive?: boolean;
 }
 
+/** Sends a request, and again if its token was refused and could be renewed. A refused request has had no effect. */
 export async function request<T>(method: string, path: string, options: Options = {}): Promise<Answer<T>> {
+  try {
+    return await send<T>(method, path, options);
+  } catch (error) {
+    if (problemOf(error).status !== 401) throw error;
+    if (await onRefused.call(problemOf(error))) return send<T>(method, path, options);
+    onSignedOut.call();
+    throw error;
+  }
+}
+
+/** Sends a request once. Only the requests that manage the session use it directly. */
+export async function send<T>(method: string, path: string, options: Options = {}): Promise<Answer<T>> {
   const changesSomething = method !== "GET";
   const headers: Record<string, string> = {
     "X-Codeq-UI": "1",
@@ -122,6 +133,7 @@ export async function request<T>(method: string, path: string, options: Options 
     response = await fetch(urlOf(path, options.query), {
       method,
       headers,
+      keepalive: options.keepalive ?? false,
       body:
         options.body === undefined || typeof options.body === "string"
           ? (options.body ?? null)
@@ -139,11 +151,7 @@ export async function request<T>(method: string, path: string, options: Options 
       definite: !changesSomething,
     });
   }
-  if (!response.ok) {
-    const problem = problemIn(response, text);
-    if (response.status === 401 && !path.startsWith("ui/")) onSignedOut.call();
-    throw new Failure(problem);
-  }
+  if (!response.ok) throw new Failure(problemIn(response, text));
   const position = response.headers.get("codeq-position");
   if (changesSomething && position !== null) remember(position);
   const contact = response.headers.get("codeq-last-contact-ms");
@@ -207,6 +215,12 @@ export async function readPages<T extends { nextCursor?: string }>(
 /** Reads a route of the cluster. */
 export async function readCluster<T>(path: string, query: Query = {}, signal?: AbortSignal): Promise<T> {
   return (await request<T>("GET", `cluster/${path}`, { query, signal })).value;
+}
+
+/** Reads the tenants that have queues. `now` is the server's time: the response then has no samples. */
+export async function readTenants(now: number, signal: AbortSignal): Promise<TenantTasks[]> {
+  const query = { include: "tenants", after: now };
+  return (await request<Overview>("GET", "v1/codeq/overview", { query, signal })).value.tenants ?? [];
 }
 
 /** 96 random bits. `crypto.randomUUID` exists only on HTTPS and localhost. */

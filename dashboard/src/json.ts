@@ -74,6 +74,9 @@ export function elementTexts(text: string): string[] {
   }
 }
 
+/** Removes the line breaks of a JSON text, and the indentation after them. JSON allows them only between tokens. */
+export const inOneLine = (text: string): string => text.replace(/[\r\n][ \t\r\n]*/g, "");
+
 export interface Token {
   kind: "key" | "string" | "number" | "word" | "mark";
   text: string;

@@ -1,10 +1,12 @@
-/** The box that leads to a task, batch, queue or worker. */
+/** The box that leads to a task, batch, queue or worker, or to a search of payloads. */
 import type { JSX } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
 
+import { isAllTenants, permissionFor, queuesNamed, tenantsQuery } from "./access";
 import { routeOf, sizeOf } from "./batch";
-import { plural } from "./format";
+import { plural, shortIdIn } from "./format";
 import { read } from "./http";
+import { isNamed, nameOf, processesOf } from "./processes";
 import { go, to } from "./router";
 import type { Batch, QueuePage, TaskPage, Workers } from "./types";
 import { StateBadge } from "./ui/basics";
@@ -23,6 +25,13 @@ const OTHERS_MAX = 4;
 const PAUSE_MS = 150;
 
 const TASK_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const SHORT_ID = /^[0-9a-f]{4,15}$/;
+/** A short id can match one task of each shard. */
+const TASKS_MAX = 64;
+const WORKERS_READ = 500;
+const PAYLOAD_FIELD = /^[^\s:"{]+:./;
+/** The lengths that `payloadContains` accepts. */
+const PAYLOAD_TEXT = /^.{2,200}$/u;
 const BATCH_ID = /^bat-[0-9a-f]{32}$/i;
 
 async function find(text: string, signal: AbortSignal): Promise<Target[]> {
@@ -39,6 +48,8 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
     }
   };
   const isId = TASK_ID.test(text);
+  const shortId = shortIdIn(text);
+  const isAll = isAllTenants();
   const tasks = (page: TaskPage): Target[] =>
     page.tasks.map((task) => ({
       icon: "tasks",
@@ -48,7 +59,7 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
           {task.command} <StateBadge task={task} />
         </>
       ),
-      address: to(["tasks", task.id]),
+      address: to(["tasks", task.id], { tenant: isAll ? task.tenantId : undefined }),
     }));
   const batches = (batch: Batch): Target[] => [
     {
@@ -59,36 +70,71 @@ async function find(text: string, signal: AbortSignal): Promise<Target[]> {
     },
   ];
   const found = await Promise.all([
-    BATCH_ID.test(text) ? ask<Batch, Target>(routeOf(text.toLowerCase()), {}, batches) : [],
-    isId ? ask<TaskPage, Target>("v1/codeq/tasks", { ids: text.toLowerCase(), limit: 1 }, tasks) : [],
-    ask<QueuePage, Target>("v1/codeq/queues", { search: text, limit: QUEUES_MAX }, (page) =>
+    BATCH_ID.test(text) && !isAll ? ask<Batch, Target>(routeOf(text.toLowerCase()), {}, batches) : [],
+    isId
+      ? ask<TaskPage, Target>("v1/codeq/tasks", { ...tenantsQuery(), ids: text.toLowerCase(), limit: 1 }, tasks)
+      : [],
+    SHORT_ID.test(shortId)
+      ? ask<TaskPage, Target>("v1/codeq/tasks", { ...tenantsQuery(), shortId, limit: TASKS_MAX }, tasks)
+      : [],
+    ask<QueuePage, Target>("v1/codeq/queues", { ...queuesNamed(text), limit: QUEUES_MAX }, (page) =>
       page.queues.map((queue) => ({
         icon: "queues",
         title: queue.command,
-        detail: `${plural(queue.ready, "task")} ready`,
-        address: to(["queues", queue.command]),
+        detail: `${isAll ? `${queue.tenantId}, ` : ""}${plural(queue.ready, "task")} ready`,
+        address: to(["queues", queue.command], { tenant: isAll ? queue.tenantId : undefined }),
       })),
     ),
-    ask<Workers, Target>("v1/codeq/workers", { prefix: text, limit: OTHERS_MAX }, (page) =>
-      page.workers.map((worker) => ({
-        icon: "workers",
-        title: worker.workerId,
-        detail: `worker, holds ${plural(worker.tasks, "task")}`,
-        address: to(["tasks"], { workerId: worker.workerId }),
-      })),
-    ),
+    isAll
+      ? []
+      : ask<Workers, Target>("v1/codeq/workers", { limit: WORKERS_READ }, (page) =>
+          processesOf(page.workers)
+            .filter((process) => isNamed(process, text))
+            .slice(0, OTHERS_MAX)
+            .map((process) => ({
+              icon: "workers",
+              title: nameOf(process),
+              detail: `worker, runs ${plural(process.tasks, "task")}`,
+              address: to(["workers"], { process: nameOf(process) }),
+            })),
+        ),
   ]);
-  return found.flat();
+  const targets = found.flat();
+  const isExact = (isId || BATCH_ID.test(text)) && targets.length > 0;
+  return isExact ? targets : [...targets, ...searchesFor(text)];
+}
+
+/** A search of payloads can take minutes, so it runs on the page of tasks, and only on request. */
+function searchesFor(text: string): Target[] {
+  if (!permissionFor("viewPayloads").allowed) return [];
+  const search = (filter: string, detail: string): Target => ({
+    icon: "search",
+    title: text,
+    detail,
+    address: to(["tasks"], { [filter]: text }),
+  });
+  return [
+    ...(PAYLOAD_FIELD.test(text) ? [search("payloadField", "search for this payload field")] : []),
+    ...(PAYLOAD_TEXT.test(text) ? [search("payloadContains", "search payloads for this text")] : []),
+  ];
 }
 
 export function openJump(): void {
   openDialog(() => <Jump />);
 }
 
+function open(target: Target | undefined): void {
+  if (target === undefined) return;
+  closeDialog();
+  go(target.address);
+}
+
 function Jump(): JSX.Element {
   const [text, setText] = useState("");
   const [found, setFound] = useState<{ text: string; targets: Target[] }>({ text: "", targets: [] });
   const [at, setAt] = useState(0);
+  /** The text at which Enter was pressed before its targets arrived. */
+  const [entered, setEntered] = useState<string | undefined>();
   const id = useId();
   const wanted = text.trim();
 
@@ -111,11 +157,9 @@ function Jump(): JSX.Element {
   }, [wanted]);
 
   const targets = wanted === "" ? [] : found.targets;
-  const open = (target: Target | undefined): void => {
-    if (target === undefined) return;
-    closeDialog();
-    go(target.address);
-  };
+  useEffect(() => {
+    if (entered === found.text) open(found.targets[0]);
+  }, [entered, found]);
   const press = (event: KeyboardEvent): void => {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (step !== undefined && targets.length > 0) {
@@ -123,22 +167,24 @@ function Jump(): JSX.Element {
       setAt((at + step + targets.length) % targets.length);
     } else if (event.key === "Enter") {
       event.preventDefault();
-      open(targets[at]);
+      // The list may still belong to the text before.
+      if (found.text === wanted) open(targets[at]);
+      else setEntered(wanted);
     }
   };
 
   return (
-    <Dialog title="Go to">
+    <Dialog title="Find">
       <div class="jump-box">
         <Icon name="search" />
         <input
           type="text"
           role="combobox"
-          aria-label="Task id, batch id, queue or worker"
+          aria-label="Id, payload, queue or worker"
           aria-expanded={targets.length > 0}
           aria-controls={`${id}list`}
           aria-activedescendant={targets.length > 0 ? `${id}${at}` : undefined}
-          placeholder="Task id, batch id, queue or worker"
+          placeholder="Id, text of a payload, order.id:100015, queue or worker"
           autocomplete="off"
           spellcheck={false}
           value={text}
@@ -164,8 +210,8 @@ function Jump(): JSX.Element {
       </ul>
       {wanted !== "" && found.text === wanted && targets.length === 0 && (
         <p class="fine" role="status">
-          Nothing found. Queues are found by any part of their name, workers by its beginning, tasks and batches by
-          their whole id.
+          Nothing found. Queues and workers are found by any part of their name, tasks by their id or short id, and
+          batches by their id.
         </p>
       )}
     </Dialog>

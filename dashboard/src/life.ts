@@ -12,6 +12,10 @@ export interface Period {
   /** For a leased task. */
   attempt?: number;
   worker?: string;
+  /** The process of the worker. The history names it only if the attempt did not complete. */
+  instance?: string;
+  /** The position of the claim. */
+  position?: string;
   /** How the period ended, as the type of the next entry. */
   end?: string;
   reason?: string;
@@ -30,6 +34,7 @@ export function periodsOf(entries: readonly HistoryEntry[]): Period[] {
     if (last !== undefined && last.to === undefined) {
       last.to = at;
       last.end = entry.type;
+      if (entry.actor?.instance !== undefined) last.instance = entry.actor.instance;
       if (entry.reason !== undefined) last.reason = entry.reason;
       if (entry.errorType !== undefined) last.errorType = entry.errorType;
       if (entry.errorStack !== undefined) last.errorStack = entry.errorStack;
@@ -39,6 +44,7 @@ export function periodsOf(entries: readonly HistoryEntry[]): Period[] {
       state: entry.to,
       from: at,
       ...(entry.to === "LEASED" && entry.attempt !== undefined ? { attempt: entry.attempt } : {}),
+      ...(entry.to === "LEASED" && entry.position !== undefined ? { position: entry.position } : {}),
       ...(entry.to === "LEASED" && worker !== undefined ? { worker } : {}),
     });
   }
@@ -79,4 +85,11 @@ export function wordsOf(entry: HistoryEntry): string {
     truncated: `${entry.count ?? 0} entries are not kept`,
   };
   return words[entry.type] ?? entry.type;
+}
+
+/** Continues `wordsOf` with the cause of an entry, with a space in front. */
+export function actorText({ actor }: HistoryEntry): string {
+  if (actor?.instance !== undefined) return ` on ${actor.instance}`;
+  if (actor?.workerId !== undefined) return ` by worker ${actor.workerId}`;
+  return actor === undefined || actor.kind === "system" ? "" : ` by ${actor.kind}`;
 }

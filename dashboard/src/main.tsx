@@ -1,7 +1,9 @@
 import { render } from "preact";
 
 import { App } from "./app";
+import { Callback } from "./pages/sign-in";
 import { listen } from "./router";
+import { isCallback } from "./sso";
 import "./styles/tokens.css";
 import "./styles/base.css";
 import "./styles/parts.css";
@@ -12,5 +14,5 @@ const root = document.getElementById("app");
 if (root !== null) {
   listen();
   showTips();
-  render(<App />, root);
+  render(isCallback ? <Callback /> : <App />, root);
 }

@@ -68,7 +68,7 @@ export function useResource<T>(key: string, load: (signal: AbortSignal) => Promi
         wasAway = true;
         return;
       }
-      if (wasAway) reload();
+      if (wasAway && every !== Infinity) reload();
       wasAway = false;
       const period = link.value === "live" || every === Infinity ? every : Math.min(every ?? POLL_MS, POLL_MS);
       if (period === undefined || period === Infinity) return;

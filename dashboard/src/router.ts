@@ -12,6 +12,17 @@ function current(): Place {
   return { path: location.pathname.slice(base.length), query: new URLSearchParams(location.search) };
 }
 
+export const ALL_TENANTS = "*";
+
+/**
+ * The tenant that an operator has chosen, or `ALL_TENANTS`. Every address has it, so that links and the browser's history keep it.
+ * Another tenant loads the page again, which drops all data of this one.
+ */
+export const addressedTenant: string | undefined = current().query.get("tenant") ?? undefined;
+
+/** `addressedTenant`, if it is one tenant. */
+export const chosenTenant = addressedTenant === ALL_TENANTS ? undefined : addressedTenant;
+
 export const place = signal<Place>(current());
 
 /** Builds the address of a page from the segments of its path and its query. Empty values are left out. */
@@ -20,7 +31,7 @@ export function to(
   query: Record<string, string | readonly string[] | undefined> = {},
 ): string {
   const search = new URLSearchParams();
-  for (const [name, value] of Object.entries(query)) {
+  for (const [name, value] of Object.entries({ ...query, tenant: query.tenant ?? addressedTenant })) {
     for (const one of typeof value === "string" ? [value] : (value ?? [])) if (one !== "") search.append(name, one);
   }
   const path = segments.map(encodeURIComponent).join("/");
@@ -29,10 +40,28 @@ export function to(
 
 export function go(address: string, how: "push" | "replace" = "push"): void {
   const url = new URL(address, document.baseURI);
+  const tenant = url.searchParams.get("tenant") ?? addressedTenant;
+  if (tenant !== addressedTenant) {
+    if (how === "push") location.assign(url);
+    else location.replace(url);
+    return;
+  }
+  if (tenant !== undefined) url.searchParams.set("tenant", tenant);
   if (how === "push" && url.href !== location.href) history.pushState(null, "", url);
   else history.replaceState(null, "", url);
   place.value = current();
 }
+
+/** The address of this page in another tenant. Without `keepsItem`, the page of one item leads to its list. */
+export function inTenant(tenant: string, keepsItem = false): string {
+  const { path, query } = place.value;
+  const others = new URLSearchParams(query);
+  others.delete("cursor");
+  others.set("tenant", tenant);
+  return `${keepsItem ? path : (path.split("/")[0] ?? "")}?${others}`;
+}
+
+export const actIn = (tenant: string): void => go(inTenant(tenant));
 
 /** Changes the query of this page. */
 export function setQuery(

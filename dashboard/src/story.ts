@@ -117,6 +117,15 @@ function withoutRepeats(events: readonly ClusterEvent[]): ClusterEvent[] {
   });
 }
 
+/** Events with which an election can begin. */
+const BEGINNINGS = /^raft\.(heartbeat\.timeout|leader\.closed|transfer\.started|prevote\.started|candidate)$/;
+
+/** The server adds all events since the previous election, which can be hours ago. */
+export function withoutEarlierSnapshots(events: readonly ClusterEvent[]): ClusterEvent[] {
+  const begin = events.findIndex((event) => BEGINNINGS.test(event.event));
+  return events.filter((event, place) => place >= begin || !event.event.startsWith("raft.snapshot."));
+}
+
 export function storyOf(told: ElectionEvents, members: readonly string[]): Story {
   const { election } = told;
   const events = withoutRepeats(told.events);

@@ -35,6 +35,8 @@ export interface components {
     };
     /** @description The cause of a change of a task. */
     Actor: {
+      /** @description The process of an attempt that has ended without completing, if it has a name. */
+      instance?: string;
       /**
        * @description The kind of client, or `system` for the server.
        * @enum {string}
@@ -77,6 +79,15 @@ export interface components {
     AllDepths: {
       [key: string]: number;
     };
+    /** @description Text for the log of an attempt. */
+    AppendLog: {
+      /** @description Lease token. */
+      leaseToken?: string | null;
+      /** @description The number of bytes that the attempt has logged before this text. With it, a repetition has no effect. */
+      offset?: number | null;
+      /** @description The text, with its line breaks. At most 16 KiB. */
+      text: string;
+    };
     /** @description A file of a result. */
     Artifact: {
       /** @description The media type. */
@@ -87,6 +98,24 @@ export interface components {
       size?: number;
       /** @description Where clients read it. */
       url: string;
+    };
+    /** @description What an attempt has logged. */
+    AttemptLog: {
+      /** @description The number of the attempt. It repeats after a release or a redrive. */
+      attempt: number;
+      /** @description The process of the worker, if it has a name. */
+      instance?: string;
+      /** @description The number of missing bytes. */
+      omittedBytes: number;
+      /** @description The `position` of the attempt's claim in the history. */
+      position: string;
+      /**
+       * Format: date-time
+       * @description The time at which the first text arrived.
+       */
+      startedAt: string;
+      /** @description The text. A line in its middle says if bytes are missing. */
+      text: string;
     };
     /** @description The delays between attempts. */
     Backoff: {
@@ -394,6 +423,63 @@ export interface components {
       /** @description The reason of the cancellation. */
       reason?: string | null;
     };
+    /** @description The activity in a range of time, as this node has seen it. Times are in milliseconds since the Unix epoch. */
+    Chart: {
+      /** @description The start of the range. */
+      from: number;
+      /** @description The length of the interval of a point. */
+      intervalMs: number;
+      /** @description Present if the range lacks data because of a limit or of damage. */
+      missing?: components["schemas"]["MissingHistory"];
+      /** @description The name of this node. */
+      node: string;
+      /** @description The intervals in which this node ran, oldest first. */
+      points: components["schemas"]["ChartPoint"][];
+      /** @description False if a restart loses the chart: the node stores its data in memory, or cannot use its file of charts. */
+      saved: boolean;
+      /** @description The end of the range: the time of this node. */
+      to: number;
+      /** @description The whole range as one point. Its percentiles are those of all tasks in the range. */
+      total: components["schemas"]["ChartPoint"];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description Percentiles of durations. Each differs by at most an eighth from the exact value. */
+    ChartPercentiles: {
+      /** @description The median. */
+      p50: number;
+      /** @description The 95th percentile. */
+      p95: number;
+      /** @description The 99th percentile. */
+      p99: number;
+    };
+    /** @description What happened in an interval. */
+    ChartPoint: {
+      /** @description The end of the interval, or the present if it has not ended. */
+      at: number;
+      /** @description Tasks that were cancelled. */
+      cancelled: number;
+      /** @description Attempts that began. */
+      claimed: number;
+      /** @description Tasks that were completed. */
+      completed: number;
+      /** @description Tasks that were created. */
+      created: number;
+      /** @description Tasks that became dead letters. */
+      dead: number;
+      /** @description Leases that expired. */
+      expired: number;
+      /** @description Tasks that a worker ended as failed. */
+      failed: number;
+      /** @description Attempts that failed or whose lease expired: those that were retried, plus `failed` and `dead`. */
+      failedAttempts: number;
+      /** @description For how long this node observed the interval. Divide a count by it to get a rate. */
+      observedMs: number;
+      /** @description The time from the last claim to the end of a task. Absent if no leased task ended. */
+      runMs?: components["schemas"]["ChartPercentiles"];
+      /** @description The time from ready to claimed. Absent if no task was claimed. */
+      waitMs?: components["schemas"]["ChartPercentiles"];
+    };
     /** @description The checkpoints that the members have written. */
     Checkpoints: {
       /** @description The members. */
@@ -584,6 +670,8 @@ export interface components {
       lastAt: string;
       /** @description The ids of some of them. */
       sampleIds: string[];
+      /** @description The tenant. */
+      tenantId: string;
     };
     /** @description Dead letters, grouped by queue and error. */
     DeadGroups: {
@@ -1072,6 +1160,8 @@ export interface components {
        * @enum {string}
        */
       signIn: "cookie" | "header" | "none";
+      /** @description The session, if the token is from single sign-on. */
+      sso?: components["schemas"]["SsoSession"];
       /** @description The subject of the token. */
       subject: string;
       /** @description Its tenant. Empty if it has none. */
@@ -1217,6 +1307,18 @@ export interface components {
       source: string;
       /** @description Term of group 0. */
       term: number;
+    };
+    /** @description The part of a range that lacks data although the node may have run. */
+    MissingHistory: {
+      /** @description The limit that was reached: a number of queues, tenants or bytes. */
+      limit?: number;
+      /**
+       * @description The cause.
+       * @enum {string}
+       */
+      reason: "queues" | "tenants" | "bytes" | "damage";
+      /** @description Data is missing up to this time. */
+      until: number;
     };
     /** @description More tasks of a batch. */
     MoreTasks: {
@@ -1684,6 +1786,7 @@ export interface components {
        * @example invalid_delay
        * @example invalid_webhook_url
        * @example webhook_target_forbidden
+       * @example no_webhook_secret
        * @example invalid_result
        * @example invalid_artifact
        * @example batch_too_large
@@ -1695,6 +1798,7 @@ export interface components {
        * @example invalid_dependency
        * @example invalid_schedule
        * @example token_too_long
+       * @example sso_invalid
        * @example confirmation_required
        * @example missing_credentials
        * @example invalid_credentials
@@ -1703,6 +1807,8 @@ export interface components {
        * @example operator_required
        * @example read_only_node
        * @example dashboard_read_only
+       * @example sso_refused
+       * @example sso_no_access
        * @example invalid_file
        * @example policy_invalid
        * @example tenant_invalid
@@ -1710,6 +1816,9 @@ export interface components {
        * @example missing_scope
        * @example event_type_not_allowed
        * @example admin_required
+       * @example role_required
+       * @example read_only_token
+       * @example payloads_hidden
        * @example origin_not_allowed
        * @example not_owner
        * @example route_not_found
@@ -1718,6 +1827,7 @@ export interface components {
        * @example operation_not_found
        * @example subscription_not_found
        * @example batch_not_found
+       * @example worker_not_found
        * @example schedule_not_found
        * @example artifact_not_found
        * @example result_not_found
@@ -1737,6 +1847,8 @@ export interface components {
        * @example not_in_batch
        * @example too_many_schedules
        * @example queue_not_empty
+       * @example worker_draining
+       * @example drain_unsupported
        * @example body_too_large
        * @example payload_too_large
        * @example result_too_large
@@ -1769,7 +1881,9 @@ export interface components {
        * @example upgrade_in_progress
        * @example no_leader
        * @example isolated
+       * @example issuer_unavailable
        * @example overloaded
+       * @example sso_unavailable
        * @example not_ready
        * @example not_joined
        * @example draining
@@ -2136,6 +2250,39 @@ export interface components {
       /** @description The end of the range. The last range has none. */
       upToMs?: number;
     };
+    /** @description Selects results that their webhooks have not accepted. */
+    Redeliver: {
+      /** @description Only this queue. */
+      command?: string | null;
+      /** @description Only count the results. */
+      dryRun?: boolean | null;
+      /**
+       * Format: date-time
+       * @description Only tasks that ended at or after this time.
+       */
+      finishedAfter?: string | null;
+      /**
+       * Format: date-time
+       * @description Only tasks that ended before this time.
+       */
+      finishedBefore?: string | null;
+      /**
+       * @description `FAILED`, the default, or `PENDING` for results that wait for their next try.
+       * @enum {string|null}
+       */
+      state?: "PENDING" | "FAILED" | null;
+      /** @description Only URLs that begin with this text. */
+      urlPrefix?: string | null;
+    };
+    /** @description The outcome of a redelivery by filter. */
+    Redelivered: {
+      /** @description The number of results that met the conditions. */
+      matched: number;
+      /** @description The number of results whose tries have begun again. */
+      redelivered: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description The redrive of a finished task. */
     Redrive: {
       /**
@@ -2291,7 +2438,7 @@ export interface components {
         [key: string]: unknown;
       };
     };
-    /** @description The response to saved values. */
+    /** @description The response to saved values, or to text for a log. */
     Saved: {
       /** @description Always true. */
       ok: boolean;
@@ -2453,6 +2600,33 @@ export interface components {
        * @description The time of the last one.
        */
       to: string;
+    };
+    /** @description The end of a single sign-on. */
+    SsoFinish: {
+      /** @description The query with which the identity provider has sent the browser back, without the question mark. */
+      query: string;
+    };
+    /** @description Whether a node offers single sign-on. */
+    SsoOffer: {
+      /** @description The URL of the identity provider. Absent without single sign-on. */
+      issuer?: string;
+    };
+    /** @description Where a single sign-on continues. */
+    SsoRedirect: {
+      /** @description The page of the identity provider that the browser must open. */
+      url: string;
+    };
+    /** @description The session of a single sign-on. */
+    SsoSession: {
+      /** @description The user's email address or name, or else the subject. */
+      name: string;
+      /** @description Time until the token should be renewed. Absent if the identity provider has issued no refresh token. */
+      renewInMs?: number;
+    };
+    /** @description The start of a single sign-on. */
+    SsoStart: {
+      /** @description Whether the identity provider must ask for an account, even if the user is signed in there. */
+      askForAccount?: boolean | null;
     };
     /** @description The status of every member by its name, as the member itself reports it. */
     StatusOfAll: {
@@ -2640,6 +2814,8 @@ export interface components {
        * @description The time at which the task ended.
        */
       finishedAt?: string;
+      /** @description An attempt has written a log. */
+      hasLogs?: boolean;
       /** @description The id. */
       id: string;
       /** @description The idempotency key. */
@@ -2649,6 +2825,8 @@ export interface components {
        * @enum {string}
        */
       idempotencyMode?: "window" | "untilEnded" | "replace";
+      /** @description The process that holds the lease, if it has a name. Absent in the response to a claim. */
+      instance?: string;
       /** @description Names with values, for searches. */
       labels?: {
         [key: string]: string;
@@ -2690,6 +2868,8 @@ export interface components {
       progress?: number;
       /** @description The worker's remark about the progress. */
       progressText?: string;
+      /** @description The token may not read payloads, so `payload` is null, and results and saved state are absent. */
+      redacted?: boolean;
       /** @description The result. Only in lists, on request. */
       result?: unknown;
       /** @description Present if a worker has submitted a result. */
@@ -2827,12 +3007,23 @@ export interface components {
         | "webhook_delivered"
         | "webhook_failed";
     };
+    /** @description The logs of a task. */
+    TaskLogs: {
+      /** @description One log for each attempt that has written one, the oldest first. */
+      logs: components["schemas"]["AttemptLog"][];
+      /** @description The number of earlier logs, which have made room for these. */
+      omittedLogs: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description A page of tasks. */
     TaskPage: {
       /** @description The `cursor` of the next page. The last page has none. */
       nextCursor?: string;
       /** @description Whether the page is short because the search ran out of time. */
       partial?: boolean;
+      /** @description The number of tasks that the search has examined for this page. Older servers omit it. */
+      scanned?: number;
       /** @description The tasks. */
       tasks: components["schemas"]["Task"][];
       /** @description The parts of the request that the server has changed or ignored. */
@@ -2885,6 +3076,36 @@ export interface components {
       elections: components["schemas"]["ElectionEvents"][];
       /** @description Nodes that did not respond. Their events may be missing. */
       missing: string[];
+    };
+    /** @description Why a token is refused, or what it may do. */
+    TokenExplanation: {
+      /** @description Whether the server accepts the token. */
+      accepted: boolean;
+      /** @description The claims of a JSON Web Token, as the token states them. */
+      claims?: {
+        [key: string]: unknown;
+      };
+      /** @description The error code that requests with a refused token get. */
+      code?: string;
+      /** @description The kinds of requests, each with the decision for an accepted token. */
+      permissions: components["schemas"]["TokenPermission"][];
+      /** @description Why the token is refused. */
+      reason?: string;
+      /** @description The rights of an accepted token. */
+      rights?: components["schemas"]["Whoami"];
+      /** @description The numbers of the issuer's rules that match the token, from 1. */
+      rules: number[];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description Whether a token may send a kind of request. */
+    TokenPermission: {
+      /** @description The kind of request, such as `create tasks`. */
+      action: string;
+      /** @description Whether the token may send it. */
+      allowed: boolean;
+      /** @description Why it may not. */
+      reason?: string;
     };
     /** @description The policy of a queue and its version. */
     Topic: {
@@ -3107,6 +3328,15 @@ export interface components {
       /** @description The field, as a dotted path. */
       field: string;
     };
+    /** @description The secret that signs only the calls of one tenant. */
+    WebhookSecret: {
+      /** @description The current secret. */
+      secret: string;
+      /** @description The tenant. */
+      tenantId: string;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
     /** @description The rights of a token. */
     Whoami: {
       /** @description The role in the cluster, if the token has one. */
@@ -3157,8 +3387,14 @@ export interface components {
     WorkerInstance: {
       /** @description The program that sent its last claim. */
       agent?: string;
+      /** @description Whether it can be drained: its claims have `run` in the header `Codeq-Worker`. */
+      canDrain: boolean;
       /** @description The queues from which it claims. */
       commands: string[];
+      /** @description Whether an administrator has drained it. It gets no more tasks. */
+      draining: boolean;
+      /** @description The name of its machine, if it has sent one. */
+      host?: string;
       /** @description The `instance` of its claims. The SDKs send `HOST:PID`. */
       instance: string;
       /**
@@ -3166,8 +3402,21 @@ export interface components {
        * @description The time of its last claim.
        */
       lastClaimAt: string;
+      /**
+       * Format: date-time
+       * @description The last time at which it claimed, waited for a task or extended a lease.
+       */
+      lastSeenAt: string;
+      /** @description The nodes to which it has sent claims. */
+      nodes: string[];
+      /** @description The number of tasks that it runs at once, if it has sent that. */
+      slots?: number;
+      /** @description The number of tasks that it holds. */
+      tasks: number;
       /** @description The number of its claims that wait for a task. */
       waiting: number;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
     };
     /** @description A page of the workers that hold tasks or have sent a request within the last hour. */
     Workers: {
@@ -3194,7 +3443,9 @@ export type Actor = components["schemas"]["Actor"];
 export type AddedMember = components["schemas"]["AddedMember"];
 export type Alarm = components["schemas"]["Alarm"];
 export type AllDepths = components["schemas"]["AllDepths"];
+export type AppendLog = components["schemas"]["AppendLog"];
 export type Artifact = components["schemas"]["Artifact"];
+export type AttemptLog = components["schemas"]["AttemptLog"];
 export type Backoff = components["schemas"]["Backoff"];
 export type Batch = components["schemas"]["Batch"];
 export type BatchCallback = components["schemas"]["BatchCallback"];
@@ -3212,6 +3463,9 @@ export type CallbackPage = components["schemas"]["CallbackPage"];
 export type CallbackTask = components["schemas"]["CallbackTask"];
 export type Cancel = components["schemas"]["Cancel"];
 export type CancelMany = components["schemas"]["CancelMany"];
+export type Chart = components["schemas"]["Chart"];
+export type ChartPercentiles = components["schemas"]["ChartPercentiles"];
+export type ChartPoint = components["schemas"]["ChartPoint"];
 export type Checkpoints = components["schemas"]["Checkpoints"];
 export type Children = components["schemas"]["Children"];
 export type Claim = components["schemas"]["Claim"];
@@ -3267,6 +3521,7 @@ export type MemberRequest = components["schemas"]["MemberRequest"];
 export type MemberStatus = components["schemas"]["MemberStatus"];
 export type MemberStorage = components["schemas"]["MemberStorage"];
 export type Members = components["schemas"]["Members"];
+export type MissingHistory = components["schemas"]["MissingHistory"];
 export type MoreTasks = components["schemas"]["MoreTasks"];
 export type Nack = components["schemas"]["Nack"];
 export type Nacked = components["schemas"]["Nacked"];
@@ -3312,6 +3567,8 @@ export type RaftStatus = components["schemas"]["RaftStatus"];
 export type Readiness = components["schemas"]["Readiness"];
 export type ReadinessCheck = components["schemas"]["ReadinessCheck"];
 export type ReadyAge = components["schemas"]["ReadyAge"];
+export type Redeliver = components["schemas"]["Redeliver"];
+export type Redelivered = components["schemas"]["Redelivered"];
 export type Redrive = components["schemas"]["Redrive"];
 export type RedriveMany = components["schemas"]["RedriveMany"];
 export type Reloaded = components["schemas"]["Reloaded"];
@@ -3334,6 +3591,11 @@ export type ShardCheckpoint = components["schemas"]["ShardCheckpoint"];
 export type ShardUsage = components["schemas"]["ShardUsage"];
 export type SignIn = components["schemas"]["SignIn"];
 export type SkippedRuns = components["schemas"]["SkippedRuns"];
+export type SsoFinish = components["schemas"]["SsoFinish"];
+export type SsoOffer = components["schemas"]["SsoOffer"];
+export type SsoRedirect = components["schemas"]["SsoRedirect"];
+export type SsoSession = components["schemas"]["SsoSession"];
+export type SsoStart = components["schemas"]["SsoStart"];
 export type StatusOfAll = components["schemas"]["StatusOfAll"];
 export type StepDownRequest = components["schemas"]["StepDownRequest"];
 export type StreamBye = components["schemas"]["StreamBye"];
@@ -3352,11 +3614,14 @@ export type Task = components["schemas"]["Task"];
 export type TaskAndResult = components["schemas"]["TaskAndResult"];
 export type TaskEnd = components["schemas"]["TaskEnd"];
 export type TaskEvent = components["schemas"]["TaskEvent"];
+export type TaskLogs = components["schemas"]["TaskLogs"];
 export type TaskPage = components["schemas"]["TaskPage"];
 export type TenantLimits = components["schemas"]["TenantLimits"];
 export type TenantQuota = components["schemas"]["TenantQuota"];
 export type TenantTasks = components["schemas"]["TenantTasks"];
 export type Timeline = components["schemas"]["Timeline"];
+export type TokenExplanation = components["schemas"]["TokenExplanation"];
+export type TokenPermission = components["schemas"]["TokenPermission"];
 export type Topic = components["schemas"]["Topic"];
 export type TopicBackoff = components["schemas"]["TopicBackoff"];
 export type TopicChanges = components["schemas"]["TopicChanges"];
@@ -3368,6 +3633,7 @@ export type TopicRetention = components["schemas"]["TopicRetention"];
 export type TransferRequest = components["schemas"]["TransferRequest"];
 export type Vote = components["schemas"]["Vote"];
 export type Warning = components["schemas"]["Warning"];
+export type WebhookSecret = components["schemas"]["WebhookSecret"];
 export type Whoami = components["schemas"]["Whoami"];
 export type Worker = components["schemas"]["Worker"];
 export type WorkerInstance = components["schemas"]["WorkerInstance"];

@@ -59,7 +59,7 @@ test("find batches", async ({ dashboard, cluster }) => {
   await expect(dashboard.getByRole("img", { name: "1 active" })).toBeVisible();
   expect(await run(await dashboard.getByLabel("List these batches with codeq").innerText())).toContain(id);
 
-  await dashboard.getByRole("button", { name: /^Go to a task, batch/ }).click();
+  await dashboard.getByRole("button", { name: /^Find a task, batch/ }).click();
   await dashboard.getByRole("combobox").fill(id);
   await dashboard.getByRole("option", { name: /Found first/ }).click();
   await expect(heading(dashboard, "Found first Open")).toBeVisible();

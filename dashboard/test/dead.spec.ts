@@ -45,12 +45,10 @@ test("read the stack trace of a dead letter", async ({ dashboard, cluster }) => 
 
   await dashboard.setViewportSize({ width: 390, height: 800 });
   await open(dashboard, cluster.url, `tasks/${id}`, "test.trace");
-  await dashboard.getByRole("region", { name: "Attempts" }).getByText("Stack trace").click();
-  for (const name of ["Stack trace", "Stack trace of attempt 1"]) {
-    const trace = dashboard.getByRole("group", { name, exact: true });
-    expect(await trace.innerText()).toBe(errorStack);
-    expect(await trace.evaluate((pre) => pre.scrollWidth > pre.clientWidth && pre.clientWidth < 390)).toBe(true);
-  }
+  await expect(dashboard.getByRole("region", { name: "State", exact: true })).toContainText("Its only attempt failed");
+  const trace = dashboard.getByRole("group", { name: "Stack trace of attempt 1" });
+  expect(await trace.innerText()).toBe(errorStack);
+  expect(await trace.evaluate((pre) => pre.scrollWidth > pre.clientWidth && pre.clientWidth < 390)).toBe(true);
   expect(await dashboard.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(390);
 });
 

@@ -14,11 +14,14 @@ test("choose the theme and the form of times", async ({ dashboard, cluster }) =>
 test("act in another tenant", async ({ dashboard, cluster }) => {
   await open(dashboard, cluster.url, "settings", "Settings");
   await dashboard.getByRole("button", { name: "Change", exact: true }).click();
-  await dashboard.getByRole("dialog").getByLabel("Tenant").fill("globex");
-  await dashboard.getByRole("dialog").getByRole("button", { name: "Change" }).click();
+  await dashboard.getByRole("dialog").getByLabel("Name of a tenant").fill("globex");
+  await dashboard.getByRole("dialog").getByRole("button", { name: "Open" }).click();
   await expect(dashboard.getByRole("region", { name: "About" })).toContainText("globex");
   await dashboard.getByRole("link", { name: "Queues", exact: true }).click();
   await expect(dashboard.getByRole("heading", { name: /^No queues/ })).toBeVisible();
+  await dashboard.getByRole("button", { name: "Tenant globex" }).click();
+  await dashboard.getByRole("link", { name: /^All tenants/ }).click();
+  await expect(dashboard.getByRole("row", { name: /email.welcome/ })).toContainText("acme");
 });
 
 /** Goal: a paused page says since when, and catches up when it is resumed. */

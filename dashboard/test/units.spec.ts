@@ -6,7 +6,7 @@ import { duration, secondsIn, shortId, timeText, wallTime } from "../src/format"
 import { BOX, dependentsOf, drawingOf } from "../src/graph";
 import { elementTexts, indented, memberText } from "../src/json";
 import { periodsOf } from "../src/life";
-import { NO_EVENT, layoutOf, storyOf } from "../src/story";
+import { NO_EVENT, layoutOf, storyOf, withoutEarlierSnapshots } from "../src/story";
 import type { ClusterEvent } from "../src/types";
 import { whenText } from "../src/when";
 import { TYPES_FILE, generateTypes } from "./support/types";
@@ -25,6 +25,8 @@ test("durations @quick", () => {
   ];
   for (const [ms, text] of cases) expect(duration(ms)).toBe(text);
   expect(shortId("981187cf-092c-8000-8000-00000fa40000")).toBe("…fa40000");
+  expect(shortId("981187cf-092c-8000-8000-000000000001")).toBe("…0001");
+  expect(shortId("981187cf-092c-8000-8012-000000070001")).toBe("…12000000070001");
 });
 
 /** Goal: the form of a policy writes durations as the flags do, and reads them again. */
@@ -144,6 +146,9 @@ test("the story of an election @quick", () => {
     "b won",
     "b ready",
   ]);
+  const names = ["raft.snapshot.taken", "raft.prevote.started", "raft.snapshot.installed"];
+  const kept = withoutEarlierSnapshots(names.map((name, ms) => event(ms, "b", name)));
+  expect(kept.map((one) => one.event)).toEqual(names.slice(1));
   expect(story.arrows).toHaveLength(2);
   expect((story.leaderless?.to ?? 0) - (story.leaderless?.from ?? 0)).toBeCloseTo(630);
   const places = layoutOf(story, 300).places;

@@ -14,13 +14,13 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows no leader of shard {{ $labels.group }}: run `codeq members` and start the nodes that are down"
+          summary: "{{ $labels.instance }} knows no leader of shard {{ $labels.group }}: run `codeq member list` and start the nodes that are down"
       - alert: CodeqQuorumAtRisk
         expr: min by (job) (codeq_raft_failure_tolerance) == 0 and on (job) count by (job) (count by (job, member) (codeq_member_healthy)) >= 3
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "the cluster has no fault tolerance: run `codeq members` and start the node that is down"
+          summary: "the cluster has no fault tolerance: run `codeq member list` and start the node that is down"
       - alert: CodeqLeaderFlapping
         expr: max by (job) (increase(codeq_raft_leader_changes_total[15m])) >= 4
         labels: { severity: warning }
@@ -31,7 +31,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} is down or unhealthy: read the reason in `codeq members`; start the node, or check its disk and network"
+          summary: "{{ $labels.member }} is down or unhealthy: read the reason in `codeq member list`; start the node, or check its disk and network"
       - alert: CodeqOutageLong
         # Prometheus 3 stores the bucket boundary 3 as 3.0, Prometheus 2 as 3.
         expr: sum by (job) (increase(codeq_raft_outage_seconds_count[15m])) - on (job) sum by (job) (increase(codeq_raft_outage_seconds_bucket{le=~"3|3.0"}[15m])) > 0

@@ -74,6 +74,8 @@ class Server:
         """Prepares a server; `start` starts it."""
         self.url = f"http://{LOOPBACK}:{port}"
         self.log = folder / f"server-{port}.log"
+        self.token = ""
+        """The token of the runner's own requests, if the server requires one."""
         self._arguments = [program, "serve", "--http-addr", f"{LOOPBACK}:{port}", "--data-dir", str(folder / f"data-{port}")]
         self._arguments += ["--log-level", "warn", "--drain-delay", "0s", "--disk-low", "0", "--disk-critical", "0"]
         self._arguments += ["--queue-backoff-base", "100ms", "--queue-backoff-max", "5s", "--queue-lease-min", "500ms", *settings]
@@ -122,13 +124,13 @@ class Server:
 
     def get(self, path: str) -> Json:
         """Sends a GET request and returns the JSON answer."""
-        status, answer = request(self.url, "GET", path)
+        status, answer = request(self.url, "GET", path, token=self.token)
         expect(status == 200, f"GET {path}: status {status}, {answer}")
         return answer
 
     def post(self, path: str, body: Json) -> Json:
         """Sends a POST request and returns the JSON answer."""
-        status, answer = request(self.url, "POST", path, body)
+        status, answer = request(self.url, "POST", path, body, token=self.token)
         expect(status < 300, f"POST {path}: status {status}, {answer}")
         return answer
 
@@ -162,11 +164,14 @@ class Server:
             cursor = "&cursor=" + urllib.parse.quote(page["nextCursor"], safe="")
 
 
-def request(url: str, method: str, path: str, body: Json | None = None, longest: float = 15) -> tuple[int, Json]:
+def request(
+    url: str, method: str, path: str, body: Json | None = None, longest: float = 15, *, token: str = ""
+) -> tuple[int, Json]:
     """Sends one request and returns the status and the JSON answer."""
     connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=longest)
+    headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
     try:
-        connection.request(method, path, None if body is None else json.dumps(body), {"Content-Type": "application/json"})
+        connection.request(method, path, None if body is None else json.dumps(body), headers)
         response = connection.getresponse()
         text = response.read()
     except http.client.HTTPException as error:
@@ -219,6 +224,11 @@ class Subject:
         with self._changed:
             self._is_open = False
             self._changed.notify_all()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the process still has its standard output, which closes when it ends."""
+        return self._is_open
 
     def send(self, command: str, **members: object) -> int:
         """Sends a command and returns its number for `reply`."""
@@ -298,6 +308,10 @@ class Call:
     def is_create(self) -> bool:
         """Whether the request creates tasks."""
         return self.method == "POST" and self.path.partition("?")[0] in ("/v1/codeq/tasks", "/v1/codeq/tasks/batch")
+
+    def is_log(self) -> bool:
+        """Whether the request sends log lines of a handler."""
+        return self.method == "POST" and self.path.partition("?")[0].endswith("/logs")
 
     def is_report(self) -> bool:
         """Whether the request reports the outcome of an attempt."""

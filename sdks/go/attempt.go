@@ -18,6 +18,7 @@ type running struct {
 	client    *Client
 	artifacts artifacts
 	saved     savedState
+	log       attemptLog
 }
 
 type runningKey struct{}
@@ -44,7 +45,7 @@ func failedVerdict(task *Task, err error, isRetryable bool) verdict {
 
 // process runs the handler of a task, reports the outcome and frees the slot.
 func (w *Worker) process(base context.Context, task *Task, received time.Time) {
-	current := &running{task: task, client: w.client}
+	current := &running{task: task, client: w.client, log: attemptLog{worker: w, task: task, base: base, received: received}}
 	values := context.WithValue(base, runningKey{}, current)
 	if task.TraceParent != "" {
 		values = WithTrace(values, Trace{task.TraceParent, task.TraceState})
@@ -60,7 +61,7 @@ func (w *Worker) process(base context.Context, task *Task, received time.Time) {
 	handle := w.handlers[task.Queue]
 	// A claim can be answered while the worker stops.
 	isWanted := handle != nil && w.stopping.Err() == nil
-	held := w.leases.hold(ctx, task, received, cancel, isWanted)
+	held := w.leases.hold(ctx, current, received, cancel, isWanted)
 	if overdue > 0 && isWanted {
 		defer time.AfterFunc(time.Until(received.Add(overdue)), func() { w.giveUp(held, ErrTimeout) }).Stop()
 	}
@@ -168,9 +169,10 @@ func completion(current *running, value any) verdict {
 	return found
 }
 
-// conclude reports a verdict.
+// conclude sends the last lines of the log and reports a verdict.
 func (w *Worker) conclude(ctx context.Context, held *lease, found verdict) {
 	length := time.Since(held.received)
+	held.log.close()
 	var attempt Attempt
 	if found.outcome != nil {
 		w.releases.Store(0)

@@ -23,7 +23,7 @@ func (c *Client) Batches(ctx context.Context, filter BatchFilter, paging Paging)
 		return nil, invalid("the filter contains an empty state")
 	}
 	parameters := query{
-		"name": {filter.Name}, "search": {filter.Search}, "label": labelTexts(filter.Labels), "parentId": {filter.ParentID},
+		"name": {filter.Name}, "search": {filter.Search}, "label": pairTexts(filter.Labels), "parentId": {filter.ParentID},
 	}
 	for _, state := range filter.States {
 		parameters["state"] = append(parameters["state"], string(state))

@@ -3,7 +3,6 @@ package codeq
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"runtime"
 	"sync"
@@ -34,6 +33,7 @@ type claims struct {
 	// groups contains the names of the queues, as many in a group as one claim can name. Claims use them in turn.
 	groups [][]string
 	turn   atomic.Uint64
+	header map[string]string
 	// hasWorked says that a server has accepted a claim.
 	hasWorked atomic.Bool
 	// isCut says that the worker has logged an outage that has not ended yet.
@@ -58,6 +58,7 @@ func (w *Worker) startClaims(ctx, base context.Context) (refused <-chan error, e
 		length := min(len(names), claimQueues)
 		w.claims.groups, names = append(w.claims.groups, names[:length]), names[length:]
 	}
+	w.claims.header = claimHeader(w.slots)
 	patience := lastClaims
 	if _, isReliable := w.client.http.Transport.(reliableTransport); isReliable {
 		patience = 0
@@ -172,7 +173,7 @@ func (w *Worker) claimOnce(ctx, answers context.Context, count int, wait time.Du
 	}
 	call := post(tasksPath+"/claim/batch", &request)
 	call.repeatable, call.ofWorker, call.retryFor, call.wait, call.answerUntil = false, true, claimRetry, wait, answers
-	call.header = map[string]string{"User-Agent": fmt.Sprintf("%s (%d slots)", userAgent, w.slots)}
+	call.header = w.claims.header
 	var claimed struct {
 		Tasks    []*Task   `json:"tasks"`
 		Warnings []Warning `json:"warnings"`

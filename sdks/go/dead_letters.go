@@ -12,6 +12,11 @@ func (c *Client) DeadLetters(ctx context.Context, filter Filter, paging Paging) 
 	return c.listTasks(ctx, deadLettersPath, filter, paging)
 }
 
+// AllDeadLetters returns an iterator over all pages of [Client.DeadLetters]. It ends after an error.
+func (c *Client) AllDeadLetters(ctx context.Context, filter Filter) func(yield func(*Task, error) bool) {
+	return allPages(func(paging Paging) (*Page[*Task], error) { return c.DeadLetters(ctx, filter, paging) })
+}
+
 // A DeadLetterGroup is the dead letters of one queue that have similar errors.
 type DeadLetterGroup struct {
 	Queue string `json:"command"`

@@ -2,6 +2,7 @@ package codeq
 
 import (
 	"context"
+	"maps"
 	"time"
 )
 
@@ -35,4 +36,29 @@ func (c *Client) Deliveries(ctx context.Context, queue string, state DeliverySta
 // Redeliver sends the result of an ended task to its webhook again.
 func (c *Client) Redeliver(ctx context.Context, id string) (*Delivery, error) {
 	return fetch[Delivery](ctx, c, post(taskPath(id, "/redeliver"), nil).once())
+}
+
+// A DeliveryFilter selects results for [Client.RedeliverMany]. A zero field selects all, except that an empty State
+// selects the failed ones.
+type DeliveryFilter struct {
+	Queue                         string
+	State                         DeliveryState
+	URLPrefix                     string
+	FinishedAfter, FinishedBefore time.Time
+}
+
+// RedeliverMany sends the results that meet all conditions again, and returns their number.
+func (c *Client) RedeliverMany(ctx context.Context, filter DeliveryFilter) (int, error) {
+	body := map[string]string{"command": filter.Queue, "state": string(filter.State), "urlPrefix": filter.URLPrefix}
+	maps.DeleteFunc(body, func(_, value string) bool { return value == "" })
+	for name, at := range map[string]time.Time{"finishedAfter": filter.FinishedAfter, "finishedBefore": filter.FinishedBefore} {
+		if !at.IsZero() {
+			body[name] = at.UTC().Format(time.RFC3339Nano)
+		}
+	}
+	counts, err := fetch[struct{ Redelivered int }](ctx, c, post("/v1/codeq/webhooks/redeliver", body).once())
+	if err != nil {
+		return 0, err
+	}
+	return counts.Redelivered, nil
 }

@@ -44,6 +44,7 @@ const (
 	resultNotFound Code = "result_not_found"
 	resultTooLarge Code = "result_too_large"
 	tooManyWaiters Code = "too_many_waiters"
+	workerDraining Code = "worker_draining"
 )
 
 // Error returns the code, so that a Code can be the target of [errors.Is].

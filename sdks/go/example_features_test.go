@@ -62,3 +62,13 @@ func ship(ctx context.Context, order string) error {
 func ExampleStep() {
 	codeq.Run(codeq.Consume("orders", ship))
 }
+
+func refund(ctx context.Context, order string) error {
+	codeq.Log(ctx, "refunding order "+order)
+	codeq.TaskLogger(ctx).Warn("the bank is slow", "order", order)
+	return nil
+}
+
+func ExampleLog() {
+	codeq.Run(codeq.Consume("refunds", refund))
+}

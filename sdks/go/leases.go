@@ -37,6 +37,7 @@ type leases struct {
 
 type lease struct {
 	task     *Task
+	log      *attemptLog
 	received time.Time
 	length   time.Duration
 	since    time.Time
@@ -51,9 +52,10 @@ type lease struct {
 	isIgnored bool
 }
 
-func (l *leases) hold(ctx context.Context, task *Task, received time.Time, cancel context.CancelCauseFunc, isRunning bool) *lease {
+func (l *leases) hold(ctx context.Context, current *running, received time.Time, cancel context.CancelCauseFunc, isRunning bool) *lease {
+	task := current.task
 	held := &lease{
-		task: task, length: time.Duration(task.LeaseMs) * time.Millisecond, received: received, since: received,
+		task: task, log: &current.log, length: time.Duration(task.LeaseMs) * time.Millisecond, received: received, since: received,
 		ctx: ctx, cancel: cancel, isFinished: !isRunning,
 	}
 	l.mutex.Lock()
@@ -123,18 +125,18 @@ func (l *leases) interrupt(cause error) {
 	}
 }
 
-// abandon forgets the leases of all running handlers, and returns their tasks.
-func (l *leases) abandon() []*Task {
+// abandon forgets the leases of all running handlers, and returns them.
+func (l *leases) abandon() []*lease {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	var tasks []*Task
+	var left []*lease
 	for held := range l.held {
 		if !held.isFinished {
-			tasks = append(tasks, held.task)
+			left = append(left, held)
 			delete(l.held, held)
 		}
 	}
-	return tasks
+	return left
 }
 
 // check cancels the handlers of expired leases. It returns the leases to extend now, the tasks whose handlers ignore

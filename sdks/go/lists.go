@@ -26,6 +26,10 @@ type Page[T any] struct {
 	Items []T
 	// NextCursor is empty on the last page. Other pages can be short or empty.
 	NextCursor string
+	// Partial reports whether the time for the page was over before it was full. The search continues at NextCursor.
+	Partial bool
+	// Scanned is the number of tasks that the server has examined for a page of tasks.
+	Scanned int
 }
 
 // A query contains the parameters of a request. Empty values are not sent.
@@ -60,8 +64,10 @@ func list[T any](ctx context.Context, client *Client, path, name string, paramet
 	}
 	page := new(Page[T])
 	err = json.Unmarshal((*members)[name], &page.Items)
-	if cursor := (*members)["nextCursor"]; err == nil && cursor != nil {
-		err = json.Unmarshal(cursor, &page.NextCursor)
+	for member, target := range map[string]any{"nextCursor": &page.NextCursor, "partial": &page.Partial, "scanned": &page.Scanned} {
+		if text := (*members)[member]; err == nil && text != nil {
+			err = json.Unmarshal(text, target)
+		}
 	}
 	if err != nil {
 		return nil, &Error{Code: UnexpectedResponse, Message: fmt.Sprintf("invalid list of %s: %v", name, err), Definite: true, cause: err}
@@ -97,7 +103,16 @@ type Filter struct {
 	// States does not apply to dead letters.
 	States []State
 	IDs    []string
-	Labels map[string]string
+	// ShortID is an id as the dashboard and the command line abbreviate it. It can match one task per shard.
+	ShortID string
+	Labels  map[string]string
+	// PayloadContains is a text of 2 to 200 characters in the payload, in any case.
+	PayloadContains string
+	// PayloadFields contains dotted paths in the payload with their values, such as "order.id": "100015". A value equals
+	// a string, or the JSON text of a number, a boolean or null. A path through an array matches any item.
+	PayloadFields map[string]string
+	// Instance selects the tasks that a process holds now.
+	Instance string
 	// Key is an idempotency key.
 	Key                  string
 	WorkerID, ScheduleID string
@@ -113,7 +128,8 @@ type Filter struct {
 func (f *Filter) query() query {
 	parameters := query{
 		"command": f.Queues, "ids": f.IDs, "idempotencyKey": {f.Key}, "workerId": {f.WorkerID}, "scheduleId": {f.ScheduleID},
-		"errorContains": {f.ErrorContains}, "fingerprint": {f.Fingerprint}, "batchId": {f.BatchID}, "label": labelTexts(f.Labels),
+		"errorContains": {f.ErrorContains}, "fingerprint": {f.Fingerprint}, "batchId": {f.BatchID}, "label": pairTexts(f.Labels),
+		"shortId": {f.ShortID}, "payloadContains": {f.PayloadContains}, "payloadField": pairTexts(f.PayloadFields), "instance": {f.Instance},
 	}
 	for _, state := range f.States {
 		parameters["state"] = append(parameters["state"], string(state))
@@ -129,9 +145,10 @@ func (f *Filter) query() query {
 	return parameters
 }
 
-func labelTexts(labels map[string]string) []string {
+// pairTexts returns "name:value" for each pair.
+func pairTexts(pairs map[string]string) []string {
 	var texts []string
-	for name, value := range labels {
+	for name, value := range pairs {
 		texts = append(texts, name+":"+value)
 	}
 	// A cursor belongs to one filter, so the order must be the same for each page.
@@ -164,6 +181,11 @@ func (c *Client) Tasks(ctx context.Context, filter Filter, paging Paging) (*Page
 	return c.listTasks(ctx, tasksPath, filter, paging)
 }
 
+// AllTasks returns an iterator over all pages of [Client.Tasks]. It ends after an error.
+func (c *Client) AllTasks(ctx context.Context, filter Filter) func(yield func(*Task, error) bool) {
+	return allPages(func(paging Paging) (*Page[*Task], error) { return c.Tasks(ctx, filter, paging) })
+}
+
 // A Change is an entry in the history of a task.
 type Change struct {
 	// Type is for example "created", "claimed", "retry" or "completed".
@@ -174,6 +196,13 @@ type Change struct {
 	Attempt int       `json:"attempt"`
 	// Reason is the reason or the error.
 	Reason string `json:"reason"`
+	Actor  Actor  `json:"actor"`
+}
+
+// An Actor is the cause of a [Change].
+type Actor struct {
+	// Instance is the process whose attempt the change has ended without completing the task.
+	Instance string `json:"instance"`
 }
 
 // History lists the changes of a task, the oldest first.

@@ -92,7 +92,12 @@ func (g *gatherer[P]) gather(ctx context.Context, joined *group[P]) {
 
 func (g *gatherer[P]) run(joined *group[P]) {
 	// The context has the values of the first task, but belongs to no single one.
-	ctx, cancel := context.WithCancelCause(context.WithValue(context.WithoutCancel(joined.items[0].Context), runningKey{}, nil))
+	values := context.WithValue(context.WithoutCancel(joined.items[0].Context), runningKey{}, nil)
+	var logs attemptLogs
+	for _, item := range joined.items {
+		logs = append(logs, logsOf(item.Context)...)
+	}
+	ctx, cancel := context.WithCancelCause(context.WithValue(values, groupLogsKey{}, logs))
 	defer cancel(nil)
 	var ended atomic.Int64
 	for _, item := range joined.items {

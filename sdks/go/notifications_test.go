@@ -89,3 +89,12 @@ func TestDeliveries(t *testing.T) {
 	expect(t, "listed", must(client.Deliveries(ctx, "mail", codeq.DeliveryFailed, codeq.Paging{})).Items[0], expected)
 	expect(t, "sent again", *must(client.Redeliver(ctx, "t1")), expected)
 }
+
+func TestRedeliverMany(t *testing.T) {
+	_, client := intercepted(t, func(writer http.ResponseWriter, _ *http.Request, body string, _ func()) {
+		expect(t, "body", body, `{"command":"mail","finishedAfter":"1970-01-01T00:00:01Z","urlPrefix":"https://"}`)
+		writer.Write([]byte(`{"matched": 3, "redelivered": 2}`))
+	})
+	filter := codeq.DeliveryFilter{Queue: "mail", URLPrefix: "https://", FinishedAfter: time.Unix(1, 0).UTC()}
+	expect(t, "sent again", must(client.RedeliverMany(context.Background(), filter)), 2)
+}

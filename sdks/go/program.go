@@ -27,8 +27,8 @@ func Call[R any](queue string, payload any, options ...TaskOption) (R, error) {
 	return Await[R](ctx, defaultClient(), task.ID)
 }
 
-// Run processes tasks until the program receives SIGINT or SIGTERM. Then it claims no more tasks, finishes the running ones and returns. A
-// second signal returns the running tasks to their queues. Run is all that the main function of a worker needs:
+// Run processes tasks until the program receives SIGINT or SIGTERM, or an operator drains the worker. Then it claims no more tasks, finishes
+// the running ones and returns. A second signal returns the running tasks to their queues. Run is all that the main function of a worker needs:
 //
 //	func main() {
 //		codeq.Run(codeq.Handle("mail", send), codeq.Slots(32))

@@ -50,6 +50,12 @@ type Task struct {
 
 	Key      string `json:"idempotencyKey"`
 	WorkerID string `json:"workerId"`
+	// Instance is the process that holds a leased task.
+	Instance string `json:"instance,omitempty"`
+	// HasLogs reports whether [Client.Logs] has a log of the task.
+	HasLogs bool `json:"hasLogs,omitempty"`
+	// Redacted reports whether the token may not read the payload, the result, the saved state and the logs.
+	Redacted bool `json:"redacted,omitempty"`
 	// CancelRequested reports whether the worker is asked to stop.
 	CancelRequested bool      `json:"cancelRequested"`
 	CreatedAt       time.Time `json:"createdAt"`

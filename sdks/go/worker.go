@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -50,9 +51,12 @@ type Worker struct {
 	// releases is the number of tasks that were released one after the other.
 	releases  atomic.Int32
 	isStarted atomic.Bool
-	// stopping ends when the worker claims no more tasks, and hurrying when running handlers should stop.
-	stopping, hurrying context.Context
-	stop, hurry        context.CancelFunc
+	// hasWarnedOfLogs says that the worker has logged a failure to send the log of a task.
+	hasWarnedOfLogs atomic.Bool
+	// stopping ends when the worker claims no more tasks, closing when the program stops the worker, and hurrying when
+	// running handlers should stop.
+	stopping, closing, hurrying context.Context
+	stop, close, hurry          context.CancelFunc
 	// done is closed when Run returns.
 	done chan struct{}
 
@@ -122,7 +126,8 @@ func (c *Client) Worker(options ...WorkerOption) *Worker {
 		maxOverdue: defaultMaxOverdue, instance: defaultInstance(), log: slog.Default(), done: make(chan struct{}),
 		leases: leases{held: map[*lease]struct{}{}, shortened: make(chan struct{}, 1)},
 	}
-	worker.stopping, worker.stop = context.WithCancel(context.Background())
+	worker.closing, worker.close = context.WithCancel(context.Background())
+	worker.stopping, worker.stop = context.WithCancel(worker.closing)
 	worker.hurrying, worker.hurry = context.WithCancel(context.Background())
 	for _, option := range options {
 		option(worker)
@@ -138,6 +143,8 @@ func (c *Client) Worker(options ...WorkerOption) *Worker {
 
 // Run processes tasks until ctx ends or [Worker.Shutdown] is called. Then it claims no more tasks, waits for running handlers, reports
 // their outcomes and returns nil. A worker runs once.
+//
+// If an operator drains the worker, it claims no more tasks, waits for running handlers without a time limit, and returns nil.
 //
 // Run returns an error if the worker cannot start, if the server refuses its claims, or if handlers did not return in time. The tasks of
 // such handlers are released.
@@ -185,25 +192,31 @@ func (w *Worker) run(ctx context.Context) error {
 	go w.keepLeases(base)
 
 	if ctx.Err() != nil {
-		w.stop()
+		w.close()
 	}
+	defer context.AfterFunc(ctx, w.close)()
 	refused, claimsEnded := w.startClaims(w.stopping, base)
 	var err error
 	select {
-	case <-ctx.Done():
-	case <-w.stopping.Done():
+	case <-w.closing.Done():
 	case err = <-refused:
 	}
 	w.stop()
 	w.freeKeptSlots()
-	if unfinished := w.drain(base, claimsEnded); unfinished != nil {
+	if errors.Is(err, workerDraining) {
+		w.log.Info("an operator drains the worker; it stops when its running tasks have finished")
+		if err = nil; w.waitIdle(w.closing, math.MaxInt64) {
+			return nil
+		}
+	}
+	if unfinished := w.finish(base, claimsEnded); unfinished != nil {
 		return errors.Join(err, unfinished)
 	}
 	return err
 }
 
-// drain waits for the handlers, claims and reports of a stopping worker.
-func (w *Worker) drain(base context.Context, claimsEnded <-chan struct{}) error {
+// finish waits for the handlers, claims and reports of a stopping worker.
+func (w *Worker) finish(base context.Context, claimsEnded <-chan struct{}) error {
 	if w.waitIdle(w.hurrying, w.grace) {
 		return nil
 	}
@@ -217,10 +230,11 @@ func (w *Worker) drain(base context.Context, claimsEnded <-chan struct{}) error 
 	}
 	<-claimsEnded
 	left := w.leases.abandon()
-	for _, task := range left {
+	for _, held := range left {
 		go func() {
 			defer w.giveBack(1)
-			w.record(base, w.release(base, task, 0))
+			held.log.close()
+			w.record(base, w.release(base, held.task, 0))
 		}()
 	}
 	w.waitIdle(base, lastReports)
@@ -236,7 +250,7 @@ func (w *Worker) drain(base context.Context, claimsEnded <-chan struct{}) error 
 // An idle worker needs up to 2 s, because it waits for the answer to its last claim.
 func (w *Worker) Shutdown(ctx context.Context) {
 	isStarted := !w.begin()
-	w.stop()
+	w.close()
 	if isStarted {
 		defer context.AfterFunc(ctx, w.hurry)()
 		<-w.done

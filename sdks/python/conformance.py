@@ -16,7 +16,21 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, cast
 
-from codeq import Codeq, Creation, Error, Fail, Interruption, Middleware, NewTask, Release, Retry, Task, TaskOptions, current_job
+from codeq import (
+    Codeq,
+    Creation,
+    Error,
+    Fail,
+    Interruption,
+    Job,
+    Middleware,
+    NewTask,
+    Release,
+    Retry,
+    Task,
+    TaskOptions,
+    current_job,
+)
 from codeq.worker import Worker
 
 IS_ASYNC = "--async" in sys.argv
@@ -47,6 +61,7 @@ def client_for(timeout_ms: int | None) -> Codeq:
 
 app = client_for(None)
 worker: Worker | None = None
+stopped: Worker | None = None
 working: threading.Thread | None = None
 
 
@@ -86,6 +101,12 @@ def outcome(payload: dict[str, Any]) -> dict[str, Any]:
             return cast("dict[str, Any]", payload.get("value"))
 
 
+def log(job: Job, payload: dict[str, Any]) -> None:
+    """Logs the lines of the payload."""
+    for line in payload.get("log", []):
+        job.log(line)
+
+
 def interrupted(reason: Interruption) -> None:
     """Reports an interruption and ends the attempt."""
     write(event="interrupted", task=current_job().id, reason=reason.value)
@@ -97,6 +118,7 @@ def act(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
     if payload["act"] == "nothing":
         return {}
     job = current_job()
+    log(job, payload)
     write(event="started", task=job.id, attempt=job.attempt)
     try:
         if payload["act"] == "hang":
@@ -113,6 +135,7 @@ async def aact(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
     if payload["act"] == "nothing":
         return {}
     job = current_job()
+    log(job, payload)
     write(event="started", task=job.id, attempt=job.attempt)
     try:
         if payload["act"] == "hang":
@@ -126,6 +149,8 @@ async def aact(payload: dict[str, Any] = DESCRIBE) -> dict[str, Any]:
 
 def act_on_many(payloads: list[dict[str, Any]]) -> list[dict[str, Any] | Exception]:
     """Processes several tasks in one call."""
+    for job, payload in zip(current_job().group, payloads, strict=True):
+        log(job, payload)
     write(event="called", tasks=[job.id for job in current_job().group])
     return [Fail(each["error"]) if each["act"] == "fail" else outcome(each) for each in payloads]
 
@@ -136,6 +161,9 @@ def work(running: Worker) -> None:
         running.run()
     except Error as error:
         write(event="ended", code=error.code)
+    else:
+        if running is not stopped:
+            write(event="drained")
 
 
 def options(members: dict[str, Any]) -> TaskOptions:
@@ -156,7 +184,7 @@ def options(members: dict[str, Any]) -> TaskOptions:
 
 def run(members: dict[str, Any]) -> dict[str, object]:
     """Runs a command and returns the members of its reply."""
-    global worker, working  # noqa: PLW0603 - the subject has one worker
+    global worker, stopped, working  # noqa: PLW0603 - the subject has one worker
     match members["command"]:
         case "create":
             client = client_for(members.get("timeoutMs"))
@@ -191,6 +219,7 @@ def run(members: dict[str, Any]) -> dict[str, object]:
             return {"ok": True}
         case "stop":
             assert worker and working
+            stopped = worker
             worker.stop(drain=members["graceMs"] / 1000)
             working.join()
             return {"ok": True}

@@ -24,6 +24,7 @@ interface Payload {
   ms?: number;
   bytes?: number;
   inResult?: boolean;
+  log?: string[];
 }
 
 interface Command {
@@ -53,6 +54,7 @@ const GARBLED = "before \ud83d after";
 
 const codeq = new Codeq();
 let worker: Worker | undefined;
+let stopped: Worker | undefined;
 
 function write(message: object): void {
   process.stdout.write(`${JSON.stringify(message)}\n`);
@@ -89,13 +91,19 @@ async function act(payload: Payload, job: Job): Promise<unknown> {
   }
 }
 
+function log({ payload, job }: Item<Payload | null>): void {
+  for (const line of payload?.log ?? []) job.log(line);
+}
+
 function handleMany(items: Item<Payload>[]): unknown[] {
+  items.forEach(log);
   write({ event: "called", tasks: items.map(({ job }) => job.id) });
   return items.map(({ payload }) => (payload.act === "fail" ? new PermanentError(payload.error) : payload.value));
 }
 
 async function handle(payload: Payload | null, job: Job): Promise<unknown> {
   if (payload?.act === "nothing") return undefined;
+  log({ payload, job });
   write({ event: "started", task: job.id, attempt: job.attempt });
   job.signal.addEventListener("abort", () => {
     write({ event: "interrupted", task: job.id, reason: job.interruption });
@@ -117,6 +125,16 @@ async function result({ task, timeoutMs }: Command): Promise<object> {
     }
     if (error instanceof CodeqError && error.code === "result_not_found") return { state: null };
     throw error;
+  }
+}
+
+/** Reports it if a worker ends by itself. */
+async function reportEnd(running: Worker): Promise<void> {
+  try {
+    await running.finished;
+    if (running !== stopped) write({ event: "drained" });
+  } catch (error) {
+    write({ event: "ended", code: CodeqError.from(error).code });
   }
 }
 
@@ -148,10 +166,11 @@ async function run(command: Command): Promise<object> {
       const handler = command.many === undefined ? handle : many(handleMany, { size: command.many, waitMs: 1_000 });
       const handlers = Object.fromEntries(command.queues.map((name) => [name, handler]));
       worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs });
-      worker.finished.catch((error: unknown) => { write({ event: "ended", code: CodeqError.from(error).code }); });
+      void reportEnd(worker);
       return { ok: true };
     }
     case "stop":
+      stopped = worker;
       await worker?.stop({ graceMs: command.graceMs });
       return { ok: true };
   }

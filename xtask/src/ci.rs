@@ -46,17 +46,15 @@ const TESTS: Stage = &[&[TEST]];
 
 /// These compile, and start single servers at most.
 const COMPILERS: Stage = &[
-    &[
-        "cargo xtask sdks --quick",
-        "cargo xtask openapi",
-        "go -C deploy/monitoring/test test -count=1 .",
-        "cargo xtask chart --no-containers",
-        "cargo xtask dist --check --no-image",
-    ],
+    &["cargo xtask sdks --quick"],
     &[
         "CODEQ_SCENARIOS=.txt CODEQ_MODEL_CASES=400 nice -n 19 cargo test --workspace \
             --config tools/sim/optimised.toml --test scenarios --test model",
         "nice -n 19 cargo xtask planted votes-are-not-synced dead-workers-use-up-limits --seeds 100 --unoptimised",
+        "cargo xtask openapi",
+        "go -C deploy/monitoring/test test -count=1 .",
+        "cargo xtask chart --no-containers",
+        "cargo xtask dist --check --no-image",
     ],
 ];
 

@@ -23,6 +23,7 @@ pub(crate) const NEEDS: &[(&str, &str)] = &[
     ("node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'", "nodejs"),
     ("npm --version", "npm"),
     ("chromium --version", "chromium"),
+    ("python3 --version", "python3"),
 ];
 
 /// Runs the checks and the tests.

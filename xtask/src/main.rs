@@ -15,6 +15,7 @@ mod faults;
 mod features;
 mod fuzz;
 mod image;
+mod interop;
 mod judge;
 mod load;
 mod openapi;
@@ -68,6 +69,8 @@ enum Command {
     Dist(dist::DistArgs),
     /// Test a running server against its OpenAPI description.
     Openapi(openapi::OpenApiArgs),
+    /// Test the server with an OpenTelemetry Collector, with the tools of gRPC, and behind nginx.
+    Interop(interop::InteropArgs),
     /// Render the Helm chart and run its pods as containers.
     Chart(chart::ChartArgs),
     /// Install and test the systemd unit on three containers that run Debian's systemd.
@@ -108,6 +111,7 @@ fn main() -> ExitCode {
         Command::Pgo => pgo::run(),
         Command::Dist(args) => dist::run(&args),
         Command::Openapi(args) => openapi::run(&args),
+        Command::Interop(args) => interop::run(&args),
         Command::Chart(args) => chart::run(&args),
         Command::Systemd(args) => systemd::run(&args),
         Command::Documents(args) => documents::run(&args),

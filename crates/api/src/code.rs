@@ -61,6 +61,8 @@ codes! {
     InvalidWebhookUrl "invalid_webhook_url" 400 "invalid webhook URL";
     /// Webhooks may not reach the address in the URL. See `webhook.targets`.
     WebhookTargetForbidden "webhook_target_forbidden" 400 "webhook target forbidden";
+    /// The server has no webhook secret for the tenant. See `webhook.tenantKeys`.
+    NoWebhookSecret "no_webhook_secret" 409 "no webhook secret";
     /// The fields of the result contradict its status.
     InvalidResult "invalid_result" 400 "invalid result";
     /// The name or the content of an artifact is invalid.
@@ -83,6 +85,9 @@ codes! {
     InvalidSchedule "invalid_schedule" 400 "invalid schedule";
     /// The token is longer than a browser can store in a cookie. Use a shorter one, or the API.
     TokenTooLong "token_too_long" 400 "token too long";
+    /// The single sign-on was not started in this browser, or the identity provider's answer does not belong to it.
+    /// Sign in again.
+    SsoInvalid "sso_invalid" 400 "invalid sign-in";
     /// The request deletes tasks permanently and lacks the confirmation. Set `confirm`.
     ConfirmationRequired "confirmation_required" 400 "confirmation required";
     /// The request has no token. Send the header `Authorization: Bearer <token>`.
@@ -99,6 +104,10 @@ codes! {
     ReadOnlyNode "read_only_node" 403 "node is read-only";
     /// The dashboard of this node cannot change anything because `ui` is `read-only`. Use the API or the command line.
     DashboardReadOnly "dashboard_read_only" 403 "dashboard is read-only";
+    /// The identity provider refused to sign the user in, or to renew the session. `detail` has its reason.
+    SsoRefused "sso_refused" 403 "the identity provider refused";
+    /// The identity provider signed the user in, but the server does not accept the token or gives it no rights.
+    SsoNoAccess "sso_no_access" 403 "no access";
     /// A file could not be reloaded. The server continues with the previous content.
     InvalidFile "invalid_file" 422 "invalid file";
     /// The field of the policy named in `field` breaks its rule.
@@ -113,6 +122,12 @@ codes! {
     EventTypeNotAllowed "event_type_not_allowed" 403 "queue not allowed";
     /// The route requires a token with the role `admin`.
     AdminRequired "admin_required" 403 "administrator required";
+    /// The token is valid, but the rules of its issuer give it no role that allows the request.
+    RoleRequired "role_required" 403 "role required";
+    /// The token has the role `viewer` or `observer`, which changes nothing.
+    ReadOnlyToken "read_only_token" 403 "token is read-only";
+    /// The token has the role `observer`, which cannot read payloads, results, logs or artifacts, nor search payloads.
+    PayloadsHidden "payloads_hidden" 403 "payloads are hidden";
     /// A server without authentication accepts requests only from its own machine and its own pages.
     OriginNotAllowed "origin_not_allowed" 403 "origin not allowed";
     /// Another worker holds the lease of the task.
@@ -129,6 +144,9 @@ codes! {
     SubscriptionNotFound "subscription_not_found" 404 "subscription not found";
     /// The tenant has no batch with this id. The server deletes a batch 7 days after nothing can change it any more.
     BatchNotFound "batch_not_found" 404 "batch not found";
+    /// No process with this name has claimed within the last hour. A node learns of the processes of other nodes within
+    /// `cluster.healthInterval`.
+    WorkerNotFound "worker_not_found" 404 "worker not found";
     /// The queue has no schedule with this name.
     ScheduleNotFound "schedule_not_found" 404 "schedule not found";
     /// The result has no artifact with this name, or the server does not store its content.
@@ -167,6 +185,10 @@ codes! {
     TooManySchedules "too_many_schedules" 409 "too many schedules";
     /// The queue has live tasks, dead letters or schedules, so it cannot be deleted. Remove them first.
     QueueNotEmpty "queue_not_empty" 409 "queue not empty";
+    /// An administrator has drained this process. Claim no more tasks, finish the running ones, and exit.
+    WorkerDraining "worker_draining" 409 "worker draining";
+    /// The claims of the process have no `run` in the header `Codeq-Worker`. Upgrade its SDK, or stop it with a signal.
+    DrainUnsupported "drain_unsupported" 409 "worker cannot be drained";
     /// The request body exceeds `limits.maxBodyBytes`.
     BodyTooLarge "body_too_large" 413 "body too large";
     /// The payload exceeds `limits.maxPayloadBytes`, or the limit of its queue.
@@ -231,8 +253,12 @@ codes! {
     NoLeader "no_leader" 503 "no leader";
     /// The node has no contact with a majority of the voters. Use another node.
     Isolated "isolated" 503 "node isolated";
+    /// The server cannot fetch the keys of the token's issuer, so it cannot check the token. Retry later.
+    IssuerUnavailable "issuer_unavailable" 503 "token issuer unavailable";
     /// The server has too many pending requests. Retry later.
     Overloaded "overloaded" 503 "server overloaded";
+    /// The identity provider of `sso.issuer` cannot be reached, or its answer is not valid. Retry later.
+    SsoUnavailable "sso_unavailable" 503 "identity provider unavailable";
     /// The server is starting. Retry later.
     NotReady "not_ready" 503 "server starting";
     /// The node does not belong to a cluster yet.

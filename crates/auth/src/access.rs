@@ -1,5 +1,7 @@
 //! What a route requires of a token, and why a token is refused.
 
+use api::{Code, Problem};
+
 /// The access that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -15,6 +17,8 @@ pub enum Access {
     Any,
     /// A producer token of a tenant administrator, or the token of an operator of the cluster.
     Admin,
+    /// The same, or a producer token with a read-only role. Reads of a route with [`Access::Admin`] require it.
+    AdminRead,
     /// A token with a cluster role that can view the cluster.
     Viewer,
     /// A token with a cluster role that can connect nodes to each other.
@@ -38,8 +42,47 @@ pub(crate) enum Refusal {
     NoSubject,
     /// The tenant claims are missing, invalid or contradictory.
     Tenant,
+    /// The rules of the token's issuer give it no role.
+    NoRole,
+    /// The rules of the token's issuer give it a role, but not one valid tenant. Contains what they give instead.
+    MappedTenant(&'static str),
     /// The token lacks claims that a worker needs. Contains codeQ's message.
     WorkerClaims(&'static str),
     /// The claim that binds the token to a queue is invalid, or contradicts other claims. Contains the reason.
     Binding(&'static str),
+}
+
+impl Refusal {
+    /// The error response.
+    pub(crate) fn problem(self) -> Box<Problem> {
+        let (code, error) = match self {
+            Refusal::Unknown => (Code::InvalidCredentials, "invalid token"),
+            Refusal::Expired => (Code::TokenExpired, "invalid token"),
+            Refusal::NoSubject => (Code::InvalidCredentials, "workerId is required"),
+            Refusal::Tenant | Refusal::MappedTenant(_) => (Code::TenantInvalid, "invalid tenant claims"),
+            Refusal::NoRole => (Code::RoleRequired, "the token has no role"),
+            Refusal::WorkerClaims(error) => (Code::WorkerClaimsMissing, error),
+            Refusal::Binding(_) => (Code::EventTypeNotAllowed, "binding_scope_denied"),
+        };
+        Box::new(Problem::new(code, self.detail()).error(error))
+    }
+
+    /// The reason as a sentence.
+    pub(crate) fn detail(self) -> String {
+        match self {
+            Refusal::Unknown | Refusal::NoSubject => {
+                "the token is invalid; codeq token explain shows the reason".into()
+            }
+            Refusal::Expired => "the token has expired; get a new one".into(),
+            Refusal::Tenant => "the token's tenant claims, or its subject, must contain one tenant name that matches \
+                                [a-z][a-z0-9-]{1,62}"
+                .into(),
+            Refusal::NoRole => "the token is valid, but no rule of its issuer gives it a role".into(),
+            Refusal::MappedTenant(given) => format!("the rules of the token's issuer give it {given}"),
+            Refusal::WorkerClaims(_) => {
+                "a worker token requires event types and scopes, or the role worker and queues".into()
+            }
+            Refusal::Binding(why) => format!("the token's claim codeq_binding is invalid: {why}"),
+        }
+    }
 }

@@ -6,12 +6,15 @@ use std::sync::Arc;
 
 use api::{Code, Problem};
 use data_encoding::BASE64;
+use futures_util::future::join_all;
 use parking_lot::RwLock;
 use queue::search::ALL_TENANTS;
 use sha2::{Digest, Sha256};
 
 use crate::access::{Access, Refusal};
-use crate::issuer::{Awaited, Issuer};
+use crate::diagnosis::Diagnosis;
+use crate::issuer::Issuer;
+use crate::jwt::Token;
 use crate::open::{OpenMode, is_own_site};
 use crate::principal::{Principal, is_tenant};
 use crate::provider::Provider;
@@ -35,9 +38,12 @@ pub struct AuthSettings {
 }
 
 impl AuthSettings {
-    /// The issuers of accepted tokens, for both sides.
+    /// The issuers of accepted tokens. One that both sides share comes once.
     pub fn issuers(&self) -> impl Iterator<Item = &Arc<Issuer>> {
-        self.producer.iter().chain(&self.worker).flat_map(Provider::issuers)
+        let [producers, workers] =
+            [&self.producer, &self.worker].map(|side| side.as_ref().map_or(&[][..], Provider::issuers));
+        let is_new = move |issuer: &&Arc<Issuer>| !producers.iter().any(|known| Arc::ptr_eq(known, issuer));
+        producers.iter().chain(workers.iter().filter(is_new))
     }
 }
 
@@ -96,8 +102,7 @@ impl Authenticator {
         }
     }
 
-    /// Authenticates a request. Addresses with too many invalid tokens are blocked. Waits only for the key of a token
-    /// whose issuer has a new one.
+    /// Authenticates a request. Waits only if no known key of its issuer verifies the token.
     ///
     /// # Errors
     /// The error response.
@@ -112,29 +117,76 @@ impl Authenticator {
         if self.is_open() {
             return within(access, self.anybody.clone(), credentials.tenant);
         }
-        let token = &*token_of(credentials.authorization)?;
-        if self.throttle.is_blocked(credentials.from, token) {
-            let problem = Problem::new(
-                Code::AuthThrottled,
-                "too many invalid tokens from this address; check the token, and retry in a minute",
-            );
-            return Err(Box::new(problem.retry_after(60_000)));
+        within(access, self.identify(access, credentials).await?, credentials.tenant)
+    }
+
+    /// The owner of a token of any kind, or the error response for it, and the details. An invalid token counts as an
+    /// attempt, as in any other request.
+    pub async fn explain(&self, credentials: &Credentials<'_>) -> (Result<Arc<Principal>, Box<Problem>>, Diagnosis) {
+        if self.is_open() {
+            return (Ok(self.anybody.clone()), Diagnosis::default());
+        }
+        let owner = self.identify(Access::Metrics, credentials).await;
+        let diagnosis = match (&owner, token_of(credentials.authorization)) {
+            (_, Err(problem)) => Diagnosis { reason: problem.detail, ..Diagnosis::default() },
+            // The diagnosis would show whether a guess is right.
+            (Err(problem), Ok(token)) if self.throttle.is_blocked(credentials.from, &token) => {
+                Diagnosis { reason: problem.detail.clone(), ..Diagnosis::default() }
+            }
+            (Err(problem), Ok(token)) if problem.code == Code::IssuerUnavailable => {
+                Diagnosis { reason: problem.detail.clone(), ..self.diagnose(&token) }
+            }
+            (_, Ok(token)) => self.diagnose(&token),
+        };
+        (owner, diagnosis)
+    }
+
+    /// Checks the token of a request, and counts it if it is invalid.
+    async fn identify(&self, access: Access, credentials: &Credentials<'_>) -> Result<Arc<Principal>, Box<Problem>> {
+        let (token, from) = (&*token_of(credentials.authorization)?, credentials.from);
+        if self.throttle.is_blocked(from, token) {
+            return Err(throttled());
         }
         let mut checked = self.check(access, token);
-        let mut awaited = Awaited::Nothing;
         if is_refused(&checked) {
-            awaited = Box::pin(self.fetch_key_of(token)).await;
-            if awaited == Awaited::Key {
-                checked = self.check(access, token);
+            // The future is large, and most requests do not need it.
+            checked = Box::pin(self.check_with_new_keys(access, token)).await;
+        }
+        match checked.as_ref().map_err(|problem| problem.code) {
+            Ok(_) => self.throttle.on_accepted(token),
+            Err(code @ (Code::InvalidCredentials | Code::TenantInvalid | Code::RoleRequired)) => {
+                let is_excessive = self.throttle.on_refused(from, token, || self.diagnose(token).reason);
+                if is_excessive && code == Code::InvalidCredentials {
+                    return Err(throttled());
+                }
+            }
+            Err(_) => {}
+        }
+        checked
+    }
+
+    /// Checks a refused token again, after its issuer's keys have been fetched if that can help.
+    async fn check_with_new_keys(&self, access: Access, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
+        let read = Token::read(token).ok();
+        let named = read.as_ref().and_then(Token::issuer);
+        let mut waits = Vec::new();
+        for issuer in self.settings.issuers() {
+            if Some(issuer.name()) == named {
+                waits.push(issuer.await_key(token));
             }
         }
-        if checked.is_ok() {
-            self.throttle.on_accepted(token);
-        } else if is_refused(&checked) && awaited != Awaited::NoKeys {
-            // While a key server is away, its clients send valid tokens, which do not count as attempts.
-            self.throttle.on_refused(credentials.from, || self.refusals(token));
+        let is_away = join_all(waits).await.iter().any(Result::is_err);
+        let checked = self.check(access, token);
+        if is_away && is_refused(&checked) {
+            let detail = "the server cannot fetch the keys of the token's issuer; retry later. The alarm keys-away has \
+                          the reason";
+            return Err(Box::new(Problem::new(Code::IssuerUnavailable, detail).retry_after(1_000)));
         }
-        within(access, checked?, credentials.tenant)
+        checked
+    }
+
+    fn diagnose(&self, token: &str) -> Diagnosis {
+        Diagnosis::of(token, &Vec::from_iter(self.settings.producer.iter().chain(&self.settings.worker)))
     }
 
     /// The owner of a token, whatever its rights.
@@ -154,25 +206,6 @@ impl Authenticator {
         within(access, principal, credentials.tenant).map(drop)
     }
 
-    /// Waits until the key of a token has been fetched, if one of the issuers may have it.
-    async fn fetch_key_of(&self, token: &str) -> Awaited {
-        let mut awaited = Awaited::Nothing;
-        for issuer in self.settings.issuers() {
-            match issuer.fetch_key_of(token).await {
-                Awaited::Nothing => {}
-                Awaited::Key => return Awaited::Key,
-                Awaited::NoKeys => awaited = Awaited::NoKeys,
-            }
-        }
-        awaited
-    }
-
-    /// The reasons why a token was refused, for the log.
-    fn refusals(&self, token: &str) -> String {
-        let reasons: Vec<String> = self.settings.issuers().filter_map(|issuer| issuer.refusal(token)).collect();
-        if reasons.is_empty() { "no provider knows the token".into() } else { reasons.join("; ") }
-    }
-
     /// The principal of a request without a token through the socket in the data directory: an administrator of the
     /// cluster. Requests about the tasks of a tenant must name the tenant.
     ///
@@ -182,9 +215,10 @@ impl Authenticator {
         match access {
             _ if self.is_open() => within(access, self.anybody.clone(), tenant),
             Access::Worker(_) | Access::WorkerStream => Err(missing_token()),
-            Access::Producer | Access::Admin if tenant.is_none() => Err(missing_token()),
+            Access::Producer | Access::Admin | Access::AdminRead if tenant.is_none() => Err(missing_token()),
             Access::Producer
             | Access::Admin
+            | Access::AdminRead
             | Access::Open
             | Access::Any
             | Access::Viewer
@@ -199,9 +233,10 @@ impl Authenticator {
         match access {
             Access::Open => Ok(self.anybody.clone()),
             Access::Producer => self.producer_or_operator(token),
-            Access::Admin => {
+            Access::Admin | Access::AdminRead => {
                 let principal = self.producer_or_operator(token)?;
-                if principal.is_admin || principal.operates() {
+                // The changes of a read-only role are refused later, with that reason.
+                if principal.is_admin || principal.operates() || principal.read_only.is_some() {
                     return Ok(principal);
                 }
                 let problem =
@@ -241,8 +276,8 @@ impl Authenticator {
             // A static token can be configured on both sides with different claims. An issued one has the same on both.
             (Some(worker), Some(producers)) => Ok(worker.with_role_at_least(producers.static_role_of(token))),
             (Some(worker), None) => Ok(worker),
-            (None, Some(producers)) => producers.find(token).map_err(problem_of),
-            (None, None) => Err(problem_of(Refusal::Unknown)),
+            (None, Some(producers)) => producers.find(token).map_err(Refusal::problem),
+            (None, None) => Err(Refusal::Unknown.problem()),
         }
     }
 
@@ -269,7 +304,7 @@ impl Authenticator {
 
     fn producer_or_operator(&self, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
         let producer = match &self.settings.producer {
-            Some(producers) => producers.find(token).map_err(problem_of),
+            Some(producers) => producers.find(token).map_err(Refusal::problem),
             None => Err(not_configured("producer validator not configured")),
         };
         producer.or_else(|refused| match self.anybody_known(token) {
@@ -281,7 +316,7 @@ impl Authenticator {
     /// The principal of a worker token or, with `allow_producer_as_worker`, of a producer token.
     fn worker(&self, token: &str, scope: Option<&'static str>) -> Result<Arc<Principal>, Box<Problem>> {
         let first = match &self.settings.worker {
-            Some(workers) => workers.find(token).and_then(Principal::as_worker).map_err(problem_of),
+            Some(workers) => workers.find(token).and_then(Principal::as_worker).map_err(Refusal::problem),
             None => Err(not_configured("worker validator not configured")),
         };
         let principal = match (first, &self.settings.producer) {
@@ -306,9 +341,10 @@ fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Res
     if let Some(binding) = &principal.binding {
         binding.check_access(access)?;
     }
-    let is_about_a_tenant = match access {
+    let changes_a_tenant = match access {
         Access::Producer | Access::Worker(_) | Access::WorkerStream | Access::Admin => true,
         Access::Open
+        | Access::AdminRead
         | Access::Any
         | Access::Viewer
         | Access::Join
@@ -316,6 +352,14 @@ fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Res
         | Access::ClusterAdmin
         | Access::Metrics => false,
     };
+    if let Some(role) = principal.read_only.filter(|_| changes_a_tenant) {
+        let detail = format!("a token with the role {} can only read", role.name());
+        return Err(Box::new(Problem::new(Code::ReadOnlyToken, detail)));
+    }
+    if principal.only_works && access == Access::Producer {
+        let detail = "this route requires the role producer or admin; the token has only the role worker";
+        return Err(Box::new(Problem::new(Code::RoleRequired, detail)));
+    }
     match named {
         Some(named) if *named != *principal.tenant => {
             if !principal.operates() {
@@ -324,19 +368,28 @@ fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Res
                 return Err(Box::new(Problem::new(Code::OperatorRequired, detail)));
             }
             // Some lists show all tenants. The other routes with this access refuse it later.
-            let is_all = named == ALL_TENANTS && matches!(access, Access::Any | Access::Admin);
+            let is_all = named == ALL_TENANTS && matches!(access, Access::Any | Access::AdminRead);
             if !is_tenant(named) && !is_all {
                 let detail = "a tenant name matches [a-z][a-z0-9-]{1,62}";
                 return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
             }
             Ok(Arc::new(principal.in_tenant(named)))
         }
-        _ if is_about_a_tenant && principal.tenant.is_empty() => {
-            let detail = "the token belongs to no tenant; name one with the header Codeq-Tenant";
-            Err(Box::new(Problem::new(Code::TenantInvalid, detail).error("invalid tenant claims")))
+        _ if (changes_a_tenant || access == Access::AdminRead) && principal.tenant.is_empty() => {
+            Err(no_tenant(&principal))
         }
         _ => Ok(principal),
     }
+}
+
+/// The problem for a request about a tenant from a token that has none.
+pub fn no_tenant(principal: &Principal) -> Box<Problem> {
+    let detail = if principal.operates() {
+        "the token belongs to no tenant; name one with the header Codeq-Tenant"
+    } else {
+        "the token belongs to no tenant, so it shows only the cluster; use a token of the tenant or of an operator"
+    };
+    Box::new(Problem::new(Code::TenantInvalid, detail).error("invalid tenant claims"))
 }
 
 fn not_configured(error: &'static str) -> Box<Problem> {
@@ -344,29 +397,9 @@ fn not_configured(error: &'static str) -> Box<Problem> {
     Box::new(Problem::new(Code::AuthNotConfigured, detail).error(error))
 }
 
-fn problem_of(refusal: Refusal) -> Box<Problem> {
-    let refused = |error| {
-        Problem::new(Code::InvalidCredentials, "the token is invalid; the server's log has the reason").error(error)
-    };
-    Box::new(match refusal {
-        Refusal::Unknown => refused("invalid token"),
-        Refusal::Expired => {
-            Problem::new(Code::TokenExpired, "the token has expired; get a new one").error("invalid token")
-        }
-        Refusal::NoSubject => refused("workerId is required"),
-        Refusal::Tenant => {
-            let detail = "the token's tenant claims, or its subject, must contain one tenant name that matches \
-                          [a-z][a-z0-9-]{1,62}";
-            Problem::new(Code::TenantInvalid, detail).error("invalid tenant claims")
-        }
-        Refusal::WorkerClaims(error) => {
-            Problem::new(Code::WorkerClaimsMissing, "a worker token requires event types and scopes").error(error)
-        }
-        Refusal::Binding(why) => {
-            let detail = format!("the token's claim codeq_binding is invalid: {why}");
-            Problem::new(Code::EventTypeNotAllowed, detail).error("binding_scope_denied")
-        }
-    })
+fn throttled() -> Box<Problem> {
+    let detail = "too many invalid tokens from this address; check the token, and retry in a minute";
+    Box::new(Problem::new(Code::AuthThrottled, detail).retry_after(60_000))
 }
 
 const SEND_TOKEN: &str = "send the header Authorization: Bearer <token>";

@@ -50,6 +50,7 @@ impl Binding {
             Access::Producer => self.policy == Policy::Publish,
             Access::Worker(_) | Access::WorkerStream => self.policy == Policy::Subscribe,
             Access::Admin
+            | Access::AdminRead
             | Access::Viewer
             | Access::Join
             | Access::Operator

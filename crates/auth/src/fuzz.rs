@@ -1,7 +1,8 @@
 //! Parsers of tokens and key sets as functions of bytes, for the fuzz tests (`tools/fuzz`). Not part of the public
 //! interface.
 
-use crate::jwt::{self, Expected};
+use crate::claim::ClaimName;
+use crate::jwt::{self, Expected, Token};
 use crate::key_set::{self, Algorithm};
 
 /// The header and the claims of a token, with an empty signature.
@@ -25,16 +26,17 @@ pub fn read(bytes: &[u8]) {
     let keys = key_set::read(bytes).unwrap_or_default();
     let expected = Expected {
         issuer: "id".into(),
-        audience: "tasks".into(),
+        audiences: vec!["tasks".into()],
+        audience_claims: ["aud", "a.b.c"].map(|name| ClaimName(name.into())).into(),
         algorithms: vec![Algorithm::EdDsa, Algorithm::Rs256],
         clock_skew: 60,
         needs_expiry: true,
     };
     for token in [TOKEN, std::str::from_utf8(bytes).unwrap_or_default()] {
-        assert!(jwt::verify(token, &expected, &keys, 50).is_err(), "no key of a sample has made a signature");
-        let _ = jwt::key_named(token, "id");
+        let verified = Token::read(token).and_then(|token| token.verify(&expected, &keys, 50));
+        assert!(verified.is_err(), "no key of a sample has made a signature");
     }
-    if let Ok(verified) = jwt::check_claims(bytes, &expected, 50) {
-        assert!(verified.until > 50);
+    if let Ok(until) = jwt::check_claims(&serde_json::from_slice(bytes).unwrap_or_default(), &expected, 50) {
+        assert!(until > 50);
     }
 }

@@ -6,25 +6,28 @@
 use std::fmt;
 
 use data_encoding::BASE64URL_NOPAD;
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::claim::ClaimName;
 use crate::key_set::{Algorithm, Key, is_key_id};
-use crate::principal::Claims;
 
-/// Maximum length of a token, in bytes.
-const TOKEN_BYTES_MAX: usize = 8 << 10;
+/// Maximum length of a token, in bytes. It leaves room for other headers in the default `http.maxHeaderBytes`.
+pub const TOKEN_BYTES_MAX: usize = 24 << 10;
 
-/// Maximum number of levels in the claims.
-const LEVELS_MAX: usize = 8;
+/// Maximum number of characters of a value that a reason repeats.
+const QUOTED_MAX: usize = 200;
 
-/// Maximum number of elements in a claim.
-const LIST_MAX: usize = 256;
+/// The accepted values of the header `typ`, without `application/`. The last one is that of Okta's access tokens.
+const TYPES: [&str; 3] = ["jwt", "at+jwt", "okta-internal-at+jwt"];
 
 /// The requirements for a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Expected {
     pub(crate) issuer: String,
-    pub(crate) audience: String,
+    /// One of `audience_claims` must contain one of these.
+    pub(crate) audiences: Vec<String>,
+    pub(crate) audience_claims: Vec<ClaimName>,
     pub(crate) algorithms: Vec<Algorithm>,
     /// Tolerance for the clock of the issuer, in seconds.
     pub(crate) clock_skew: u64,
@@ -32,135 +35,139 @@ pub(crate) struct Expected {
     pub(crate) needs_expiry: bool,
 }
 
-/// A verified token.
-#[derive(Debug)]
-pub(crate) struct Verified {
-    pub(crate) claims: Claims,
-    /// The time at which the token is no longer accepted, in seconds since 1970.
-    pub(crate) until: u64,
-}
-
-/// The reason why a token was refused. Only for the log: the client learns at most that the token has expired.
+/// The reason why a token was refused. The holder of the token can read it, so it repeats a configured value only
+/// after the signature is verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InvalidToken {
-    /// A token that was valid until now.
-    Expired,
+    /// The token was valid until this number of seconds ago.
+    Expired(u64),
+    /// The issuer's keys are not available.
+    NoKeys,
     /// The issuer's key set has no key with this id.
     UnknownKey(String),
+    /// No key of the issuer has made the signature.
+    Signature,
     /// Any other reason.
-    Other(&'static str),
+    Other(String),
+}
+
+impl InvalidToken {
+    /// Whether newer keys could verify the token.
+    pub(crate) fn depends_on_keys(&self) -> bool {
+        matches!(self, InvalidToken::NoKeys | InvalidToken::UnknownKey(_) | InvalidToken::Signature)
+    }
 }
 
 impl fmt::Display for InvalidToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            InvalidToken::Expired => f.write_str("it has expired"),
-            InvalidToken::UnknownKey(id) => write!(f, "the key set has no key {id:?}"),
+            InvalidToken::Expired(seconds) => write!(f, "it expired {seconds} s ago"),
+            InvalidToken::NoKeys => f.write_str("the keys of its issuer are not available"),
+            InvalidToken::UnknownKey(id) => write!(f, "the key set of its issuer has no key {id:?}"),
+            InvalidToken::Signature => f.write_str("its signature is invalid"),
             InvalidToken::Other(why) => f.write_str(why),
         }
     }
 }
 
-#[derive(serde::Deserialize)]
+#[derive(Deserialize)]
 struct Header {
-    alg: Algorithm,
-    kid: String,
+    alg: Value,
+    kid: Option<String>,
     typ: Option<String>,
     crit: Option<Value>,
 }
 
 /// The parts of a token. Nothing is verified.
-struct Parts<'a> {
+pub(crate) struct Token<'a> {
     header: Header,
+    pub(crate) claims: Map<String, Value>,
     message: &'a str,
-    claims: Vec<u8>,
     signature: Vec<u8>,
 }
 
-const NO_JWT: InvalidToken = InvalidToken::Other("it is not a JSON Web Token");
-
-impl Parts<'_> {
-    fn of(token: &str) -> Result<Parts<'_>, InvalidToken> {
+impl Token<'_> {
+    /// Splits and decodes a token.
+    pub(crate) fn read(token: &str) -> Result<Token<'_>, InvalidToken> {
         if token.len() > TOKEN_BYTES_MAX {
-            return Err(InvalidToken::Other("it is too long"));
+            return refuse(format!("it has {} bytes; the maximum is {TOKEN_BYTES_MAX}", token.len()));
         }
-        let (message, signature) = token.rsplit_once('.').ok_or(NO_JWT)?;
-        let (header, claims) = message.split_once('.').ok_or(NO_JWT)?;
-        let decode = |part: &str| BASE64URL_NOPAD.decode(part.as_bytes()).map_err(|_| NO_JWT);
-        let header: Header = serde_json::from_slice(&decode(header)?)
-            .map_err(|_| InvalidToken::Other("its header has no key id or no supported algorithm"))?;
-        if !is_key_id(&header.kid) {
-            return Err(InvalidToken::Other("its key id is invalid"));
+        let decode = |part: &str| BASE64URL_NOPAD.decode(part.as_bytes()).ok();
+        let parts = || {
+            let (message, signature) = token.rsplit_once('.')?;
+            let (header, claims) = message.split_once('.')?;
+            let header = serde_json::from_slice(&decode(header)?).ok()?;
+            let claims = serde_json::from_slice(&decode(claims)?).ok()?;
+            Some(Token { header, claims, message, signature: decode(signature)? })
+        };
+        parts().map_or_else(|| refuse("it is neither a configured token nor a JSON Web Token"), Ok)
+    }
+
+    /// The issuer that the token names.
+    pub(crate) fn issuer(&self) -> Option<&str> {
+        self.claims.get("iss").and_then(Value::as_str)
+    }
+
+    /// Verifies the token at the time `now`, and returns the time until which it is accepted. Both are seconds since
+    /// 1970.
+    pub(crate) fn verify(&self, expected: &Expected, keys: &[Key], now: u64) -> Result<u64, InvalidToken> {
+        if self.issuer() != Some(&*expected.issuer) {
+            return refuse("it is from another issuer");
         }
-        Ok(Parts { header, message, claims: decode(claims)?, signature: decode(signature)? })
+        let algorithm = self.header.check(&expected.algorithms)?;
+        // A token or a key without an id fits every other one (RFC 7515, section 4.1.4).
+        let id = self.header.kid.as_ref();
+        let mut fitting =
+            keys.iter().filter(|key| id.is_none() || key.id.is_none() || key.id.as_ref() == id).peekable();
+        if let Some(id) = id.filter(|_| fitting.peek().is_none()) {
+            return Err(InvalidToken::UnknownKey(id.clone()));
+        }
+        if !fitting.any(|key| key.verifies(algorithm, self.message.as_bytes(), &self.signature)) {
+            return Err(InvalidToken::Signature);
+        }
+        check_claims(&self.claims, expected, now)
     }
 }
 
-/// Verifies a token at the time `now`, in seconds since 1970.
-pub(crate) fn verify(token: &str, expected: &Expected, keys: &[Key], now: u64) -> Result<Verified, InvalidToken> {
-    let Parts { header, message, claims, signature } = Parts::of(token)?;
-    let typ = header.typ.unwrap_or_else(|| "JWT".into()).to_ascii_lowercase();
-    if !matches!(typ.strip_prefix("application/").unwrap_or(&typ), "jwt" | "at+jwt") {
-        return Err(InvalidToken::Other("it is a token of another type"));
+impl Header {
+    /// Returns the algorithm of an acceptable header.
+    fn check(&self, allowed: &[Algorithm]) -> Result<Algorithm, InvalidToken> {
+        let typ = self.typ.as_deref().unwrap_or("JWT").to_ascii_lowercase();
+        if !TYPES.contains(&typ.strip_prefix("application/").unwrap_or(&typ)) {
+            return refuse(format!("it is a token of another type, {}", quoted(&typ)));
+        }
+        if self.crit.is_some() {
+            return refuse("it requires an extension");
+        }
+        if self.kid.as_deref().is_some_and(|id| !is_key_id(id)) {
+            return refuse("its key id is invalid");
+        }
+        let name = || quoted(&self.alg.as_str().unwrap_or_default());
+        match Algorithm::deserialize(&self.alg) {
+            Ok(algorithm) if allowed.contains(&algorithm) => Ok(algorithm),
+            Ok(_) => refuse(format!("its algorithm {} is not among the issuer's algorithms", name())),
+            Err(_) => refuse(format!("its algorithm {} is not supported", name())),
+        }
     }
-    if header.crit.is_some() {
-        return Err(InvalidToken::Other("it requires an extension"));
-    }
-    if !expected.algorithms.contains(&header.alg) {
-        return Err(InvalidToken::Other("its algorithm is not allowed"));
-    }
-    let mut named = keys.iter().filter(|key| key.id == header.kid).peekable();
-    if named.peek().is_none() {
-        return Err(InvalidToken::UnknownKey(header.kid));
-    }
-    if !named.any(|key| key.verifies(header.alg, message.as_bytes(), &signature)) {
-        return Err(InvalidToken::Other("its signature is invalid"));
-    }
-    check_claims(&claims, expected, now)
 }
 
-/// Checks the claims of a token, JSON.
-pub(super) fn check_claims(claims: &[u8], expected: &Expected, now: u64) -> Result<Verified, InvalidToken> {
-    let wrong = |why| Err(InvalidToken::Other(why));
-    let claims = read_claims(claims)?;
-    if claims.get("iss").and_then(Value::as_str) != Some(&*expected.issuer) {
-        return wrong("it is from another issuer");
+/// Checks the audience and the times of a token, and returns the time until which it is accepted.
+pub(crate) fn check_claims(claims: &Map<String, Value>, expected: &Expected, now: u64) -> Result<u64, InvalidToken> {
+    let Expected { audiences, audience_claims, clock_skew, .. } = expected;
+    let named: Vec<String> = audience_claims.iter().flat_map(|claim| claim.values(claims)).collect();
+    if !named.iter().any(|audience| audiences.contains(audience)) {
+        let place = audience_claims.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ");
+        return refuse(format!("its audience ({place}) is {}; expected one of {audiences:?}", quoted(&named)));
     }
-    let is_for_us = |audience: &Value| audience.as_str() == Some(&*expected.audience);
-    let audience = claims.get("aud").unwrap_or(&Value::Null);
-    if !is_for_us(audience) && !audience.as_array().is_some_and(|audiences| audiences.iter().any(is_for_us)) {
-        return wrong("it is for another audience");
-    }
-    if time(&claims, "nbf")?.is_some_and(|from| from > now.saturating_add(expected.clock_skew)) {
-        return wrong("it is not valid yet");
+    if let Some(from) = time(claims, "nbf")?.filter(|from| *from > now.saturating_add(*clock_skew)) {
+        return refuse(format!("it becomes valid in {} s; compare the clocks of issuer and server", from - now));
     }
     // The last check, so that only the holder of a valid token learns that it has expired.
-    let until = match time(&claims, "exp")? {
-        Some(expiry) => expiry.saturating_add(expected.clock_skew),
-        None if expected.needs_expiry => return wrong("it has no expiry time"),
-        None => u64::MAX,
-    };
-    if until <= now {
-        return Err(InvalidToken::Expired);
-    }
-    Ok(Verified { claims: Claims::read(&claims), until })
-}
-
-/// The key id of a token that names this issuer. Nothing is verified.
-pub(crate) fn key_named(token: &str, issuer: &str) -> Option<String> {
-    let parts = Parts::of(token).ok()?;
-    let claims = read_claims(&parts.claims).ok()?;
-    (claims.get("iss").and_then(Value::as_str) == Some(issuer)).then_some(parts.header.kid)
-}
-
-fn read_claims(json: &[u8]) -> Result<Map<String, Value>, InvalidToken> {
-    let claims: Value = serde_json::from_slice(json).map_err(|_| NO_JWT)?;
-    if !is_small(&claims, LEVELS_MAX) {
-        return Err(InvalidToken::Other("its claims are nested too deeply or have too many elements"));
-    }
-    match claims {
-        Value::Object(claims) => Ok(claims),
-        _ => Err(NO_JWT),
+    match time(claims, "exp")? {
+        Some(expiry) if expiry.saturating_add(*clock_skew) <= now => Err(InvalidToken::Expired(now - expiry)),
+        Some(expiry) => Ok(expiry.saturating_add(*clock_skew)),
+        None if expected.needs_expiry => refuse("it has no expiry time"),
+        None => Ok(u64::MAX),
     }
 }
 
@@ -170,18 +177,19 @@ fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, InvalidT
         None => Ok(None),
         // The conversion saturates: a negative time is in the past.
         Some(Value::Number(number)) => Ok(number.as_f64().map(|seconds| seconds as u64)),
-        Some(_) => Err(InvalidToken::Other("a time in it is not a number")),
+        Some(_) => refuse(format!("its claim {name} is not a number")),
     }
 }
 
-fn is_small(value: &Value, levels: usize) -> bool {
-    match value {
-        Value::Array(items) => {
-            levels > 0 && items.len() <= LIST_MAX && items.iter().all(|item| is_small(item, levels - 1))
-        }
-        Value::Object(members) => {
-            levels > 0 && members.len() <= LIST_MAX && members.values().all(|member| is_small(member, levels - 1))
-        }
-        _ => true,
+fn refuse<T>(why: impl Into<String>) -> Result<T, InvalidToken> {
+    Err(InvalidToken::Other(why.into()))
+}
+
+/// A value of a token for a reason: in quotes, without control characters, and shortened.
+pub(crate) fn quoted(value: &impl fmt::Debug) -> String {
+    let text = format!("{value:?}");
+    match text.char_indices().nth(QUOTED_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
     }
 }

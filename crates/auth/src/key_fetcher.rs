@@ -22,14 +22,10 @@ impl KeyFetcher {
     /// Fetches each set whenever it is due, and never returns. After each fetch, `set_alarm` receives a text if a key
     /// server is away.
     pub async fn run(&self, set_alarm: impl Fn(Option<String>)) {
-        let follow = async |issuer: &Issuer| {
-            loop {
-                issuer.fetch().await;
-                let texts: Vec<String> = self.issuers.iter().filter_map(|issuer| issuer.alarm()).collect();
-                set_alarm((!texts.is_empty()).then(|| texts.join("; ")));
-                issuer.until_due().await;
-            }
+        let on_fetched = || {
+            let texts: Vec<String> = self.issuers.iter().filter_map(|issuer| issuer.alarm()).collect();
+            set_alarm((!texts.is_empty()).then(|| texts.join("; ")));
         };
-        join_all(self.issuers.iter().map(|issuer| follow(issuer))).await;
+        join_all(self.issuers.iter().map(|issuer| issuer.follow_keys(&on_fetched))).await;
     }
 }

@@ -1,12 +1,14 @@
 //! The public keys of an issuer: reads a JWK set (RFC 7517) and verifies signatures.
 //!
 //! Each key has one type, and each algorithm fits one type, so that a token cannot choose how its signature is checked.
-//! Algorithms without a public key, such as `none` and HS256, do not exist here.
+//! Algorithms without a public key, such as `none` and HS256, do not exist here. Neither does ES512, because ring has
+//! no P-521.
 
 use data_encoding::BASE64URL_NOPAD;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
-    RSA_PKCS1_2048_8192_SHA512, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
+    RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512,
+    RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 
 /// Maximum number of keys in a set.
@@ -24,6 +26,12 @@ pub(crate) enum Algorithm {
     Rs384,
     #[serde(rename = "RS512")]
     Rs512,
+    #[serde(rename = "PS256")]
+    Ps256,
+    #[serde(rename = "PS384")]
+    Ps384,
+    #[serde(rename = "PS512")]
+    Ps512,
     #[serde(rename = "ES256")]
     Es256,
     #[serde(rename = "ES384")]
@@ -32,10 +40,17 @@ pub(crate) enum Algorithm {
     EdDsa,
 }
 
+impl Algorithm {
+    pub(crate) const ALL: [Algorithm; 9] = {
+        use Algorithm::{EdDsa, Es256, Es384, Ps256, Ps384, Ps512, Rs256, Rs384, Rs512};
+        [Rs256, Rs384, Rs512, Ps256, Ps384, Ps512, Es256, Es384, EdDsa]
+    };
+}
+
 /// A public key for signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Key {
-    pub(crate) id: String,
+    pub(crate) id: Option<String>,
     /// The only algorithm of the key, if the set names one.
     algorithm: Option<Algorithm>,
     public: PublicKey,
@@ -58,7 +73,7 @@ struct Set {
 #[derive(serde::Deserialize)]
 struct Jwk {
     kty: String,
-    kid: String,
+    kid: Option<String>,
     #[serde(rename = "use")]
     purpose: Option<String>,
     key_ops: Option<Vec<String>>,
@@ -93,7 +108,7 @@ impl Key {
     fn of(jwk: &Jwk) -> Option<Key> {
         let is_for_signatures = jwk.purpose.as_ref().is_none_or(|purpose| purpose == "sig")
             && jwk.key_ops.as_ref().is_none_or(|operations| operations.iter().any(|operation| operation == "verify"));
-        if !is_for_signatures || !is_key_id(&jwk.kid) {
+        if !is_for_signatures || jwk.kid.as_deref().is_some_and(|id| !is_key_id(id)) {
             return None;
         }
         let part = |text: &Option<String>| BASE64URL_NOPAD.decode(text.as_ref()?.as_bytes()).ok();
@@ -128,6 +143,9 @@ impl Key {
             (PublicKey::Rsa { n, e }, Algorithm::Rs256) => rsa(&RSA_PKCS1_2048_8192_SHA256, n, e),
             (PublicKey::Rsa { n, e }, Algorithm::Rs384) => rsa(&RSA_PKCS1_2048_8192_SHA384, n, e),
             (PublicKey::Rsa { n, e }, Algorithm::Rs512) => rsa(&RSA_PKCS1_2048_8192_SHA512, n, e),
+            (PublicKey::Rsa { n, e }, Algorithm::Ps256) => rsa(&RSA_PSS_2048_8192_SHA256, n, e),
+            (PublicKey::Rsa { n, e }, Algorithm::Ps384) => rsa(&RSA_PSS_2048_8192_SHA384, n, e),
+            (PublicKey::Rsa { n, e }, Algorithm::Ps512) => rsa(&RSA_PSS_2048_8192_SHA512, n, e),
             (PublicKey::P256(key), Algorithm::Es256) => other(&ECDSA_P256_SHA256_FIXED, key),
             (PublicKey::P384(key), Algorithm::Es384) => other(&ECDSA_P384_SHA384_FIXED, key),
             (PublicKey::Ed25519(key), Algorithm::EdDsa) => other(&ED25519, key),

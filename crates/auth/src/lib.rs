@@ -6,24 +6,31 @@
 //! A token comes from one of three places:
 //!
 //! - A [`Provider`] lists it (`static_tokens`).
-//! - An issuer has signed it (`issuer`, `jwt`). The issuer's keys are fetched in the background (`key_set`, `fetch`),
-//!   so a request waits only if its token names a key that is not known yet.
+//! - An [`Issuer`] has signed it (`issuer_config`, `jwt`). Its rules map the claims to rights (`mapping`, `claim`). Its
+//!   keys are fetched in the background (`key_server`, `key_set`), so a request waits only if no known key verifies its
+//!   token (`key_cache`).
 //! - The file of [`RoleTokens`] gives it a [`ClusterRole`].
 //!
 //! In [`OpenMode`], requests need no token, and the authenticator refuses cross-site requests instead. `throttle`
-//! blocks addresses that send many invalid tokens, and [`rate_limits`] limits the requests of valid ones.
+//! limits attempts to guess tokens, and [`rate_limits`] limits the requests of valid ones. A [`Diagnosis`] has the
+//! reason for a refusal.
 //!
 //! This crate knows no route and no node. Its state is in memory and belongs to one process.
 
 mod access;
 mod authenticator;
 mod binding;
-mod fetch;
+mod claim;
+mod diagnosis;
 pub mod fuzz;
 mod issuer;
+mod issuer_config;
 mod jwt;
+mod key_cache;
 mod key_fetcher;
+mod key_server;
 mod key_set;
+mod mapping;
 mod open;
 mod principal;
 mod provider;
@@ -35,13 +42,17 @@ mod static_tokens;
 mod throttle;
 
 pub use access::Access;
-pub use authenticator::{AuthSettings, Authenticator, Credentials, is_ambient, token_of};
+pub use authenticator::{AuthSettings, Authenticator, Credentials, is_ambient, no_tenant, token_of};
 pub use binding::Binding;
-pub use issuer::{Issuer, key_set_url};
+pub use diagnosis::Diagnosis;
+pub use issuer::Issuer;
+pub use issuer_config::read_issuers;
+pub use jwt::TOKEN_BYTES_MAX;
 pub use key_fetcher::KeyFetcher;
+pub use key_server::key_set_url;
 pub use open::{OpenMode, is_own_site};
 pub use principal::{EventTypes, Principal, Rules, is_tenant};
 pub use provider::Provider;
 pub use role_tokens::RoleTokens;
-pub use roles::ClusterRole;
+pub use roles::{ClusterRole, ReadOnlyRole};
 pub use static_tokens::StaticTokens;

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use api::{ApiResult, Code, Problem};
 use base::Millis;
 use serde_json::{Map, Value};
 
 use crate::access::Refusal;
 use crate::binding::Binding;
-use crate::roles::ClusterRole;
+use crate::roles::{ClusterRole, ReadOnlyRole};
 use crate::scope;
 
 /// The claims that can contain the tenant.
@@ -25,10 +26,14 @@ pub struct Principal {
     pub event_types: EventTypes,
     /// Whether it can administer its tenant.
     pub is_admin: bool,
+    /// The role that limits it to reading, if it has one.
+    pub read_only: Option<ReadOnlyRole>,
     /// Cluster role. An operator of the cluster administers every tenant.
     pub cluster_role: Option<ClusterRole>,
     /// The only queue that it can use, if its issuer has bound it to one.
     pub binding: Option<Binding>,
+    /// Whether its only role is `worker`, so that it cannot use the routes of producers.
+    pub only_works: bool,
     scopes: BTreeSet<String>,
 }
 
@@ -84,6 +89,10 @@ pub(crate) struct Claims {
     /// The values of all tenant claims that are present.
     pub(crate) tenants: Vec<String>,
     pub(crate) binding: Option<Value>,
+    /// The token has a cluster role and no tenant. Only the rules of an issuer set it.
+    pub(crate) is_of_cluster: bool,
+    /// The token's only role is `worker`. Only the rules of an issuer set it.
+    pub(crate) only_works: bool,
 }
 
 impl Claims {
@@ -101,10 +110,11 @@ impl Claims {
             subject: text("sub").unwrap_or_default(),
             scopes: [list("scope"), list("scp")].concat(),
             event_types: list("eventTypes"),
-            role: text("role"),
+            role: text("role").or_else(|| ReadOnlyRole::of_list(&list("role")).map(|role| role.name().into())),
             cluster_role: text("clusterRole"),
             tenants: tenants.map(|name| text(name).unwrap_or_default()).collect(),
             binding: claims.get("codeq_binding").cloned(),
+            ..Claims::default()
         }
     }
 }
@@ -113,14 +123,14 @@ impl Claims {
 #[derive(Clone, Debug)]
 pub(crate) struct Accepted {
     pub(crate) principal: Result<Arc<Principal>, Refusal>,
-    /// The same with worker rights on all queues. `None` for a token that is bound to one queue.
+    /// The same with worker rights on all queues. `None` for a token that is bound to one queue, or is no producer.
     pub(crate) as_worker: Option<Arc<Principal>>,
 }
 
 impl Accepted {
     pub(crate) fn of(claims: &Claims, rules: &Rules) -> Accepted {
         let principal = Principal::from_claims(claims, rules).map(Arc::new);
-        let unbound = principal.as_ref().ok().filter(|principal| principal.binding.is_none());
+        let unbound = principal.as_ref().ok().filter(|principal| principal.binding.is_none() && !principal.only_works);
         let as_worker = unbound.map(|principal| Arc::new(principal.with_worker_rights()));
         Accepted { principal, as_worker }
     }
@@ -134,8 +144,10 @@ impl Principal {
             subject: "default".into(),
             event_types: EventTypes::Any,
             is_admin: true,
+            read_only: None,
             cluster_role: Some(ClusterRole::Admin),
             binding: None,
+            only_works: false,
             scopes: scope::OF_WORKERS.iter().map(|scope| (*scope).to_owned()).collect(),
         }
     }
@@ -147,8 +159,10 @@ impl Principal {
             subject: name.into(),
             event_types: EventTypes::Listed(BTreeSet::new()),
             is_admin: false,
+            read_only: None,
             cluster_role: Some(role),
             binding: None,
+            only_works: false,
             scopes: BTreeSet::new(),
         }
     }
@@ -156,6 +170,10 @@ impl Principal {
     /// Creates a principal from the claims of a token.
     pub(crate) fn from_claims(claims: &Claims, rules: &Rules) -> Result<Principal, Refusal> {
         let subject = claims.subject.trim();
+        if let Some(role) = claims.cluster_role.as_deref().and_then(ClusterRole::named).filter(|_| claims.is_of_cluster)
+        {
+            return Principal::with_role(subject, role).bound_by_any(claims);
+        }
         let tenant = match claims.tenants.split_first() {
             Some((first, rest)) if rest.iter().all(|other| other.trim() == first.trim()) => first.trim(),
             Some(_) => return Err(Refusal::Tenant),
@@ -166,8 +184,9 @@ impl Principal {
         }
         let listed: BTreeSet<String> = claims.event_types.iter().map(|name| name.trim().to_owned()).collect();
         let scopes: BTreeSet<String> = claims.scopes.iter().cloned().collect();
-        let is_admin = claims.role.as_ref().is_some_and(|role| role.trim().eq_ignore_ascii_case("admin"))
-            || scopes.contains(scope::ADMIN);
+        let role = claims.role.as_deref().unwrap_or_default().trim();
+        let read_only = ReadOnlyRole::named(role);
+        let is_admin = read_only.is_none() && (role.eq_ignore_ascii_case("admin") || scopes.contains(scope::ADMIN));
         let is_operator = scopes.contains(scope::OPERATOR) || (is_admin && rules.admin_is_operator);
         let cluster_role = match claims.cluster_role.as_deref().and_then(ClusterRole::named) {
             Some(role) if role.operates() => Some(role),
@@ -179,13 +198,19 @@ impl Principal {
             subject: subject.into(),
             event_types: if listed.contains("*") { EventTypes::Any } else { EventTypes::Listed(listed) },
             is_admin: is_admin || cluster_role.is_some_and(ClusterRole::operates),
+            read_only: read_only.filter(|_| !cluster_role.is_some_and(ClusterRole::operates)),
             cluster_role,
             binding: None,
+            only_works: claims.only_works && !cluster_role.is_some_and(ClusterRole::operates),
             scopes,
         };
+        principal.bound_by_any(claims)
+    }
+
+    fn bound_by_any(self, claims: &Claims) -> Result<Principal, Refusal> {
         match &claims.binding {
-            Some(claim) => principal.bound_by(claim).map_err(Refusal::Binding),
-            None => Ok(principal),
+            Some(claim) => self.bound_by(claim).map_err(Refusal::Binding),
+            None => Ok(self),
         }
     }
 
@@ -203,7 +228,7 @@ impl Principal {
     }
 
     /// This principal, an operator of the cluster, as an administrator of a tenant.
-    pub(crate) fn in_tenant(&self, tenant: &str) -> Principal {
+    pub fn in_tenant(&self, tenant: &str) -> Principal {
         Principal { tenant: tenant.into(), is_admin: true, ..self.clone() }
     }
 
@@ -219,6 +244,25 @@ impl Principal {
     /// Whether it operates the cluster.
     pub fn operates(&self) -> bool {
         self.cluster_role.is_some_and(ClusterRole::operates)
+    }
+
+    /// Whether it may read the metrics of all tenants.
+    pub fn reads_all_metrics(&self) -> bool {
+        self.cluster_role.is_some_and(|role| role.looks() || role == ClusterRole::Metrics)
+    }
+
+    /// Whether it may read payloads, and what workers make of them.
+    pub fn reads_payloads(&self) -> bool {
+        self.read_only != Some(ReadOnlyRole::Observer)
+    }
+
+    /// Checks that it may read payloads, and what workers make of them.
+    ///
+    /// # Errors
+    /// It has the role `observer`.
+    pub fn check_reads_payloads(&self) -> ApiResult<()> {
+        let detail = "a token with the role observer cannot read or search payloads, results, logs or artifacts";
+        if self.reads_payloads() { Ok(()) } else { Err(Box::new(Problem::new(Code::PayloadsHidden, detail))) }
     }
 
     /// Checks that the token has the claims of a worker.

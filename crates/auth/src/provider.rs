@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use crate::access::Refusal;
 use crate::issuer::Issuer;
-use crate::jwt::InvalidToken;
+use crate::issuer_config::read_provider;
+use crate::jwt::{InvalidToken, Token};
 use crate::principal::{Accepted, Principal, Rules};
 use crate::roles::ClusterRole;
 use crate::static_tokens::StaticTokens;
@@ -68,12 +69,17 @@ impl Provider {
         match kind {
             "static" => Ok(Provider { tokens: StaticTokens::from_config(config, rules)?, ..Provider::default() }),
             "jwks" => {
-                let issuer = Issuer::from_config(config, rules)?;
+                let issuer = read_provider(config, rules)?;
                 Ok(Provider { issuers: vec![Arc::new(issuer)], ..Provider::default() })
             }
             "multi" | "composite" => Err("multi providers cannot be nested".into()),
             _ => Err("unknown type; expected static or jwks".into()),
         }
+    }
+
+    /// Adds issuers after its own.
+    pub fn add_issuers(&mut self, issuers: &[Arc<Issuer>]) {
+        self.issuers.extend_from_slice(issuers);
     }
 
     /// The static tokens.
@@ -106,11 +112,15 @@ impl Provider {
             return Ok(read(accepted));
         }
         let mut refusal = Refusal::Unknown;
-        for issuer in &self.issuers {
+        // Otherwise each issuer before the right one would decode the token again.
+        let decoded = (self.issuers.len() > 1).then(|| Token::read(token).ok()).flatten();
+        let may_be_of =
+            |issuer: &&Arc<Issuer>| decoded.as_ref().is_none_or(|token| token.issuer() == Some(issuer.name()));
+        for issuer in self.issuers.iter().filter(may_be_of) {
             match issuer.accept(token, &read) {
                 Ok(found) => return Ok(found),
-                Err(InvalidToken::Expired) => refusal = Refusal::Expired,
-                Err(InvalidToken::UnknownKey(_) | InvalidToken::Other(_)) => {}
+                Err(InvalidToken::Expired(_)) => refusal = Refusal::Expired,
+                Err(_) => {}
             }
         }
         Err(refusal)
@@ -150,7 +160,7 @@ mod tests {
         assert_eq!(two("{\"type\": \"ldap\"}"), "multi auth: provider 2: unknown type; expected static or jwks");
         assert_eq!(
             two("{\"type\": \"jwks\", \"config\": {}}"),
-            "multi auth: provider 2: jwks auth: jwksUrl is required"
+            "multi auth: provider 2: jwks auth: issuer is required"
         );
         let jwks = |more: &str| {
             let config = format!(r#"{{"jwksUrl": "https://id/keys", "issuer": "id", "audience": "codeq"{more}}}"#);

@@ -1,4 +1,4 @@
-//! Cluster roles.
+//! Roles on the cluster, and read-only roles in a tenant.
 
 /// The rights of a token on the cluster. Independent of tenant administration. Ordered from the weakest to the
 /// strongest.
@@ -44,5 +44,48 @@ impl ClusterRole {
     /// Whether the role can change members and leaders.
     pub fn operates(self) -> bool {
         matches!(self, ClusterRole::Operator | ClusterRole::Admin)
+    }
+}
+
+/// A role that reads the data of its tenant and changes nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadOnlyRole {
+    /// Reads everything.
+    Viewer,
+    /// Reads no payloads, results, saved state, logs or artifacts.
+    Observer,
+}
+
+impl ReadOnlyRole {
+    /// The role with this name, in any letter case.
+    pub(crate) fn named(name: &str) -> Option<ReadOnlyRole> {
+        [ReadOnlyRole::Viewer, ReadOnlyRole::Observer].into_iter().find(|role| role.name().eq_ignore_ascii_case(name))
+    }
+
+    /// The role that reads most, if a list has only read-only roles. Other lists have no meaning.
+    pub(crate) fn of_list(names: &[String]) -> Option<ReadOnlyRole> {
+        let roles: Option<Vec<_>> = names.iter().map(|name| ReadOnlyRole::named(name.trim())).collect();
+        roles?.into_iter().max_by_key(|role| *role == ReadOnlyRole::Viewer)
+    }
+
+    /// The name of the role.
+    pub fn name(self) -> &'static str {
+        match self {
+            ReadOnlyRole::Viewer => "viewer",
+            ReadOnlyRole::Observer => "observer",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_read_only_roles_restricts() {
+        let role = |names: &[&str]| ReadOnlyRole::of_list(&Vec::from_iter(names.iter().map(ToString::to_string)));
+        assert_eq!(role(&["observer"]), Some(ReadOnlyRole::Observer));
+        assert_eq!(role(&["Viewer", "observer"]), Some(ReadOnlyRole::Viewer));
+        assert_eq!([role(&[]), role(&["viewer", "admin"])], [None, None]);
     }
 }

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::principal::{Accepted, Claims, Rules};
-use crate::roles::ClusterRole;
+use crate::roles::{ClusterRole, ReadOnlyRole};
 
 /// The tokens of one provider.
 #[derive(Clone, Debug, Default)]
@@ -73,6 +73,10 @@ impl Config {
         if role.is_some_and(|role| role.as_str().and_then(ClusterRole::named).is_none()) {
             ignored.push("raw.clusterRole (unknown role)".into());
         }
+        let is_known = |role: &str| role.eq_ignore_ascii_case("admin") || ReadOnlyRole::named(role).is_some();
+        if self.raw.contains_key("role") && !Claims::read(&self.raw).role.is_some_and(|role| is_known(role.trim())) {
+            ignored.push("raw.role (unknown role; use admin, viewer or observer)".into());
+        }
         ignored.extend(self.tokens.iter().flat_map(Config::ignored));
         ignored
     }
@@ -82,7 +86,7 @@ impl Config {
 const TOKENS_MAX: usize = 1_000;
 
 /// Tokens with fewer bytes cause a warning.
-const SHORT: usize = 16;
+pub(crate) const SHORT: usize = 16;
 
 /// Tokens from public examples, of codeQ and other programs.
 const WELL_KNOWN: [&str; 9] = [

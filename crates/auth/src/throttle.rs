@@ -1,6 +1,10 @@
-//! Limits attempts to guess tokens: after 50 refused tokens within a minute, an address is blocked for a minute. Tokens
-//! that were accepted within the last minute, from any address, still pass, so that valid clients behind the same
-//! address are not blocked.
+//! Limits attempts to guess tokens, so that other clients behind the same address do not suffer.
+//!
+//! - After 50 refused tokens within a minute, the invalid tokens of an address get 429 for a minute. Tokens are still
+//!   checked, so valid ones pass.
+//! - Only short tokens can be guessed, and only a check reveals a right guess. After 50 guesses within a minute, short
+//!   tokens from the address are not checked for a minute, except those accepted within the last minute from any
+//!   address. A client that repeats one wrong token makes one guess.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -10,7 +14,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Number of refused tokens within a minute that blocks an address.
+use crate::static_tokens::SHORT;
+
+/// Number of refused tokens, or of guesses, within a minute that reaches the limit.
 const REFUSALS_MAX: u32 = 50;
 /// The period for counting refusals, for blocking an address, and for passing recently accepted tokens.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -32,6 +38,15 @@ pub(crate) struct Throttle {
 struct Address {
     since: Instant,
     refusals: u32,
+    guesses: u32,
+    /// The hash of the last guess.
+    last_guess: Option<u64>,
+}
+
+impl Address {
+    fn new(since: Instant) -> Address {
+        Address { since, refusals: 0, guesses: 0, last_guess: None }
+    }
 }
 
 impl Default for Throttle {
@@ -41,9 +56,9 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// Whether requests from this address are blocked. A token that was accepted within the last minute passes.
+    /// Whether this token from this address must be refused without a check.
     pub(crate) fn is_blocked(&self, from: IpAddr, token: &str) -> bool {
-        if self.known.load(Ordering::Relaxed) == 0 {
+        if token.len() >= SHORT || self.known.load(Ordering::Relaxed) == 0 {
             return false;
         }
         let mut addresses = self.addresses.lock();
@@ -53,21 +68,26 @@ impl Throttle {
             self.known.store(addresses.len(), Ordering::Relaxed);
             return false;
         }
-        address.refusals >= REFUSALS_MAX && !self.accepted.is_recent(token)
+        address.guesses >= REFUSALS_MAX && !self.accepted.is_recent(token)
     }
 
-    /// Counts a refused token. Logs the reason for the first one of an address, and then at doubling counts.
-    pub(crate) fn on_refused(&self, from: IpAddr, why: impl FnOnce() -> String) {
+    /// Counts a refused token, and returns whether the address is beyond its limit. Logs the reason for the first one
+    /// of an address, and then at doubling counts.
+    pub(crate) fn on_refused(&self, from: IpAddr, token: &str, why: impl FnOnce() -> String) -> bool {
         let now = Instant::now();
         let mut addresses = self.addresses.lock();
-        let address = addresses.entry(from).or_insert(Address { since: now, refusals: 0 });
+        let address = addresses.entry(from).or_insert(Address::new(now));
         if now - address.since >= MINUTE {
-            *address = Address { since: now, refusals: 0 };
+            *address = Address::new(now);
         }
-        address.refusals += 1;
+        let guess = (token.len() < SHORT).then(|| self.accepted.hasher.hash_one(token));
+        let is_new_guess = guess.is_some() && guess != address.last_guess;
+        address.last_guess = guess.or(address.last_guess);
+        address.guesses += u32::from(is_new_guess);
+        address.refusals = address.refusals.saturating_add(1);
         let refusals = address.refusals;
-        // The block starts with the refusal that caused it.
-        if address.refusals == REFUSALS_MAX {
+        // The minute starts with the refusal that reaches a limit.
+        if refusals == REFUSALS_MAX || (is_new_guess && address.guesses == REFUSALS_MAX) {
             address.since = now;
         }
         if addresses.len() > ADDRESSES_MAX {
@@ -79,10 +99,13 @@ impl Throttle {
         if refusals.is_power_of_two() {
             tracing::info!(event = "auth.refused", %from, refusals, "refused a token: {}", why());
         }
+        refusals > REFUSALS_MAX
     }
 
     pub(crate) fn on_accepted(&self, token: &str) {
-        self.accepted.note(token);
+        if token.len() < SHORT {
+            self.accepted.note(token);
+        }
     }
 }
 
@@ -132,25 +155,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_blocked_after_too_many_refusals_and_others_are_not() {
+    fn guesses_block_the_short_tokens_of_their_address() {
         let throttle = Throttle::default();
         let [bad, good] = ["192.0.2.1", "192.0.2.2"].map(|address| address.parse().expect("an address"));
-        for _ in 0..REFUSALS_MAX - 1 {
-            throttle.on_refused(bad, String::new);
+        for number in 0..REFUSALS_MAX - 1 {
+            throttle.on_refused(bad, &number.to_string(), String::new);
         }
         assert!(!throttle.is_blocked(bad, "any"));
         throttle.on_accepted("right");
-        throttle.on_refused(bad, String::new);
+        throttle.on_refused(bad, "last", String::new);
         assert!(throttle.is_blocked(bad, "any"));
         assert!(!throttle.is_blocked(bad, "right"), "a token accepted within the last minute passes");
         assert!(!throttle.is_blocked(good, "any"));
+        assert!(!throttle.is_blocked(bad, "a-token-of-sixteen"), "a long token is always checked");
+    }
+
+    /// Goal: a misconfigured client reaches the limit, but blocks no token.
+    #[test]
+    fn a_repeated_or_long_token_is_no_guess() {
+        let (throttle, from) = (Throttle::default(), IpAddr::from([192, 0, 2, 1]));
+        for number in 0..2 * REFUSALS_MAX {
+            assert_eq!(throttle.on_refused(from, "wrong", String::new), 2 * number >= REFUSALS_MAX);
+            throttle.on_refused(from, &format!("{number:016}"), String::new);
+        }
+        assert!(!throttle.is_blocked(from, "any"));
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
         let throttle = Throttle::default();
         for number in 0..ADDRESSES_MAX as u32 + 100 {
-            throttle.on_refused(IpAddr::V4(number.into()), String::new);
+            throttle.on_refused(IpAddr::V4(number.into()), "wrong", String::new);
         }
         assert_eq!(throttle.addresses.lock().len(), ADDRESSES_MAX);
     }

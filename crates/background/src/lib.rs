@@ -21,6 +21,7 @@
 mod backups;
 mod batch_upkeep;
 mod bulk;
+mod busy_workers;
 mod local;
 mod memory;
 mod outbox;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use auth::{AuthSettings, KeyFetcher};
 use cluster::AlarmKind;
 use config::reload::Reload;
+use observe::charts::Archivist;
 use observe::live::Sampler;
 use observe::traces::Exporter;
 use service::shards::Node;
@@ -62,6 +63,21 @@ impl Duty for IssuerKeys {
 impl Duty for Sampler {
     async fn run(&mut self) {
         self.serve().await;
+    }
+
+    async fn finish(&mut self) {
+        self.flush().await;
+    }
+}
+
+/// It blocks for one transaction at a time, so it must not share its thread.
+impl Duty for Archivist {
+    async fn run(&mut self) {
+        self.serve().await;
+    }
+
+    async fn finish(&mut self) {
+        self.close();
     }
 }
 

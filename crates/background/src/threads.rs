@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use auth::rate_limits::RateLimits;
 use config::reload::Reload;
+use observe::charts::Archivist;
 use observe::live::Sampler;
 use observe::metrics::Metrics;
 use observe::traces::{Exporter, SpanQueue};
@@ -13,13 +14,14 @@ use service::parts::Parts;
 use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
 use crate::bulk::BulkSteps;
+use crate::busy_workers::BusyWorkers;
 use crate::local::{FileWatch, IssuerKeys};
 use crate::memory::{MemoryWatch, Shed};
 use crate::outbox::Outbox;
 use crate::runner::{Runner, Running};
 use crate::schedules::ScheduleSteps;
 use crate::signals::Signals;
-use crate::webhooks::{Courier, Dispatcher};
+use crate::webhooks::{Courier, Dispatcher, Keeper};
 
 /// What the duties need of the server.
 pub struct Dependencies<'a> {
@@ -37,6 +39,8 @@ pub struct Dependencies<'a> {
     pub reload: &'a Arc<Reload>,
     /// Keeps the live figures.
     pub sampler: Sampler,
+    /// Keeps the charts.
+    pub archivist: Archivist,
     /// The spans to send, if tracing is on.
     pub spans: Option<SpanQueue>,
 }
@@ -58,7 +62,8 @@ impl Background {
     /// # Errors
     /// The operating system cannot create a thread.
     pub fn start(dependencies: Dependencies<'_>) -> io::Result<Background> {
-        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, spans, shed } = dependencies;
+        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, archivist, spans, shed } =
+            dependencies;
         let Parts { shards, settings, webhooks, .. } = parts;
         let node = shards.node();
 
@@ -68,28 +73,31 @@ impl Background {
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
             .with(BatchReview::new(shards.clone()));
-        let courier = Courier {
+        let courier = Arc::new(Courier {
             shards: shards.clone(),
             webhooks: webhooks.clone(),
             rate_limits: rate_limits.clone(),
             metrics: metrics.clone(),
-        };
-        let dispatcher = Dispatcher::new(courier, signals.webhooks.clone());
+        });
+        let dispatcher = Dispatcher::new(courier.clone(), signals.webhooks.clone());
         let backups = Backups::new(shards.clone(), &settings.backup, metrics.clone());
         let of_leader = [
             backups.map(|duty| Runner::new("codeq-backup").with(duty)),
             Some(steps),
-            Some(Runner::new("codeq-webhooks").with(dispatcher)),
+            Some(Runner::new("codeq-webhooks").with(dispatcher).with(Keeper(courier))),
         ];
 
-        let exporter = spans.map(|spans| Exporter::new(spans, node.clone()));
+        let exporter = spans.map(|spans| Exporter::new(spans, node.clone(), &node.identity().node));
         let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget, shed));
+        let busy_workers = BusyWorkers { shards: shards.clone(), workers: parts.workers.clone() };
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),
             FileWatch::new(reload, node).map(|duty| Runner::new("codeq-reload").with(duty)),
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),
-            Some(Runner::new("codeq-live").with(sampler)),
+            Some(Runner::new("codeq-live").with(sampler).with(busy_workers)),
+            // It stops after the sampler, whose last second it writes.
+            Some(Runner::new("codeq-charts").with(archivist)),
         ];
         Ok(Background { _of_node: start_all(of_node)?, of_leader: start_all(of_leader)? })
     }

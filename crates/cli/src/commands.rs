@@ -8,15 +8,27 @@ use crate::cluster::{
     check, debug, health, history, join, leader, members, membership, monitor, snapshot, status, token, wait,
     which_endpoint,
 };
+use crate::headings::{Headings, with_headings};
 use crate::local::flags::SettingFlags;
 use crate::local::{certificates, config, dev, recover, serve, shell};
-use crate::tasks::{batch, dlq, events, moving, operation, queue, schedule, task, tenant, top, topic, webhook, worker};
+use crate::tasks::{
+    batch, dlq, events, moving, operation, policy, queue, schedule, task, tenant, top, webhook, worker,
+};
 use crate::{bench, exit, output};
 
 const EXAMPLES: &str = "Examples:
   codeq dev                                            start a local test server
   codeq serve --data-dir /var/lib/codeq                start a production server
   codeq --endpoints node-a:8080,node-b:8080 status     query a cluster";
+
+const HEADINGS: Headings = &[
+    ("Run a server", &["dev", "serve", "config", "tls"]),
+    ("Tasks and queues", &["task", "queue", "worker", "dlq", "schedule", "batch", "webhook", "operation", "tenant"]),
+    ("Observe", &["status", "top", "events", "health", "cluster", "monitor"]),
+    ("Operate a cluster", &["member", "leader", "join", "leave", "token", "check", "wait"]),
+    ("Back up and move data", &["snapshot", "export", "import", "recover"]),
+    ("Tools", &["bench", "debug", "which-endpoint", "completion", "man", "version"]),
+];
 
 /// A durable, multi-tenant task queue over HTTP.
 #[derive(Parser)]
@@ -61,12 +73,15 @@ pub(crate) enum Command {
     /// Create, inspect, claim and complete tasks.
     #[command(subcommand, after_help = "Example:\n  codeq task create greet '{\"name\":\"Ada\"}'")]
     Task(task::TaskCommand),
-    /// Inspect, pause, purge and delete queues.
-    #[command(subcommand, after_help = "Example:\n  codeq queue stats greet")]
+    /// Inspect, pause, purge and delete queues, and set their policies.
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  codeq queue get greet\n  codeq queue policy set greet --max-in-flight 10"
+    )]
     Queue(queue::QueueCommand),
-    /// Set the policies of queues: limits, retries, leases and retention.
-    #[command(subcommand, after_help = "Example:\n  codeq topic set greet --max-in-flight 10")]
-    Topic(topic::TopicCommand),
+    /// The former name of `codeq queue policy`.
+    #[command(subcommand, hide = true)]
+    Topic(policy::PolicyCommand),
     /// Set the limits and the quota of a tenant.
     #[command(subcommand, after_help = "Example:\n  codeq tenant set acme --max-in-flight 100")]
     Tenant(tenant::TenantCommand),
@@ -88,11 +103,14 @@ pub(crate) enum Command {
     /// Manage background operations on many tasks.
     #[command(subcommand, after_help = "Example:\n  codeq operation list")]
     Operation(operation::OperationCommand),
-    /// Write the live tasks, schedules and queue policies of a tenant to a file, to move them to another cluster.
+    /// Write the live tasks, schedules and queue policies of a tenant to a file.
+    ///
+    /// `codeq import` creates them in another cluster.
     #[command(after_help = "Example:\n  codeq export tasks.jsonl")]
     Export(moving::ExportArgs),
-    /// Create the tasks, schedules and queue policies in the file of an export. Repeat an interrupted import: it
-    /// creates no duplicates.
+    /// Create the tasks, schedules and queue policies in the file of an export.
+    ///
+    /// Repeat an interrupted import: it creates no duplicates.
     #[command(after_help = "Example:\n  codeq import tasks.jsonl")]
     Import(moving::ImportArgs),
     /// Stream task and queue events.
@@ -102,11 +120,11 @@ pub(crate) enum Command {
         after_help = "Examples:\n  codeq events --queue mail --type task.dead\n  codeq events --field data.taskId"
     )]
     Events(events::EventsArgs),
-    /// Process tasks with an external program.
-    #[command(subcommand, after_help = "Example:\n  codeq worker run --queue greet -- ./greet")]
+    /// Process tasks with an external program, and list or drain workers.
+    #[command(subcommand, after_help = "Example:\n  codeq worker run greet -- ./greet")]
     Worker(worker::WorkerCommand),
-    /// List the cluster members and their health.
-    #[command(after_help = "Example:\n  codeq members --endpoints http://127.0.0.1:8080,http://127.0.0.1:8081")]
+    /// The former name of `codeq member list`.
+    #[command(hide = true)]
     Members(members::MembersArgs),
     /// Connect a node that has no cluster to other nodes.
     #[command(after_help = "Example:\n  codeq join node-b node-c:7000")]
@@ -116,8 +134,8 @@ pub(crate) enum Command {
         after_help = "Examples:\n  codeq leader\n  codeq leader transfer node-c\n  codeq leader step-down --hold 5m"
     )]
     Leader(leader::LeaderArgs),
-    /// Add, remove, promote and demote cluster members.
-    #[command(subcommand, after_help = "Example:\n  codeq member remove node-c")]
+    /// List, add, remove, promote and demote cluster members.
+    #[command(subcommand, after_help = "Examples:\n  codeq member list\n  codeq member remove node-c")]
     Member(membership::MemberCommand),
     /// Remove a server from its cluster permanently and stop it.
     #[command(after_help = "Example:\n  codeq leave --endpoints http://127.0.0.1:8082")]
@@ -150,8 +168,11 @@ pub(crate) enum Command {
     /// Recover a cluster that has permanently lost a majority of its nodes.
     #[command(subcommand, after_help = "Example:\n  codeq recover plan /var/lib/codeq")]
     Recover(recover::RecoverCommand),
-    /// Manage the tokens with which nodes join the cluster.
-    #[command(subcommand, after_help = "Example:\n  codeq token create --once --ttl 30m")]
+    /// Explain an access token, or manage the tokens with which nodes join the cluster.
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  codeq token explain --token-file token\n  codeq token create --once --ttl 30m"
+    )]
     Token(token::TokenCommand),
     /// Create TLS certificates.
     #[command(subcommand, after_help = "Example:\n  codeq tls init --nodes node-a,node-b,node-c --out certificates")]
@@ -182,13 +203,18 @@ pub(crate) enum Command {
     Version(members::VersionArgs),
 }
 
+/// All commands, with the headings of their help.
+pub(crate) fn definition() -> clap::Command {
+    with_headings(Cli::command().mut_subcommand("task", |task| with_headings(task, task::HEADINGS)), HEADINGS)
+}
+
 pub(crate) fn run(command: Command) -> ExitCode {
     match command {
         Command::Serve(flags) => serve::serve(flags),
         Command::Dev(args) => dev::dev(&args),
         Command::Task(command) => task::run(command),
         Command::Queue(command) => queue::run(&command),
-        Command::Topic(command) => topic::run(&command),
+        Command::Topic(command) => policy::run(&command),
         Command::Tenant(command) => tenant::run(&command),
         Command::Export(args) => moving::export(&args),
         Command::Import(args) => moving::import(&args),
@@ -228,5 +254,23 @@ pub(crate) fn run(command: Command) -> ExitCode {
         Command::Debug(command) => debug::run(command),
         Command::Config(command) => config::run(command),
         Command::Version(args) => members::version(&args),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_visible_command_is_under_one_heading() {
+        let whole = Cli::command();
+        for (command, headings) in [(&whole, HEADINGS), (whole.find_subcommand("task").unwrap(), task::HEADINGS)] {
+            let visible = command.get_subcommands().filter(|below| !below.is_hide_set());
+            let mut visible: Vec<&str> = visible.map(clap::Command::get_name).collect();
+            let mut listed: Vec<&str> = headings.iter().flat_map(|(_, names)| *names).copied().collect();
+            visible.sort_unstable();
+            listed.sort_unstable();
+            assert_eq!(listed, visible);
+        }
     }
 }

@@ -38,13 +38,14 @@ pub(crate) const HELP: &str = "Exit status:
   codeq serve has its own exit statuses, see codeq serve --help.";
 
 /// The errors for something that does not exist.
-const NOT_FOUND_CODES: [Code; 6] = [
+const NOT_FOUND_CODES: [Code; 7] = [
     Code::BatchNotFound,
     Code::TaskNotFound,
     Code::ResultNotFound,
     Code::OperationNotFound,
     Code::TopicNotFound,
     Code::ScheduleNotFound,
+    Code::WorkerNotFound,
 ];
 
 /// The exit status for an error of a request.

@@ -1,11 +1,12 @@
 //! `codeq`: the server and its command line.
 //!
-//! `commands` lists all commands and runs each one. Their code is in folders by subject:
+//! `commands` lists all commands and runs each one, and `headings` groups them in the help. Their code is in folders by
+//! subject:
 //!
 //! | folder | commands |
 //! |---|---|
 //! | `tasks` | for producers, workers and administrators of queues: `task`, `queue`, `worker`, `dlq`, `top`, … |
-//! | `cluster` | for operators of a running cluster: `members`, `leader`, `status`, `snapshot`, … |
+//! | `cluster` | for operators of a running cluster: `member`, `leader`, `status`, `snapshot`, … |
 //! | `local` | those that run a server or need none: `serve`, `dev`, `config`, `recover`, … |
 //! | `bench` | the load generator |
 //! | `compat` | codeQ's commands, which have a parser of their own |
@@ -17,12 +18,14 @@
 //! | `remote` | finds a server and a token, and sends requests |
 //! | `output` | writes to standard output and standard error; formats tables and fields |
 //! | `exit` | the exit statuses |
+//! | `interrupt` | says at Ctrl-C what continues without the command |
 //! | `duration`, `runtime`, `signals` | durations in flags, the asynchronous runtime, SIGINT and SIGTERM |
 //!
 //! Reading order: [`main`], `commands`, one small command (`tasks::queue`), what it uses (`tasks::call`,
 //! `remote::endpoint`, `output`), then `local::serve`. The test in `reference` generates `docs/reference/cli.md`.
 
 mod commands;
+mod headings;
 
 mod bench;
 mod cluster;
@@ -32,6 +35,7 @@ mod tasks;
 
 mod duration;
 mod exit;
+mod interrupt;
 mod output;
 mod remote;
 mod runtime;
@@ -43,7 +47,7 @@ mod reference;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches;
 
 use crate::commands::Cli;
 use crate::local::flags;
@@ -58,8 +62,9 @@ pub fn main() -> ExitCode {
     let done = match compat::parse(&args) {
         Some(given) => given.map(|cli| compat::run(&cli)),
         None => {
-            Cli::try_parse_from(flags::accept_single_dashes(endpoint::move_options_after_command(args.into_iter())))
-                .map(|cli| commands::run(cli.command))
+            let args = flags::accept_single_dashes(endpoint::move_options_after_command(args.into_iter()));
+            let matches = commands::definition().try_get_matches_from(args);
+            matches.and_then(|matches| Cli::from_arg_matches(&matches)).map(|cli| commands::run(cli.command))
         }
     };
     match done {

@@ -38,14 +38,14 @@ fn the_page_of_commands_is_what_clap_knows() {
     }
     page.push_str(
         "\n## Output format\n\nCommands that print tables accept `-o, --output <FORMAT>` with `table` (default) or \
-         `json`. `leader`,\n`members` and `status` also accept `wide`, a table with more columns.\n\n`--field \
+         `json`. `leader`,\n`member list` and `status` also accept `wide`, a table with more columns.\n\n`--field \
          <NAME,…>` prints only these fields of the JSON output: one line per item, with tabs between the\nfields. \
          Text has no quotes, and its control characters are escaped. `id` is the ID of any item, also where\nthe \
          JSON has `taskId`, `batchId` or `operationId`. Dots select nested fields: `counts.failed`,\n\
          `nextRuns.0.at`. An absent field is printed as empty text. It causes a warning if no item has it, but does\n\
-         not change the exit status.\n\n`--field` is an option of `leader`, `members`, `events`, `token create`, \
-         `token list`, and the subcommands of\n`task`, `queue`, `topic`, `tenant`, `batch`, `schedule`, `dlq`, \
-         `webhook` and `operation`.\n",
+         not change the exit status.\n\n`--field` is an option of `leader`, `member list`, `events`, `token create`, \
+         `token list`, `worker list`,\n`worker drain`, and the subcommands of `task`, `queue`, `tenant`, `batch`, \
+         `schedule`, `dlq`, `webhook` and `operation`.\n",
     );
     let statuses = exit::HELP.trim_start_matches("Exit status:\n");
     write!(page, "\n## Exit status\n\n```text\n{statuses}\n```\n").expect("writing to a String never fails");

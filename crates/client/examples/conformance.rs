@@ -67,7 +67,25 @@ enum Request {
     Stop,
 }
 
-/// The payload of a task: what the handler does.
+/// The payload of a task.
+#[derive(Deserialize)]
+struct Payload {
+    /// The lines that the handler logs first.
+    #[serde(default)]
+    log: Vec<String>,
+    #[serde(flatten)]
+    act: Act,
+}
+
+impl Payload {
+    /// Logs the lines, and returns what the handler does next.
+    fn begin(self, job: &Job) -> Act {
+        self.log.iter().for_each(|line| job.log(line));
+        self.act
+    }
+}
+
+/// What a handler does.
 #[derive(Deserialize)]
 #[serde(tag = "act", rename_all = "camelCase", rename_all_fields = "camelCase")]
 enum Act {
@@ -198,12 +216,17 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             }
             let (stop, stopped) = channel();
             let ended = tokio::spawn(async move {
+                let mut is_stopped = false;
                 let until = async {
                     // An error means that the subject ends, which also ends the worker.
                     let _ = stopped.await;
+                    is_stopped = true;
                 };
-                if let Err(error) = worker.run(until).await {
-                    println!("{}", json!({"event": "ended", "code": error.code()}));
+                let ended = worker.run(until).await;
+                match ended {
+                    Ok(_) if is_stopped => {}
+                    Ok(_) => println!("{}", json!({"event": "drained"})),
+                    Err(error) => println!("{}", json!({"event": "ended", "code": error.code()})),
                 }
             });
             *WORKER.lock().await = Some(Worker { stop, ended });
@@ -227,10 +250,10 @@ async fn within(client: &Client, timeout_ms: Option<u64>) -> Result<Client, Erro
 }
 
 /// Processes many tasks as their payloads say.
-async fn handle_many(tasks: Vec<(Act, Job)>) -> Result<Vec<Result<Value, Failure>>, Failure> {
+async fn handle_many(tasks: Vec<(Payload, Job)>) -> Result<Vec<Result<Value, Failure>>, Failure> {
     let ids: Vec<&String> = tasks.iter().map(|(_, job)| &job.task().id).collect();
     println!("{}", json!({"event": "called", "tasks": ids}));
-    let follow = |(act, _)| match act {
+    let follow = |(payload, job): (Payload, Job)| match payload.begin(&job) {
         Act::Return { value } => Ok(value),
         Act::Fail { error } => Err(Failure::permanent(error)),
         _ => Ok(Value::Null),
@@ -239,9 +262,9 @@ async fn handle_many(tasks: Vec<(Act, Job)>) -> Result<Vec<Result<Value, Failure
 }
 
 /// Processes a task as its payload says, and reports events.
-async fn handle(act: Option<Act>, job: Job) -> Result<Value, Failure> {
+async fn handle(payload: Option<Payload>, job: Job) -> Result<Value, Failure> {
     const GARBLED: &str = "before \u{fffd} after";
-    let act = act.unwrap_or(Act::Describe);
+    let act = payload.map_or(Act::Describe, |payload| payload.begin(&job));
     let _running = (!matches!(act, Act::Nothing)).then(|| Running::begin(&job));
     match act {
         Act::Nothing => Ok(Value::Null),

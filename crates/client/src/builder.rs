@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use hyper::header::HeaderValue;
 use tls::ClientTls;
 use tokio::sync::Semaphore;
 
@@ -31,6 +32,7 @@ pub struct Builder {
     endpoints: Vec<String>,
     token: Option<TokenSource>,
     user: Option<String>,
+    tenant: Option<String>,
     tls: Option<ClientTls>,
     connect_timeout: Duration,
     timeout: Option<Duration>,
@@ -72,6 +74,14 @@ impl Builder {
     #[must_use]
     pub fn basic(mut self, user: &str) -> Builder {
         self.user = Some(user.into());
+        self
+    }
+
+    /// Sets the tenant in which the client acts. Only the token of an operator of the cluster can name another tenant
+    /// than its own.
+    #[must_use]
+    pub fn tenant(mut self, tenant: &str) -> Builder {
+        self.tenant = Some(tenant.into());
         self
     }
 
@@ -144,7 +154,7 @@ impl Builder {
     /// Creates the client.
     ///
     /// # Errors
-    /// `Error::Unusable` if there is no endpoint, or if an endpoint, the token or the user is invalid.
+    /// `Error::Unusable` if there is no endpoint, or if an endpoint, the token, the user or the tenant is invalid.
     pub fn build(self) -> Result<Client, Error> {
         let endpoints = self.endpoints.iter().map(|url| Endpoint::new(url, self.tls.as_ref()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
@@ -155,10 +165,12 @@ impl Builder {
             return Err(Error::Unusable("basic authentication needs a token; set it with `token`".into()));
         }
         let credentials = self.token.map(|token| Credentials::new(token, self.user)).transpose()?;
+        let tenant = self.tenant.map(HeaderValue::try_from).transpose();
         let servers = Arc::new(Servers {
             endpoints,
             preferred: AtomicUsize::new(0),
             credentials,
+            tenant: tenant.map_err(|why| Error::unusable("invalid tenant", why))?,
             connect_timeout: self.connect_timeout,
         });
         let shared = Shared {
@@ -207,6 +219,7 @@ impl Client {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             token: None,
             user: None,
+            tenant: None,
             tls: None,
             connect_timeout: Duration::from_secs(3),
             timeout: None,
@@ -229,6 +242,7 @@ mod tests {
             Client::builder(none),
             Client::builder(["http://a"]).token("a\nb"),
             Client::builder(["http://a"]).basic("me"),
+            Client::builder(["http://a"]).tenant("a\nb"),
         ] {
             assert!(matches!(builder.build(), Err(Error::Unusable(_))));
         }

@@ -177,10 +177,8 @@ impl Client {
         request = request.header(USER_AGENT, USER_AGENT_NAME);
         // A server can have codeQ's conventions, in which a payload is a string.
         request = request.header("codeq-payload", "json");
-        if let Some(credentials) = &self.shared.servers.credentials {
-            request = request.header(AUTHORIZATION, credentials.header());
-        }
-        let request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
+        let mut request = request.body(body).map_err(|why| Error::unusable(&format!("invalid path {path:?}"), why))?;
+        self.shared.servers.identify(request.headers_mut());
         Ok(Call { request, repeat, wait: Duration::ZERO, patience: None, begun: Instant::now() })
     }
 

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::client::conn::http2;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, TE};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderValue, TE};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use serde::de::DeserializeOwned;
@@ -261,7 +261,7 @@ impl Endpoint {
     pub(crate) async fn open_grpc<B: Upload + Unpin>(
         &self,
         path: &str,
-        authorization: Option<&HeaderValue>,
+        metadata: HeaderMap,
         body: B,
     ) -> Option<Incoming> {
         let mut sender = match &self.transport {
@@ -277,9 +277,7 @@ impl Endpoint {
         let headers = request.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         headers.insert(TE, HeaderValue::from_static("trailers"));
-        if let Some(authorization) = authorization {
-            headers.insert(AUTHORIZATION, authorization.clone());
-        }
+        headers.extend(metadata);
         let response = sender.send_request(request).await.ok()?;
         let kind = response.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
         (response.status() == StatusCode::OK && kind.starts_with(b"application/grpc")).then(|| response.into_body())

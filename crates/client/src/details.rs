@@ -10,7 +10,7 @@ use serde::de::{Deserializer, Error as _};
 use serde_json::value::RawValue;
 
 use crate::artifact::Artifact;
-use crate::task::{ResultRecord, Task};
+use crate::task::{ResultRecord, State, Task};
 
 /// A task with its options, and the type and the stack of its error. Texts that the task lacks are empty.
 #[derive(Clone, Debug)]
@@ -34,6 +34,14 @@ pub struct TaskDetails {
     pub result: Option<Box<RawValue>>,
     /// What its attempts have saved for later ones, by name. Not in lists.
     pub saved_state: BTreeMap<String, Box<RawValue>>,
+    /// The process that holds the lease.
+    pub instance: String,
+    /// Whether [`Client::logs`](crate::Client::logs) has a log of the task.
+    pub has_logs: bool,
+    /// Whether the token may not read the payload, the result, the saved state and the logs.
+    pub redacted: bool,
+    /// The states of the tasks in [`Task::depends_on`] that have ended without completing, by name.
+    pub failed_dependencies: BTreeMap<String, State>,
 }
 
 /// A task that has ended, with its result.
@@ -65,6 +73,16 @@ struct More {
     result: Option<Box<RawValue>>,
     artifacts: Vec<Artifact>,
     saved_state: BTreeMap<String, Box<RawValue>>,
+    instance: String,
+    has_logs: bool,
+    redacted: bool,
+    depends_on: Vec<DependencyState>,
+}
+
+#[derive(Deserialize)]
+struct DependencyState {
+    name: String,
+    state: Option<State>,
 }
 
 /// Parses an object twice, because `serde(flatten)` cannot keep the bytes of a payload.
@@ -84,6 +102,10 @@ impl<'de> Deserialize<'de> for TaskDetails {
             attempt_timeout_seconds,
             result,
             saved_state,
+            instance,
+            has_logs,
+            redacted,
+            depends_on,
             ..
         } = more;
         Ok(TaskDetails {
@@ -96,6 +118,10 @@ impl<'de> Deserialize<'de> for TaskDetails {
             attempt_timeout_seconds,
             result,
             saved_state,
+            instance,
+            has_logs,
+            redacted,
+            failed_dependencies: depends_on.into_iter().filter_map(|one| Some((one.name, one.state?))).collect(),
         })
     }
 }

@@ -41,6 +41,27 @@ impl TaskFilter {
         self.and("workerId", id)
     }
 
+    /// Only tasks with this short id, as the dashboard and the command line show it. It can match one task per shard.
+    pub fn short_id(self, short_id: &str) -> TaskFilter {
+        self.and("shortId", short_id)
+    }
+
+    /// Only tasks that the process with this name holds now.
+    pub fn instance(self, name: &str) -> TaskFilter {
+        self.and("instance", name)
+    }
+
+    /// Only tasks whose payload contains `text`, 2 to 200 characters, in any case.
+    pub fn payload_contains(self, text: &str) -> TaskFilter {
+        self.and("payloadContains", text)
+    }
+
+    /// Only tasks whose payload has `value` at the dotted `path`, such as `order.id`. The value equals a string, or the
+    /// JSON text of a number, a boolean or null. A path through an array matches any item.
+    pub fn payload_field(self, path: &str, value: &str) -> TaskFilter {
+        self.and("payloadField", format!("{path}:{value}"))
+    }
+
     /// Only tasks of the schedule with this name.
     pub fn schedule(self, name: &str) -> TaskFilter {
         self.and("scheduleId", name)

@@ -7,6 +7,7 @@
 //! | process tasks | [`Client::worker`] |
 //! | wait for the result of a task | [`Client::finished`], [`Client::ended`] |
 //! | find tasks and dead letters, and change many | [`Client::tasks`], [`Client::dead_letters`], [`Bulk`] |
+//! | log in a handler, and read the logs of a task | [`Job::log`], [`Client::logs`] |
 //! | limit a queue, or change its retries | [`Client::set_queue_policy`] |
 //! | create tasks at certain times | [`Client::set_schedule`] |
 //! | create tasks that belong together, or depend on each other | [`Client::create_batch`] |
@@ -56,10 +57,13 @@ mod json;
 mod key;
 mod lists;
 mod lock;
+mod logs;
 mod outcome;
 mod page;
 mod policies;
+mod processes;
 mod producer;
+mod profile;
 mod queues;
 mod repeat;
 mod request;
@@ -92,9 +96,11 @@ pub use events::{Event, EventFilter, Events};
 pub use filter::TaskFilter;
 pub use key::idempotency_key;
 pub use lists::{DeadLetterGroup, HistoryEntry, WorkerInfo};
+pub use logs::{AttemptLog, TaskLogs};
 pub use outcome::{Extended, Outcome, RESULT_BYTES_MAX, Settled};
 pub use page::{Page, Paging};
 pub use policies::{QueuePolicy, TenantLimits, Topic, TopicLimits, TopicPolicy, VersionedPolicy};
+pub use processes::WorkerProcess;
 pub use producer::{Producer, Ticket};
 pub use queues::{QueueCounts, QueueStats};
 pub use repeat::Repeat;
@@ -107,7 +113,7 @@ pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRe
 pub use tls::ClientTls;
 pub use topics::QuotaUsage;
 pub use warning::Warning;
-pub use webhooks::{InvalidWebhook, PendingWebhook, WebhookCall};
+pub use webhooks::{InvalidWebhook, PendingWebhook, WebhookCall, WebhookFilter};
 pub use worker::{AfterFailure, Failure, Handled, Job, Next, Stop, Summary, WorkerBuilder, WorkerEvent};
 
 /// Compiles and runs the programs of the guides.

@@ -2,13 +2,14 @@
 
 use std::time::SystemTime;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::client::Client;
 use crate::details::TaskDetails;
 use crate::error::Error;
 use crate::filter::TaskFilter;
 use crate::page::{Page, Paging};
+use crate::processes::WorkerProcess;
 use crate::request::path_segment;
 use crate::task::{State, maybe_time, time};
 
@@ -76,6 +77,17 @@ pub struct HistoryEntry {
     pub error_type: String,
     /// The stack of the error, shortened.
     pub error_stack: String,
+    /// The process whose attempt the change has ended without completing the task.
+    #[serde(rename = "actor", deserialize_with = "instance_of_actor")]
+    pub instance: String,
+}
+
+fn instance_of_actor<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    #[derive(Deserialize)]
+    struct Actor {
+        instance: Option<String>,
+    }
+    Ok(Option::<Actor>::deserialize(deserializer)?.and_then(|actor| actor.instance).unwrap_or_default())
 }
 
 /// A worker that holds tasks or has sent a request within the last hour.
@@ -97,6 +109,9 @@ pub struct WorkerInfo {
     /// The time of its last claim.
     #[serde(default, deserialize_with = "maybe_time")]
     pub last_claim_at: Option<SystemTime>,
+    /// Its processes that have a name, ordered by it.
+    #[serde(default)]
+    pub instances: Vec<WorkerProcess>,
 }
 
 impl Client {

@@ -48,6 +48,8 @@ pub struct Page<T> {
     pub next: Option<Paging>,
     /// Whether the server has ended its search early.
     pub is_partial: bool,
+    /// The number of tasks that the server has examined for a page of tasks. 0 in other lists.
+    pub scanned: u64,
 }
 
 /// Returns `path` with a query string. Omits parameters with empty values.
@@ -72,15 +74,17 @@ impl Client {
             next_cursor: Option<String>,
             #[serde(default)]
             partial: bool,
+            #[serde(default)]
+            scanned: u64,
         }
         let limit = paging.limit.map(|limit| limit.to_string());
         let own = [("limit", limit.unwrap_or_default()), ("cursor", paging.cursor.clone().unwrap_or_default())];
         let answer = self.call(&self.get(&with_query(path, parameters.iter().chain(&own)))?).await.outcome?;
-        let Position { next_cursor, partial } = self.read(&answer)?;
+        let Position { next_cursor, partial, scanned } = self.read(&answer)?;
         let members: BTreeMap<String, Box<RawValue>> = answer.json()?;
         let items = serde_json::from_str(members.get(list).map_or("null", |items| items.get()));
         let items = items.map_err(|why| Error::unexpected(answer.status, format!("{list}: {why}")))?;
-        Ok(Page { items, next: next_cursor.map(|cursor| paging.clone().at(&cursor)), is_partial: partial })
+        Ok(Page { items, next: next_cursor.map(|cursor| paging.clone().at(&cursor)), is_partial: partial, scanned })
     }
 
     /// Reads a whole list.

@@ -1,5 +1,6 @@
 //! Webhooks: checks the calls that a receiver gets, and lists and repeats those that have failed.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,7 +16,7 @@ use crate::error::Error;
 use crate::page::{Page, Paging};
 use crate::repeat::Repeat;
 use crate::request::path_segment;
-use crate::task::State;
+use crate::task::{State, rfc3339};
 
 /// Limit of the difference between the time of a call and the receiver's clock.
 const AGE_MAX: Duration = Duration::from_secs(300);
@@ -50,7 +51,7 @@ pub struct WebhookCall {
 pub struct InvalidWebhook(String);
 
 impl WebhookCall {
-    /// Checks that a request is signed with `secret`, the server's `webhook.hmacSecret`, and is at most 5 minutes old.
+    /// Checks that a request is signed with `secret`, the tenant's or the shared one, and is at most 5 minutes old.
     /// Returns its content. `headers` is the type of the crate `http`, which axum and hyper use.
     ///
     /// # Errors
@@ -113,6 +114,47 @@ pub struct PendingWebhook {
     pub error: String,
 }
 
+/// Selects results for [`Client::redeliver_many`]. Without conditions, it selects all that have failed.
+#[derive(Clone, Debug, Default)]
+pub struct WebhookFilter(BTreeMap<&'static str, String>);
+
+impl WebhookFilter {
+    /// Results that wait for their next try, instead of failed ones.
+    #[must_use]
+    pub fn pending(self) -> WebhookFilter {
+        self.and("state", "PENDING")
+    }
+
+    /// Only results of this queue.
+    #[must_use]
+    pub fn command(self, command: &str) -> WebhookFilter {
+        self.and("command", command)
+    }
+
+    /// Only URLs that begin with this text.
+    #[must_use]
+    pub fn url_prefix(self, prefix: &str) -> WebhookFilter {
+        self.and("urlPrefix", prefix)
+    }
+
+    /// Only tasks that ended at or after this time.
+    #[must_use]
+    pub fn finished_after(self, time: SystemTime) -> WebhookFilter {
+        self.and("finishedAfter", &rfc3339(time))
+    }
+
+    /// Only tasks that ended before this time.
+    #[must_use]
+    pub fn finished_before(self, time: SystemTime) -> WebhookFilter {
+        self.and("finishedBefore", &rfc3339(time))
+    }
+
+    fn and(mut self, name: &'static str, value: &str) -> WebhookFilter {
+        self.0.insert(name, value.into());
+        self
+    }
+}
+
 /// These calls require an administrator's token.
 impl Client {
     /// Lists the results that wait for their webhook, or that it has not accepted.
@@ -130,6 +172,20 @@ impl Client {
     pub async fn redeliver(&self, id: &str) -> Result<PendingWebhook, Error> {
         let path = format!("/v1/codeq/tasks/{}/redeliver", path_segment(id));
         self.ask(&self.post(&path, Bytes::from_static(b"{}"), Repeat::IfDefinite)?).await
+    }
+
+    /// Sends the results that meet all conditions again, and returns their number.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn redeliver_many(&self, filter: &WebhookFilter) -> Result<u64, Error> {
+        #[derive(Deserialize)]
+        struct Counts {
+            redelivered: u64,
+        }
+        let body = Bytes::from(serde_json::json!(filter.0).to_string());
+        let counts: Counts = self.ask(&self.post("/v1/codeq/webhooks/redeliver", body, Repeat::IfDefinite)?).await?;
+        Ok(counts.redelivered)
     }
 }
 

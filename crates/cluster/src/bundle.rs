@@ -22,6 +22,7 @@ use crate::backup::NoBackup;
 use crate::handle::Handle;
 use crate::http::manifest::AboutBundle;
 use crate::peer::collecting::ask_all;
+use crate::peer::reporting::report_to_all;
 use crate::peer::requests::RequestKind;
 use crate::state::State;
 
@@ -76,6 +77,18 @@ impl<S: StateMachine> Handle<S> {
     pub fn report_with(&self, notes: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
         // An error means that a function is set already.
         let _ = self.state.notes.set(Box::new(notes));
+    }
+
+    /// Sets the function that receives the notes of each health report of another member. It must return quickly. Only
+    /// the first call has an effect.
+    pub fn on_notes(&self, receive: impl Fn(&[u8]) + Send + Sync + 'static) {
+        // An error means that a function is set already.
+        let _ = self.state.on_notes.set(Box::new(receive));
+    }
+
+    /// Sends a health report with the current notes to every connected member, before the next one is due.
+    pub fn report_now(&self) {
+        report_to_all(&self.state);
     }
 
     /// Collects the diagnostics of all nodes, for at most 5 s, and returns them in one file together with `more`, which

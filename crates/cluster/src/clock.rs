@@ -34,6 +34,11 @@ impl Clock {
         self.now().wall
     }
 
+    /// Returns the monotonic time, which a jump of the wall clock does not affect.
+    pub fn monotonic(&self) -> Mono {
+        self.now().mono
+    }
+
     pub(crate) fn now(&self) -> Now {
         let ahead = self.ahead.load(Ordering::Relaxed);
         let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

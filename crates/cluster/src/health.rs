@@ -77,7 +77,7 @@ pub struct Measured {
 }
 
 /// Maximum size of [`Report::notes`] in bytes.
-pub const NOTES_BYTES_MAX: usize = 32 << 10;
+pub const NOTES_BYTES_MAX: usize = 512 << 10;
 
 /// A member that another member cannot reach, or that cannot reach the other member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -111,6 +111,8 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) describing: OnceLock<Describe>,
     /// Returns what the application tells the other members in each health report.
     pub(crate) notes: OnceLock<Box<dyn Fn() -> Vec<u8> + Send + Sync>>,
+    /// Receives the notes of each health report of another member.
+    pub(crate) on_notes: OnceLock<Box<dyn Fn(&[u8]) + Send + Sync>>,
     /// Returns this node's page `/cluster/status`, for members that collect the pages of all nodes.
     pub(crate) status_page: OnceLock<Box<dyn Fn() -> Vec<u8> + Send + Sync>>,
     pub(crate) status: watch::Sender<NodeStatus>,
@@ -185,6 +187,7 @@ impl<S: StateMachine> State<S> {
             elections: Mutex::default(),
             describing: OnceLock::new(),
             notes: OnceLock::new(),
+            on_notes: OnceLock::new(),
             status_page: OnceLock::new(),
             status: watch::Sender::new(status),
             kind: identity.provider.clone(),

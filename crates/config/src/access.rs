@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
 
 use crate::codeq::names_of;
 use crate::files::{HttpFiles, TokensFile};
@@ -10,8 +11,9 @@ use crate::kinds::Address;
 use crate::notice::Notice;
 use crate::sources::read_by_others;
 use crate::values::Values;
-use auth::{AuthSettings, OpenMode, Provider, Rules};
+use auth::{AuthSettings, Issuer, OpenMode, Provider, Rules, read_issuers};
 
+const ISSUERS: &str = "auth.issuers";
 const ADDR: &str = "http.addr";
 const CLIENT_ADDR: &str = "http.clientAddr";
 const GRPC_ADDRS: [&str; 2] = ["grpc.workerAddr", "grpc.producerAddr"];
@@ -39,7 +41,8 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
         admin_is_operator: values.flag("auth.adminIsOperator"),
         clock_skew: values.duration("auth.clockSkew"),
     };
-    let producer = side(values, "producer", &rules, problems);
+    let issuers = issuers(values, &rules, problems);
+    let mut producer = side(values, "producer", &rules, problems);
     let mut worker = side(values, "worker", &rules, problems);
     if let Some(tenant) = shared_tenant(values, producer.as_ref(), worker.as_ref()) {
         worker = side(values, "worker", &Rules { default_tenant: Some(tenant.clone()), ..rules }, problems);
@@ -50,9 +53,10 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
     let roles = values.maybe_text("auth.tokensFile").map(TokensFile::open).transpose();
     let roles = roles.map_err(|why| problems.push(why)).ok().flatten();
     let encryption = encryption(values, notices, problems);
-    let has_credentials = producer.is_some() || worker.is_some() || roles.is_some();
+    let has_credentials = producer.is_some() || worker.is_some() || roles.is_some() || !issuers.is_empty();
     // An invalid provider still shows that the operator wants authentication.
     let is_certain = problems.len() == before
+        && !values.get(ISSUERS).is_broken
         && !["producer", "worker"].iter().any(|side| {
             let parts = ["provider", "config", "jwks.url", "jwks.issuer", "jwks.audience"];
             parts.iter().any(|part| values.get(&format!("auth.{side}.{part}")).is_broken)
@@ -91,6 +95,12 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
     let is_local =
         addr.ip().is_loopback() && beyond.is_none() && grpc_addrs.iter().all(|other| other.ip().is_loopback());
     tell_of_tokens(producer.as_ref(), worker.as_ref(), is_for_development(values), notices);
+    for issuer in &issuers {
+        tell_of_issuer(issuer, "tokens", "set requireExp", notices);
+    }
+    for side in [&mut producer, &mut worker].into_iter().filter(|_| !issuers.is_empty()) {
+        side.get_or_insert_default().add_issuers(&issuers);
+    }
     let mut auth = AuthSettings {
         producer,
         worker,
@@ -110,8 +120,13 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
     let open = |names: Vec<String>| Some(OpenMode { names });
     match (mode, has_credentials) {
         ("open", true) => values.refuse_if(true, &about, problems, || {
-            let names =
-                ["auth.producer.provider", "auth.producer.jwks.url", "auth.worker.provider", "auth.worker.jwks.url"];
+            let names = [
+                ISSUERS,
+                "auth.producer.provider",
+                "auth.producer.jwks.url",
+                "auth.worker.provider",
+                "auth.worker.jwks.url",
+            ];
             let name = names.into_iter().find(|name| values.is_given(name)).unwrap_or("auth.tokensFile");
             format!("{} conflicts with configured credentials: {}; remove one", told("auth.mode"), told(name))
         }),
@@ -166,6 +181,13 @@ fn encryption(values: &Values, notices: &mut Vec<Notice>, problems: &mut Vec<Str
     };
     notices.extend(read_by_others(key.as_ref()));
     HttpFiles::open(certificate, key, authorities).map_err(|why| problems.push(why)).ok()
+}
+
+/// Reads the issuers that both sides accept.
+fn issuers(values: &Values, rules: &Rules, problems: &mut Vec<String>) -> Vec<Arc<Issuer>> {
+    let Some(text) = values.maybe_text(ISSUERS) else { return Vec::new() };
+    let refuse = |why| problems.push(format!("{ISSUERS} ({}): {why}", values.get(ISSUERS).origin));
+    read_issuers(text, rules).map_err(refuse).unwrap_or_default()
 }
 
 /// Reads the authentication provider of one side, `producer` or `worker`: a provider with its configuration, or the
@@ -243,6 +265,18 @@ pub(crate) fn is_for_development(values: &Values) -> bool {
     values.is_given("env") && values.text("env") == "dev"
 }
 
+/// Adds notices about the weaknesses of an issuer of `tokens`. `advice` says how to require an expiry time.
+fn tell_of_issuer(issuer: &Issuer, tokens: &str, advice: &str, notices: &mut Vec<Notice>) {
+    let name = format!("the issuer of {tokens} with the keys at {}", issuer.url());
+    if issuer.is_readable() {
+        let text = format!("{name} sends its keys without encryption, so that others can replace them; use https");
+        notices.push(Notice::weakness(true, text));
+    }
+    if issuer.is_endless() {
+        notices.push(Notice::warning(format!("{name} may issue tokens that never expire; to refuse them, {advice}")));
+    }
+}
+
 /// Adds notices about weak tokens and issuers, and about tenants that do not match.
 fn tell_of_tokens(
     producer: Option<&Provider>,
@@ -253,16 +287,7 @@ fn tell_of_tokens(
     for (side, provider) in [("producer", producer), ("worker", worker)] {
         let Some(provider) = provider else { continue };
         for issuer in provider.issuers() {
-            let told = |weakness| format!("the issuer of {side} tokens with the keys at {} {weakness}", issuer.url());
-            notices.extend(issuer.is_readable().then(|| {
-                let weakness = "sends its keys without encryption, so that others can replace them; use https";
-                Notice::weakness(true, told(weakness))
-            }));
-            notices.extend(issuer.is_endless().then(|| {
-                let weakness =
-                    "may issue tokens that never expire; to refuse them, use a jwks provider with requireExp";
-                Notice::warning(told(weakness))
-            }));
+            tell_of_issuer(issuer, &format!("{side} tokens"), "use a jwks provider with requireExp", notices);
         }
         let ignored = Vec::from_iter(provider.tokens().ignored()).join(", ");
         if !ignored.is_empty() {

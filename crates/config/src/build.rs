@@ -13,13 +13,13 @@ use crate::files::Files;
 use crate::kinds::{KIB, LEVELS, networks};
 use crate::notice::{Notice, Refused};
 use crate::settings::{
-    ArtifactSettings, BackupSettings, DashboardMode, DashboardSettings, Dialect, Endpoint, GrpcSettings, HttpSettings,
-    Limits, Proxy, Release, Secrets, Settings, Targets, TraceSettings, WebhookSettings,
+    ArtifactSettings, BackupSettings, DashboardMode, DashboardSettings, Dialect, GrpcSettings, HttpSettings, Limits,
+    Release, Settings, TraceSettings,
 };
 use crate::sources::Reading;
-use crate::table::{ratio, room};
+use crate::table::room;
 use crate::values::{Origin, Values};
-use crate::{cluster as cluster_settings, dialect, disk, ineffective, machine, memory, show};
+use crate::{cluster as cluster_settings, dialect, disk, ineffective, machine, memory, show, sso, traces, webhooks};
 use auth::rate_limits::{Rate, Rates};
 
 /// Default leader lease, unless the election timeout requires a shorter one.
@@ -73,7 +73,10 @@ impl Reading {
         // An unreadable directory is reported when the server starts.
         let recorded = cluster::recorded_identity(values.text("dataDir").as_ref()).ok().flatten();
         let meeting = cluster_settings::decide(values, &access, recorded.as_ref(), &mut notices, &mut problems);
+        let tracing = traces::decide(values, &mut notices, &mut problems);
         check_combinations(values, &mut problems);
+        webhooks::check(values, &mut notices, &mut problems);
+        sso::check(values, &access.auth, &mut problems);
         memory::check(values, machine::memory_limit(), &mut notices, &mut problems);
         if let Some(recorded) = &recorded {
             check_directory(values, recorded, &mut problems);
@@ -110,7 +113,7 @@ impl Reading {
             is_given: ["log.level", "log.raftLevel", "log.format"].iter().any(|name| values.is_given(name)),
         };
         Ok(Configuration {
-            settings: settings_of(values, access, meeting),
+            settings: settings_of(values, access, meeting, tracing),
             log,
             env: values.text("env").into(),
             dialect: dialect::notice(values, self.inferred_dialect.as_ref()),
@@ -119,7 +122,7 @@ impl Reading {
     }
 }
 
-fn settings_of(values: &Values, access: Access, mut meeting: Meeting) -> Settings {
+fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: Option<TraceSettings>) -> Settings {
     let Access { addr, client_addr, grpc_addrs, auth, encryption, roles } = access;
     let dialect = dialect_of(values);
     Settings {
@@ -200,8 +203,8 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting) -> Setting
             count_max: values.count("limits.maxArtifacts"),
             bytes_max: values.count("limits.maxArtifactBytes"),
         },
-        webhooks: webhooks_of(values),
-        tracing: traces_of(values),
+        webhooks: webhooks::settings_of(values),
+        tracing,
         follower_redirects: values.text("followerWrites") == "redirect",
         leader_lease: leader_lease(values),
         backup: BackupSettings {
@@ -224,6 +227,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting) -> Setting
                 "off" => DashboardMode::Off,
                 _ => DashboardMode::Full,
             },
+            sso: sso::settings(values),
             trusted_proxies: values.maybe_text("http.trustedProxies").and_then(networks).unwrap_or_default(),
             streams_max: values.count("limits.dashboardStreams"),
         },
@@ -240,34 +244,6 @@ fn dialect_of(values: &Values) -> Dialect {
 /// Whether codeQ's development mode is on. codeQ enables it by default; here, `env` must be set explicitly.
 fn trusts_role_header(values: &Values) -> bool {
     dialect_of(values) == Dialect::Codeq && access::is_for_development(values)
-}
-
-fn webhooks_of(values: &Values) -> WebhookSettings {
-    let secret = |name| values.maybe_text(name).map(str::trim).filter(|secret| !secret.is_empty());
-    let previous = secret("webhook.previousSecrets").unwrap_or_default().split_whitespace();
-    WebhookSettings {
-        secrets: Secrets(secret("webhook.hmacSecret").into_iter().chain(previous).map(str::to_owned).collect()),
-        targets: Targets::parse(values.text("webhook.targets")).expect("the table bounds it"),
-        proxy: values.maybe_text("webhook.proxy").and_then(Proxy::parse),
-        require_tls: values.maybe_flag("webhook.requireTls").unwrap_or(values.flag("auth.strict")),
-        timeout: values.duration("webhook.timeout"),
-        tries_max: u32::try_from(values.number("webhook.maxAttempts")).expect("the table bounds it"),
-        backoff_base: values.duration("webhook.backoffBase"),
-        backoff_max: values.duration("webhook.backoffMax"),
-        calls_max: values.count("webhook.concurrency"),
-        subscription_length: values.duration("subscriptions.ttl"),
-        subscription_interval: values.duration("subscriptions.minInterval"),
-        subscriptions_max: values.number("subscriptions.maxPerTenant"),
-    }
-}
-
-fn traces_of(values: &Values) -> Option<TraceSettings> {
-    let is_plain = values.flag("tracing.otlpInsecure");
-    values.flag("tracing.enabled").then(|| TraceSettings {
-        collector: Endpoint::read(values.text("tracing.otlpEndpoint"), is_plain).expect("the table bounds it"),
-        service: values.text("tracing.serviceName").into(),
-        ratio: ratio(values.text("tracing.sampleRatio")).expect("the table bounds it"),
-    })
 }
 
 /// The rate limit of a bucket. `None`: unlimited.

@@ -593,7 +593,7 @@ impl Translated {
             Form::Count => self.positive(used).map(|count| count.to_string()),
             Form::Seconds => self.positive(used).map(|seconds| format!("{seconds}s")),
             Form::Millis => self.positive(used).map(|millis| format!("{millis}ms")),
-            Form::Ratio if ratio(text.trim()).is_some() => Some(text.clone()),
+            Form::Ratio if ratio(text.trim()).is_some_and(|ratio| ratio > 0.0) => Some(text.clone()),
             Form::Ratio => {
                 let text =
                     format!("{} is {text:?}, which is not above 0 and up to 1; the default applies", used.place());

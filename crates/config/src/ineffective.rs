@@ -9,16 +9,20 @@ use crate::values::Values;
 pub(crate) fn notices(values: &Values) -> Vec<Notice> {
     let has_backups = values.maybe_text("backup.dir").is_some();
     let is_tracing = values.flag("tracing.enabled");
+    let is_of_tracing = |name: &&str| name.starts_with("tracing.") && *name != "tracing.enabled";
+    let of_tracing: Vec<&str> = settings().map(|setting| setting.name).filter(is_of_tracing).collect();
     let has_metrics = values.flag("metrics.enabled");
-    let dependencies: [(&[&str], bool, &str); 5] = [
+    let dependencies: [(&[&str], bool, &str); 7] = [
         (&["artifacts.dir"], values.text("artifacts.mode") == "directory", "artifacts.mode"),
+        (&["sso.issuer"], values.text("ui") != "off", "ui"),
+        (
+            &["sso.clientId", "sso.clientSecret", "sso.scopes", "sso.parameters", "sso.token"],
+            values.maybe_text("sso.issuer").is_some(),
+            "sso.issuer",
+        ),
         (&["backup.interval", "backup.keep"], has_backups, "backup.dir"),
         (&["storage.bufferedSyncInterval"], values.text("storage.durability") == "buffered", "storage.durability"),
-        (
-            &["tracing.serviceName", "tracing.otlpEndpoint", "tracing.otlpInsecure", "tracing.sampleRatio"],
-            is_tracing,
-            "tracing.enabled",
-        ),
+        (&of_tracing, is_tracing, "tracing.enabled"),
         (&["metrics.requireToken", "metrics.maxCommands", "metrics.tenantLabel"], has_metrics, "metrics.enabled"),
     ];
     let is_chosen = |name: &str| values.is_given(name) && !values.get(name).as_codeq;

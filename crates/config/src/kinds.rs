@@ -60,6 +60,8 @@ pub enum Kind {
     Choice(&'static Choices),
     /// A log level, optionally followed by comma-separated `target=level` pairs.
     Levels,
+    /// A JSON value or, in a file, a list or a mapping. Its user checks it.
+    Json,
     /// A secret: a JSON value or, in a file, a mapping. Never displayed.
     SecretJson,
     /// A secret text with this minimum length in bytes. Never displayed.
@@ -160,7 +162,7 @@ impl Kind {
             Kind::Nodes => return nodes(text).map(Value::Nodes),
             Kind::Urls => return urls(text).map(Value::Urls),
             Kind::Hosts => return hosts(text).map(Value::Hosts),
-            Kind::Path => (!text.is_empty()).then(|| Value::Text(text.into())),
+            Kind::Path | Kind::Json => (!text.is_empty()).then(|| Value::Text(text.into())),
             Kind::Text(rule) => (rule.fits)(text).then(|| Value::Text(text.into())),
             Kind::Choice(words) => {
                 let find = |of: &[(&str, &'static str)]| {
@@ -214,6 +216,7 @@ impl Kind {
             Kind::Levels => {
                 format!("one of {}, optionally followed by comma-separated target=level pairs", LEVELS.join(", "))
             }
+            Kind::Json => "JSON, or a list in the configuration file".into(),
             Kind::SecretJson => "JSON, or a mapping in the configuration file".into(),
             Kind::Secret(min) => format!("at least {min} bytes"),
         }
@@ -235,7 +238,7 @@ impl Kind {
             Kind::Text(_) => "TEXT",
             Kind::Choice(_) => "WORD",
             Kind::Levels => "LEVEL",
-            Kind::SecretJson => "JSON",
+            Kind::Json | Kind::SecretJson => "JSON",
             Kind::Secret(_) => "TEXT",
         }
     }
@@ -247,7 +250,7 @@ impl Kind {
 
     /// Whether the value can be a list or a mapping in a file.
     pub(crate) fn has_parts(&self) -> bool {
-        matches!(self, Kind::SecretJson | Kind::Nodes | Kind::Urls | Kind::Hosts)
+        matches!(self, Kind::Json | Kind::SecretJson | Kind::Nodes | Kind::Urls | Kind::Hosts)
     }
 }
 

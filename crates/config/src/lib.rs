@@ -7,8 +7,8 @@
 //!    environment, the environment over the `file`, and the file over the default. `codeq` translates codeQ's names,
 //!    and `dialect` infers from them which conventions the clients expect. `memory` and `disk` fit the
 //!    defaults to the limits of the [`machine`].
-//! 2. [`Reading::configuration`] validates combinations (`build`, `access`, `cluster`, `ineffective`) and builds the
-//!    [`settings`], which are plain values.
+//! 2. [`Reading::configuration`] validates combinations (`build`, `access`, `cluster`, `webhooks`, `ineffective`) and
+//!    builds the [`settings`], which are plain values.
 //!
 //! No step changes any state, and all problems are reported together. Certificates and tokens are in [`files`], which
 //! a running server can [`reload`].
@@ -27,12 +27,17 @@ pub mod machine;
 mod memory;
 pub mod names;
 mod notice;
+mod opentelemetry;
 pub mod reload;
 pub mod settings;
 pub mod show;
+pub mod signing;
 mod sources;
+mod sso;
 pub mod table;
+mod traces;
 mod values;
+mod webhooks;
 
 pub use build::{Configuration, LogFormat, LogSettings};
 pub use memory::{batch_bytes, page_cache_bytes};

@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use crate::codeq;
 use crate::kinds::Kind;
 use crate::table::{Default, FLAG_ALIASES, SECTIONS, Section, Setting};
 use crate::values::Values;
+use crate::{codeq, opentelemetry};
 
 /// A setting with its effective value. Secrets are shown as `set`.
 #[derive(Clone, Debug)]
@@ -101,7 +101,9 @@ pub fn explain(setting: &Setting) -> String {
     }
     let aliases = FLAG_ALIASES.iter().filter(|(_, name)| *name == setting.name);
     let foreign = aliases.map(|(alias, _)| format!("--{alias}"));
-    let foreign: Vec<String> = foreign.chain(codeq::foreign_names_of(setting.name).map(str::to_owned)).collect();
+    let foreign: Vec<String> = foreign
+        .chain(codeq::foreign_names_of(setting.name).chain(opentelemetry::names_of(setting.name)).map(str::to_owned))
+        .collect();
     if !foreign.is_empty() {
         write!(text, " Other programs: {}.", foreign.join(", ")).expect("writing to a string cannot fail");
     }

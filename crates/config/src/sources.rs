@@ -11,10 +11,10 @@ use crate::file::{self, Data, Node};
 use crate::notice::{Notice, Refused};
 use crate::table::{Setting, by_flag, setting, settings};
 use crate::values::{Given, Origin, Values};
-use crate::{disk, machine, memory};
+use crate::{disk, machine, memory, opentelemetry};
 
 /// Variables that start with `CODEQ_` but belong to other subcommands or to codeQ's tools.
-const OTHERS: [&str; 16] = [
+const OTHERS: [&str; 17] = [
     "CODEQ_TOKEN",
     "CODEQ_TOKEN_FILE",
     "CODEQ_CA",
@@ -29,6 +29,7 @@ const OTHERS: [&str; 16] = [
     "CODEQ_WORKER_TOKEN",
     "CODEQ_ADMIN",
     "CODEQ_PROFILE",
+    "CODEQ_TENANT",
     "CODEQ_CONFIG_DIR",
     "CODEQ_IMAGE",
 ];
@@ -71,12 +72,14 @@ impl Inputs {
             self.read_file(Path::new(&path), &mut gathered);
         }
         gathered.translate();
+        gathered.notices.extend(opentelemetry::translate(self.variables_of_opentelemetry(), &mut gathered.given));
         let inferred_dialect = gathered.infer_dialect();
         gathered.assume_audience();
         let Gathered { given, broken, notices, mut problems, .. } = gathered;
         let mut values = Values::choose(given, &broken, &mut problems);
         memory::fit_defaults(&mut values, machine::memory_limit());
         disk::fit_defaults(&mut values);
+        crate::webhooks::fit_defaults(&mut values);
         Reading { values, inferred_dialect, notices, problems }
     }
 
@@ -84,6 +87,11 @@ impl Inputs {
     fn variable(&self, name: &str) -> Option<String> {
         let (_, value) = self.environment.iter().find(|(known, _)| known == name)?;
         value.to_str().map(str::to_owned).filter(|value| !value.is_empty())
+    }
+
+    fn variables_of_opentelemetry(&self) -> BTreeMap<&str, String> {
+        let names = self.environment.iter().map(|(name, _)| name.as_str()).filter(|name| name.starts_with("OTEL_"));
+        names.filter_map(|name| Some((name, self.variable(name)?.trim().to_owned()))).collect()
     }
 
     fn read_flags(&self, gathered: &mut Gathered) {

@@ -10,8 +10,9 @@ use cluster::forming::FOUNDERS_MAX;
 use queue::policy::ATTEMPTS_MAX;
 
 use crate::kinds::{Choices, DAY, GIB, HOUR, KIB, Kind, MIB, MINUTE, NODE_ID, Rule, SECOND, TIB, networks, size};
+use crate::settings::sso;
 use crate::settings::targets::Targets;
-use crate::settings::traces::Endpoint;
+use crate::settings::traces::{Endpoint, PAIRS, pairs};
 use crate::settings::webhooks::Proxy;
 use auth::{is_tenant, key_set_url};
 
@@ -177,16 +178,21 @@ static TARGETS: Rule = Rule {
 
 static PROXY: Rule = Rule { allowed: "a URL such as http://proxy:3128", fits: |text| Proxy::parse(text).is_some() };
 
-static COLLECTOR: Rule = Rule {
-    allowed: "host:port, or an http:// or https:// URL without a path",
-    fits: |text| Endpoint::read(text, true).is_some(),
-};
+static COLLECTOR: Rule =
+    Rule { allowed: "host:port, or an http:// or https:// URL", fits: |text| Endpoint::read(text).is_some() };
 
-static RATIO: Rule = Rule { allowed: "a number above 0, up to 1", fits: |text| ratio(text).is_some() };
+static OTLP_PROTOCOL: Choices =
+    Choices { known: &[("grpc", "grpc"), ("http/protobuf", "http/protobuf")], refused: &[] };
 
-/// Parses a share: more than 0, at most 1.
+static OTLP_COMPRESSION: Choices = Choices { known: &[("none", "none"), ("gzip", "gzip")], refused: &[] };
+
+static ATTRIBUTES: Rule = Rule { allowed: PAIRS, fits: |text| pairs(text).is_some() };
+
+static RATIO: Rule = Rule { allowed: "a number from 0 to 1", fits: |text| ratio(text).is_some() };
+
+/// Parses a share: from 0 to 1.
 pub(crate) fn ratio(text: &str) -> Option<f64> {
-    text.parse().ok().filter(|ratio| *ratio > 0.0 && *ratio <= 1.0)
+    text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio))
 }
 
 static NETWORKS: Rule = Rule {
@@ -197,6 +203,12 @@ static NETWORKS: Rule = Rule {
 static DASHBOARD: Choices =
     Choices { known: &[("full", "full"), ("read-only", "read-only"), ("off", "off")], refused: &[] };
 
+static SSO_SCOPES: Rule = Rule { allowed: "openid and further scopes, separated by spaces", fits: sso::are_scopes };
+static SSO_PARAMETERS: Rule = Rule {
+    allowed: "name=value pairs separated by &, except those that the server sets, such as scope and state",
+    fits: |text| sso::parameters(text).is_some(),
+};
+static SSO_TOKEN: Choices = Choices { known: &[("id", "id"), ("access", "access")], refused: &[] };
 static CLUSTER_STATE: Choices = Choices { known: &[("new", "new"), ("existing", "existing")], refused: &[] };
 
 static LEVEL: Choices = Choices {
@@ -272,7 +284,8 @@ macro_rules! sections {
 
 use self::Default::{Absent, Computed, Is};
 use Kind::{
-    Addr, Bool, Choice, Duration, Hosts, Int, Levels, Nodes, Path, Reach, Secret, SecretJson, Size, Text, Url, Urls,
+    Addr, Bool, Choice, Duration, Hosts, Int, Json, Levels, Nodes, Path, Reach, Secret, SecretJson, Size, Text, Url,
+    Urls,
 };
 
 /// All settings by group.
@@ -287,7 +300,8 @@ pub static SECTIONS: &[Section] = sections! {
         Node "log.format": Choice(&LOG_FORMAT), Computed("text on a terminal, otherwise json"), "Log format";
         Node "metrics.enabled": Bool, Is("true"), "Serve /metrics";
         Node "metrics.requireToken": Bool, Is("false"),
-            "Require a token for /metrics. Any valid token is accepted, including one with the role metrics";
+            "Require a token for /metrics. Any valid token is accepted. Without a cluster role such as metrics, it \
+             sees only the queues of its tenant";
         Node "readOnly": Bool, Is("false"), "Refuse cluster operations at this node. Task requests still work";
         Node "metrics.maxCommands": Int(10, 100_000), Is("1000"),
             "Maximum number of queue names in the metric label command. Further queues are counted as other";
@@ -297,13 +311,27 @@ pub static SECTIONS: &[Section] = sections! {
         Node "tracing.enabled": Bool, Is("false"),
             "Send traces of tasks, from their creation to the end of their last attempt, to an OpenTelemetry collector";
         Node "tracing.serviceName": Text(&LABEL), Is("codeq"), "Name of this server in traces";
+        Node "tracing.resourceAttributes": Text(&ATTRIBUTES), Absent, "Further attributes of this server in traces";
+        Node "tracing.otlpProtocol": Choice(&OTLP_PROTOCOL), Is("grpc"), "Protocol of the collector";
         Node "tracing.otlpEndpoint": Text(&COLLECTOR), Is("localhost:4317"),
-            "Address of the collector, which must accept OTLP over gRPC";
+            "Address of the collector. With http/protobuf, /v1/traces is appended, and the default is \
+             http://localhost:4318";
+        Node "tracing.otlpTracesEndpoint": Text(&COLLECTOR), Absent,
+            "Complete URL for traces, to which nothing is appended. It replaces tracing.otlpEndpoint";
+        Node "tracing.otlpHeaders": Secret(1), Absent,
+            "the headers for the collector: name=value pairs, separated by commas and percent-encoded";
+        Node "tracing.otlpTimeout": Duration(1, 10 * MINUTE), Is("10s"), "Time limit of a call to the collector";
+        Node "tracing.otlpCompression": Choice(&OTLP_COMPRESSION), Is("none"), "Compression of calls to the collector";
+        Node "tracing.otlpCa": Path, Absent,
+            "Authorities of the collector's certificate, as PEM. Without it, those of the system are trusted";
+        Node "tracing.otlpCert": Path, Absent, "Client certificate for the collector, as PEM";
+        Node "tracing.otlpKey": Path, Absent, "Private key of tracing.otlpCert, as PEM";
         Node "tracing.otlpInsecure": Bool, Is("false"),
             "Connect to the collector without encryption. A URL in tracing.otlpEndpoint decides this by its scheme";
         Live "tracing.sampleRatio": Text(&RATIO), Is("1"),
-            "Share of the traces that are recorded, among those that begin at this server. Other traces follow the \
-             decision of the client";
+            "Share of the traces that are recorded, among those that begin at this server";
+        Node "tracing.followParent": Bool, Is("true"),
+            "Record a client's trace if the client records it. Otherwise tracing.sampleRatio applies to all traces";
     }
     "HTTP" {
         Node "http.addr": Addr, Is(":8080"),
@@ -351,6 +379,15 @@ pub static SECTIONS: &[Section] = sections! {
             "Reverse proxies whose headers X-Forwarded-Prefix and X-Forwarded-Proto are trusted";
         Node "limits.dashboardStreams": Int(1, 10_000), Is("100"),
             "Maximum number of live connections of dashboards to this node. Further dashboards poll";
+        Node "sso.issuer": Text(&KEY_SET), Absent,
+            "URL of the OpenID Connect provider for single sign-on. It must be one of auth.issuers";
+        Node "sso.clientId": Text(&CLAIM), Absent, "Client id of the dashboard at sso.issuer";
+        Node "sso.clientSecret": Secret(1), Absent, "the secret of sso.clientId, unless it is a public client";
+        Node "sso.scopes": Text(&SSO_SCOPES), Is("openid profile email"), "Scopes that single sign-on requests";
+        Node "sso.parameters": Text(&SSO_PARAMETERS), Absent,
+            "Further parameters of the authorisation request, such as prompt=consent";
+        Node "sso.token": Choice(&SSO_TOKEN), Is("id"),
+            "Token of single sign-on that gives the user's rights: the ID token, or the access token";
     }
     "gRPC" {
         Node "grpc.onHttpPort": Bool, Is("true"), "Serve gRPC on the HTTP addresses too";
@@ -394,6 +431,9 @@ pub static SECTIONS: &[Section] = sections! {
         Node "auth.strict": Bool, Is("false"),
             "Refuse to start with weak tokens, with key sets that are sent without encryption, and with secrets in \
              files that all users can read. Otherwise these cause warnings";
+        Node "auth.issuers": Json, Absent,
+            "Issuers whose tokens producers, workers and people can use: the URL of one, or a list of URLs or of \
+             objects with issuer, audience and rules";
         Node "auth.producer.provider": Choice(&PROVIDER), Absent, "Authentication provider for producers";
         Node "auth.producer.config": SecretJson, Absent, "the configuration of auth.producer.provider";
         Node "auth.producer.jwks.url": Text(&KEY_SET), Absent,
@@ -603,11 +643,16 @@ pub static SECTIONS: &[Section] = sections! {
             "Number of these calls that a URL can receive at once";
     }
     "Webhooks and subscriptions" {
-        Live "webhook.hmacSecret": Secret(1), Absent, "the secret with which outgoing calls are signed. Without it, \
-            they are not signed";
-        Live "webhook.previousSecrets": Secret(1), Absent,
-            "earlier secrets, separated by white space. Calls are signed with them too, so that receivers can change \
-             the secret later";
+        Live "webhook.hmacSecret": Secret(1), Absent,
+            "Secret that signs the outgoing calls of all tenants, best whsec_ and Base64";
+        Live "webhook.previousSecrets": Secret(0), Absent,
+            "Earlier secrets, one on each line. Calls are signed with them too, so that receivers can change the \
+             secret later";
+        Live "webhook.tenantKeys": Secret(0), Absent,
+            "Keys from which the secret of each tenant is derived, one on each line, the current one first. No \
+             receiver may know them";
+        Live "webhook.tenantSecrets": Secret(0), Absent,
+            "Lines with a tenant and a secret, the current one first. They replace the derived secrets of that tenant";
         Live "webhook.targets": Text(&TARGETS), Is("public"),
             "Addresses that webhooks may reach. public: no private, loopback or link-local addresses; a list of \
              networks adds to them; any: all addresses";
@@ -617,13 +662,14 @@ pub static SECTIONS: &[Section] = sections! {
         Live "webhook.requireTls": Bool, Computed("value of auth.strict"),
             "Refuse webhook URLs that do not begin with https";
         Live "webhook.timeout": Duration(100, 5 * MINUTE), Is("15s"), "Time limit of an outgoing call";
-        Live "webhook.maxAttempts": Int(1, 100), Is("5"), "Maximum number of tries to deliver the result of a task to \
-            its webhook";
+        Live "webhook.maxAttempts": Int(1, 100), Is("40"),
+            "Maximum number of tries to deliver the result of a task to its webhook";
         Live "webhook.backoffBase": Duration(10, HOUR), Is("2s"),
             "Delay after the first failed try. It doubles with each further one";
-        Live "webhook.backoffMax": Duration(10, DAY), Is("1m"), "Maximum delay between two tries";
+        Live "webhook.backoffMax": Duration(10, DAY), Is("1h"),
+            "Maximum delay between two tries, unless the receiver asks for a longer one";
         Live "webhook.concurrency": Int(1, 10_000), Is("64"),
-            "Maximum number of outgoing calls of this node at one time";
+            "Maximum number of outgoing calls of this node at one time. One receiver gets up to half of them";
         Live "subscriptions.ttl": Duration(10 * SECOND, DAY), Is("5m"),
             "Duration of a subscription that does not specify one";
         Live "subscriptions.minInterval": Duration(0, HOUR), Is("5s"),

@@ -115,6 +115,13 @@ impl Values {
         }
     }
 
+    /// Replaces a default. A value that has been set stays.
+    pub(crate) fn set_default(&mut self, name: &str, text: &str) {
+        if let Some(held) = self.0.get_mut(name).filter(|held| held.origin == Origin::Default) {
+            held.value = Some(setting(name).and_then(|row| row.kind.parse(text).ok()).expect("it is a valid value"));
+        }
+    }
+
     /// Reduces the default of a size to at most `bytes`.
     pub(crate) fn limit_default_size(&mut self, name: &str, bytes: u64) {
         self.set_default_size(name, bytes.min(self.number(name)));

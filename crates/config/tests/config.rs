@@ -169,7 +169,7 @@ macro_rules! scripts {
 
 scripts! {
     ranks, values, files, unknown, secrets, codeq, dialect, access, cluster, combinations, tokens, log_levels, issuers,
-    ineffective
+    ineffective, sso, opentelemetry
 }
 
 /// Goal: after a change of the configuration, the settings that a reload does not apply are known by name.
@@ -199,6 +199,10 @@ fn three() -> Vec<(&'static str, String)> {
 fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)>) {
     let config = file.to_owned();
     let pem = || file.replace(".json", ".pem");
+    let traced = |value: &str, pems: &[&'static str]| {
+        let flags = pems.iter().map(|flag| (*flag, pem())).chain([("tracing-enabled", "true".into())]);
+        (value.to_owned(), flags.collect())
+    };
     match setting.name {
         "env" => {
             ("live".into(), vec![("auth-producer-provider", "static".into()), ("auth-producer-config-file", config)])
@@ -208,6 +212,7 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "auth.producer.config" => (config, vec![("auth-producer-provider", "static".into())]),
         "auth.worker.provider" => ("static".into(), vec![("auth-worker-config-file", config)]),
         "auth.worker.config" => (config, vec![("auth-worker-provider", "static".into())]),
+        "auth.issuers" => ("https://id".into(), Vec::new()),
         "auth.tokensFile" => (file.replace(".json", ".tokens"), Vec::new()),
         "auth.defaultTenant" => ("acme".into(), issuer("")),
         "auth.adminIsOperator" => ("true".into(), issuer("")),
@@ -249,14 +254,33 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "queue.lease.max" => ("10h".into(), Vec::new()),
         "limits.maxBodyBytes" => ("17MiB".into(), Vec::new()),
         "http.addr" => ("127.0.0.1:0".into(), Vec::new()),
+        "sso.issuer" => ("https://id".into(), sso_flags(setting.name)),
+        "sso.clientId" | "sso.scopes" => ("openid".into(), sso_flags(setting.name)),
+        "sso.clientSecret" => (config, sso_flags("")),
+        "sso.parameters" => ("prompt=consent".into(), sso_flags("")),
+        "sso.token" => ("access".into(), sso_flags("")),
         "http.trustedProxies" => ("10.0.0.0/8".into(), Vec::new()),
-        "webhook.hmacSecret" | "webhook.previousSecrets" => (config, Vec::new()),
+        "webhook.hmacSecret" | "webhook.previousSecrets" | "webhook.tenantKeys" => (config, Vec::new()),
+        "webhook.tenantSecrets" => {
+            let path = file.replace(".json", ".secrets");
+            std::fs::write(&path, "acme whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("it can be written");
+            (path, Vec::new())
+        }
         "webhook.targets" => ("any".into(), Vec::new()),
         "webhook.proxy" => ("http://proxy:3128".into(), Vec::new()),
-        "tracing.serviceName" => ("another".into(), vec![("tracing-enabled", "true".into())]),
-        "tracing.otlpEndpoint" => ("collector:4317".into(), vec![("tracing-enabled", "true".into())]),
-        "tracing.otlpInsecure" => ("true".into(), vec![("tracing-enabled", "true".into())]),
-        "tracing.sampleRatio" => ("0.5".into(), vec![("tracing-enabled", "true".into())]),
+        "tracing.serviceName" => traced("another", &[]),
+        "tracing.resourceAttributes" => traced("team=mail", &[]),
+        "tracing.otlpProtocol" => traced("http/protobuf", &[]),
+        "tracing.otlpEndpoint" | "tracing.otlpTracesEndpoint" => traced("collector:4317", &[]),
+        "tracing.otlpHeaders" => traced(&file.replace("config.json", "headers"), &[]),
+        "tracing.otlpTimeout" => traced("3s", &[]),
+        "tracing.otlpCompression" => traced("gzip", &[]),
+        "tracing.otlpCa" => traced(&pem(), &[]),
+        "tracing.otlpCert" => traced(&pem(), &["tracing-otlp-ca", "tracing-otlp-key"]),
+        "tracing.otlpKey" => traced(&pem(), &["tracing-otlp-ca", "tracing-otlp-cert"]),
+        "tracing.otlpInsecure" => traced("true", &[]),
+        "tracing.sampleRatio" => traced("0", &[]),
+        "tracing.followParent" => traced("false", &[]),
         "webhook.backoffMax" => ("2m".into(), Vec::new()),
         "http.clientAddr" => ("127.0.0.1:2379".into(), Vec::new()),
         "http.cert" => (pem(), vec![("http-key", pem())]),
@@ -335,6 +359,12 @@ fn issuer(but: &str) -> Vec<(&'static str, String)> {
     parts.iter().filter(|(name, _)| name != but).map(|(name, value)| (flag_of(name), (*value).to_owned())).collect()
 }
 
+/// The flags of single sign-on, without one setting.
+fn sso_flags(but: &str) -> Vec<(&'static str, String)> {
+    let own = [("sso.issuer", "https://id"), ("sso.clientId", "tasks")].into_iter().filter(|(name, _)| *name != but);
+    own.map(|(name, value)| (flag_of(name), value.to_owned())).chain(issuer("")).collect()
+}
+
 const FOR_A_DAY: Validity = Validity { from: 0, to: 1 };
 
 /// Goal: every setting has an effect: another value changes the settings with which the server runs.
@@ -351,6 +381,7 @@ fn every_setting_reaches_the_server() {
         Ok(member.certificate + &member.key + &authority.own().certificate)
     });
     std::fs::write(file.with_extension("pem"), pem.expect("certificates can be issued")).expect("it can be written");
+    std::fs::write(file.with_file_name("headers"), "x-key=1").expect("it can be written");
     let file = file.display().to_string();
     for setting in settings().filter(|setting| setting.name != "config") {
         let (value, others) = another(setting, &file);
@@ -371,6 +402,7 @@ fn every_setting_is_read_from_everywhere() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let secret = folder.path().join("config.json");
     std::fs::write(&secret, "\"a-long-enough-token\"").expect("it can be written");
+    std::fs::write(secret.with_file_name("headers"), "x-key=1").expect("it can be written");
     let secret = secret.display().to_string();
     for setting in settings().filter(|setting| setting.name != "config") {
         let (value, _) = another(setting, &secret);
@@ -494,5 +526,31 @@ fn nodes_of_compose_files_survive_a_reboot() {
                 assert!(is_known, "{volume:?} of {place}");
             }
         }
+    }
+}
+
+/// Goal: the URL of the collector follows OpenTelemetry's rules, and the service name its precedence.
+#[test]
+fn the_collector_and_the_service_follow_opentelemetry() {
+    let tracing = |variables: &[(&str, &str)]| {
+        let environment = variables.iter().map(|(name, value)| (format!("OTEL_{name}"), value.into())).collect();
+        let reading = Inputs { flags: vec![("tracing-enabled".into(), "true".into())], environment }.read();
+        reading.configuration().expect("it is valid").settings.tracing.expect("it is on")
+    };
+    let http = ("EXPORTER_OTLP_PROTOCOL", "http/protobuf");
+    let base = ("EXPORTER_OTLP_ENDPOINT", "https://collector/otlp/");
+    let complete = ("EXPORTER_OTLP_TRACES_ENDPOINT", "https://other/spans");
+    for (variables, url) in [
+        (&[][..], "https://localhost:4317"),
+        (&[base], "https://collector:4317"),
+        (&[http], "http://localhost:4318/v1/traces"),
+        (&[http, base], "https://collector/otlp/v1/traces"),
+        (&[http, base, complete], "https://other/spans"),
+    ] {
+        assert_eq!(tracing(variables).collector.url, url);
+    }
+    let attributes = ("RESOURCE_ATTRIBUTES", "service.name=a%20b");
+    for (variables, name) in [(&[][..], "codeq"), (&[attributes], "a b"), (&[attributes, ("SERVICE_NAME", "c")], "c")] {
+        assert_eq!(tracing(variables).resource.pop(), Some(("service.name".into(), name.into())));
     }
 }

@@ -118,6 +118,11 @@ pub enum LostLog {
         /// The committed entry.
         committed: Index,
     },
+    /// The leader has another entry in place of a committed one, so a majority has lost acknowledged entries.
+    Replaced {
+        /// The committed entry.
+        index: Index,
+    },
 }
 
 /// Why a proposal was refused. The call had no effect.
@@ -405,12 +410,30 @@ impl Group {
             self.lost = Some(LostLog::Short { last, committed });
             return;
         }
+        if let Some(index) = self.replaced_by(&message.0) {
+            self.lost = Some(LostLog::Replaced { index });
+            return;
+        }
         if !self.screen(&message.0) {
             return;
         }
         // The only errors are for messages from unknown members and for local messages. Both are ignored.
         let summary = MessageSummary::of(&message.0, &self.node);
         self.watched(&Trigger::Step(summary), |node| drop(node.step(message.0)));
+    }
+
+    /// Returns a committed entry that a leader's message contradicts. The `raft` crate would acknowledge the message,
+    /// and this member would continue with another state than the leader.
+    fn replaced_by(&self, message: &raft::eraftpb::Message) -> Option<Index> {
+        let log = &self.node.raft.raft_log;
+        if message.get_msg_type() != MessageType::MsgAppend || message.term < self.node.raft.term {
+            return None;
+        }
+        let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
+        let sent = [(message.index, message.log_term)].into_iter().chain(entries);
+        let mut committed = sent.take_while(|(index, _)| *index <= log.committed);
+        let differs = |(index, term): &(u64, u64)| index + 1 >= log.first_index() && !log.match_term(*index, *term);
+        committed.find(differs).map(|(index, _)| Index(index))
     }
 
     /// Returns acknowledged entries that this member no longer has. The damage was not detectable when the log was

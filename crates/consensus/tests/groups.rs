@@ -355,6 +355,28 @@ fn a_loss_that_cannot_be_seen_in_the_log_is_noticed() {
     assert_eq!(cluster.members[follower].group.status().last, last);
 }
 
+/// Goal: a member whose committed entries the leader has replaced reports it, and does not append to them.
+#[test]
+fn a_committed_entry_that_the_others_have_lost_is_noticed() {
+    let mut cluster = Cluster::new(1);
+    cluster.tick(40);
+    let leader = cluster.leader().expect("a leader within two election timeouts");
+    cluster.propose(leader, "in its place");
+    cluster.tick(4);
+    let follower = (leader + 1) % 3;
+    let status = cluster.members[follower].group.status();
+    let mut entries = cluster.members[follower].applied.clone();
+    for entry in &mut entries {
+        entry.term = Term(status.term.0 - 1);
+    }
+    let hard_state = HardState { term: status.term, vote: status.vote, commit: status.last };
+    let from = Restored { hard_state, entries, ..restored(&[1, 2, 3]) };
+    cluster.members[follower].group = Group::new(config(follower as u64 + 1, 1), &from).expect("the log is whole");
+    cluster.propose(leader, "next");
+    assert_eq!(cluster.members[follower].group.lost(), Some(LostLog::Replaced { index: status.last }));
+    assert_eq!(cluster.members[follower].group.status().last, status.last);
+}
+
 /// Goal: a group of one grows to three members, one learner at a time, while it keeps working. Then the first member
 /// leaves, and the others continue.
 #[test]

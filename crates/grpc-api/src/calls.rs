@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Request, StatusCode, Version};
+use observe::workers::Profile;
 use transport::{Body, Response, Source};
 
 use crate::exchange::{Exchange, Replies, Requests};
@@ -38,7 +39,8 @@ pub fn serve(grpc: &Arc<Grpc>, request: Request<Incoming>, from: Source) -> Resp
     let authorization = head.headers.get(hyper::header::AUTHORIZATION).map(|value| value.as_bytes().into());
     let proof =
         hello::Proof { authorization, tenant: named_tenant(&head.headers).map(Into::into), from: from.address() };
-    let opening = hello::Opening { grpc: grpc.clone(), requests, replies: replies.clone(), proof };
+    let profile = head.headers.get(Profile::HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default().into();
+    let opening = hello::Opening { grpc: grpc.clone(), requests, replies: replies.clone(), proof, profile };
     let encoding = head.headers.get("grpc-encoding").map_or(&b"identity"[..], HeaderValue::as_bytes);
     let exchange = match head.uri.path() {
         _ if !matches!(encoding, b"identity" | b"gzip") => {
@@ -50,7 +52,7 @@ pub fn serve(grpc: &Arc<Grpc>, request: Request<Incoming>, from: Source) -> Resp
         proto::producer::STREAM => Exchange::new(replies, producer::serve(opening)),
         proto::health::CHECK => Exchange::new(replies, standard::check(opening)),
         proto::health::WATCH => Exchange::new(replies, standard::watch(opening)),
-        proto::reflection::INFO => Exchange::new(replies, standard::reflect(opening)),
+        proto::reflection::INFO | proto::reflection::INFO_ALPHA => Exchange::new(replies, standard::reflect(opening)),
         path => {
             let status = Status::new(Kind::Unimplemented, format!("the server has no method {path}"));
             Exchange::new(replies, std::future::ready(status))

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use api::{Code, Problem};
 use auth::rate_limits::Client;
-use auth::{Access, Credentials, Principal, token_of};
+use auth::{Access, Credentials, Principal, TOKEN_BYTES_MAX, token_of};
 use base::Millis;
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
@@ -23,7 +23,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the token of an open stream is checked, if `grpc.enforceTokenExpiry` is set.
 const TOKEN_CHECK: Duration = Duration::from_secs(5);
 /// Maximum size of the first message, in bytes. Anyone can send one.
-const HELLO_BYTES_MAX: usize = 16 << 10;
+const HELLO_BYTES_MAX: usize = TOKEN_BYTES_MAX + (8 << 10);
 
 /// A call whose service has not begun.
 pub(crate) struct Opening {
@@ -31,6 +31,8 @@ pub(crate) struct Opening {
     pub(super) requests: Requests,
     pub(super) replies: Replies,
     pub(super) proof: Proof,
+    /// The metadata `Codeq-Worker`. May be empty.
+    pub(super) profile: Box<str>,
 }
 
 impl Opening {
@@ -139,7 +141,9 @@ async fn expiry(grpc: Arc<Grpc>, access: Access, proof: Proof) -> Status {
     loop {
         sleep(TOKEN_CHECK).await;
         match proof.check(&grpc, access).await {
-            Err(problem) if matches!(problem.code, Code::TokenExpired | Code::InvalidCredentials) => {
+            Err(problem)
+                if matches!(problem.code, Code::TokenExpired | Code::InvalidCredentials | Code::AuthThrottled) =>
+            {
                 return refused(access, problem);
             }
             _ => {}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{ApiResult, Code, Problem};
 use auth::rate_limits::Client;
-use auth::{Access, Credentials, Principal, token_of};
+use auth::{Access, Credentials, Principal, no_tenant, token_of};
 use config::settings::DashboardMode;
 use hyper::Method;
 use hyper::header::{HOST, HeaderValue, ORIGIN};
@@ -28,11 +28,12 @@ pub(super) async fn admit(
     from: Source,
 ) -> ApiResult<Arc<Principal>> {
     let settings = &state.settings;
+    let changes = !matches!(head.method, Method::GET | Method::HEAD);
     let access = match matched.route.access {
         Access::Metrics if !settings.metrics_need_token => Access::Open,
         access => access_with_role(access, &head.headers, settings.http.trusts_role_header),
     };
-    let changes = !matches!(head.method, Method::GET | Method::HEAD);
+    let access = if access == Access::Admin && !changes { Access::AdminRead } else { access };
     let is_sign_in = head.uri.path().starts_with("/ui/");
     if changes && settings.dashboard.mode == DashboardMode::ReadOnly && !is_sign_in && is_from_dashboard(&head.headers)
     {
@@ -53,7 +54,7 @@ pub(super) async fn admit(
         state.auth.check_origin(host, foreign, changes, authorization)?;
     }
     let tenant = if access == Access::Open { None } else { named_tenant(head) };
-    let principal = match authorization {
+    let mut principal = match authorization {
         None if by_socket => state.auth.owner(access, tenant.as_deref())?,
         _ => {
             let credentials = Credentials { authorization, tenant: tenant.as_deref(), from: from.address() };
@@ -61,6 +62,16 @@ pub(super) async fn admit(
             authenticated.inspect_err(|problem| audit.record_refusal(matched, head, from, authorization, problem))?
         }
     };
+    // An empty list would suggest that no tenant has any tasks.
+    if principal.tenant.is_empty() && matched.route.reads_a_tenant() {
+        if !(principal.operates() && matched.route.shows_all_tenants()) {
+            return Err(no_tenant(&principal));
+        }
+        principal = Arc::new(principal.in_tenant(ALL_TENANTS));
+    }
+    if matched.route.shows_payloads {
+        principal.check_reads_payloads()?;
+    }
     if *principal.tenant == *ALL_TENANTS && !matched.route.shows_all_tenants() {
         let detail = "only the lists of tasks, dead letters and queues show all tenants; name one tenant";
         return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));

@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use api::{ApiResult, Code, Problem};
 use auth::{Access, Authenticator, Credentials};
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
 use service::shards::Node;
 use transport::Source;
 
 use crate::call::{Call, named_tenant};
+use crate::cookies::Cookie;
 use crate::headers;
-use crate::path::decode;
 use crate::site::Site;
 use crate::state::HttpState;
 
@@ -30,13 +30,7 @@ impl<'a> Token<'a> {
         if let Some(given) = head.headers.get(AUTHORIZATION) {
             return Some(Token { authorization: given.as_bytes().into(), by_cookie: false });
         }
-        let mut cookies = head.headers.get_all(COOKIE).iter().filter_map(|cookies| cookies.to_str().ok()).peekable();
-        cookies.peek()?;
-        let name = cookie_name(node);
-        let token = cookies.flat_map(|cookies| cookies.split(';')).find_map(|cookie| {
-            let (known, token) = cookie.trim().split_once('=')?;
-            decode(token).filter(|_| known == name)
-        })?;
+        let token = Cookie::Token.read(node, &head.headers)?;
         Some(Token { authorization: bearer(&token).into(), by_cookie: true })
     }
 }
@@ -81,12 +75,7 @@ impl<'a> Rights<'a> {
 }
 
 /// Why a token without a tenant cannot read tasks and queues.
-pub(crate) const NO_TENANT: &str = "the token belongs to no tenant; name one with the parameter tenant";
-
-/// Cookies do not distinguish ports, so the name contains the cluster.
-pub(crate) fn cookie_name(node: &Node) -> String {
-    node.cluster().map_or_else(|| "codeq-unjoined".into(), |cluster| format!("codeq-{}", cluster.id))
-}
+pub(crate) const NO_TENANT: &str = "the token belongs to no tenant; an operator can name one with the parameter tenant";
 
 /// Refuses a request that a page of another site may have caused. `Sec-Fetch-Site` does not help: browsers omit it
 /// without TLS.

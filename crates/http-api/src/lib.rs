@@ -2,7 +2,7 @@
 //!
 //! [`HttpApi`] gives each thread an [`Edge`], which takes a request through `routes`, `admission` and `read_request` to
 //! a handler. The handlers are in the folders `tasks`, `queues`, `features`, `cluster`, `dashboard` and `compat`; each
-//! file lists its own routes. `openapi` describes them.
+//! file lists its own routes. `openapi` describes them. `oidc` obtains the tokens of single sign-on.
 
 mod admission;
 mod audit;
@@ -11,12 +11,15 @@ mod call;
 mod cluster;
 mod compat;
 mod context;
+mod cookies;
 mod credentials;
 mod dashboard;
 mod edge;
 mod features;
 mod headers;
 mod http_api;
+mod identity;
+mod oidc;
 mod open_dashboards;
 mod openapi;
 mod path;

@@ -28,6 +28,8 @@ pub(crate) struct Route {
     /// parameters with a slash between them.
     pub(crate) path: &'static str,
     pub(crate) access: Access,
+    /// Whether it exists to show what a token with the role `observer` may not read.
+    pub(crate) shows_payloads: bool,
     /// The quota that each request uses.
     pub(crate) quota: Option<Quota>,
     /// The `operationId` in the OpenAPI document, from which generators name their methods.
@@ -82,12 +84,28 @@ impl Route {
     /// Returns a route that has no parameters and no body.
     pub(crate) fn new(method: Method, path: &'static str, access: Access, serve: Handler) -> Route {
         let body = RequestBody::None;
-        Route { method, path, access, quota: None, id: "", summary: "", query: &[], body, responses: Vec::new(), serve }
+        Route {
+            method,
+            path,
+            access,
+            shows_payloads: false,
+            quota: None,
+            id: "",
+            summary: "",
+            query: &[],
+            body,
+            responses: Vec::new(),
+            serve,
+        }
     }
 
     /// Sets the `operationId` and the summary.
     pub(crate) fn named(self, id: &'static str, summary: &'static str) -> Route {
         Route { id, summary, ..self }
+    }
+
+    pub(crate) fn shows_payloads(self) -> Route {
+        Route { shows_payloads: true, ..self }
     }
 
     pub(crate) fn quota(self, quota: Quota) -> Route {
@@ -127,6 +145,12 @@ impl Route {
         self.responds(200, ResponseBody::Events(events.into()))
     }
 
+    /// Whether any token may use it, and it shows nothing without a tenant.
+    pub(crate) fn reads_a_tenant(&self) -> bool {
+        let path = self.path.strip_prefix("/v1/codeq/").filter(|_| self.access == Access::Any);
+        path.is_some_and(|path| !["whoami", "raft/status", "overview", "overview/chart", "stream"].contains(&path))
+    }
+
     /// Whether it accepts `tenant=*`.
     pub(crate) fn shows_all_tenants(&self) -> bool {
         self.method == Method::GET && OF_ALL_TENANTS.contains(&self.path)
@@ -159,7 +183,8 @@ impl Route {
 }
 
 /// The lists that operators of the cluster can read for all tenants together.
-const OF_ALL_TENANTS: [&str; 4] = ["/v1/codeq/tasks", "/v1/codeq/dlq", "/v1/codeq/queues", "/v1/codeq/admin/queues"];
+const OF_ALL_TENANTS: [&str; 5] =
+    ["/v1/codeq/tasks", "/v1/codeq/dlq", "/v1/codeq/dlq/groups", "/v1/codeq/queues", "/v1/codeq/admin/queues"];
 
 /// The route that serves a request, and the parameter of its path; empty: it has none.
 pub(crate) struct Matched<'a> {

@@ -10,7 +10,7 @@ use crate::compat::{self, orchestrator};
 use crate::path::{route_not_found, trimmed};
 use crate::reply::Reply;
 use crate::route::{Matched, Route, ready};
-use crate::{cluster, dashboard, features, openapi, queues, tasks};
+use crate::{cluster, dashboard, features, identity, openapi, queues, tasks};
 
 /// All routes. A request takes the first one that matches, so those of producers and workers stand first.
 pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -19,6 +19,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         tasks::claim::routes(),
         tasks::result::routes(),
         tasks::lease::routes(),
+        tasks::logs::routes(),
         tasks::list::routes(),
         tasks::read::routes(),
         tasks::events::routes(),
@@ -36,7 +37,9 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         queues::policies::routes(),
         queues::tenants::routes(),
         queues::workers::routes(),
+        identity::routes(),
         dashboard::overview::routes(),
+        dashboard::chart::routes(),
         dashboard::stream::routes(),
         compat::raft::routes(),
         compat::orchestrator::routes(),
@@ -49,6 +52,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         cluster::tokens::routes(),
         cluster::bundle::routes(),
         dashboard::sign_in::routes(),
+        dashboard::sso::routes(),
         dashboard::files::routes(),
         description(),
     ];

@@ -7,13 +7,16 @@ use auth::rate_limits::RateLimits;
 use config::reload::Reload;
 use config::settings::Settings;
 use hyper::header::HeaderValue;
+use hyper::http::request::Parts as Head;
 use observe::metrics::Metrics;
 use observe::traces::Traces;
 use service::parts::Parts;
 use service::shards::Node;
 use tokio::sync::Semaphore;
-use transport::OpenConnections;
+use transport::{OpenConnections, Source};
 
+use crate::cookies::Jar;
+use crate::oidc::provider::Provider;
 use crate::open_dashboards::OpenDashboards;
 use crate::pending_bodies::PendingBodies;
 use crate::site::Site;
@@ -59,6 +62,8 @@ pub(crate) struct HttpState {
     pub(crate) traffic: Traffic,
     pub(crate) streams: Streams,
     pub(crate) open_dashboards: OpenDashboards,
+    /// The identity provider of the dashboard's single sign-on.
+    pub(crate) sso: Option<Arc<Provider>>,
 }
 
 impl HttpState {
@@ -74,6 +79,7 @@ impl HttpState {
             traffic,
             streams: Streams::new(&settings, parts.lifecycle.clone()),
             open_dashboards: OpenDashboards::new(!auth.is_open()),
+            sso: settings.dashboard.sso.clone().map(|sso| Arc::new(Provider::new(sso))),
             bodies: PendingBodies::new(settings.limits.pending_body_bytes_max),
             settings,
             parts,
@@ -85,6 +91,11 @@ impl HttpState {
             grpc_streams,
             connections,
         }
+    }
+
+    /// The cookies of a request.
+    pub(crate) fn jar<'a>(&'a self, head: &'a Head, from: Source) -> Jar<'a> {
+        Jar::new(self.node(), &self.site, &head.headers, from)
     }
 
     pub(crate) fn node(&self) -> &Node {

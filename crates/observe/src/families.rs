@@ -86,7 +86,7 @@ families! {
         "Results delivered to webhooks or given up, and notifications of ready tasks.";
     SUBSCRIPTIONS Gauge "codeq_subscriptions_active" ["command"] "Subscriptions by queue. * are those to all queues.";
     SPANS Counter "codeq_trace_spans_total" ["outcome"]
-        "Spans sent to the trace collector, or dropped because it did not accept them in time. Absent without tracing.";
+        "Spans sent to the trace collector, or dropped because it rejected them or was away. Absent without tracing.";
     EVENT_STREAMS Gauge "codeq_event_streams" [] "Open task event streams.";
     GRPC_STREAMS Gauge "codeq_grpc_streams" [] "Open gRPC streams of producers and workers.";
     STORAGE Gauge "codeq_storage_bytes" ["kind"]

@@ -8,13 +8,18 @@
 //! | [`metrics`], [`families`], [`duties`] | counters and histograms since the start | `/metrics` |
 //! | [`process`], [`resources`] | nothing: they ask the operating system | `/metrics` and the memory budget |
 //! | [`traces`] | spans until they are sent | an OpenTelemetry collector |
-//! | [`live`] | rates, series and alarms of the last day | dashboards |
+//! | [`activity`] | the events and times of the current second | the next two |
+//! | [`live`] | rates, series and alarms of the last minutes | dashboards |
+//! | [`charts`] | the activity of the last 30 days, in a file | dashboards |
 //! | [`feed`] | the latest task events | event streams |
 //! | [`workers`] | the last requests of each worker | the list of workers |
 //! | [`log_lines`](mod@log_lines) | the latest log lines | clients that follow the log |
 //!
-//! All of it is in memory, belongs to one node, and has a limit. This crate reads the node, and proposes nothing.
+//! All of it belongs to one node and has a limit. Only the charts survive a restart. This crate reads the node, and
+//! proposes nothing.
 
+pub mod activity;
+pub mod charts;
 pub mod clock;
 pub mod duties;
 pub mod families;

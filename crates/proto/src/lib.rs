@@ -19,15 +19,13 @@ pub mod producer;
 pub mod reflection;
 #[expect(missing_docs, reason = "google.protobuf.Timestamp is described in protobuf's documentation")]
 mod timestamp;
-#[expect(missing_docs, reason = "proto/traces.proto describes the messages")]
-pub mod traces;
 #[expect(missing_docs, reason = "proto/worker.proto describes the messages")]
 pub mod worker;
 
 pub use definitions::{File, files};
 pub use frames::{Frame, Frames, TooLarge, framed};
 pub use timestamp::Timestamp;
-pub use wire::{Fixed, List, Malformed, Message};
+pub use wire::{List, Malformed, Message};
 
 /// Reads a message and writes it again.
 pub type Copied = fn(&[u8]) -> Result<Vec<u8>, Malformed>;
@@ -40,13 +38,6 @@ pub fn messages() -> impl Iterator<Item = (&'static str, Copied)> {
         (producer::ProducerEvent::NAME, producer::ProducerEvent::copied),
         (producer::ServerEvent::NAME, producer::ServerEvent::copied),
     ];
-    let others = [
-        worker::MESSAGES,
-        producer::MESSAGES,
-        health::MESSAGES,
-        reflection::MESSAGES,
-        timestamp::MESSAGES,
-        traces::MESSAGES,
-    ];
+    let others = [worker::MESSAGES, producer::MESSAGES, health::MESSAGES, reflection::MESSAGES, timestamp::MESSAGES];
     others.into_iter().flatten().copied().chain(events)
 }

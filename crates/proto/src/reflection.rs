@@ -5,6 +5,9 @@ use crate::wire::messages;
 /// Path of the method.
 pub const INFO: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 
+/// Path of the method in the earlier version, which many tools still call. Its messages have the same fields.
+pub const INFO_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";
+
 messages! { "grpc.reflection.v1":
     ServerReflectionRequest<'a> {
         1 host: &'a str,

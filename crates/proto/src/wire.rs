@@ -23,8 +23,6 @@ pub enum Value<'a> {
     Number(u64),
     /// A text, bytes, a message, or a list of numbers.
     Bytes(&'a [u8]),
-    /// A number in eight bytes.
-    Fixed(u64),
     /// A type that no field here has.
     Other,
 }
@@ -80,11 +78,7 @@ pub(crate) fn take_field<'a>(rest: &mut &'a [u8]) -> Result<(u64, Value<'a>), Ma
             let length = usize::try_from(take_number(rest)?).map_err(|_| Malformed)?;
             Value::Bytes(rest.split_off(..length).ok_or(Malformed)?)
         }
-        FIXED_64 => {
-            let (bytes, after) = rest.split_first_chunk().ok_or(Malformed)?;
-            *rest = after;
-            Value::Fixed(u64::from_le_bytes(*bytes))
-        }
+        FIXED_64 => rest.split_off(..8).map(|_| Value::Other).ok_or(Malformed)?,
         FIXED_32 => rest.split_off(..4).map(|_| Value::Other).ok_or(Malformed)?,
         _ => return Err(Malformed),
     };
@@ -203,7 +197,7 @@ macro_rules! numbers {
                             self.push($from(take_number(&mut packed)?));
                         }
                     }
-                    Value::Fixed(_) | Value::Other => {}
+                    Value::Other => {}
                 }
                 Ok(())
             }
@@ -223,26 +217,6 @@ numbers! {
     i64: |number: u64| number as i64, |value: i64| value as u64;
     i32: |number: u64| number as i32, |value: i32| i64::from(value) as u64;
     bool: |number: u64| number != 0, u64::from;
-}
-
-/// A number that always has eight bytes, `fixed64`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Fixed(pub u64);
-
-impl<'a> Field<'a> for Fixed {
-    fn take(&mut self, value: Value<'a>) -> Result<(), Malformed> {
-        if let Value::Fixed(number) = value {
-            *self = Fixed(number);
-        }
-        Ok(())
-    }
-
-    fn write(&self, number: u64, out: &mut Vec<u8>) {
-        if self.0 != 0 {
-            put_number(number << 3 | FIXED_64, out);
-            out.extend_from_slice(&self.0.to_le_bytes());
-        }
-    }
 }
 
 /// Texts and bytes: the conversions from and to the received bytes.

@@ -9,8 +9,6 @@ use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, Messa
 
 /// The services of the server, which its reflection describes.
 const FILES: [&str; 4] = ["worker.proto", "producer.proto", "health.proto", "reflection.proto"];
-/// The services that it calls.
-const CALLED: [&str; 1] = ["traces.proto"];
 
 fn compiled(files: &[&str]) -> Vec<u8> {
     let mut compiler = protox::Compiler::new([Path::new(env!("CARGO_MANIFEST_DIR")).join("proto")]).expect("a folder");
@@ -19,7 +17,7 @@ fn compiled(files: &[&str]) -> Vec<u8> {
 }
 
 fn pool() -> DescriptorPool {
-    DescriptorPool::decode(&*compiled(&[&FILES[..], &CALLED].concat())).expect("the compiler wrote it")
+    DescriptorPool::decode(&*compiled(&FILES)).expect("the compiler wrote it")
 }
 
 /// Goal: the compiled files in this crate are up to date. `UPDATE_GOLDENFILES=1` writes them.
@@ -94,7 +92,7 @@ fn value(field: &FieldDescriptor, depth: u8) -> Value {
         Kind::String => Value::String(format!("ä{number}")),
         Kind::Bytes => Value::Bytes(vec![0xff, number as u8, 0].into()),
         Kind::Bool => Value::Bool(true),
-        Kind::Uint64 | Kind::Fixed64 => Value::U64(u64::MAX - u64::from(number)),
+        Kind::Uint64 => Value::U64(u64::MAX - u64::from(number)),
         Kind::Uint32 => Value::U32(u32::MAX - number),
         Kind::Int64 => Value::I64(-i64::from(number)),
         Kind::Int32 => Value::I32(-(number as i32)),

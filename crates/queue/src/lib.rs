@@ -112,6 +112,11 @@ pub mod failure {
     pub use crate::types::failure::*;
 }
 
+/// The log lines of attempts.
+pub mod logs {
+    pub use crate::types::logs::*;
+}
+
 /// The events of a shard, for subscribers.
 pub mod events {
     pub use crate::format::events::read;
@@ -173,4 +178,5 @@ pub mod listing {
 pub mod search {
     pub use crate::read::filter::{ALL_TENANTS, Filter};
     pub use crate::read::fingerprint::fingerprint;
+    pub use crate::read::payload_filter::{PayloadField, PayloadFilter};
 }

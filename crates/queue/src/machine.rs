@@ -123,6 +123,7 @@ impl QueueMachine {
                 lease::report_progress(store, lease, *length, *percent, text)
             }
             Op::Save { lease, values } => lease::save(store, lease, values),
+            Op::Log { lease, offset, text } => lease::log(store, lease, *offset, text),
             Op::Nack { lease, delay, reason } => {
                 let delay = delay.map_or(RetryDelay::Backoff, RetryDelay::Limited);
                 lease::nack(store, lease, delay, Failure::plain(reason), observers)
@@ -327,7 +328,7 @@ impl StateMachine for QueueMachine {
     }
 
     fn next_due(&self) -> NextDue {
-        earliest(self.store.next_due(), self.features.next_due(self.store.clocks()))
+        earliest(self.store.next_due(&self.features.observers), self.features.next_due(self.store.clocks()))
     }
 
     /// Storing a task or a setting creates a tenant, and tenants are never removed.

@@ -320,7 +320,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (any::<u16>(), any::<bool>()).prop_map(|(which, stop)| Step::Turn { which, stop }),
         3 => (any::<u16>(), 1..4u8, bool::weighted(0.1))
             .prop_map(|(which, limit, twice)| Step::Meet { which, limit, twice }),
-        3 => (any::<u16>(), 0..4u8, bool::weighted(0.2))
+        3 => (any::<u16>(), 0..8u8, bool::weighted(0.2))
             .prop_map(|(which, how, late)| Step::Call { which, how, late }),
         1 => (0..2u8, 0..3u8, 0..8u8, timetable(), 0..3u8)
             .prop_map(|(tenant, command, how, times, missed)| Step::Schedule { tenant, command, how, times, missed }),
@@ -650,13 +650,26 @@ impl World {
                 let lease = lease.map(|lease| Millis(u64::from(lease)));
                 let instance = if *instance { "i" } else { "" };
                 let count = u16::from(*count);
-                let claim = Claim { tenant, worker, instance, commands: names, order, count, lease, bytes_max: None };
+                let claim = Claim {
+                    tenant,
+                    worker,
+                    instance,
+                    records_instances: count % 2 == 0,
+                    commands: names,
+                    order,
+                    count,
+                    lease,
+                    bytes_max: None,
+                };
                 self.apply(&Op::Claim(claim), joined)
             }
             Step::Extend { task, by, progress, as_token, worker } => {
                 let length = by.map(|by| Millis(u64::from(by)));
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match *progress {
                     None => Op::Extend { lease, length },
+                    Some(value) if value % 3 == 0 => {
+                        Op::Log { lease, offset: (value % 2 == 0).then_some(u64::from(value / 8)), text: "a line\n" }
+                    }
                     Some(value) if value % 2 == 0 => {
                         let [name, value] = [value / 2, value / 4].map(|number| PAYLOADS[usize::from(number % 2)]);
                         Op::Save { lease, values: vec![(name, value)] }
@@ -824,6 +837,7 @@ impl World {
                 self.apply(&step, false)?;
                 if *twice { self.apply(&step, joined) } else { Ok(()) }
             }
+            Step::Call { how: 7, .. } => self.apply(&Op::Callback(CallbackOp::Adopt), joined),
             Step::Call { which, how, late } => {
                 let due = self.callbacks();
                 let Some(callback) = due.get(usize::from(*which) % due.len().max(1)).cloned() else { return Ok(()) };
@@ -832,7 +846,14 @@ impl World {
                     let retry = CallbackOp::Retry { id, tries, delay: Millis(1_000), error: "503" };
                     return self.apply(&Op::Callback(retry), joined);
                 }
+                if *how == 4 {
+                    return self.apply(&Op::Callback(CallbackOp::Restart(id)), joined);
+                }
                 let ended = self.shard.history(callback.task).filter(|view| view.ended_at.is_some());
+                if let Some(view) = ended.as_ref().filter(|_| *how > 4) {
+                    return self
+                        .apply(&Op::Callback(CallbackOp::Keep { id, record: &Callback::record_of(view) }), joined);
+                }
                 let ended_at = ended.as_ref().and_then(|view| view.ended_at).unwrap_or_default();
                 let record = ended.map(|view| self.shard.record(view)).unwrap_or_default();
                 let ended_at = if *late { base::Index(ended_at.0.saturating_sub(1)) } else { ended_at };

@@ -86,6 +86,10 @@ pub fn lost_log(file: String, shard: base::ShardId, lost: LostLog) -> StorageErr
         LostLog::Short { last, committed } => {
             format!("the log of shard {shard} ends at entry {last}, but entry {committed} was committed")
         }
+        LostLog::Replaced { index } => format!(
+            "the leader of shard {shard} has another entry in place of the committed entry {index}: most members have \
+             lost acknowledged writes, as after a power failure with storage.durability: buffered"
+        ),
     };
     StorageError::Damaged { file, offset: None, what }
 }

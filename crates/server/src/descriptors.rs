@@ -21,7 +21,8 @@ pub(crate) fn fit_connections(settings: &mut Settings, limit: Option<u64>) {
     let reserved = RESERVED
         + RESERVED_PER_SHARD * usize::from(settings.node.shards)
         + RESERVED_PER_THREAD * settings.http.threads
-        + settings.webhooks.calls_max;
+        // Calls in progress, and as many idle connections.
+        + 2 * settings.webhooks.calls_max;
     let (wanted, possible) = (settings.http.connections_max, limit.saturating_sub(reserved).max(CONNECTIONS_MIN));
     if possible >= wanted {
         return;

@@ -12,10 +12,11 @@ use config::settings::Settings;
 use grpc_api::GrpcApi;
 use http_api::HttpApi;
 use observe::Observer;
+use observe::activity::recent::RecentActivity;
+use observe::charts::Charts;
 use observe::feed::Feed;
 use observe::live::Live;
 use observe::live::policy::PolicyWatch;
-use observe::live::times::TaskTimes;
 use observe::metrics::Metrics;
 use observe::traces::Traces;
 use queue::QueueMachine;
@@ -77,10 +78,10 @@ impl Server {
         let webhooks = Arc::new(Webhooks::new(settings.webhooks.clone()));
         let (traces, spans) = Traces::new(settings.tracing.as_ref());
         let traces = Arc::new(traces);
-        let times = Arc::new(TaskTimes::default());
+        let recent = Arc::new(RecentActivity::default());
         let metrics = Arc::new(Metrics::new(settings.metrics_commands_max, settings.metrics_by_tenant));
         let observers: Vec<Arc<dyn Observer>> =
-            vec![signals.clone(), feed.clone(), webhooks.clone(), traces.clone(), times.clone(), metrics.clone()];
+            vec![signals.clone(), feed.clone(), webhooks.clone(), traces.clone(), recent.clone(), metrics.clone()];
         let epochs = Arc::new(Epochs::default());
         let hooks = hooks(&settings, epochs.clone(), observers);
         let node =
@@ -88,7 +89,9 @@ impl Server {
         let handle = node.handle().clone();
 
         // What the services, the duties and both APIs share.
-        let (live, sampler) = Live::new(handle.clone(), times, PolicyWatch::new(settings.policy, metrics.clone()));
+        let (charts, recorder, archivist) = Charts::new(settings.node.data.clone(), settings.node.clock.clone());
+        let policy = PolicyWatch::new(settings.policy, metrics.clone());
+        let (live, sampler) = Live::new(handle.clone(), recent, recorder, policy);
         let parts = Arc::new(Parts {
             shards: Shards::new(handle.clone(), &settings.node, epochs),
             settings: settings.clone(),
@@ -98,12 +101,15 @@ impl Server {
             loads: Arc::new(PayloadLoads::new(settings.limits.pending_body_bytes_max)),
             workers: Arc::default(),
             live: Arc::new(live),
+            charts: Arc::new(charts),
             feed,
             wake_bulk: Arc::default(),
             lifecycle: Arc::default(),
         });
         let workers = parts.workers.clone();
         handle.report_with(move || workers.notes());
+        let workers = parts.workers.clone();
+        handle.on_notes(move |notes| workers.drains.adopt(notes));
         let auth = Arc::new(Authenticator::new(settings.auth.clone()));
         let rate_limits = Arc::new(RateLimits::new(settings.rates));
         let reload = Arc::new(Reload::new(settings.files.clone()));
@@ -116,6 +122,7 @@ impl Server {
             rate_limits: &rate_limits,
             reload: &reload,
             sampler,
+            archivist,
             spans,
             shed: Box::new(move |bytes_max| connections.shed(bytes_max)),
         })

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use api::{ApiResult, Code, Problem};
 use auth::EventTypes;
 use config::settings::Names;
-use queue::TaskId;
 use queue::batches::batch_id;
 use queue::outcome::State;
-use queue::search::Filter;
+use queue::search::{Filter, PayloadField};
+use queue::{TaskId, TaskKey};
 
 use crate::options::is_label;
 use crate::wire;
@@ -23,6 +23,12 @@ const VALUES_MAX: usize = 100;
 /// Allowed length of `errorContains`, in characters. A shorter text matches almost every error, a longer one almost
 /// none.
 const ERROR_PART: RangeInclusive<usize> = 2..=100;
+
+/// Allowed length of `payloadContains`, in characters.
+const PAYLOAD_PART: RangeInclusive<usize> = 2..=200;
+
+/// Maximum number of names in the path of `payloadField`.
+const PATH_NAMES_MAX: usize = 16;
 
 /// Collects the conditions of a filter, which clients give as names with values.
 pub struct FilterBuilder {
@@ -66,6 +72,20 @@ impl FilterBuilder {
                     put(&mut self.ids, name, id)?;
                 }
             }
+            "shortId" => {
+                let key = TaskKey::of_short_id(value).ok_or_else(|| bad(name, value, "4 to 16 hexadecimal digits"))?;
+                once(&mut filter.key, name, key)?;
+            }
+            "instance" if value.is_empty() => return Err(bad(name, value, "the name of a worker's process")),
+            "instance" => once(&mut filter.instance, name, Arc::from(value))?,
+            "payloadContains" => {
+                if !PAYLOAD_PART.contains(&value.chars().count()) {
+                    return Err(bad(name, value, "a text of 2 to 200 characters"));
+                }
+                once(&mut filter.payload.part, name, value.to_lowercase().into())?;
+            }
+            "payloadField" if filter.payload.fields.len() == VALUES_MAX => return Err(too_many(name)),
+            "payloadField" => filter.payload.fields.push(payload_field(name, value)?),
             "priority" => once(&mut filter.priority, name, numbers(name, value, 9)?)?,
             "attempts" => once(&mut filter.attempts, name, numbers(name, value, u64::MAX)?)?,
             "createdAfter" => after(&mut filter.created, name, value)?,
@@ -153,6 +173,15 @@ pub(crate) fn put_label(labels: &mut BTreeSet<(Box<str>, Box<str>)>, text: &str)
     if labels.len() > VALUES_MAX { Err(too_many("label")) } else { Ok(()) }
 }
 
+fn payload_field(name: &str, text: &str) -> ApiResult<PayloadField> {
+    let (path, value) = text.split_once(':').unwrap_or_default();
+    let path: Vec<Box<str>> = path.split('.').map(Box::from).collect();
+    if path.len() > PATH_NAMES_MAX || path.iter().any(|name| name.is_empty()) {
+        return Err(bad(name, text, "a path of up to 16 names and a value, such as order.id:100015"));
+    }
+    Ok(PayloadField { path, value: value.into() })
+}
+
 fn too_many(name: &str) -> Box<Problem> {
     let detail = format!("{name} must have at most {VALUES_MAX} values");
     Box::new(Problem::new(Code::InvalidFilter, detail).field(name))
@@ -180,14 +209,14 @@ fn time(name: &str, text: &str) -> ApiResult<u64> {
 }
 
 /// Sets the start of a time range. The start is included.
-fn after(range: &mut Option<RangeInclusive<u64>>, name: &str, text: &str) -> ApiResult<()> {
+pub(crate) fn after(range: &mut Option<RangeInclusive<u64>>, name: &str, text: &str) -> ApiResult<()> {
     let end = range.as_ref().map_or(u64::MAX, |range| *range.end());
     *range = Some(time(name, text)?..=end);
     Ok(())
 }
 
 /// Sets the end of a time range. The end is excluded.
-fn before(range: &mut Option<RangeInclusive<u64>>, name: &str, text: &str) -> ApiResult<()> {
+pub(crate) fn before(range: &mut Option<RangeInclusive<u64>>, name: &str, text: &str) -> ApiResult<()> {
     let start = range.as_ref().map_or(0, |range| *range.start());
     *range = Some(match time(name, text)?.checked_sub(1) {
         Some(end) => start..=end,
@@ -260,6 +289,10 @@ mod tests {
             ("fingerprint=12", "fingerprint"),
             ("idempotencyKey=k", "idempotencyKey"),
             ("ids=1", "ids"),
+            ("shortId=+123", "shortId"),
+            ("payloadContains=x", "payloadContains"),
+            ("payloadField=order", "payloadField"),
+            ("payloadField=a..b:1", "payloadField"),
             ("batchId=bat-1", "batchId"),
             ("label=region", "label"),
             ("label=:eu", "label"),

@@ -164,6 +164,11 @@ pub fn save<'a>(lease: LeaseRef<'a>, values: Vec<(&'a str, &'a str)>) -> Proposa
     Proposal::new(Op::Save { lease, values }, done)
 }
 
+/// Adds text to the log of an attempt.
+pub fn log<'a>(lease: LeaseRef<'a>, offset: Option<u64>, text: &'a str) -> Proposal<'a, ()> {
+    Proposal::new(Op::Log { lease, offset, text }, done)
+}
+
 #[expect(clippy::needless_pass_by_value, reason = "all readers of outcomes have one signature")]
 fn extension<T: From<Extension>>(outcome: Outcome) -> Option<T> {
     let Outcome::Extended { remaining, until, cancel_requested } = outcome else { return None };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::settings::Settings;
+use observe::charts::Charts;
 use observe::feed::Feed;
 use observe::live::Live;
 use observe::workers::Workers;
@@ -33,6 +34,8 @@ pub struct Parts {
     pub workers: Arc<Workers>,
     /// The rates of the queues.
     pub live: Arc<Live>,
+    /// The activity of the last 30 days.
+    pub charts: Arc<Charts>,
     /// Recent task events.
     pub feed: Arc<Feed>,
     /// Notified when an operation on many tasks starts.

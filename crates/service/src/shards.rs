@@ -61,7 +61,12 @@ impl Shards {
         VersionGate::of(&self.node)
     }
 
-    /// Returns the wall time. This is the service's only clock; it follows the node's, which tests can advance.
+    /// Returns the node's monotonic time, which tests can advance.
+    pub fn monotonic(&self) -> base::Mono {
+        self.clock.monotonic()
+    }
+
+    /// Returns the wall time. It follows the node's, which tests can advance.
     pub fn now(&self) -> ScheduleTime {
         self.clock.wall()
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::json::{self, RawJson, Seconds};
 use api::time::Time;
 use api::v1::task::{self as api_task, Id, Labels, ResultRecord, ResultStatus, Task, TaskOptions};
+use auth::Principal;
 use base::{Millis, ScheduleTime};
 use queue::artifacts::Artifact;
 use queue::failure::summary;
@@ -30,7 +31,7 @@ pub fn task(view: &TaskView) -> Task<'_> {
     };
     let has_ended = has_ended(view.state);
     let details = view.error_details();
-    Task {
+    let mut task = Task {
         payload,
         priority: view.priority,
         webhook: &view.webhook,
@@ -49,7 +50,21 @@ pub fn task(view: &TaskView) -> Task<'_> {
         idempotency_key: &view.idempotency_key,
         cancel_requested: view.cancel_requested,
         ..new.into_task()
+    };
+    if let Some(instance) = &view.instance {
+        task.options.get_or_insert_default().instance = Some(instance);
     }
+    task
+}
+
+/// Removes from a task what `principal` may not read.
+pub fn visible_to<'a>(principal: &Principal, task: Task<'a>) -> Task<'a> {
+    if principal.reads_payloads() {
+        return task;
+    }
+    let mut options = TaskOptions { saved_state: BTreeMap::new(), redacted: true, ..task.options.unwrap_or_default() };
+    options.depends_on.iter_mut().for_each(|dependency| dependency.result = None);
+    Task { payload: Some(RawJson(b"null")), payload_preview: None, result: None, options: Some(options), ..task }
 }
 
 /// Returns a task of a list, with its result and the beginning of its payload if they were read. If its payload was
@@ -176,6 +191,9 @@ pub fn options(metadata: &TaskMetadata, created_at: ScheduleTime) -> TaskOptions
         depends_on: dependencies(metadata),
         saved_state: saved_state(metadata),
         saved_state_omitted: false,
+        has_logs: metadata.logs.is_some(),
+        instance: None,
+        redacted: false,
     }
 }
 

@@ -6,13 +6,15 @@
 //! checkpoint as a snapshot and installs it in place of its own. A [`backup`] holds copies of all checkpoints; a
 //! restore keeps its parts in [`staging`] until they replace the checkpoints.
 //!
-//! [`kept`] names and finds scheduled backups. [`records`] keep events for operators. Nothing else depends on them.
+//! [`kept`] names and finds scheduled backups. [`records`] keep events for operators, and [`charts`] the history of
+//! the dashboard. Nothing else depends on them.
 //!
 //! The log uses the [`disk::Disk`] trait, so that a simulator can lose, tear and damage data. Storage never repairs or
 //! deletes damaged data silently: it returns [`StorageError::Damaged`], and the node reports it.
 
 pub mod aside;
 pub mod backup;
+pub mod charts;
 pub mod checkpoint;
 pub mod disk;
 mod error;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -119,9 +119,16 @@ impl ClientTls {
     /// # Errors
     /// The certificate, the key or an authority is invalid, or the key does not match the certificate.
     pub fn new(trusted: &[u8], own: Option<(&[u8], &[u8])>) -> Result<ClientTls, Unusable> {
-        let (roots, _) = authorities(trusted)?;
+        ClientTls::build(&[&rustls::version::TLS13], authorities(trusted)?.0, own)
+    }
+
+    fn build(
+        versions: &[&'static SupportedProtocolVersion],
+        roots: Arc<RootCertStore>,
+        own: Option<(&[u8], &[u8])>,
+    ) -> Result<ClientTls, Unusable> {
         let builder = ClientConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&rustls::version::TLS13])
+            .with_protocol_versions(versions)
             .map_err(unusable)?
             .with_root_certificates(roots);
         let config = match own {
@@ -149,20 +156,33 @@ impl ClientTls {
     /// # Errors
     /// The system has no certificate authorities.
     pub fn to_others() -> Result<ClientTls, Unusable> {
-        let found = rustls_native_certs::load_native_certs();
-        let mut roots = RootCertStore::empty();
-        // Old certificate stores contain a few certificates that are not valid today.
-        roots.add_parsable_certificates(found.certs);
-        if roots.is_empty() {
-            let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
-            return Err(unusable(format!("this machine has no certificate authorities{why}; install ca-certificates")));
-        }
-        let config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(unusable)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(ClientTls(Arc::new(config)))
+        ClientTls::to_others_with(None, None)
+    }
+
+    /// Like [`ClientTls::to_others`], but the authorities in `trusted` replace those of the system, and the client
+    /// shows the certificate in `own`, with its key. All are PEM.
+    ///
+    /// # Errors
+    /// There are no authorities, or a certificate or the key is invalid.
+    pub fn to_others_with(trusted: Option<&[u8]>, own: Option<(&[u8], &[u8])>) -> Result<ClientTls, Unusable> {
+        let roots = match trusted {
+            Some(pem) => authorities(pem)?.0,
+            None => Arc::new(system_authorities()?),
+        };
+        ClientTls::build(rustls::DEFAULT_VERSIONS, roots, own)
+    }
+
+    /// Creates a configuration that trusts no server, for a library that requires one although it does not encrypt.
+    ///
+    /// # Errors
+    /// The cryptography supports no version of TLS.
+    pub fn without_authorities() -> Result<ClientTls, Unusable> {
+        ClientTls::build(rustls::DEFAULT_VERSIONS, Arc::new(RootCertStore::empty()), None)
+    }
+
+    /// Returns the configuration for a library that makes its own connections.
+    pub fn configuration(&self) -> ClientConfig {
+        ClientConfig::clone(&self.0)
     }
 
     /// Performs the TLS handshake on an outgoing connection. `host` is the name or address that the server's
@@ -175,4 +195,16 @@ impl ClientTls {
         let name = ServerName::try_from(host.to_owned()).map_err(bad)?;
         Ok(TlsConnector::from(self.0.clone()).connect(name, stream).await?.into())
     }
+}
+
+fn system_authorities() -> Result<RootCertStore, Unusable> {
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
+    // Old certificate stores contain a few certificates that are not valid today.
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
+        let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
+        return Err(unusable(format!("this machine has no certificate authorities{why}; install ca-certificates")));
+    }
+    Ok(roots)
 }

@@ -20,7 +20,7 @@ import {
   Panel,
   Time,
   copy,
-  endpoint,
+  tenantFlags,
 } from "../ui/basics";
 import { openBulk } from "../ui/bulk";
 import { ActionDialog, openDialog } from "../ui/dialog";
@@ -238,7 +238,7 @@ function Details({ batch }: { batch: Batch }): JSX.Element {
 
 function Commands({ id }: { id: string }): JSX.Element {
   const commands = {
-    "Show this batch": "batch show",
+    "Show this batch": "batch get",
     "List its members": "batch tasks",
     "List its results": "batch results",
     "Search its tasks": "task list --batch",
@@ -247,7 +247,7 @@ function Commands({ id }: { id: string }): JSX.Element {
     <Panel title="As a command">
       <div class="body stack">
         {Object.entries(commands).map(([label, words]) => (
-          <Command key={label} label={`${label} with codeq`} text={`codeq ${words} ${id} --endpoints ${endpoint()}`} />
+          <Command key={label} label={`${label} with codeq`} text={`codeq ${words} ${id}${tenantFlags()}`} />
         ))}
       </div>
     </Panel>
@@ -291,7 +291,7 @@ function Cancel({ id, reload }: { id: string; reload: () => void }): JSX.Element
       title="Cancel this batch"
       action="Cancel the batch"
       isDangerous
-      command={`codeq batch cancel ${id} --endpoints ${endpoint()}`}
+      command={`codeq batch cancel ${id}${tenantFlags()}`}
       act={async () => {
         const { value } = await request<Batch>("POST", `${routeOf(id)}/cancel`);
         reload();

@@ -6,7 +6,7 @@ import { read } from "../http";
 import { useResource } from "../resource";
 import { place } from "../router";
 import type { BatchPage } from "../types";
-import { Command, Empty, Failed, Loading, endpoint } from "../ui/basics";
+import { Command, Empty, Failed, Loading, tenantFlags } from "../ui/basics";
 import { PAGE_ROWS, Pager, StateTabs } from "../ui/list";
 import { BatchDetail } from "./batch";
 import { BATCH_STATES, BatchTable } from "./batch-table";
@@ -71,7 +71,7 @@ function BatchList(): JSX.Element {
       {page !== undefined && page.batches.length > 0 && (
         <Command
           label="List these batches with codeq"
-          text={`codeq batch list${flagsOf(chosen, BATCH_FILTERS)} --endpoints ${endpoint()}`}
+          text={`codeq batch list${flagsOf(chosen, BATCH_FILTERS)}${tenantFlags()}`}
         />
       )}
     </>
@@ -93,10 +93,7 @@ function NoBatches({ chosen }: { chosen: Chosen }): JSX.Element {
       <p>
         A batch is a group of tasks with a common end. Its tasks can depend on each other. This command creates one:
       </p>
-      <Command
-        label="Command that creates a batch"
-        text={`codeq batch create '${EXAMPLE}' --endpoints ${endpoint()}`}
-      />
+      <Command label="Command that creates a batch" text={`codeq batch create '${EXAMPLE}'${tenantFlags()}`} />
     </Empty>
   );
 }

@@ -1,39 +1,33 @@
 /** Tasks without attempts left, grouped by their error, and the ways to bring them back. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 
-import { bytes, count, plural } from "../format";
-import { type Chosen, chosenIn } from "../filters";
-import { problemOf, read } from "../http";
-import { elementTexts, memberText } from "../json";
+import { isAllTenants, tenantsQuery } from "../access";
+import { count, plural } from "../format";
+import { type Chosen, chosenIn, conditionsOf, readsPayloads } from "../filters";
+import { read } from "../http";
 import { errorText } from "../life";
-import { place, to } from "../router";
+import { inTenant, place, to } from "../router";
 import { useResource } from "../resource";
-import type { DeadGroup, DeadGroups, TaskPage } from "../types";
+import type { DeadGroup, DeadGroups } from "../types";
 import { Button, Empty, Failed, Loading, Table, Time } from "../ui/basics";
-import { notify } from "../ui/notices";
 import { deleteDead, redriveDead } from "./bulk-actions";
+import { Export } from "./dead-export";
 import { FilterBar } from "./filter-bar";
+import { TaskResults, useTasks } from "./task-results";
 
 const EVERY_MS = 5000;
 const GROUPS_MAX = 100;
 
 export function DeadLetters(): JSX.Element {
-  const chosen = chosenIn(place.value.query, false);
-  const found = useResource(
-    JSON.stringify(chosen),
-    // One group more than the page shows reveals that there are more.
-    async (signal) =>
-      (await read<DeadGroups>("v1/codeq/dlq/groups", { ...chosen, limit: GROUPS_MAX + 1 }, signal)).value,
-    EVERY_MS,
-  );
-  const groups = found.value?.groups.slice(0, GROUPS_MAX);
-  const hasMore = (found.value?.groups.length ?? 0) > GROUPS_MAX;
-  const isPartial = found.value?.partial === true;
-  const total = groups?.reduce((sum, group) => sum + group.count, 0) ?? 0;
+  const typed = chosenIn(place.value.query, false);
+  const chosen = conditionsOf(typed);
+  const [isEmpty, setEmpty] = useState(false);
+  // The server groups no tasks that it must search for.
+  const isSearch = readsPayloads(chosen) || chosen.shortId !== undefined;
   const isFiltered = Object.keys(chosen).length > 0;
   const what = isFiltered ? "the matching dead letters" : "all dead letters";
-  const none = total === 0 && !isPartial ? "There are no dead letters" : undefined;
+  const none = isEmpty && !isSearch ? "There are no dead letters" : undefined;
   return (
     <>
       <div class="title">
@@ -46,13 +40,41 @@ export function DeadLetters(): JSX.Element {
           Delete {isFiltered ? "matching" : "all"}
         </Button>
       </div>
-      <FilterBar chosen={chosen} />
+      <FilterBar chosen={typed} />
+      {isSearch ? <Found chosen={chosen} /> : <Grouped chosen={chosen} onLoad={setEmpty} />}
+    </>
+  );
+}
+
+function Found({ chosen }: { chosen: Chosen }): JSX.Element {
+  const tasks = useTasks({ ...chosen, state: ["DEAD"] });
+  return <TaskResults tasks={tasks} empty={<Empty icon="search" title="No dead letter matches" />} />;
+}
+
+function Grouped({ chosen, onLoad }: { chosen: Chosen; onLoad: (isEmpty: boolean) => void }): JSX.Element {
+  const found = useResource(
+    JSON.stringify(chosen),
+    // One group more than the page shows reveals that there are more.
+    async (signal) =>
+      (await read<DeadGroups>("v1/codeq/dlq/groups", { ...tenantsQuery(), ...chosen, limit: GROUPS_MAX + 1 }, signal))
+        .value,
+    EVERY_MS,
+  );
+  const groups = found.value?.groups.slice(0, GROUPS_MAX);
+  const hasMore = (found.value?.groups.length ?? 0) > GROUPS_MAX;
+  const isPartial = found.value?.partial === true;
+  const total = groups?.reduce((sum, group) => sum + group.count, 0) ?? 0;
+  const isFiltered = Object.keys(chosen).length > 0;
+  const isEmpty = groups?.length === 0 && !isPartial;
+  useLayoutEffect(() => onLoad(isEmpty), [isEmpty, onLoad]);
+  return (
+    <>
       {found.problem !== undefined && <Failed problem={found.problem} retry={found.reload} />}
       {groups === undefined ? (
         found.problem === undefined && <Loading />
       ) : (
         <section class={`panel${found.isPrevious ? " rows-old" : ""}`} aria-label="Dead letters by error">
-          {groups.length === 0 && !isPartial ? (
+          {isEmpty ? (
             <Empty icon="completed" title={isFiltered ? "No dead letter matches" : "No dead letters"}>
               {!isFiltered && (
                 <p>
@@ -91,6 +113,7 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
       class="groups"
       columns={[
         { name: "Error" },
+        ...(isAllTenants() ? [{ name: "Tenant" }] : []),
         { name: "Queue", class: "wide-only" },
         { name: "Tasks", class: "number" },
         { name: "First", class: "number wide-only" },
@@ -100,16 +123,22 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
     >
       {groups.map((group) => {
         const filter: Chosen = { ...chosen, command: [group.command], fingerprint: [group.fingerprint] };
+        const tenant = isAllTenants() ? group.tenantId : undefined;
         return (
-          <tr key={`${group.command} ${group.fingerprint}`}>
+          <tr key={`${group.tenantId} ${group.command} ${group.fingerprint}`}>
             <th scope="row" class="error">
-              <a href={to(["tasks"], { state: "DEAD", ...filter })}>
+              <a href={to(["tasks"], { state: "DEAD", ...filter, tenant })}>
                 {group.errorSummary ?? (group.error === "" ? "No error message" : errorText(group.error))}
               </a>
               <small class="narrow-only">{group.command}</small>
             </th>
+            {tenant !== undefined && (
+              <td>
+                <a href={inTenant(tenant)}>{tenant}</a>
+              </td>
+            )}
             <td class="wide-only">
-              <a href={to(["queues", group.command])}>{group.command}</a>
+              <a href={to(["queues", group.command], { tenant })}>{group.command}</a>
             </td>
             <td class="number">
               <b>{count(group.count)}</b>
@@ -135,57 +164,4 @@ function Groups({ groups, chosen }: { groups: readonly DeadGroup[]; chosen: Chos
       })}
     </Table>
   );
-}
-
-const EXPORT_PAGE = 200;
-/** Letters that the browser collects before it saves the file. */
-const EXPORT_MAX = 256 * 1024 * 1024;
-
-/** Saves the dead letters with their payloads, one JSON object a line, as the server sends them. */
-function Export({ chosen, why }: { chosen: Chosen; why: string | undefined }): JSX.Element {
-  const [progress, setProgress] = useState<number | undefined>();
-  const save = async (): Promise<void> => {
-    const lines: string[] = [];
-    let size = 0;
-    let cursor: string | undefined;
-    setProgress(0);
-    try {
-      do {
-        const { value, text } = await read<TaskPage>("v1/codeq/dlq", {
-          ...chosen,
-          cursor,
-          limit: EXPORT_PAGE,
-          include: "payload",
-        });
-        for (const line of elementTexts(memberText(text, "tasks") ?? "[]")) {
-          lines.push(`${line}\n`);
-          size += line.length;
-        }
-        setProgress(lines.length);
-        cursor = value.nextCursor;
-      } while (cursor !== undefined && size < EXPORT_MAX);
-      download("dead-letters.ndjson", lines);
-      notify(
-        cursor === undefined
-          ? `Saved ${plural(lines.length, "task")}`
-          : `Saved the latest ${plural(lines.length, "task")}. Further ones exceed ${bytes(EXPORT_MAX)}: use codeq dlq list`,
-      );
-    } catch (error) {
-      notify(problemOf(error).detail, "bad");
-    }
-    setProgress(undefined);
-  };
-  return (
-    <Button icon="download" needs="viewPayloads" why={why} isBusy={progress !== undefined} onClick={save}>
-      {progress === undefined ? "Export" : `${count(progress)} read`}
-    </Button>
-  );
-}
-
-export function download(name: string, parts: readonly string[]): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([...parts]));
-  link.download = name;
-  link.click();
-  URL.revokeObjectURL(link.href);
 }

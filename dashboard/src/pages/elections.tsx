@@ -2,6 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
+import { download } from "../download";
 import { clock, duration, exact, plural } from "../format";
 import { readCluster } from "../http";
 import { allows, health, now, subscribe } from "../live";
@@ -9,7 +10,7 @@ import { prefer, preferences, zone } from "../preferences";
 import { place, setQuery, to } from "../router";
 import { useResource } from "../resource";
 import { samples, useHistory } from "../samples";
-import { type Story, layoutOf, storyOf, timeOf } from "../story";
+import { type Story, layoutOf, storyOf, timeOf, withoutEarlierSnapshots } from "../story";
 import type { Election, ElectionEvents, Members, Timeline } from "../types";
 import {
   Badge,
@@ -27,7 +28,6 @@ import {
   endpoint,
 } from "../ui/basics";
 import { Icon } from "../ui/icons";
-import { download } from "./dead";
 
 const EVERY_MS = 2000;
 /** The events of one election arrive within a moment. */
@@ -89,7 +89,8 @@ export function Elections(): JSX.Element {
     };
   }, [reload]);
 
-  const told = found.value?.timeline.elections.at(-1);
+  const last = found.value?.timeline.elections.at(-1);
+  const told = last && { ...last, events: withoutEarlierSnapshots(last.events) };
   return (
     <>
       <div class="title">
@@ -462,7 +463,7 @@ function Felt({ story }: { story: Story }): JSX.Element | null {
   const [times, completed, waits] = [all.column("at"), all.column("completed"), all.column("waitP99")];
   const seconds = times
     .map((at, row) => ({ at: at ?? 0, completed: completed[row] ?? 0, wait: waits[row] ?? null }))
-    .filter((second) => second.at >= from && second.at <= to);
+    .filter((second) => second.at - 1000 >= from && second.at <= to);
   if (seconds.length < 2) return null;
   const highest = Math.max(1, ...seconds.map((second) => second.completed));
   const longest = Math.max(0, ...seconds.map((second) => second.wait ?? 0));

@@ -2,53 +2,53 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-import { type Chosen, FILTERS, type Filter } from "../filters";
+import { refusalOf } from "../access";
+import { type Chosen, FILTERS, type FilterInput } from "../filters";
 import { setQuery } from "../router";
 import { Button } from "../ui/basics";
 import { Icon } from "../ui/icons";
 import { QueueNames } from "./queue-actions";
 
-/** The first filters have fields of their own; the others are behind a button. */
-const DIRECT = 2;
 const TYPING_MS = 400;
 
-export function FilterBar({ chosen, filters = FILTERS }: { chosen: Chosen; filters?: readonly Filter[] }): JSX.Element {
-  const hidden = filters.slice(DIRECT).filter((filter) => filter.isFromLink !== true);
+const whyNot = (filter: FilterInput): string | undefined =>
+  filter.readsPayloads === true ? refusalOf("viewPayloads") : undefined;
+
+export function FilterBar({
+  chosen,
+  filters = FILTERS,
+}: {
+  chosen: Chosen;
+  filters?: readonly FilterInput[];
+}): JSX.Element {
+  const hidden = filters.filter((filter) => filter.isDirect !== true && filter.isFromLink !== true);
   // A field shows one value, but the address can have several.
-  const used = filters.filter((filter, at) => (chosen[filter.name]?.length ?? 0) > (at < DIRECT ? 1 : 0));
+  const used = filters.filter(
+    (filter) => (chosen[filter.name]?.length ?? 0) > (filter.isDirect === true && whyNot(filter) === undefined ? 1 : 0),
+  );
   const [isOpen, setOpen] = useState(false);
+  const field = (filter: FilterInput): JSX.Element => (
+    <FilterField
+      key={filter.name}
+      name={filter.name}
+      label={filter.label}
+      placeholder={filter.placeholder ?? "Any"}
+      value={chosen[filter.name]?.[0] ?? ""}
+      isTime={filter.isTime === true}
+      why={whyNot(filter)}
+    />
+  );
   return (
     <div class="filters">
       <div class="bar">
-        {filters.slice(0, DIRECT).map((filter) => (
-          <FilterField
-            key={filter.name}
-            name={filter.name}
-            label={filter.label}
-            placeholder={filter.placeholder ?? "Any"}
-            value={chosen[filter.name]?.[0] ?? ""}
-          />
-        ))}
+        {filters.filter((filter) => filter.isDirect === true).map(field)}
         {hidden.length > 0 && (
           <Button icon="settings" pressed={isOpen} onClick={() => setOpen(!isOpen)}>
             More filters
           </Button>
         )}
       </div>
-      {isOpen && (
-        <div class="more">
-          {hidden.map((filter) => (
-            <FilterField
-              key={filter.name}
-              name={filter.name}
-              label={filter.label}
-              placeholder={filter.placeholder ?? ""}
-              value={chosen[filter.name]?.[0] ?? ""}
-              isTime={filter.isTime === true}
-            />
-          ))}
-        </div>
-      )}
+      {isOpen && <div class="more">{hidden.map(field)}</div>}
       {used.length > 0 && (
         <ul class="chips" aria-label="Active filters">
           {used.map((filter) => (
@@ -83,12 +83,15 @@ export function FilterField({
   placeholder,
   value,
   isTime = false,
+  why,
 }: {
   name: string;
   label: string;
   placeholder: string;
   value: string;
   isTime?: boolean;
+  /** Why the user cannot use this filter. */
+  why?: string | undefined;
 }): JSX.Element {
   const given = isTime ? localTime(value) : value;
   const [text, setText] = useState(given);
@@ -107,12 +110,13 @@ export function FilterField({
     return () => clearTimeout(timer);
   }, [text, given, name, isTime]);
   return (
-    <label class="inline">
+    <label class="inline" data-tip={why}>
       <span>{label}</span>
       <input
         {...(isTime ? { type: "datetime-local" as const, step: 1 } : { type: "text" as const })}
         value={text}
-        placeholder={placeholder}
+        placeholder={why === undefined ? placeholder : "Payloads are hidden"}
+        disabled={why !== undefined}
         spellcheck={false}
         autocomplete="off"
         list={name === "command" ? "queues" : undefined}

@@ -9,7 +9,7 @@ import { place } from "../router";
 import { useResource } from "../resource";
 import type { OperationKind } from "../names";
 import type { Operation, OperationPage } from "../types";
-import { Badge, Button, Command, Empty, Failed, Loading, Table, Time, endpoint } from "../ui/basics";
+import { Badge, Button, Command, Empty, Failed, Loading, Table, Time, tenantFlags } from "../ui/basics";
 import { Progress, StopButton } from "../ui/bulk";
 import { PAGE_ROWS, Pager } from "../ui/list";
 import { notify } from "../ui/notices";
@@ -53,7 +53,7 @@ export function Operations(): JSX.Element {
               </p>
               <Command
                 label="Command that counts what a redrive would change"
-                text={`codeq dlq redrive --dry-run --endpoints ${endpoint()}`}
+                text={`codeq dlq redrive --dry-run${tenantFlags()}`}
               />
             </Empty>
           ) : (

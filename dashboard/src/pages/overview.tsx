@@ -1,60 +1,45 @@
 /** How the whole system does: first what needs attention, then numbers, then their course. */
 import type { JSX } from "preact";
+import { useEffect } from "preact/hooks";
 
-import { capital, count, duration, perSecond, plural, waited } from "../format";
-import { actIn, read, request } from "../http";
-import { allows, health, me, now } from "../live";
-import { place, setQuery, to } from "../router";
+import { capital, count, perSecond, plural, waited } from "../format";
+import { read, request } from "../http";
+import { allows, health, isPaused, me, now } from "../live";
+import { actIn, to } from "../router";
 import { type Resource, useResource } from "../resource";
-import { type Samples, samples, useDay, useHistory } from "../samples";
+import { samples, useHistory } from "../samples";
 import type { Alarm, Overview as OverviewData, Queue, QueuePage } from "../types";
-import {
-  Badge,
-  Button,
-  Choice,
-  Command,
-  Empty,
-  Failed,
-  Loading,
-  Panel,
-  Quantity,
-  Since,
-  Table,
-  endpoint,
-} from "../ui/basics";
-import { Chart } from "../ui/chart";
+import { Badge, Button, Command, Empty, Failed, Loading, Panel, Quantity, Since, Table, endpoint } from "../ui/basics";
 import { Icon } from "../ui/icons";
 import { Spark } from "../ui/spark";
+import { Activity } from "./activity";
 
-const RANGES = [
-  { value: "15m", text: "15 min" },
-  { value: "24h", text: "24 h" },
-] as const;
-
-/** Seconds, or minutes, that one point of the charts stands for. */
-const JOINED = { "15m": 5, "24h": 5 } as const;
+/** Interval at which the page of a tenant without tasks looks for the first one. */
+const EMPTY_POLL_MS = 2000;
 
 export function Overview(): JSX.Element {
   const overview = useHistory();
-  const range = place.value.query.get("range") === "24h" ? "24h" : "15m";
   const isEmpty = overview.value?.queues === 0;
+  const { reload } = overview;
+  // Samples do not count queues, and the overview can be a second behind.
+  useEffect(() => {
+    if (!isEmpty) return;
+    const timer = setInterval(() => {
+      if (!isPaused.value) reload();
+    }, EMPTY_POLL_MS);
+    return () => clearInterval(timer);
+  }, [isEmpty, reload]);
   return (
     <>
       <div class="title">
         <h1 tabIndex={-1}>Overview</h1>
-        <Choice
-          label="Range"
-          value={range}
-          options={RANGES}
-          onChange={(value) => setQuery({ range: value === "15m" ? undefined : value })}
-        />
       </div>
       <Condition />
       {overview.value === undefined && overview.problem !== undefined && (
         <Failed problem={overview.problem} retry={overview.reload} />
       )}
       {isEmpty ? <FirstTask /> : <Figures overview={overview} />}
-      {range === "15m" ? <Charts samples={samples.value} joined={JOINED[range]} span="15 minutes" /> : <DayCharts />}
+      <Activity />
       {!isEmpty && me.value?.tenantId !== "" && <Busiest />}
       {allows("clusterOperate").allowed && <Tenants />}
     </>
@@ -174,7 +159,7 @@ function Figures({ overview }: { overview: Resource<OverviewData> }): JSX.Elemen
         <small>
           {queues === undefined
             ? ""
-            : `in ${plural(queues.queues, "queue")}${queues.paused > 0 ? `, ${queues.paused} paused` : ""}`}
+            : `in ${plural(all.last("readyQueues") ?? 0, "queue")}${queues.paused > 0 ? `; ${queues.paused} paused` : ""}`}
         </small>
         {spark("ready", "ready")}
       </a>
@@ -198,74 +183,6 @@ function Figures({ overview }: { overview: Resource<OverviewData> }): JSX.Elemen
       </a>
     </section>
   );
-}
-
-function DayCharts(): JSX.Element {
-  const day = useDay();
-  if (day.value === undefined)
-    return day.problem === undefined ? <Loading /> : <Failed problem={day.problem} retry={day.reload} />;
-  return <Charts samples={day.value} joined={JOINED["24h"]} span="24 hours" />;
-}
-
-function Charts({ samples: all, joined: size, span }: { samples: Samples; joined: number; span: string }): JSX.Element {
-  const { times, rate, highest } = all.joined(size);
-  const seconds = (all.intervalMs / 1000) * size * 2;
-  const came = all.rate("created", seconds) ?? 0;
-  const left =
-    (all.rate("completed", seconds) ?? 0) + (all.rate("failed", seconds) ?? 0) + (all.rate("dead", seconds) ?? 0);
-  const latency = (what: string, kind: "wait" | "run"): JSX.Element => (
-    <Chart
-      title={what}
-      finding={percentiles(all, kind)}
-      times={times}
-      lines={[
-        { name: "p50", tone: "accent", values: highest(`${kind}P50`) },
-        { name: "p95", tone: "retrying", dash: [6, 3], values: highest(`${kind}P95`) },
-        { name: "p99", tone: "dead", dash: [2, 2], values: highest(`${kind}P99`) },
-      ]}
-      format={duration}
-      isLogarithmic
-      height={150}
-    />
-  );
-  return (
-    <div class="charts">
-      <Chart
-        title="Throughput"
-        finding={
-          came === 0 && left === 0
-            ? `No tasks at the moment`
-            : `${perSecond(came)} tasks/s arrive, ${perSecond(left)} tasks/s end`
-        }
-        times={times}
-        lines={[
-          { name: "created", tone: "ready", values: rate("created") },
-          { name: "claimed", tone: "leased", dash: [2, 3], values: rate("claimed") },
-          { name: "completed", tone: "completed", values: rate("completed") },
-          { name: "failed", tone: "retrying", dash: [6, 3], values: rate("failed") },
-          { name: "dead", tone: "dead", values: rate("dead") },
-        ]}
-        format={(value) => (value == null ? "–" : `${perSecond(value)}/s`)}
-        height={200}
-      />
-      {latency("Waiting time", "wait")}
-      {latency("Run time", "run")}
-      <p class="fine">
-        Each point covers {duration(size * all.intervalMs)} of the last {span}; times show the highest value in it.
-      </p>
-    </div>
-  );
-}
-
-function percentiles(all: Samples, kind: "wait" | "run"): string {
-  const recent = all
-    .column(`${kind}P95`)
-    .slice(-60)
-    .filter((value) => value !== null);
-  const what = kind === "wait" ? "from ready to claimed" : "from claimed to ended";
-  return recent.length === 0
-    ? `No tasks in the last minute (${what})`
-    : `95 % take at most ${duration(Math.max(...recent))} ${what}`;
 }
 
 const BUSIEST = 8;
@@ -421,10 +338,7 @@ function FirstTask(): JSX.Element {
           label="Command that creates a task"
           text={`curl${token} ${endpoint()}/v1/codeq/tasks -d '{"command":"greet","payload":{"name":"Ada"}}'`}
         />
-        <Command
-          label="Command that processes it"
-          text={`codeq worker run --queue greet --endpoints ${endpoint()} -- cat`}
-        />
+        <Command label="Command that processes it" text={`codeq worker run greet --endpoints ${endpoint()} -- cat`} />
       </Empty>
     </Panel>
   );

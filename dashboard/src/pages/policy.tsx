@@ -2,19 +2,20 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { readsPolicies } from "../access";
 import { backoffText, count, secondsIn, timeText } from "../format";
 import { read, readCluster, request } from "../http";
 import { allows } from "../live";
 import { type Resource, useResource } from "../resource";
 import type { Queue, Settings, Topic, TopicPage, TopicPolicy } from "../types";
-import { Button, Fact, Facts, Failed, Loading, Panel, endpoint, quoted } from "../ui/basics";
+import { Button, Fact, Facts, Failed, Loading, Panel, tenantFlags, quoted } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 
 interface Rule {
   /** Member of the policy. */
   path: string;
   label: string;
-  /** Flag of `codeq topic set`. */
+  /** Flag of `codeq queue policy set`. */
   flag: string;
   /** `interval`: a limit in whole seconds. */
   kind: "limit" | "interval" | "count" | "seconds" | "text" | "numbers";
@@ -103,7 +104,7 @@ const GROUPS: readonly { title: string; rules: readonly Rule[] }[] = [
     title: "Names",
     rules: [
       rule("priorityTiers", "Priorities", "priority-tiers", "numbers"),
-      rule("deadLetterTopicRef", "Label of dead letters", "dead-letter-topic", "text"),
+      rule("deadLetterTopicRef", "Label of dead letters", "dead-letter-label", "text"),
     ],
   },
 ];
@@ -200,6 +201,8 @@ const EVERY_MS = 10_000;
 interface Loaded {
   /** Absent: the queue has no policy, or the token does not show it. */
   topic: Topic | undefined;
+  /** The token does not show policies. */
+  isHidden: boolean;
   /** Empty: the token does not show the settings. */
   settings: Settings["settings"];
 }
@@ -208,11 +211,12 @@ export function usePolicy(queue: string): Resource<Loaded> {
   return useResource(
     queue,
     async (signal) => {
+      const isHidden = !(await readsPolicies(signal));
       const [topic, settings] = await Promise.all([
-        allows("operate").allowed ? readTopic(queue, signal) : undefined,
+        isHidden ? undefined : readTopic(queue, signal),
         allows("clusterView").allowed ? readCluster<Settings>("settings", {}, signal) : undefined,
       ]);
-      return { topic, settings: settings?.settings ?? [] };
+      return { topic, isHidden, settings: settings?.settings ?? [] };
     },
     EVERY_MS,
   );
@@ -246,8 +250,10 @@ export function Limits({ queue, policy }: PanelProps): JSX.Element {
             <span>{one.label}</span> <b>{texts[one.path]}</b>
           </p>
         ))}
-        {uses.length === 0 && others.length === 0 && (
-          <p class="none">{allows("operate").allowed ? "This queue has no limits" : "Only administrators see them"}</p>
+        {policy.value !== undefined && uses.length === 0 && others.length === 0 && (
+          <p class="none">
+            {policy.value.isHidden ? "Only administrators and viewers see them" : "This queue has no limits"}
+          </p>
         )}
       </div>
     </Panel>
@@ -332,7 +338,7 @@ function Edit({ queue, topic, settings, then }: Loaded & { queue: string; then: 
       action="Save"
       isWide
       why={advice ?? (changed.length === 0 ? "Nothing has changed" : undefined)}
-      command={hasCommand ? `codeq topic set ${quoted(queue)}${flags.join("")} --endpoints ${endpoint()}` : undefined}
+      command={hasCommand ? `codeq queue policy set ${quoted(queue)}${flags.join("")}${tenantFlags()}` : undefined}
       act={async () => {
         await request("PUT", address(queue), { body: withTexts(known, changed, texts), version: topic?.version ?? 0 });
         then();
@@ -389,7 +395,7 @@ function Drop({ queue, topic, then }: { queue: string; topic: Topic; then: () =>
       title={`Delete the policy of ${queue}`}
       action="Delete"
       isDangerous
-      command={`codeq topic delete ${quoted(queue)} --endpoints ${endpoint()}`}
+      command={`codeq queue policy delete ${quoted(queue)}${tenantFlags()}`}
       act={async () => {
         await request("DELETE", address(queue), { query: { deletionPolicy: "Delete" }, version: topic.version });
         then();

@@ -2,13 +2,14 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
+import { queuesNamed } from "../access";
 import { plural } from "../format";
 import { randomId, read, request } from "../http";
 import { useResource } from "../resource";
 import { go, to } from "../router";
 import { notCopied, optionFlags, optionTexts, optionsOf } from "../task-options";
 import type { Queue, QueuePage, Task } from "../types";
-import { Fact, Facts, endpoint, quoted } from "../ui/basics";
+import { Fact, Facts, tenantFlags, quoted } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 
 const MINUTE_S = 60;
@@ -28,7 +29,7 @@ function Pause({ name, then }: { name: string; then: () => void }): JSX.Element 
     <ActionDialog
       title={`Pause ${name}`}
       action="Pause"
-      command={`codeq queue pause ${quoted(name)}${flags} --endpoints ${endpoint()}`}
+      command={`codeq queue pause ${quoted(name)}${flags}${tenantFlags()}`}
       act={async () => {
         const durationSeconds = minutes === "" ? undefined : Number(minutes) * MINUTE_S;
         await request<Queue>("POST", route(name, "pause"), {
@@ -58,7 +59,7 @@ function Resume({ name, then }: { name: string; then: () => void }): JSX.Element
     <ActionDialog
       title={`Resume ${name}`}
       action="Resume"
-      command={`codeq queue resume ${quoted(name)} --endpoints ${endpoint()}`}
+      command={`codeq queue resume ${quoted(name)}${tenantFlags()}`}
       act={async () => {
         await request<Queue>("POST", route(name, "resume"), { body: {} });
         then();
@@ -100,13 +101,13 @@ export function QueueNames({ id, text }: { id: string; text: string }): JSX.Elem
     async (signal) =>
       text === ""
         ? []
-        : (await read<QueuePage>("v1/codeq/queues", { search: text, limit: NAMES_MAX }, signal)).value.queues,
+        : (await read<QueuePage>("v1/codeq/queues", { ...queuesNamed(text), limit: NAMES_MAX }, signal)).value.queues,
     Infinity,
   );
   return (
     <datalist id={id}>
-      {found.value?.map((queue) => (
-        <option key={queue.command} value={queue.command} />
+      {[...new Set(found.value?.map((queue) => queue.command))].map((name) => (
+        <option key={name} value={name} />
       ))}
     </datalist>
   );
@@ -170,7 +171,7 @@ function NewTask({ draft }: { draft: Draft }): JSX.Element {
       title="New task"
       action="Create"
       why={command === "" ? "Name a queue first" : mistake === undefined ? undefined : "The payload is not valid JSON"}
-      command={`codeq task create ${quoted(command)} ${quoted(payload)}${flags} --endpoints ${endpoint()}`}
+      command={`codeq task create ${quoted(command)} ${quoted(payload)}${flags}${tenantFlags()}`}
       act={async () => {
         const rest = JSON.stringify({
           command,
@@ -273,7 +274,7 @@ function EditTask({ task, then, ...rest }: { task: Task; payload: string; then: 
       title="Edit this task"
       action="Save"
       why={mistake !== undefined ? "The payload is not valid JSON" : flags === "" ? "Nothing has changed" : undefined}
-      command={`codeq task edit ${task.id}${flags} --endpoints ${endpoint()}`}
+      command={`codeq task edit ${task.id}${flags}${tenantFlags()}`}
       act={async () => {
         const rest = JSON.stringify(numbers).slice(1);
         await request<Task>("PATCH", `v1/codeq/tasks/${task.id}`, {

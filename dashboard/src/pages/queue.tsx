@@ -1,14 +1,16 @@
 /** One queue: what waits, how fast it moves, who works on it, and the rules that apply. */
 import type { JSX } from "preact";
 
+import { previewQuery } from "../access";
 import { count, duration, perSecond, plural, waited } from "../format";
 import { read } from "../http";
 import { now } from "../live";
+import { inOrder, processesOf } from "../processes";
 import { to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, TaskPage, Workers } from "../types";
 import { Badge, Button, Empty, Failed, Loading, Panel, Quantity, Time } from "../ui/basics";
-import { Chart } from "../ui/chart";
+import { Activity } from "./activity";
 import { deleteWaiting } from "./bulk-actions";
 import { Limits, Rules, usePolicy } from "./policy";
 import { createTask, pauseOrResume } from "./queue-actions";
@@ -105,7 +107,9 @@ export function QueueDetail({ name }: { name: string }): JSX.Element {
               detail={
                 queue.nextDueAt === undefined
                   ? "none is due"
-                  : `next in ${duration(Math.max(0, Date.parse(queue.nextDueAt) - now.value))}`
+                  : Date.parse(queue.nextDueAt) <= now.value
+                    ? "next is due now"
+                    : `next in ${duration(Date.parse(queue.nextDueAt) - now.value)}`
               }
               address={to(["tasks"], { ...dead, state: "DELAYED" })}
             />
@@ -116,7 +120,7 @@ export function QueueDetail({ name }: { name: string }): JSX.Element {
               address={to(["dead"], dead)}
             />
           </section>
-          <Activity queue={queue} />
+          <Activity queue={name} />
           <div class="grid">
             <Panel title="Ready tasks by priority">
               <Bars rows={priorities(queue.readyByPriority)} empty="No task is ready" />
@@ -162,31 +166,6 @@ function Figure({
     <a class="figure plain" href={address}>
       {content}
     </a>
-  );
-}
-
-function Activity({ queue }: { queue: Queue }): JSX.Element | null {
-  const { series } = queue;
-  if (series === undefined) return null;
-  const length = series.created.length;
-  const times = Array.from({ length }, (_, at) => series.end - (length - 1 - at) * series.intervalMs);
-  const rate = (values: readonly number[]): number[] => values.map((value) => value / (series.intervalMs / 1000));
-  return (
-    <div class="charts">
-      <Chart
-        title="Activity"
-        finding={`${perSecond(queue.inPerSecond)} tasks/s arrive, ${perSecond(queue.outPerSecond)} tasks/s end`}
-        times={times}
-        lines={[
-          { name: "created", tone: "ready", values: rate(series.created) },
-          { name: "claimed", tone: "leased", dash: [2, 3], values: rate(series.claimed) },
-          { name: "completed", tone: "completed", values: rate(series.completed) },
-          { name: "failed", tone: "retrying", dash: [6, 3], values: rate(series.failed) },
-          { name: "dead", tone: "dead", values: rate(series.dead) },
-        ]}
-        format={(value) => (value == null ? "–" : `${perSecond(value)}/s`)}
-      />
-    </div>
   );
 }
 
@@ -272,7 +251,7 @@ function QueueWorkers({ name }: { name: string }): JSX.Element {
         <Empty icon="workers" title="No worker has asked for tasks of this queue in the last hour" />
       ) : (
         <>
-          <WorkerTable workers={workers.value.workers} />
+          <WorkerTable processes={inOrder(processesOf(workers.value.workers), now.value)} reload={workers.reload} />
           {workers.value.nextCursor !== undefined && (
             <p class="pager">This queue has more workers than this panel shows.</p>
           )}
@@ -286,8 +265,7 @@ function Latest({ name }: { name: string }): JSX.Element {
   const tasks = useResource(
     name,
     async (signal) =>
-      (await read<TaskPage>("v1/codeq/tasks", { command: name, limit: LATEST, include: "preview" }, signal)).value
-        .tasks,
+      (await read<TaskPage>("v1/codeq/tasks", { command: name, limit: LATEST, ...previewQuery() }, signal)).value.tasks,
     SLOWLY_MS / 2,
   );
   return (

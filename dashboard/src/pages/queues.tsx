@@ -2,22 +2,25 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 
+import { isAllTenants, readsPolicies } from "../access";
 import { count, perSecond, plural, waited } from "../format";
 import { includesChanges, read, readPages } from "../http";
-import { allows, columns, now, server, subscribe } from "../live";
+import { columns, now, server, subscribe } from "../live";
 import { place, setQuery, to } from "../router";
 import { useResource } from "../resource";
 import type { Queue, QueuePage, TopicPage, TopicPolicy } from "../types";
-import { Badge, Button, Choice, Command, Empty, Failed, Loading, Quantity, Region, endpoint } from "../ui/basics";
+import { Badge, Button, Choice, Command, Empty, Failed, Loading, Quantity, Region, tenantFlags } from "../ui/basics";
 import { PAGE_ROWS, Pager, SortHeader } from "../ui/list";
 import { Priorities, Spark } from "../ui/spark";
 import { type Use, usesOf } from "./policy";
 import { QueueDetail } from "./queue";
 import { pauseOrResume } from "./queue-actions";
+import { QueuesOfTenants } from "./queues-of-tenants";
 
 export function Queues({ rest }: { rest: readonly string[] }): JSX.Element {
   const [name] = rest;
-  return name === undefined ? <QueueList /> : <QueueDetail name={name} />;
+  if (name !== undefined) return <QueueDetail name={name} />;
+  return isAllTenants() ? <QueuesOfTenants /> : <QueueList />;
 }
 
 /** Numbers of a queue that the stream keeps current. */
@@ -74,7 +77,7 @@ function usePolicies(): Policies | undefined {
   const { value } = useResource(
     "policies",
     async (signal) =>
-      allows("operate").allowed
+      (await readsPolicies(signal))
         ? readPages<TopicPage>("v1/codeq/admin/topics", { limit: POLICIES_PAGE }, signal)
         : undefined,
     RELOAD_MS,
@@ -362,7 +365,7 @@ function NoQueues({ isFiltered }: { isFiltered: boolean }): JSX.Element {
           </p>
           <Command
             label="Command that creates a queue"
-            text={`codeq task create greet '{"name":"Ada"}' --endpoints ${endpoint()}`}
+            text={`codeq task create greet '{"name":"Ada"}'${tenantFlags()}`}
           />
         </Empty>
       )}

@@ -7,7 +7,7 @@ import { Failure, problemOf, randomId, read, request } from "../http";
 import { memberText } from "../json";
 import { go, to } from "../router";
 import type { Schedule, Task } from "../types";
-import { Choice, endpoint, quoted } from "../ui/basics";
+import { Choice, tenantFlags, quoted } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
 import { cronText } from "../when";
 import { PayloadField, QueueField, mistakeIn } from "./queue-actions";
@@ -27,7 +27,7 @@ export function pauseOrResumeSchedule(schedule: Schedule, then: () => void): voi
     <ActionDialog
       title={`${schedule.paused ? "Resume" : "Pause"} ${schedule.name}`}
       action={schedule.paused ? "Resume" : "Pause"}
-      command={`${commandOf(action, schedule)} --endpoints ${endpoint()}`}
+      command={`${commandOf(action, schedule)}${tenantFlags()}`}
       act={async () => {
         await request<Schedule>("POST", `${routeOf(schedule)}/${action}`, { body: {} });
         then();
@@ -54,7 +54,7 @@ function Run({ schedule }: { schedule: Schedule }): JSX.Element {
     <ActionDialog
       title={`Run ${schedule.name} now`}
       action="Create a task"
-      command={`${commandOf("run", schedule)} --endpoints ${endpoint()}`}
+      command={`${commandOf("run", schedule)}${tenantFlags()}`}
       act={async () => {
         const { value } = await request<Task>("POST", `${routeOf(schedule)}/run`, { body: {}, idempotencyKey });
         go(to(["tasks", value.id]));
@@ -72,7 +72,7 @@ export function deleteSchedule(schedule: Schedule): void {
       title={`Delete ${schedule.name}`}
       action="Delete"
       isDangerous
-      command={`${commandOf("delete", schedule)} --endpoints ${endpoint()}`}
+      command={`${commandOf("delete", schedule)}${tenantFlags()}`}
       act={async () => {
         await request("DELETE", routeOf(schedule));
         go("schedules");
@@ -171,7 +171,7 @@ function Edit({ schedule, task = "{}", then, ...rest }: EditProps): JSX.Element 
       command={
         others.length > 0
           ? undefined
-          : `${commandOf("set", { command, name })} ${quoted(payload)}${flags} --endpoints ${endpoint()}`
+          : `${commandOf("set", { command, name })} ${quoted(payload)}${flags}${tenantFlags()}`
       }
       act={async () => {
         if (schedule === undefined) await refuseKnown({ command, name });

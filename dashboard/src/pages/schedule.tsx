@@ -1,6 +1,7 @@
 /** One schedule: when it runs next, and what became of its last runs. */
 import type { JSX } from "preact";
 
+import { previewQuery } from "../access";
 import { count, exact, wallTime } from "../format";
 import { read } from "../http";
 import { memberText } from "../json";
@@ -19,7 +20,7 @@ import {
   Panel,
   Table,
   Time,
-  endpoint,
+  tenantFlags,
   quoted,
 } from "../ui/basics";
 import { JsonText } from "../ui/json";
@@ -40,7 +41,7 @@ export function ScheduleDetail({ command, name }: { command: string; name: strin
   const found = useResource(
     `${command} ${name}`,
     async (signal) => {
-      const latest = { command, scheduleId: name, limit: LATEST, include: "preview" };
+      const latest = { command, scheduleId: name, limit: LATEST, ...previewQuery() };
       const [schedule, tasks] = await Promise.all([
         read<Schedule>(routeOf({ command, name }), {}, signal),
         read<TaskPage>("v1/codeq/tasks", latest, signal),
@@ -178,7 +179,7 @@ function Content({ schedule, task, tasks }: Loaded): JSX.Element {
               </Facts>
               <Command
                 label="Show this schedule with codeq"
-                text={`codeq schedule show ${quoted(command)} ${quoted(name)} --endpoints ${endpoint()}`}
+                text={`codeq schedule get ${quoted(command)} ${quoted(name)}${tenantFlags()}`}
               />
             </div>
           </Panel>

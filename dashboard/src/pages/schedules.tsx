@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 
 import { place, setQuery } from "../router";
-import { Button, Command, Empty, Failed, Loading, endpoint } from "../ui/basics";
+import { Button, Command, Empty, Failed, Loading, tenantFlags } from "../ui/basics";
 import { Pager } from "../ui/list";
 import { FilterField } from "./filter-bar";
 import { ScheduleDetail } from "./schedule";
@@ -58,7 +58,7 @@ function ScheduleList(): JSX.Element {
               </p>
               <Command
                 label="Command that creates a schedule"
-                text={`codeq schedule set report nightly '{"kind":"daily"}' --cron '30 2 * * *' --endpoints ${endpoint()}`}
+                text={`codeq schedule set report nightly '{"kind":"daily"}' --cron '30 2 * * *'${tenantFlags()}`}
               />
             </Empty>
           )}

@@ -2,13 +2,14 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { actIn, otherTenant, readCluster } from "../http";
+import { isOperator } from "../access";
+import { readCluster } from "../http";
 import { allows, me, server } from "../live";
 import { prefer, preferences } from "../preferences";
 import { useResource } from "../resource";
 import type { Settings as ServerSettings } from "../types";
 import { Button, Choice, Command, Fact, Facts, Failed, Loading, Panel, Table } from "../ui/basics";
-import { ActionDialog, Field, openDialog } from "../ui/dialog";
+import { chooseTenant, tenantText } from "./tenants";
 
 export function Settings(): JSX.Element {
   const who = me.value;
@@ -70,10 +71,10 @@ export function Settings(): JSX.Element {
                 {who?.clusterRole !== undefined && <small> cluster role {who.clusterRole}</small>}
               </Fact>
               <Fact name="Tenant">
-                {who?.tenantId === "" ? "all, for the overview alone" : who?.tenantId}
-                {(who?.clusterRole === "operator" || who?.clusterRole === "admin") && who.signIn !== "none" && (
+                {tenantText()}
+                {isOperator() && (
                   <span class="small">
-                    <Button kind="quiet" onClick={() => openDialog(() => <OtherTenant />)}>
+                    <Button kind="quiet" onClick={chooseTenant}>
                       Change
                     </Button>
                   </span>
@@ -88,23 +89,6 @@ export function Settings(): JSX.Element {
       </div>
       <OfServer />
     </>
-  );
-}
-
-function OtherTenant(): JSX.Element {
-  const [name, setName] = useState(otherTenant ?? "");
-  return (
-    <ActionDialog
-      title="Act in another tenant"
-      action="Change"
-      act={() => {
-        actIn(name.trim());
-        return Promise.resolve("The tenant changes");
-      }}
-    >
-      <p>Your cluster role lets you see and change the tasks of every tenant.</p>
-      <Field label="Tenant" value={name} onInput={setName} hint="Leave it empty for your own" />
-    </ActionDialog>
   );
 }
 

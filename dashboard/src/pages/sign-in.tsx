@@ -1,32 +1,88 @@
-/** Signing in with a token. The server keeps it in a cookie that scripts cannot read. */
+/** Signing in with a token, or at an identity provider. The server keeps the token in a cookie that scripts cannot read. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 
-import { type Problem, problemOf, request } from "../http";
-import { Button, Failed } from "../ui/basics";
+import { type Problem, problemOf, send } from "../http";
+import { RENEW_AGAIN_MS, endedBy } from "../session";
+import { finishSso, readIssuer, returnFromSso, startSso } from "../sso";
+import { Button, Failed, Loading } from "../ui/basics";
 
-export function SignIn({ onSignIn }: { onSignIn: () => void }): JSX.Element {
+interface Props {
+  onSignIn: () => void;
+  /** Why the previous sign-in has failed. */
+  failure?: Problem;
+}
+
+export function SignIn({ onSignIn, failure }: Props): JSX.Element {
   const [token, setToken] = useState("");
-  const [problem, setProblem] = useState<Problem | undefined>();
-  const [isBusy, setBusy] = useState(false);
-  const submit = async (event: Event): Promise<void> => {
-    event.preventDefault();
-    setBusy(true);
+  const [problem, setProblem] = useState(failure);
+  const [busy, setBusy] = useState<"token" | "provider" | undefined>();
+  const [offer, setOffer] = useState<{ issuer?: string | undefined }>();
+  useEffect(() => {
+    // A node of an earlier release lacks the route, and tokens still work.
+    readIssuer().then(
+      (issuer) => setOffer({ issuer }),
+      () => setOffer({}),
+    );
+  }, []);
+
+  // The session continues by itself when its provider is back.
+  const isWaiting = endedBy.value?.code === "sso_unavailable";
+  useEffect(() => {
+    if (!isWaiting) return;
+    const timer = setInterval(onSignIn, RENEW_AGAIN_MS);
+    return () => clearInterval(timer);
+  }, [isWaiting, onSignIn]);
+
+  const attempt = async (way: typeof busy, act: () => Promise<void>): Promise<void> => {
+    setBusy(way);
     setProblem(undefined);
     try {
-      await request("POST", "ui/login", { body: { token: token.trim() } });
-      onSignIn();
+      await act();
     } catch (error) {
       setProblem(problemOf(error));
-      setBusy(false);
     }
+    setBusy(undefined);
   };
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    void attempt("token", async () => {
+      await send("POST", "ui/login", { body: { token: token.trim() } });
+      onSignIn();
+    });
+  };
+  if (offer === undefined) return <Loading />;
+  const { issuer } = offer;
+  const shown = problem ?? endedBy.value;
   return (
     <main class="alone">
       <form class="panel sign-in" onSubmit={submit}>
         <img src="icon.svg" alt="" width="40" height="40" />
         <h1>Sign in to codeq</h1>
         <p>{location.host}</p>
+        {shown !== undefined && <Failed problem={shown} />}
+        {issuer !== undefined && (
+          <>
+            <div class="provider">
+              <Button
+                kind="primary"
+                isBusy={busy !== undefined}
+                onClick={() => attempt("provider", () => startSso(false))}
+              >
+                {busy === "provider" ? "Connecting…" : "Sign in with single sign-on"}
+              </Button>
+              <p class="fine">You continue at {new URL(issuer).host}.</p>
+              <Button
+                kind="quiet"
+                isBusy={busy !== undefined}
+                onClick={() => attempt("provider", () => startSso(true))}
+              >
+                Use another account
+              </Button>
+            </div>
+            <p class="or">or</p>
+          </>
+        )}
         <input type="text" name="username" autocomplete="username" value="codeq" readOnly hidden />
         <label class="field">
           <span>Token</span>
@@ -39,15 +95,23 @@ export function SignIn({ onSignIn }: { onSignIn: () => void }): JSX.Element {
             onInput={(event) => setToken(event.currentTarget.value)}
           />
           <small>
-            A token of a producer or administrator, or one with a cluster role. Tokens of workers only show their own
-            queues.
+            A token of a viewer, producer or administrator, or one with a cluster role. Tokens of workers only show
+            their own queues.
           </small>
         </label>
-        {problem !== undefined && <Failed problem={problem} />}
-        <Button type="submit" kind="primary" isBusy={isBusy}>
-          {isBusy ? "Signing in…" : "Sign in"}
+        <Button type="submit" kind={issuer === undefined ? "primary" : undefined} isBusy={busy !== undefined}>
+          {busy === "token" ? "Signing in…" : issuer === undefined ? "Sign in" : "Sign in with the token"}
         </Button>
       </form>
     </main>
   );
+}
+
+/** The page to which the identity provider sends the browser back. */
+export function Callback(): JSX.Element {
+  const [failure, setFailure] = useState<Problem | undefined>();
+  useEffect(() => {
+    finishSso().then(returnFromSso, (error: unknown) => setFailure(problemOf(error)));
+  }, []);
+  return failure === undefined ? <Loading /> : <SignIn onSignIn={returnFromSso} failure={failure} />;
 }

@@ -1,16 +1,19 @@
 /** The error of a task or of one of its attempts: type, message and stack trace. */
 import type { JSX } from "preact";
 
-import { type Period, errorText } from "../life";
-import type { Task } from "../types";
+import { read } from "../http";
+import { errorText } from "../life";
+import { useResource } from "../resource";
+import { to } from "../router";
+import type { DeadGroups, Task } from "../types";
 import { Button, Panel, copy } from "../ui/basics";
 
 /** The longest message that a sentence quotes. */
 const QUOTED_MAX = 200;
 
-const isShort = (message: string): boolean => message.length <= QUOTED_MAX && !message.includes("\n");
+export const isShort = (message: string): boolean => message.length <= QUOTED_MAX && !message.includes("\n");
 
-/** Continues a sentence with the message. `ErrorPanel` shows those that do not fit. */
+/** Continues a sentence with the message. `ErrorText` shows those that do not fit. */
 export function ErrorQuote({ message = "" }: { message: string | undefined }): JSX.Element | null {
   if (message === "" || !isShort(message)) return null;
   return (
@@ -20,37 +23,44 @@ export function ErrorQuote({ message = "" }: { message: string | undefined }): J
   );
 }
 
+/** For an error that belongs to no attempt in the history. */
 export function ErrorPanel({ task }: { task: Task }): JSX.Element | null {
   const { errorType, errorStack } = task;
   const message = task.error ?? task.lastError ?? "";
   if (errorType === undefined && errorStack === undefined && isShort(message)) return null;
-  const whole = [errorType, message, errorStack].filter((part) => part !== undefined && part !== "").join("\n");
   return (
-    <Panel
-      title={task.error === undefined ? "Last error" : "Error"}
-      aside={<Button kind="quiet" icon="copy" label="Copy the error" onClick={() => copy(whole)} />}
-    >
-      <div class="body failure">
-        {errorType !== undefined && <code class="error-type">{errorType}</code>}
-        {message.includes("\n") ? <Trace text={message} label="Message" /> : message !== "" && <p>{message}</p>}
-        {errorStack !== undefined && <Trace text={errorStack} label="Stack trace" />}
+    <Panel title={task.error === undefined ? "Last error" : "Error"}>
+      <div class="body">
+        <ErrorText message={message} type={errorType} stack={errorStack} owner="the task" />
       </div>
     </Panel>
   );
 }
 
-/** The stack trace of an attempt, as a row of its own, because a cell is too narrow. */
-export function StackRow({ attempt, columns }: { attempt: Period; columns: number }): JSX.Element | null {
-  if (attempt.errorStack === undefined) return null;
+interface ErrorProps {
+  message: string | undefined;
+  type: string | undefined;
+  stack: string | undefined;
+  /** Completes labels, as in "Stack trace of attempt 2". */
+  owner: string;
+}
+
+export function ErrorText({ message = "", type, stack, owner }: ErrorProps): JSX.Element {
+  const hasLines = message.trim().includes("\n");
+  // The message of a program under `codeq worker run` is the end of its stack trace.
+  const isRepeated = hasLines && stack?.includes(message.trim()) === true;
+  const whole = [type, isRepeated ? "" : message, stack].filter(Boolean).join("\n");
   return (
-    <tr class="stack-row">
-      <td colSpan={columns}>
-        <details>
-          <summary>Stack trace</summary>
-          <Trace text={attempt.errorStack} label={`Stack trace of attempt ${attempt.attempt ?? ""}`} />
-        </details>
-      </td>
-    </tr>
+    <div class="failure">
+      <div class="caption small">
+        <p>
+          {type !== undefined && <code class="error-type">{type}</code>} {!hasLines && errorText(message)}
+        </p>
+        <Button kind="quiet" icon="copy" label={`Copy the error of ${owner}`} onClick={() => copy(whole)} />
+      </div>
+      {hasLines && !isRepeated && <Trace text={message} label={`Message of ${owner}`} />}
+      {stack !== undefined && <Trace text={stack} label={`Stack trace of ${owner}`} />}
+    </div>
   );
 }
 
@@ -60,5 +70,18 @@ function Trace({ text, label }: { text: string; label: string }): JSX.Element {
     <pre class="trace" tabIndex={0} role="group" aria-label={label}>
       {text.replace(/^\n/, "")}
     </pre>
+  );
+}
+
+/** Leads from a dead letter to those of its queue with the same error. Only its group knows its fingerprint. */
+export function SameError({ task }: { task: Task }): JSX.Element | null {
+  const found = useResource(
+    `${task.id} ${task.updatedAt}`,
+    async (signal) => (await read<DeadGroups>("v1/codeq/dlq/groups", { ids: task.id }, signal)).value.groups[0],
+    Infinity,
+  );
+  if (found.value === undefined) return null;
+  return (
+    <a href={to(["dead"], { fingerprint: found.value.fingerprint })}>All dead letters of this queue with this error</a>
   );
 }

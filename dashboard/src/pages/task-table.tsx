@@ -1,10 +1,11 @@
 /** Tasks as a table: what they are, where they stand, and what happens next. */
 import type { JSX } from "preact";
 
+import { isAllTenants } from "../access";
 import { shortId } from "../format";
 import { errorText } from "../life";
 import { now } from "../live";
-import { to } from "../router";
+import { inTenant, to } from "../router";
 import type { Task } from "../types";
 import { Region, StateBadge, Time } from "../ui/basics";
 
@@ -43,6 +44,7 @@ export function TaskTable(props: {
               </th>
             )}
             <th scope="col">Task</th>
+            {isAllTenants() && <th scope="col">Tenant</th>}
             <th scope="col">State</th>
             <th scope="col" class="wide-only">
               Details
@@ -106,7 +108,7 @@ function Row({
         </td>
       )}
       <th scope="row" class="what">
-        <a href={to(["tasks", task.id])} data-tip={task.id}>
+        <a href={to(["tasks", task.id], { tenant: isAllTenants() ? task.tenantId : undefined })} data-tip={task.id}>
           {!isOneQueue && <b>{task.command}</b>} <code>{shortId(task.id)}</code>
         </a>
         {task.payloadPreview !== undefined && <code class="preview">{task.payloadPreview}</code>}
@@ -118,6 +120,11 @@ function Row({
           </span>
         )}
       </th>
+      {isAllTenants() && (
+        <td>
+          <a href={inTenant(task.tenantId)}>{task.tenantId}</a>
+        </td>
+      )}
       <td>
         <StateBadge task={task} />
       </td>
@@ -143,7 +150,7 @@ function Details({ task }: { task: Task }): JSX.Element | null {
     const { progress, progressText = "" } = task;
     return (
       <span data-tip={progressText}>
-        by {task.workerId}
+        {task.instance === undefined ? `by ${task.workerId ?? ""}` : `on ${task.instance}`}
         {progress !== undefined && (
           <small>
             {" "}

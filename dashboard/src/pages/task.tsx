@@ -1,17 +1,20 @@
 /** One task: where it stands, what happens next, and everything that has happened. */
-import { Fragment, type JSX } from "preact";
+import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
+import { refusalOf } from "../access";
+import { attemptsOf, type Attempt, periodOfError } from "../attempts";
 import { backoffText, clock, duration, exact, plural, timeText } from "../format";
 import { type Answer, problemOf, read, readPages, request, urlOf } from "../http";
 import { memberText } from "../json";
-import { type Period, errorText, periodsOf, wordsOf } from "../life";
+import { type Period, actorText, errorText, periodsOf, wordsOf } from "../life";
 import { now, subscribe } from "../live";
 import { zone } from "../preferences";
+import { isPresent, processesOf } from "../processes";
 import { to } from "../router";
 import { useResource } from "../resource";
 import { optionFlags, optionsOf } from "../task-options";
-import type { History, HistoryEntry, Queue, Task, Workers } from "../types";
+import type { Artifact, History, HistoryEntry, Queue, Task, TaskAndResult, TaskLogs, Workers } from "../types";
 import {
   Button,
   Command,
@@ -23,10 +26,9 @@ import {
   Missing,
   Panel,
   StateBadge,
-  Table,
   Time,
   copy,
-  endpoint,
+  tenantFlags,
   quoted,
 } from "../ui/basics";
 import { ActionDialog, Field, openDialog } from "../ui/dialog";
@@ -34,51 +36,70 @@ import { Icon, type IconName } from "../ui/icons";
 import { JsonText } from "../ui/json";
 import { notify } from "../ui/notices";
 import { cloneTask, editTask } from "./queue-actions";
+import { Artifacts } from "./task-artifacts";
+import { Attempts } from "./task-attempts";
 import { TaskBatch } from "./task-batch";
-import { ErrorPanel, ErrorQuote, StackRow } from "./task-error";
-import { retry } from "./tasks";
+import { ErrorPanel, ErrorQuote, SameError } from "./task-error";
+import { retry } from "./task-selection";
 
 interface Loaded {
   task: Task;
+  /** Absent if the token does not show it. */
   payload: string | undefined;
-  result: string | undefined;
+  result: Result | undefined;
   savedState: string | undefined;
   history: HistoryEntry[];
+  logs: TaskLogs | undefined;
+}
+
+interface Result {
+  text: string | undefined;
+  artifacts: readonly Artifact[];
 }
 
 const HISTORY_PAGE = 500;
+/** The stream announces changes of the state, but neither log lines nor progress. */
+const RUNNING_EVERY_MS = 2000;
 
 async function load(id: string, signal: AbortSignal): Promise<Loaded> {
   const path = `v1/codeq/tasks/${encodeURIComponent(id)}`;
-  const [answer, history] = await Promise.all([
-    read<Task>(path, {}, signal),
-    readPages<History>(`${path}/history`, { limit: HISTORY_PAGE }, signal),
-  ]);
+  const answer = await read<Task>(path, {}, signal);
   const task = answer.value;
-  const result = task.state === "COMPLETED" ? await resultOf(path, signal) : undefined;
+  const isShown = task.redacted !== true;
+  const hasResult = task.state === "COMPLETED" || task.resultKey !== undefined;
+  const [result, logs] = await Promise.all([
+    isShown && hasResult ? resultOf(path, signal) : undefined,
+    isShown && task.hasLogs === true ? read<TaskLogs>(`${path}/logs`, {}, signal) : undefined,
+  ]);
+  // Read last, the history has the attempt of every log.
+  const history = await readPages<History>(`${path}/history`, { limit: HISTORY_PAGE }, signal);
   return {
     task,
-    payload: memberText(answer.text, "payload"),
+    payload: isShown ? memberText(answer.text, "payload") : undefined,
     result,
     savedState: memberText(answer.text, "savedState"),
     history: history.flatMap((page) => page.entries),
+    logs: logs?.value,
   };
 }
 
-async function resultOf(path: string, signal: AbortSignal): Promise<string | undefined> {
-  let answer: Answer<unknown>;
+async function resultOf(path: string, signal: AbortSignal): Promise<Result | undefined> {
+  let answer: Answer<TaskAndResult>;
   try {
-    answer = await read<unknown>(`${path}/result`, {}, signal);
+    answer = await read<TaskAndResult>(`${path}/result`, {}, signal);
   } catch (error) {
     if (problemOf(error).code === "result_not_found") return undefined;
     throw error;
   }
-  const record = memberText(answer.text, "result");
-  return record === undefined ? undefined : memberText(record, "result");
+  const text = memberText(memberText(answer.text, "result") ?? "{}", "result");
+  return { text, artifacts: answer.value.result.artifacts ?? [] };
 }
 
 export function TaskDetail({ id }: { id: string }): JSX.Element {
-  const found = useResource(id, (signal) => load(id, signal));
+  const [isRunning, setRunning] = useState(false);
+  const found = useResource(id, (signal) => load(id, signal), isRunning ? RUNNING_EVERY_MS : undefined);
+  const state = found.value?.task.state;
+  useEffect(() => setRunning(state === "LEASED"), [state]);
   const { reload } = found;
   useEffect(() => subscribe("task", reload, { task: id }), [id, reload]);
   if (found.value === undefined) {
@@ -99,8 +120,9 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
       </>
     );
   }
-  const { task, payload, result, savedState, history } = found.value;
+  const { task, payload, result, savedState, history, logs } = found.value;
   const periods = periodsOf(history);
+  const attempts = attemptsOf(task, periods, logs?.logs ?? []);
   return (
     <>
       <div class="title">
@@ -117,29 +139,33 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
       {found.problem !== undefined && <Failed problem={found.problem} retry={reload} />}
       <section class="panel story" aria-label="State">
         <p>
-          <Story task={task} periods={periods} />
+          <Story task={task} last={attempts[0]} />
         </p>
         <Life periods={periods} />
       </section>
-      <ErrorPanel task={task} />
+      {task.redacted === true && (
+        <p class="notice">
+          <Icon name="shield" />
+          Your token does not show payloads, results, saved state, logs or artifacts.
+        </p>
+      )}
+      {periodOfError(task, periods) === undefined && <ErrorPanel task={task} />}
+      <Attempts task={task} attempts={attempts} omittedLogs={logs?.omittedLogs ?? 0} />
       <div class="columns">
         <div>
           <Panel title="Payload">
             <div class="body">
-              {payload === undefined ? (
-                <p class="none">Your token does not show payloads</p>
-              ) : (
-                <JsonText text={payload} label="Payload" />
-              )}
+              {payload === undefined ? <p class="none">Hidden</p> : <JsonText text={payload} label="Payload" />}
             </div>
           </Panel>
-          {result !== undefined && (
+          {result?.text !== undefined && (
             <Panel title="Result">
               <div class="body">
-                <JsonText text={result} label="Result" />
+                <JsonText text={result.text} label="Result" />
               </div>
             </Panel>
           )}
+          <Artifacts id={task.id} artifacts={result?.artifacts ?? []} />
           {savedState !== undefined && (
             <Panel title="Saved state" aside={<span class="fine">The next attempt receives it</span>}>
               <div class="body">
@@ -147,7 +173,6 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
               </div>
             </Panel>
           )}
-          <Attempts periods={periods} />
           <Commands task={task} payload={payload} />
         </div>
         <div>
@@ -165,10 +190,14 @@ export function TaskDetail({ id }: { id: string }): JSX.Element {
 }
 
 /** Where the task stands, and what happens next. */
-function Story({ task, periods }: { task: Task; periods: readonly Period[] }): JSX.Element {
+function Story({ task, last }: { task: Task; last: Attempt | undefined }): JSX.Element {
   const attempts = task.attempts ?? 0;
-  const last = periods.findLast((period) => period.state === "LEASED");
-  const took = last?.to === undefined ? "" : ` in ${duration(last.to - last.from)}`;
+  const where = last?.instance !== undefined && (
+    <>
+      {" "}
+      on <b class="long">{last.instance}</b>
+    </>
+  );
   switch (task.state) {
     case "READY":
       return (
@@ -186,15 +215,15 @@ function Story({ task, periods }: { task: Task; periods: readonly Period[] }): J
         </>
       ) : (
         <>
-          Attempt {attempts} of {task.maxAttempts} failed
+          Attempt {attempts} of {task.maxAttempts} failed{where}
           <ErrorQuote message={task.lastError} />. The next one starts <Time at={task.runAt} reachable /> or later.
         </>
       );
     case "LEASED":
       return (
         <>
-          <b>{task.workerId}</b> works on attempt {attempts} of {task.maxAttempts}. Without a sign of life, another
-          worker gets the task <Time at={task.leaseUntil} reachable />.
+          The worker <b>{task.workerId}</b> runs attempt {attempts} of {task.maxAttempts}
+          {where}. Without a sign of life, another worker gets the task <Time at={task.leaseUntil} reachable />.
           {task.progress !== undefined &&
             ` It is ${task.progress} % done${task.progressText === undefined ? "" : `: ${task.progressText}`}.`}
           {task.cancelRequested === true && " Its cancellation was requested."}
@@ -203,30 +232,45 @@ function Story({ task, periods }: { task: Task; periods: readonly Period[] }): J
     case "COMPLETED":
       return (
         <>
-          {last?.worker === undefined ? "A worker" : <b>{last.worker}</b>} completed it{took}{" "}
-          <Time at={task.finishedAt} reachable />
-          {attempts > 1 ? `, in attempt ${attempts}` : ""}.
+          {last?.worker === undefined ? (
+            "A worker"
+          ) : (
+            <>
+              The worker <b>{last.worker}</b>
+            </>
+          )}{" "}
+          completed it <Time at={task.finishedAt} reachable />
+          {where}.
+          {last?.to !== undefined &&
+            ` ${attempts > 1 ? `Attempt ${attempts}` : "It"} took ${duration(last.to - last.from)}.`}
         </>
       );
     case "FAILED":
       return (
         <>
           Its worker ended it without a retry <Time at={task.finishedAt} reachable />
+          {where}
           <ErrorQuote message={task.error} />. Redrive it to run it again.
         </>
       );
     case "DEAD":
       return (
         <>
-          All {plural(attempts, "attempt")} failed, the last one <Time at={task.finishedAt} reachable />
-          <ErrorQuote message={task.error} />. Redrive it to run it again.
+          {attempts === 0
+            ? "It became a dead letter"
+            : attempts === 1
+              ? "Its only attempt failed"
+              : `All ${attempts} attempts failed, the last one`}{" "}
+          <Time at={task.finishedAt} reachable />
+          {where}
+          <ErrorQuote message={task.error} />. Redrive it to run it again. <SameError task={task} />
         </>
       );
     case "CANCELLED":
       return (
         <>
           Cancelled <Time at={task.finishedAt} reachable />
-          {task.error !== undefined && task.error !== "" && <>: {errorText(task.error)}</>}.
+          {task.error !== undefined && !["", "CANCELLED"].includes(task.error) && <>: {errorText(task.error)}</>}.
         </>
       );
   }
@@ -243,17 +287,20 @@ function Wait({ command }: { command: string }): JSX.Element | null {
         read<Queue>(`v1/codeq/queues/${encodeURIComponent(command)}`, {}, signal),
         readPages<Workers>("v1/codeq/workers", { command }, signal),
       ]);
-      return { queue: queue.value, workers: workers.flatMap((page) => page.workers).length };
+      return { queue: queue.value, processes: processesOf(workers.flatMap((page) => page.workers)) };
     },
     WAIT_EVERY_MS,
   );
   if (found.value === undefined) return null;
-  const { queue, workers } = found.value;
+  const { queue, processes } = found.value;
+  const present = processes.filter((process) => isPresent(process, now.value)).length;
   if (queue.paused) return <b>The queue is paused.</b>;
-  if (workers === 0) return <b>No worker has asked for tasks of this queue in the last hour.</b>;
+  if (present === 0) {
+    return <b>No worker has asked for tasks of this queue in the last {processes.length === 0 ? "hour" : "minute"}.</b>;
+  }
   return (
     <>
-      {plural(queue.ready, "task is", "tasks are")} ready for {plural(workers, "worker")}.
+      {plural(queue.ready, "task is", "tasks are")} ready for {plural(present, "worker process", "worker processes")}.
     </>
   );
 }
@@ -292,11 +339,10 @@ function Actions({
         icon="edit"
         needs="produce"
         why={
-          payload === undefined
-            ? "Your token does not show payloads"
-            : ["READY", "DELAYED", "DEAD"].includes(task.state)
-              ? undefined
-              : "Only waiting tasks and dead letters can be changed"
+          refusalOf("viewPayloads") ??
+          (["READY", "DELAYED", "DEAD"].includes(task.state)
+            ? undefined
+            : "Only waiting tasks and dead letters can be changed")
         }
         onClick={() => editTask(task, payload ?? "", reload)}
       >
@@ -313,7 +359,7 @@ function Actions({
       <Button
         icon="copy"
         needs="produce"
-        why={payload === undefined ? "Your token does not show payloads" : undefined}
+        why={refusalOf("viewPayloads")}
         onClick={() => cloneTask(task, payload ?? "")}
       >
         Clone
@@ -330,7 +376,7 @@ function Cancel({ task, reload }: { task: Task; reload: () => void }): JSX.Eleme
       title="Cancel this task"
       action="Cancel the task"
       isDangerous
-      command={`codeq task cancel ${task.id}${reason === "" ? "" : ` --reason ${quoted(reason)}`}${force ? " --force" : ""} --endpoints ${endpoint()}`}
+      command={`codeq task cancel ${task.id}${reason === "" ? "" : ` --reason ${quoted(reason)}`}${force ? " --force" : ""}${tenantFlags()}`}
       act={async () => {
         const { value } = await request<Task>("POST", `v1/codeq/tasks/${task.id}/cancel`, {
           body: { reason: reason === "" ? undefined : reason, force },
@@ -345,7 +391,7 @@ function Cancel({ task, reload }: { task: Task; reload: () => void }): JSX.Eleme
       {task.state === "LEASED" && (
         <label class="check">
           <input type="checkbox" checked={force} onChange={(event) => setForce(event.currentTarget.checked)} />
-          End the lease of {task.workerId} at once
+          End the lease of {task.instance ?? task.workerId} at once
         </label>
       )}
     </ActionDialog>
@@ -381,7 +427,7 @@ function Life({ periods }: { periods: readonly Period[] }): JSX.Element | null {
             key={period.from}
             class={`badge ${tone}`}
             style={{ flexGrow: Math.log10(Math.max(took, 1)) + 1 }}
-            data-tip={[period.worker, period.reason].filter((part) => part !== undefined).join(": ")}
+            data-tip={[period.instance ?? period.worker, period.reason].filter((part) => part !== undefined).join(": ")}
           >
             <span>{name}:</span> <b>{duration(took)}</b>
           </li>
@@ -435,8 +481,8 @@ function Options({ task }: { task: Task }): JSX.Element {
   ];
   return (
     <>
-      {progress !== undefined && (
-        <Fact name="Progress">
+      {progress !== undefined && task.state !== "LEASED" && (
+        <Fact name="Last progress">
           {progress} % <small>{task.progressText}</small>
           <progress max={100} value={progress} aria-label="Progress" />
         </Fact>
@@ -466,47 +512,6 @@ function Options({ task }: { task: Task }): JSX.Element {
           ),
       )}
     </>
-  );
-}
-
-function Attempts({ periods }: { periods: readonly Period[] }): JSX.Element | null {
-  const attempts = periods.filter((period) => period.state === "LEASED").reverse();
-  if (attempts.length === 0) return null;
-  const outcomes: Record<string, string> = {
-    completed: "Completed",
-    released: "Returned",
-    expired: "Lease expired",
-    cancelled: "Cancelled",
-  };
-  const columns = [
-    { name: "Attempt" },
-    { name: "Worker", class: "wide-only" },
-    { name: "Started", class: "number wide-only" },
-    { name: "Took", class: "number" },
-    { name: "Outcome" },
-  ];
-  return (
-    <Panel title="Attempts">
-      <Table label="Attempts" columns={columns}>
-        {attempts.map((attempt) => (
-          <Fragment key={attempt.from}>
-            <tr>
-              <th scope="row">{attempt.attempt}</th>
-              <td class="cut wide-only">{attempt.worker}</td>
-              <td class="number wide-only">
-                <Time at={attempt.from} />
-              </td>
-              <td class="number">{duration((attempt.to ?? now.value) - attempt.from)}</td>
-              <td class="reason">
-                {attempt.errorType !== undefined && <code class="error-type">{attempt.errorType}</code>}
-                {attempt.end === undefined ? "Running" : errorText(attempt.reason ?? outcomes[attempt.end] ?? "Failed")}
-              </td>
-            </tr>
-            <StackRow attempt={attempt} columns={columns.length} />
-          </Fragment>
-        ))}
-      </Table>
-    </Panel>
   );
 }
 
@@ -545,7 +550,9 @@ function Events({ entries, id }: { entries: readonly HistoryEntry[]; id: string 
         {entries.map((entry, row) => {
           const { icon, tone } = ICONS[entry.type] ?? { icon: "info", tone: "delayed" };
           const at = entry.at === undefined ? undefined : Date.parse(entry.at);
-          const who = entry.actor?.workerId ?? (entry.actor?.kind === "system" ? undefined : entry.actor?.kind);
+          // The attempts show what has several lines.
+          const reason =
+            entry.from === "LEASED" && entry.reason?.includes("\n") === true ? entry.errorType : entry.reason;
           return (
             <li key={`${entry.position ?? ""}${entry.type}${row}`}>
               <span class={`tone-${tone}`}>
@@ -553,9 +560,9 @@ function Events({ entries, id }: { entries: readonly HistoryEntry[]; id: string 
               </span>
               <div>
                 <b>{wordsOf(entry)}</b>
-                {who !== undefined && <> by {who}</>}
+                <span class="long">{actorText(entry)}</span>
                 {entry.delayMs !== undefined && entry.delayMs > 0 && <>, next in {duration(entry.delayMs)}</>}
-                {entry.reason !== undefined && <p class="reason">{errorText(entry.reason)}</p>}
+                {reason !== undefined && <p class="reason">{errorText(reason)}</p>}
               </div>
               {at !== undefined && (
                 <time
@@ -580,15 +587,18 @@ function Commands({ task, payload }: { task: Task; payload: string | undefined }
   return (
     <Panel title="As a command">
       <div class="body stack">
-        <Command label="Show this task with codeq" text={`codeq task history ${task.id} --endpoints ${endpoint()}`} />
+        <Command label="Show this task with codeq" text={`codeq task history ${task.id}${tenantFlags()}`} />
+        {task.hasLogs === true && payload !== undefined && (
+          <Command label="Show its logs with codeq" text={`codeq task logs ${task.id}${tenantFlags()}`} />
+        )}
         <Command
           label="Show this task with curl"
-          text={`curl -H "authorization: Bearer $CODEQ_TOKEN" ${endpoint()}/v1/codeq/tasks/${task.id}`}
+          text={`curl -H "authorization: Bearer $CODEQ_TOKEN" ${quoted(urlOf(`v1/codeq/tasks/${task.id}`))}`}
         />
         {payload !== undefined && (
           <Command
             label="Create such a task"
-            text={`codeq task create ${quoted(task.command)} ${quoted(payload)}${flags} --endpoints ${endpoint()}`}
+            text={`codeq task create ${quoted(task.command)} ${quoted(payload)}${flags}${tenantFlags()}`}
           />
         )}
       </div>

@@ -1,11 +1,12 @@
 /** Results of tasks that wait for their webhook, or could not reach it. */
 import type { JSX } from "preact";
 
+import { readsPolicies } from "../access";
+import { plural } from "../format";
 import { problemOf, read, request } from "../http";
-import { allows } from "../live";
 import { useResource } from "../resource";
 import { place, setQuery, to } from "../router";
-import type { Callback, CallbackPage } from "../types";
+import type { Callback, CallbackPage, Redelivered } from "../types";
 import { Badge, Button, Choice, Empty, Failed, Loading, Table, Time } from "../ui/basics";
 import { PAGE_ROWS, Pager } from "../ui/list";
 import { notify } from "../ui/notices";
@@ -22,16 +23,24 @@ export function Webhooks(): JSX.Element {
   const { query } = place.value;
   const cursor = query.get("cursor") ?? "";
   const state = SHOWN.find((one) => one.value === query.get("state"))?.value ?? "";
-  const permission = allows("operate");
   const page = useResource(
     `${state} ${cursor}`,
     async (signal) =>
-      permission.allowed
+      (await readsPolicies(signal))
         ? (await read<CallbackPage>("v1/codeq/webhooks", { state, limit: PAGE_ROWS, cursor }, signal)).value
-        : undefined,
+        : "hidden",
     EVERY_MS,
   );
   const found = page.value;
+  const sendAll = async (): Promise<void> => {
+    try {
+      const { value } = await request<Redelivered>("POST", "v1/codeq/webhooks/redeliver", { body: { state } });
+      notify(`The server sends ${plural(value.redelivered, "result")} again`);
+    } catch (error) {
+      notify(problemOf(error).detail, "bad");
+    }
+    page.reload();
+  };
   return (
     <>
       <div class="title">
@@ -42,10 +51,15 @@ export function Webhooks(): JSX.Element {
           options={SHOWN}
           onChange={(value) => setQuery({ state: value, cursor: undefined })}
         />
+        {state !== "" && found !== undefined && found !== "hidden" && found.webhooks.length > 0 && (
+          <Button needs="operate" icon="retry" onClick={sendAll}>
+            Send all again
+          </Button>
+        )}
       </div>
       {page.problem !== undefined && <Failed problem={page.problem} retry={page.reload} />}
-      {!permission.allowed ? (
-        <p class="none">Not allowed: {permission.reason}</p>
+      {found === "hidden" ? (
+        <p class="none">Not allowed: only administrators and viewers see webhooks</p>
       ) : found === undefined ? (
         page.problem === undefined && <Loading />
       ) : (

@@ -3,17 +3,18 @@ import { useComputed } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
+import { isAllTenants, refusalOf } from "../access";
 import { NONE, age, capital, duration, exact } from "../format";
 import type { Problem } from "../http";
-import { allows, now, ticks } from "../live";
+import { now, ticks } from "../live";
 import { preferences, zone } from "../preferences";
 import type { PermissionName, State } from "../names";
-import { to } from "../router";
+import { chosenTenant, to } from "../router";
 import type { Task } from "../types";
 import { Icon, type IconName } from "./icons";
 import { notify } from "./notices";
 
-/** How the states of a task look. `retrying` is a delayed task after a failed attempt. */
+/** How the states of a task look. `RETRYING` is a delayed task after an attempt, as the server counts them. */
 const STATES: Record<State | "RETRYING", { word: string; icon: IconName }> = {
   DELAYED: { word: "Delayed", icon: "clock" },
   RETRYING: { word: "Retrying", icon: "retry" },
@@ -25,8 +26,8 @@ const STATES: Record<State | "RETRYING", { word: string; icon: IconName }> = {
   CANCELLED: { word: "Cancelled", icon: "cancelled" },
 };
 
-export function StateBadge({ task }: { task: Pick<Task, "state" | "lastError"> }): JSX.Element {
-  const state = task.state === "DELAYED" && task.lastError !== undefined ? "RETRYING" : task.state;
+export function StateBadge({ task }: { task: Pick<Task, "state" | "attempts"> }): JSX.Element {
+  const state = task.state === "DELAYED" && (task.attempts ?? 0) > 0 ? "RETRYING" : task.state;
   return (
     <span class={`badge ${state.toLowerCase()}`}>
       <Icon name={STATES[state].icon} />
@@ -71,7 +72,7 @@ export function Time({
     if (preferences.value.times !== "relative") return exact(ms, zone());
     const past = now.value - ms;
     if (past < 0) return past > -1000 ? "now" : `in ${age(-past)}`;
-    return past < 1000 ? "now" : `${age(past)} ago`;
+    return past < 1000 ? "just now" : `${age(past)} ago`;
   });
   if (ms == null) return <span class="none">{NONE}</span>;
   return (
@@ -124,8 +125,7 @@ interface ButtonProps {
 }
 
 export function Button(props: ButtonProps): JSX.Element {
-  const permission = props.needs === undefined ? { allowed: true } : allows(props.needs);
-  const why = permission.allowed ? props.why : `Not allowed: ${permission.reason ?? "your token lacks the right"}`;
+  const why = (props.needs === undefined ? undefined : refusalOf(props.needs)) ?? props.why;
   const kind = props.kind === undefined ? "" : ` ${props.kind}`;
   const bare = props.children === undefined ? " bare" : "";
   return (
@@ -193,6 +193,12 @@ export function quoted(word: string): string {
 /** The commands of the manual ask the server that this page comes from. */
 export function endpoint(): string {
   return new URL("..", document.baseURI).href.replace(/\/$/, "");
+}
+
+/** The flags with which a command acts on the server and the tenant of this page, with a space in front. */
+export function tenantFlags(): string {
+  const tenant = isAllTenants() ? "TENANT" : chosenTenant;
+  return `${tenant === undefined ? "" : ` --tenant ${quoted(tenant)}`} --endpoints ${endpoint()}`;
 }
 
 export function Failed({ problem, retry }: { problem: Problem; retry?: () => void }): JSX.Element {
@@ -265,7 +271,10 @@ export function Missing({
         <h1 tabIndex={-1}>{capital(what)} not found</h1>
       </div>
       <section class="panel" aria-label={capital(what)}>
-        <Empty icon="search" title={`This tenant has no ${what} with this id`}>
+        <Empty
+          icon="search"
+          title={`${isAllTenants() ? "No tenant has a" : "This tenant has no"} ${what} with this id`}
+        >
           <code class="long">{id}</code>
           <p>{children}</p>
         </Empty>

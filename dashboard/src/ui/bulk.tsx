@@ -8,7 +8,7 @@ import { useEffect, useState } from "preact/hooks";
 import { plural } from "../format";
 import { type Problem, problemOf, read, request } from "../http";
 import type { Operation } from "../types";
-import { Button, Command, Failed, endpoint, quoted } from "./basics";
+import { Button, Command, Failed, tenantFlags, quoted } from "./basics";
 import { Confirm, Dialog, Field, closeDialog, openDialog } from "./dialog";
 import { Icon } from "./icons";
 import { notify } from "./notices";
@@ -175,7 +175,7 @@ function BulkDialog(bulk: Bulk): JSX.Element {
         {counted.problem !== undefined && <Failed problem={counted.problem} />}
         <details>
           <summary>Command</summary>
-          <Command text={`${bulk.command}${flags} --rate ${rate} --endpoints ${endpoint()}`} />
+          <Command text={`${bulk.command}${flags} --rate ${rate}${tenantFlags()}`} />
         </details>
         <footer>
           {countdown === undefined ? (

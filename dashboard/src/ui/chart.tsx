@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type uPlot from "uplot";
 
-import { NONE, clock } from "../format";
+import { NONE, clock, day } from "../format";
 import { theme, zone } from "../preferences";
 import { Button } from "./basics";
 
@@ -13,7 +13,7 @@ export interface Line {
   /** Name of a colour in `tokens.css`. */
   tone: string;
   /** Lines differ by their dashes too. */
-  dash?: [number, number];
+  dash?: readonly [number, number];
   values: readonly (number | null)[];
 }
 
@@ -21,14 +21,19 @@ interface ChartProps {
   title: string;
   /** What the chart shows now, in a sentence. */
   finding: string;
-  /** Milliseconds since 1970. */
+  /** The ends of the intervals, in milliseconds since 1970. */
   times: readonly number[];
+  /** The range of the axis, which can have times without data. */
+  from: number;
+  to: number;
   lines: readonly Line[];
   format: (value: number | null | undefined) => string;
   /** For values from milliseconds to hours. */
   isLogarithmic?: boolean;
-  height?: number;
 }
+
+const HEIGHT = 160;
+const DAY_MS = 86_400_000;
 
 /** uPlot's number for a logarithmic scale. Its enumeration exists only in its types. */
 const LOGARITHMIC = 3 as unknown as uPlot.Scale.Distr;
@@ -55,7 +60,8 @@ export function Chart(props: ChartProps): JSX.Element {
   const Plot = library.value;
   const colours = theme.value;
   const repaint = repaints.value;
-  const { height = 180, isLogarithmic = false } = props;
+  const { isLogarithmic = false } = props;
+  const isUtc = zone() === "utc";
   const hasData = props.times.length > 0;
   const shape = `${hasData} ${props.lines.map((line) => line.name).join()}`;
   useEffect(load, []);
@@ -74,12 +80,13 @@ export function Chart(props: ChartProps): JSX.Element {
     const made = new Plot(
       {
         width: element.clientWidth,
-        height,
+        height: HEIGHT,
+        ...(isUtc && { tzDate: (at: number) => Plot.tzDate(new Date(at * 1000), "Etc/UTC") }),
         padding: [8, 26, 0, 0],
         legend: { show: false },
         cursor: { sync: { key: "time" }, y: false, points: { size: 6 }, drag: { x: false, y: false } },
         scales: {
-          x: { time: true },
+          x: { time: true, range: () => [latest.current.from / 1000, latest.current.to / 1000] },
           y: isLogarithmic
             ? {
                 distr: LOGARITHMIC,
@@ -91,7 +98,7 @@ export function Chart(props: ChartProps): JSX.Element {
           { ...axis, size: 26, space: 70, values: (_, splits) => timeLabels(splits) },
           {
             ...axis,
-            size: 52,
+            size: 60,
             space: 34,
             ...(isLogarithmic
               ? {
@@ -108,8 +115,8 @@ export function Chart(props: ChartProps): JSX.Element {
             label: line.name,
             stroke: colour(line.tone),
             width: 1.6,
-            ...(line.dash === undefined ? {} : { dash: line.dash }),
-            points: { show: false },
+            ...(line.dash === undefined ? {} : { dash: [...line.dash] }),
+            points: { show: false, filter: alone, size: 5, fill: colour(line.tone) },
           })),
         ],
         hooks: {
@@ -120,14 +127,14 @@ export function Chart(props: ChartProps): JSX.Element {
       element,
     );
     plot.current = made;
-    const resized = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height }));
+    const resized = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT }));
     resized.observe(element);
     return () => {
       resized.disconnect();
       made.destroy();
       plot.current = undefined;
     };
-  }, [Plot, isTable, height, isLogarithmic, shape, colours, repaint, cursor]);
+  }, [Plot, isTable, isUtc, isLogarithmic, shape, colours, repaint, cursor]);
 
   useEffect(() => {
     plot.current?.setData(data(props));
@@ -165,11 +172,11 @@ export function Chart(props: ChartProps): JSX.Element {
       </header>
       {props.times.length > 0 && <Legend {...props} cursor={cursor} />}
       {props.times.length === 0 ? (
-        <p class="body none">No activity in this time</p>
+        <p class="body none">This node has no data for this time</p>
       ) : isTable ? (
         <Numbers {...props} />
       ) : (
-        <Plotted host={host} cursor={cursor} move={move} height={height} {...props} />
+        <Plotted host={host} cursor={cursor} move={move} {...props} />
       )}
     </figure>
   );
@@ -188,10 +195,24 @@ function marksAround(low: number, high: number): number[] {
   return DURATIONS.slice(first, Math.max(last, first + 1) + 1);
 }
 
-/** Seconds only where two labels would otherwise be equal. */
+/** The places of the values without a neighbour. They get a dot, because no line shows them. */
+function alone(self: uPlot, line: number): number[] {
+  const values = Array.from<number | null | undefined>(self.data[line] ?? []);
+  return values.flatMap((value, at) => (value != null && values[at - 1] == null && values[at + 1] == null ? [at] : []));
+}
+
+/** Times of day, and the date where a day begins. */
 function timeLabels(splits: readonly number[]): string[] {
-  const [first = 0, second = Infinity] = splits;
-  return splits.map((at) => clock(at * 1000, zone()).slice(0, second - first < 60 ? 8 : 5));
+  const [first = 0, second = first] = splits;
+  return splits.map((at) => {
+    const time = clock(at * 1000, zone()).slice(0, 5);
+    return time === "00:00" || (second - first) * 1000 >= DAY_MS ? day(at * 1000, zone()) : time;
+  });
+}
+
+/** A time of the chart. It has a date if the range is a day or longer. */
+function timeText({ from, to }: ChartProps, time: number): string {
+  return to - from < DAY_MS ? clock(time, zone()) : `${day(time, zone())}, ${clock(time, zone()).slice(0, 5)}`;
 }
 
 type Cursor = ReturnType<typeof useSignal<number | undefined>>;
@@ -201,7 +222,6 @@ function Plotted(
     host: { current: HTMLDivElement | null };
     cursor: Cursor;
     move: (event: KeyboardEvent) => void;
-    height: number;
   },
 ): JSX.Element {
   const last = props.times.length - 1;
@@ -210,7 +230,7 @@ function Plotted(
     <div
       ref={props.host}
       class="plot"
-      style={{ height: `${props.height}px` }}
+      style={{ height: `${HEIGHT}px` }}
       role="slider"
       tabIndex={0}
       aria-label={`${props.title}: read values with the arrow keys`}
@@ -223,7 +243,8 @@ function Plotted(
   );
 }
 
-function Legend({ lines, times, format, cursor }: ChartProps & { cursor: Cursor }): JSX.Element {
+function Legend(props: ChartProps & { cursor: Cursor }): JSX.Element {
+  const { lines, times, format, cursor } = props;
   const at = useComputed(() => cursor.value);
   const shown = at.value ?? times.length - 1;
   const time = times[shown];
@@ -237,12 +258,13 @@ function Legend({ lines, times, format, cursor }: ChartProps & { cursor: Cursor 
           {line.name} <b>{format(line.values[shown])}</b>
         </li>
       ))}
-      <li class="when">{time !== undefined && at.value !== undefined ? clock(time, zone()) : "now"}</li>
+      <li class="when">{time !== undefined && at.value !== undefined ? timeText(props, time) : "latest"}</li>
     </ul>
   );
 }
 
-function Numbers({ title, times, lines, format }: ChartProps): JSX.Element {
+function Numbers(props: ChartProps): JSX.Element {
+  const { title, times, lines, format } = props;
   const rows = times.map((time, at) => ({ time, at })).reverse();
   return (
     <div class="region numbers" role="group" aria-label={`${title} as a table`} tabIndex={0}>
@@ -260,7 +282,7 @@ function Numbers({ title, times, lines, format }: ChartProps): JSX.Element {
         <tbody>
           {rows.map(({ time, at }) => (
             <tr key={time}>
-              <th scope="row">{clock(time, zone())}</th>
+              <th scope="row">{timeText(props, time)}</th>
               {lines.map((line) => (
                 <td key={line.name} class="number">
                   {format(line.values[at])}
@@ -274,11 +296,12 @@ function Numbers({ title, times, lines, format }: ChartProps): JSX.Element {
   );
 }
 
-function valuesAt({ times, lines, format }: ChartProps, at: number): string {
+function valuesAt(props: ChartProps, at: number): string {
+  const { times, lines, format } = props;
   const time = times[at];
   if (time === undefined) return "no data";
   const values = lines.map((line) => `${line.name} ${format(line.values[at]).replace(NONE, "none")}`);
-  return `${clock(time, zone())}: ${values.join(", ")}`;
+  return `${timeText(props, time)}: ${values.join(", ")}`;
 }
 
 function data({ times, lines, isLogarithmic }: ChartProps): uPlot.AlignedData {

@@ -1,5 +1,6 @@
 /** A real cluster of `codeq serve` processes on free loopback ports. `CODEQ` names the binary. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -15,6 +16,11 @@ export const TOKENS = {
   admin: "admin-token-of-the-demonstration",
   /** May produce, but neither operate nor see the cluster's events. */
   producer: "producer-token-of-the-demonstration",
+  viewer: "viewer-token-of-the-demonstration",
+  observer: "observer-token-of-the-demonstration",
+  /** These two have a cluster role and no tenant. */
+  operator: "operator-token-of-the-demonstration",
+  clusterViewer: "cluster-viewer-token-of-the-demonstration",
   worker: (name: string) => `worker-token-${name}`,
 };
 
@@ -158,7 +164,8 @@ export class Cluster {
   }
 }
 
-async function ended(child: ChildProcess): Promise<void> {
+/** Waits for the exit of a process that has received a signal. */
+export async function ended(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null || child.signalCode !== null) return;
   const timer = setTimeout(() => child.kill("SIGKILL"), STOP_MAX_MS);
   await new Promise((done) => child.once("exit", done));
@@ -180,12 +187,21 @@ function writeTokens(folder: string): string[] {
   const producers = write("producers.json", [
     provider(TOKENS.admin, "alice", { role: "admin", clusterRole: "admin" }),
     provider(TOKENS.producer, "shop", {}),
+    provider(TOKENS.viewer, "victor", { role: "viewer" }),
+    provider(TOKENS.observer, "olga", { role: "observer" }),
   ]);
   const workers = write(
     "workers.json",
     WORKERS.map((name) => provider(TOKENS.worker(name), name, {}, { scopes, eventTypes: ["*"] })),
   );
+  const line = (role: string, name: string, token: string): string =>
+    `${role} ${name} ${createHash("sha256").update(token).digest("hex")}\n`;
+  const roles = join(folder, "roles");
+  writeFileSync(roles, line("operator", "oscar", TOKENS.operator) + line("viewer", "vera", TOKENS.clusterViewer), {
+    mode: 0o600,
+  });
   return [
+    ...["--tokens-file", roles],
     ...["--auth-producer-provider", "multi", "--auth-producer-config-file", producers],
     ...["--auth-worker-provider", "multi", "--auth-worker-config-file", workers],
   ];

@@ -11,7 +11,7 @@ const TYPES: Record<string, string> = {
   ".svg": "image/svg+xml",
   ".txt": "text/plain",
 };
-const API = /^(me|login|logout)$/;
+const API = /^(me|login|logout|sso|sso\/(start|finish|refresh))$/;
 
 export async function serveFiles(context: BrowserContext): Promise<void> {
   if (process.env.FILES !== "dist") return;

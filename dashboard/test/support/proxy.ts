@@ -4,6 +4,8 @@ import { type Server, createServer, request } from "node:http";
 export interface Proxy {
   /** Address with the path, without a slash at the end. */
   url: string;
+  /** The node that gets the next request. */
+  target: string;
   stop: () => Promise<void>;
 }
 
@@ -16,11 +18,15 @@ export async function proxy(target: string, prefix: string, holdsStreams = false
       return;
     }
     const headers = { ...incoming.headers, "x-forwarded-prefix": prefix };
-    const passed = request(`${target}${path.slice(prefix.length)}`, { method: incoming.method, headers }, (answer) => {
-      if (holdsStreams && answer.headers["content-type"]?.startsWith("text/event-stream") === true) return;
-      outgoing.writeHead(answer.statusCode ?? 502, answer.headers);
-      answer.pipe(outgoing);
-    });
+    const passed = request(
+      `${front.target}${path.slice(prefix.length)}`,
+      { method: incoming.method, headers },
+      (answer) => {
+        if (holdsStreams && answer.headers["content-type"]?.startsWith("text/event-stream") === true) return;
+        outgoing.writeHead(answer.statusCode ?? 502, answer.headers);
+        answer.pipe(outgoing);
+      },
+    );
     passed.on("error", () => outgoing.destroy());
     outgoing.on("close", () => passed.destroy());
     incoming.pipe(passed);
@@ -28,11 +34,13 @@ export async function proxy(target: string, prefix: string, holdsStreams = false
   await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
   const address = server.address();
   const port = typeof address === "object" && address !== null ? address.port : 0;
-  return {
+  const front: Proxy = {
+    target,
     url: `http://127.0.0.1:${port}${prefix}`,
     stop: async () => {
       server.closeAllConnections();
       await new Promise((done) => server.close(done));
     },
   };
+  return front;
 }

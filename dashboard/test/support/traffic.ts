@@ -137,14 +137,32 @@ export const QUEUES: readonly QueuePlan[] = [
   },
 ];
 
-const AGENTS: Record<string, string> = {
-  "mailer-1": "codeq-python/0.2.0",
-  "mailer-2": "codeq-python/0.2.0",
-  "renderer-1": "codeq-typescript/0.2.0",
-  "media-gpu-1": "codeq-go/0.2.0",
-  "sync-1": "codeq-java/0.2.0",
-  "hooks-1": "codeq-rust/0.2.0",
+/** What a worker says about its process. `instance` has the form `HOST:PID`. */
+export interface Process {
+  instance: string;
+  agent: string;
+  slots: number;
+}
+
+const SLOTS = 4;
+
+const PROCESSES: Record<string, Process> = {
+  "mailer-1": { instance: "mail-1:4711", agent: "codeq-python/0.4.0", slots: SLOTS },
+  "mailer-2": { instance: "mail-2:3802", agent: "codeq-python/0.4.0", slots: SLOTS },
+  "renderer-1": { instance: "web-1:918", agent: "codeq-typescript/0.4.0", slots: SLOTS },
+  "media-gpu-1": { instance: "gpu-1:2210", agent: "codeq-go/0.4.0", slots: SLOTS },
+  "sync-1": { instance: "web-1:1377", agent: "codeq-java/0.4.0", slots: SLOTS },
+  "hooks-1": { instance: "web-2:655", agent: "codeq-rust/0.4.0", slots: SLOTS },
 };
+
+function headersOf(process: Process | undefined): Record<string, string> {
+  if (process === undefined) return { "user-agent": "codeq-demo" };
+  const [host = "", pid = ""] = process.instance.split(":");
+  return {
+    "user-agent": process.agent,
+    "codeq-worker": `host=${host}, slots=${process.slots}, run=${pid.padStart(8, "0")}`,
+  };
+}
 
 const SHORT_MS = 1000;
 
@@ -154,13 +172,13 @@ export async function call<T>(
   token: string,
   path: string,
   body?: unknown,
-  agent = "codeq-demo",
+  process?: Process,
   method = body === undefined ? "GET" : "POST",
 ): Promise<T | undefined> {
   try {
     const answer = await fetch(`${url}/${path}`, {
       method,
-      headers: { authorization: `Bearer ${token}`, "content-type": "application/json", "user-agent": agent },
+      headers: { authorization: `Bearer ${token}`, "content-type": "application/json", ...headersOf(process) },
       ...(body === undefined ? {} : { body: JSON.stringify(body) }),
     });
     return answer.ok && answer.status !== 204 ? ((await answer.json()) as T) : undefined;
@@ -222,9 +240,22 @@ export async function fill(url: string, count: number, seed = 1): Promise<void> 
     await call(url, TOKENS.admin, "v1/codeq/tasks/batch", { tasks: tasks.slice(at, at + 100) });
   }
   for (const [name, schedule] of Object.entries(SCHEDULES)) {
-    await call(url, TOKENS.admin, `v1/codeq/schedules/${name}`, schedule, "codeq-demo", "PUT");
+    await call(url, TOKENS.admin, `v1/codeq/schedules/${name}`, schedule, undefined, "PUT");
   }
   await call(url, TOKENS.admin, "v1/codeq/batches", BATCH);
+}
+
+function exceptionOf({ name }: QueuePlan, message: string): { errorType: string; errorStack: string } {
+  const [module = "", action = ""] = name.split(".");
+  const lines = [
+    "Traceback (most recent call last):",
+    `  File "/app/${module}/tasks.py", line 42, in ${action}`,
+    "    return service.send(request)",
+    `  File "/app/${module}/service.py", line 118, in send`,
+    "    raise ServiceError(response.text)",
+    `ServiceError: ${message}`,
+  ];
+  return { errorType: "ServiceError", errorStack: lines.join("\n") };
 }
 
 interface Claimed {
@@ -245,7 +276,7 @@ export async function run(urls: readonly string[], signal: AbortSignal, speed = 
     const plans = QUEUES.filter((plan) => plan.worker === worker);
     const commands = plans.map((plan) => plan.name);
     const send = <T>(path: string, body: unknown): Promise<T | undefined> =>
-      call(url(), TOKENS.worker(worker), path, body, AGENTS[worker]);
+      call(url(), TOKENS.worker(worker), path, body, PROCESSES[worker]);
     const finish = async (claimed: Claimed["tasks"][number]): Promise<void> => {
       const plan = plans.find((one) => one.name === claimed.command);
       if (plan === undefined) return;
@@ -254,13 +285,22 @@ export async function run(urls: readonly string[], signal: AbortSignal, speed = 
       if (numbers() >= plan.failing) {
         await send(`v1/codeq/tasks/${claimed.id}/result`, { status: "COMPLETED", result: { ok: true }, leaseToken });
       } else {
-        await send(`v1/codeq/tasks/${claimed.id}/nack`, { reason: pick(plan.errors, numbers), leaseToken });
+        const reason = pick(plan.errors, numbers);
+        const lines = [
+          `attempt ${claimed.attempts} of ${plan.name}`,
+          "loaded the settings of the account",
+          `giving up: ${reason}`,
+        ];
+        const text = lines.map((line) => `${new Date().toISOString().slice(11, 23)} ${line}\n`).join("");
+        await send(`v1/codeq/tasks/${claimed.id}/logs`, { text, leaseToken });
+        await send(`v1/codeq/tasks/${claimed.id}/nack`, { reason, ...exceptionOf(plan, reason), leaseToken });
       }
     };
     while (!signal.aborted) {
       const found = await send<Claimed>("v1/codeq/tasks/claim/batch", {
         commands,
-        count: 4,
+        instance: PROCESSES[worker]?.instance,
+        count: SLOTS,
         waitSeconds: 2,
         leaseSeconds: 60,
       });

@@ -1,6 +1,6 @@
 # Three nodes that form a cluster after `codeq join`. The log shows the first election:
 #   docker compose up | grep raft
-#   docker exec -ti node-a codeq members
+#   docker exec -ti node-a codeq member list
 #   docker exec -ti node-a codeq join node-b node-c
 # To start again without data:
 #   docker compose down --volumes

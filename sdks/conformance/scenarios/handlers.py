@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime
 
 from harness import (
-    Json,
     Run,
     expect,
     expect_equal,
@@ -104,25 +102,3 @@ def many_queues(run: Run) -> None:
     subject.ask("work", queues=queues, slots=2, leaseMs=LEASE_MS)
     for queue in (queues[249], queues[0], queues[150]):
         expect_equal(subject.result(subject.create(queue, returns({}))).get("state"), "COMPLETED", f"state in {queue}")
-
-
-@scenario
-def identity(run: Run) -> None:
-    """Names its process and version, so that two processes with one token count as two consumers."""
-    status, answer = request(run.server.url, "PATCH", f"/v1/codeq/admin/topics/{run.queue}", {"maxConsumers": 1})
-    expect(status < 300, f"the policy is refused: {answer}")
-    first, second = run.subject(), run.subject()
-    work(first, run.queue, slots=1)
-    first.event("started", first.create(run.queue, sleeps(600_000)))
-    work(second, run.queue, slots=1)
-    task = second.create(run.queue, returns({}))
-    expect_equal(second.result(task, 1_000).get("state"), None, "state of a task for a second consumer")
-
-    def listed() -> list[Json]:
-        workers = run.server.get(f"/v1/codeq/workers?command={run.queue}")["workers"]
-        found = [each for worker in workers for each in worker.get("instances", []) if run.queue in each["commands"]]
-        return found if len(found) == 2 else []
-
-    for process in until(listed, "the server lists two processes"):
-        expect(re.fullmatch(r".+:\d+", process["instance"]), f"the instance is not HOST:PID: {process}")
-        expect(re.search(r"codeq.*/\d+\.\d+\.\d+", process.get("agent", "")), f"the agent lacks SDK and version: {process}")

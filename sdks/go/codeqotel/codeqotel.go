@@ -95,6 +95,7 @@ func start(ctx context.Context, tracer trace.Tracer, operation, queue string, ki
 	name, attributes := operation, []attribute.KeyValue{
 		attribute.String("messaging.system", "codeq"),
 		attribute.String("messaging.operation.name", operation),
+		attribute.String("messaging.operation.name", operation),
 		attribute.String("messaging.operation.type", operation),
 	}
 	if queue != "" {

@@ -7,9 +7,9 @@
 //	if tasks := server.Tasks("mail"); tasks[0].State != codeq.Completed { … }
 //
 // Creating, reading, awaiting, cancelling and processing tasks behave as with a real server, with two differences:
-// tasks are ready at once, whatever their delay or backoff, and leases do not expire. Handlers can save state and add
-// to their batches. Batches can be created, extended and read with their results, without limits on their size. Other
-// calls, such as those for schedules and lists, fail with the code route_not_found.
+// tasks are ready at once, whatever their delay or backoff, and leases do not expire. Handlers can log, save state and
+// add to their batches. Batches can be created, extended and read with their results. Neither batches nor logs have
+// limits on their size. Other calls, such as those for schedules and lists, fail with the code route_not_found.
 package codeqtest
 
 import (
@@ -118,6 +118,7 @@ func (s *Server) Tasks(queue string) []*codeq.Task {
 				CancelRequested: kept.CancelRequested, CreatedAt: kept.CreatedAt, Labels: kept.Labels, Progress: kept.Progress,
 				ProgressText: kept.ProgressText, TraceParent: kept.TraceParent, TraceState: kept.TraceState,
 				ErrorType: kept.ErrorType, ErrorStack: kept.ErrorStack, BatchID: kept.BatchID, SavedState: kept.SavedState,
+				HasLogs: kept.HasLogs,
 			})
 		}
 	}
@@ -172,8 +173,13 @@ type task struct {
 	BatchID    string                     `json:"batchId,omitempty"`
 	DependsOn  []object                   `json:"dependsOn,omitempty"`
 	SavedState map[string]json.RawMessage `json:"savedState,omitempty"`
+	HasLogs    bool                       `json:"hasLogs,omitempty"`
 
 	result json.RawMessage
+	logs   []attemptLog
+	// instance and claimedAt describe the last claim.
+	instance  string
+	claimedAt time.Time
 	// batch is the batch of which the task is a member. It is nil for a callback task.
 	batch *batch
 }
@@ -218,7 +224,9 @@ func (s *Server) mux() http.Handler {
 	route("POST "+tasks+"/{id}/cancel", s.cancel)
 	route("POST "+tasks+"/{id}/save", s.save)
 	route("POST "+tasks+"/{id}/children", s.addChildren)
+	route("POST "+tasks+"/{id}/logs", s.addLog)
 	route("GET "+tasks+"/{id}", s.find)
+	route("GET "+tasks+"/{id}/logs", s.findLogs)
 	route("GET "+tasks+"/{id}/result", s.wait)
 	route("POST "+batches, s.createBatch)
 	route("POST "+batches+"/{id}/tasks", s.addToBatch)
@@ -360,6 +368,7 @@ func after(seconds float64) <-chan time.Time {
 func (s *Server) claim(request *http.Request) (int, any) {
 	body := read[struct {
 		Commands     []string
+		Instance     string
 		Count        int
 		LeaseSeconds float64
 		WaitSeconds  float64
@@ -381,6 +390,7 @@ func (s *Server) claim(request *http.Request) (int, any) {
 				return false
 			}
 			t.State, t.LeaseMs = codeq.Leased, int64(body.LeaseSeconds*1000)
+			t.instance, t.claimedAt = body.Instance, time.Now()
 			t.Attempts++
 			t.LeaseToken = fmt.Sprintf("%s/%d/%d", t.ID, t.Attempts, time.Now().UnixNano())
 			claimed = append(claimed, *t)

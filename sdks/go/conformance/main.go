@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"codeq"
@@ -48,15 +49,18 @@ type act struct {
 	Ms       int             `json:"ms"`
 	Bytes    int             `json:"bytes"`
 	InResult bool            `json:"inResult"`
+	Log      []string        `json:"log"`
 }
 
 type members = map[string]any
 
 var (
-	client  = codeq.New()
-	worker  *codeq.Worker
-	output  sync.Mutex
-	reasons = map[error]string{
+	client = codeq.New()
+	worker *codeq.Worker
+	// isStopped says that the runner has stopped the worker.
+	isStopped *atomic.Bool
+	output    sync.Mutex
+	reasons   = map[error]string{
 		codeq.ErrLeaseLost: "lease_lost", codeq.ErrTimeout: "lease_lost", codeq.ErrCancelled: "cancelled", codeq.ErrStopping: "stopping",
 	}
 )
@@ -158,18 +162,21 @@ func run(command *command) (members, error) {
 				options = append(options, codeq.Handle(queue, handle))
 			}
 		}
-		worker = client.Worker(options...)
-		go func(worker *codeq.Worker) {
+		worker, isStopped = client.Worker(options...), new(atomic.Bool)
+		go func(worker *codeq.Worker, isStopped *atomic.Bool) {
 			if err := worker.Run(context.Background()); err != nil {
 				event := describeError(err)
 				event["event"] = "ended"
 				write(event)
+			} else if !isStopped.Load() {
+				write(members{"event": "drained"})
 			}
-		}(worker)
+		}(worker, isStopped)
 		return members{"ok": true}, nil
 	case "stop":
 		grace, cancel := context.WithTimeout(ctx, milliseconds(command.GraceMs))
 		defer cancel()
+		isStopped.Store(true)
 		worker.Shutdown(grace)
 		return members{"ok": true}, nil
 	}
@@ -203,6 +210,7 @@ func handle(ctx context.Context, act act) (any, error) {
 	if act.Act == "nothing" {
 		return nil, nil
 	}
+	logLines(ctx, act)
 	task := codeq.CurrentTask(ctx)
 	write(members{"event": "started", "task": task.ID, "attempt": task.Attempt})
 	defer write(members{"event": "finished", "task": task.ID})
@@ -241,6 +249,12 @@ func handle(ctx context.Context, act act) (any, error) {
 	return act.Value, nil
 }
 
+func logLines(ctx context.Context, act act) {
+	for _, line := range act.Log {
+		codeq.Log(ctx, line)
+	}
+}
+
 func describeTask(task *codeq.Task) members {
 	results := members{}
 	for _, earlier := range task.DependsOn {
@@ -256,6 +270,7 @@ func describeTask(task *codeq.Task) members {
 func handleMany(_ context.Context, items []*codeq.Item[act]) error {
 	var ids []string
 	for _, item := range items {
+		logLines(item.Context, item.Payload)
 		ids = append(ids, item.Task.ID)
 		if item.Result = item.Payload.Value; item.Payload.Act == "fail" {
 			item.Err = codeq.Fail(errors.New(item.Payload.Error))

@@ -54,7 +54,10 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
     with module.app.worker():
         for program in programs[1:]:
             run(program)
-    with module.app.worker(["visit", "total", "order"]):
+    with module.app.worker(["visit", "total", "order", "charge"]):
+        charged = module.app.wait(module.charge.create(100015).id, 50).id
+        module.show_logs(charged)
+        assert re.search(r"order 100015\n.* WARNING shop: the card", module.app.logs(charged).logs[0].text)
         assert module.order.call(7) == "receipt-7"
         until(lambda: module.app.batches.get(module.crawl.id).state == "SUCCEEDED", "the crawl has ended")
         assert module.app.wait(next(iter(module.app.batches.tasks(module.crawl.id))).task_id).result == {"value": 9}

@@ -194,3 +194,67 @@ def test_invalid_options_are_refused(options: Any, message: str) -> None:
     app.task("a")(lambda: None)
     with pytest.raises(ValueError, match=message):
         app.worker(**options)
+
+
+TALK = """
+import logging
+from codeq import LogHandler
+
+logging.getLogger().addHandler(LogHandler())
+
+@app.task(act.queue + ".talk")
+def talk(how: str, lines: int) -> None:
+    for number in range(lines):
+        logging.getLogger("shop").info("line %d", number)
+    act(how, 600)
+
+@app.task_many(act.queue + ".many", size=2, linger=600)
+def many(words: list[str]) -> None:
+    for job, word in zip(current_job().group, words):
+        job.log(word)
+"""
+
+
+def test_the_log_outlasts_a_crash_and_a_time_limit(start: Start, app: Codeq) -> None:
+    worker = start("--processes", "1", "--time-limit", "5", more=TALK)
+    for how, lines in [("crash", 2_000), ("block", 2)]:
+        task = worker.ended(app.create(f"{worker.queue}.talk", {"how": how, "lines": lines}, max_attempts=1).id)
+        [log] = app.logs(task.id).logs
+        assert task.state == "DEAD"
+        assert log.text[13:].startswith("INFO shop: line 0\n")
+        assert log.text.endswith(f" line {lines - 1}\n")
+        assert (log.omitted_bytes > 0) == (how == "crash")
+    tasks = [app.create(f"{worker.queue}.many", word).id for word in "ab"]
+    assert [app.logs(worker.ended(task).id).logs[0].text[13:] for task in tasks] == ["a\n", "b\n"]
+
+
+GATE = """
+@app.task(act.queue + ".gate")
+def gate(path: str) -> None:
+    current_job().progress(1)
+    while not os.path.exists(path):
+        if current_job().wait(0.05):
+            raise Release
+"""
+
+
+@pytest.mark.parametrize(("unit", "end"), [("processes", "finish"), ("slots", "finish"), ("slots", "signal")])
+def test_a_drained_worker_waits_for_its_task_until_a_signal(start: Start, app: Codeq, tmp_path: Path, unit: str, end: str) -> None:
+    name = f"drained-{unit}-{end}"
+    program = f"logging.basicConfig(level='INFO', stream=sys.stdout); app.work({unit}=2, drain=0, instance='{name}')"
+    worker = start("-c", f"import logging, sys; from tasks import app; {program}", more=GATE, command="-u")
+    task = app.create(f"{worker.queue}.gate", {"path": str(tmp_path / "open")}).id
+    until(lambda: app.get(task).progress, "the function runs")
+    drained = app.drain_worker(name)
+    assert (drained.name, drained.slots, drained.draining, drained.can_drain) == (name, 2, True, True)
+    assert worker.process.stdout
+    assert any("an operator drains this worker" in line for line in worker.process.stdout)
+    if end == "signal":
+        worker.process.terminate()
+    else:
+        with pytest.raises(TimeoutError):
+            app.wait(task, 0.5)
+        (tmp_path / "open").touch()
+    assert worker.process.wait(50) == 0
+    found = app.get(task)
+    assert (found.state, found.attempts) == (("READY", 0) if end == "signal" else ("COMPLETED", 1))

@@ -179,6 +179,8 @@ def test_failed_webhooks(servers: Run) -> None:
         task = app.create("a", {}, webhook=url).cancel()
         [failed] = until(lambda: list(app.webhooks.list(state="FAILED")), "the delivery has failed")
         assert (failed.task_id, failed.webhook) == (task.id, url)
+        assert app.webhooks.redeliver_many("a", url_prefix=url, finished_before=failed.ended_at) == 0
+        assert app.webhooks.redeliver_many("a", url_prefix=url, finished_after=failed.ended_at) == 1
         assert app.webhooks.redeliver(task.id).task_id == task.id
 
 

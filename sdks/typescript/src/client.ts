@@ -4,9 +4,11 @@ import { Batches } from "./api/batches.js";
 import { DeadLetters, type RedriveOptions } from "./api/dead-letters.js";
 import { type EventOptions, events, type HistoryEntry, type StreamEvent } from "./api/events.js";
 import { CURRENT, filterQuery, type TaskFilter } from "./api/filter.js";
+import type { TaskLogs } from "./api/logs.js";
 import { type Operation, type OperationOptions, Operations } from "./api/operations.js";
 import { Queues } from "./api/queues.js";
 import { Quotas } from "./api/quotas.js";
+import type { ListOptions } from "./api/list-options.js";
 import { pathOf, Routes } from "./api/routes.js";
 import { Schedules } from "./api/schedules.js";
 import { Webhooks } from "./api/webhooks.js";
@@ -173,14 +175,20 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   }
 
   /** Yields the tasks that `filter` selects, with their payloads, the newest first. */
-  async *list(filter: TaskFilter = {}): AsyncGenerator<Task, void> {
+  async *list(filter: TaskFilter = {}, options: ListOptions = {}): AsyncGenerator<Task, void> {
     const query = { ...filterQuery(filter), include: "payload" };
-    for await (const record of this.#routes.pages<TaskRecord>(pathOf("tasks"), "tasks", query, CURRENT)) yield new Task(this, record);
+    const records = this.#routes.pages<TaskRecord>(pathOf("tasks"), "tasks", query, { ...options, firstQuery: CURRENT });
+    for await (const record of records) yield new Task(this, record);
   }
 
   /** Yields the changes of the task `id`, the oldest first. */
   history(id: string): AsyncGenerator<HistoryEntry, void> {
     return this.#routes.pages(`${taskPath(id)}/history`, "entries");
+  }
+
+  /** Returns the lines that the handlers of the task `id` have logged. */
+  logs(id: string): Promise<TaskLogs> {
+    return this.#routes.get(`${taskPath(id)}/logs`);
   }
 
   /** Yields the changes of tasks and queues as they happen. */
@@ -211,7 +219,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   }
 
   /**
-   * Starts a worker with a handler for each queue. It runs until `stop` or `close` is called.
+   * Starts a worker with a handler for each queue. It runs until `stop` or `close` is called, or an operator drains it.
    *
    * ```ts
    * const worker = codeq.worker({ mail: async ({ to }: { to: string }) => ({ sent: to }) }, { concurrency: 20 });

@@ -33,6 +33,11 @@ export interface Job extends JobCalls {
   readonly interruption: Interruption | undefined;
   /** Records the progress of the task, which clients see: 0 to 100 percent, and a remark. The handler can ignore an error. */
   progress(percent: number, text?: string): Promise<void>;
+  /**
+   * Adds a line to the log of this attempt, which the server stores. It writes the values as `console.log` does. Never throws,
+   * and does not wait for the server. Lines after the end of the attempt are ignored.
+   */
+  readonly log: (...values: unknown[]) => void;
   /** Adds a file to the result. The server stores it if the task completes. */
   attach(artifact: NewArtifact): void;
 }

@@ -1,18 +1,34 @@
 /** How this process names itself to the server. */
+import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 
 import { VERSION } from "./version.js";
 
 /** Longest name of an instance that a server accepts. */
 const INSTANCE_LENGTH_MAX = 64;
+const HOST_LENGTH_MAX = 253;
+/** Tells this process from an earlier one with the same name. */
+const RUN = randomBytes(8).toString("hex");
 
 /** Returns `HOST:PID`. A long name of a host loses its end. */
 export function instanceName(host = hostname()): string {
   const suffix = `:${process.pid}`;
-  return host.replace(/[^A-Za-z0-9._-]/g, "-").slice(0, INSTANCE_LENGTH_MAX - suffix.length) + suffix;
+  return safe(host).slice(0, INSTANCE_LENGTH_MAX - suffix.length) + suffix;
 }
 
-/** Returns the header `User-Agent`. That of a worker also has its instance and its number of slots. */
-export function userAgent(worker?: { instance: string; slots: number }): string {
-  return `codeq-typescript/${VERSION}${worker ? ` (${worker.instance}; ${worker.slots} slots)` : ""}`;
+/** Returns the header `User-Agent`. */
+export function userAgent(): string {
+  return `codeq-typescript/${VERSION}`;
+}
+
+/** Returns the headers with which a worker describes itself in its claims. */
+export function claimHeaders(instance: string, slots: number): Record<string, string> {
+  return {
+    "user-agent": `${userAgent()} (${instance}; ${slots} slots)`,
+    "codeq-worker": `host=${safe(hostname()).slice(0, HOST_LENGTH_MAX)}, slots=${slots}, run=${RUN}`,
+  };
+}
+
+function safe(host: string): string {
+  return host.replace(/[^A-Za-z0-9._-]/g, "-");
 }

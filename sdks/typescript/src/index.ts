@@ -16,11 +16,13 @@ export type {
 export type { DeadFilter, DeadGroup, DeadLetters, RedriveOptions } from "./api/dead-letters.js";
 export type { EventOptions, HistoryEntry, StreamEvent } from "./api/events.js";
 export type { TaskFilter } from "./api/filter.js";
+export type { AttemptLog, TaskLogs } from "./api/logs.js";
 export type { Operation, OperationOptions, Operations } from "./api/operations.js";
-export type { PolicyChanges, QueuePolicy, Queues, QueueStats, WorkerInfo } from "./api/queues.js";
+export type { PolicyChanges, QueuePolicy, Queues, QueueStats, WorkerInfo, WorkerInstance } from "./api/queues.js";
 export type { Quota, Quotas, QuotaUsage, TenantLimits } from "./api/quotas.js";
+export type { ListOptions } from "./api/list-options.js";
 export type { Schedule, ScheduleOptions, Schedules } from "./api/schedules.js";
-export { type Delivery, type VerifyOptions, verifyWebhook, type WebhookBody, type Webhooks } from "./api/webhooks.js";
+export { type Delivery, type DeliveryFilter, type VerifyOptions, verifyWebhook, type WebhookBody, type Webhooks } from "./api/webhooks.js";
 export { Codeq, type CodeqOptions } from "./client.js";
 export type { NewTask } from "./creation.js";
 export {

@@ -10,6 +10,7 @@ import { checkNames } from "./checks.js";
 import { CodeqError, PermanentError } from "./errors.js";
 import type { ChildBatchOptions, ChildOptions, Job, JobCalls } from "./handlers.js";
 import { type JsonSettings, parse, stringify } from "./json.js";
+import type { Lines } from "./logs.js";
 import { type Part, partKey, split, textOf } from "./parts.js";
 
 /** The server's limit for a name in the saved state. */
@@ -39,7 +40,9 @@ export type Link = LinkRequests & LinkData;
 
 /** The member of a job that returns its link. Both builds of the package know it. */
 export const LINK = Symbol.for("codeq.JobLink");
-export type LinkedJob = Job & { [LINK]?: () => Link };
+/** The member of a job that takes the finished lines of an isolated handler. */
+export const LOG = Symbol.for("codeq.JobLog");
+export type LinkedJob = Job & { [LINK]?: () => Link; [LOG]?: (lines: Lines) => void };
 
 /** Returns the functions of a job. Only a handler that calls one needs the link. */
 export function jobCalls(link: () => Link): JobCalls {

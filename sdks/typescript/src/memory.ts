@@ -6,6 +6,7 @@ import { CodeqError, type ErrorDetails, type Problem } from "./errors.js";
 import { STATE_BYTES_MAX, STATE_TOO_LARGE } from "./job-calls.js";
 import { parse, stringify } from "./json.js";
 import { type BatchBody, type ChildrenBody, MemoryBatches } from "./memory-batches.js";
+import { type LogBody, MemoryLogs } from "./memory-logs.js";
 import { SESSION_PREFIX } from "./session.js";
 import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
 
@@ -53,6 +54,7 @@ export class MemoryServer implements Endpoint {
   /** For each producer session, its highest floor and the tasks of the sequences from there on. */
   readonly #sessions = new Map<string, { floor: number; tasks: Map<number, Stored> }>();
   readonly #batches = new MemoryBatches((task) => this.#enqueue(task as Stored));
+  readonly #logs = new MemoryLogs();
   #grants = 0;
 
   async exchange({ method, path, body, headers, signal, withdrawal }: Exchange): Promise<Answer> {
@@ -110,7 +112,9 @@ export class MemoryServer implements Endpoint {
     }
     if (action === "cancel") return this.#cancel(task, input as { reason?: string; force?: boolean });
     if (action === "heartbeat") return this.#extend({ ...(input as Report), taskId: task.id });
-    if ((action === "save" || action === "children") && !this.#leased(task.id, (input as Report).leaseToken)) return leaseLost();
+    if (route === `GET /${id}/logs`) return this.#logs.of(task);
+    if (["save", "children", "logs"].includes(action ?? "") && !this.#leased(task.id, (input as Report).leaseToken)) return leaseLost();
+    if (action === "logs") return this.#logs.add(task, input as LogBody);
     if (action === "save") return this.#save(task, input as { state: object });
     if (action === "children") return orRefusal(() => this.#batches.addChildren(task, input as ChildrenBody));
     if (action === "abandon") {

@@ -107,6 +107,9 @@ export interface TaskRecord extends ErrorDetails {
   fairnessKey?: string;
   webhook?: string;
   workerId?: string;
+  instance?: string;
+  hasLogs?: boolean;
+  redacted?: boolean;
   batchId?: string;
   dependsOn?: Dependency[];
   savedState?: Record<string, unknown>;
@@ -178,6 +181,12 @@ export class Task<Result = unknown> {
   readonly webhook: string | undefined;
   /** The worker that holds the lease. */
   readonly workerId: string | undefined;
+  /** The process that holds the lease, by default `HOST:PID`. */
+  readonly instance: string | undefined;
+  /** Whether a handler has logged lines. `codeq.logs(id)` returns them. */
+  readonly hasLogs: boolean;
+  /** Whether the payload is missing because the token may not read it. */
+  readonly isRedacted: boolean;
   readonly batchId: string | undefined;
   /** The tasks of the batch on which this one depends. Empty in lists. */
   readonly dependsOn: readonly Dependency[];
@@ -216,6 +225,9 @@ export class Task<Result = unknown> {
     this.fairnessKey = record.fairnessKey;
     this.webhook = record.webhook;
     this.workerId = record.workerId;
+    this.instance = record.instance;
+    this.hasLogs = record.hasLogs ?? false;
+    this.isRedacted = record.redacted ?? false;
     this.batchId = record.batchId;
     this.dependsOn = record.dependsOn ?? [];
     this.savedState = record.savedState ?? {};

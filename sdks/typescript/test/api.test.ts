@@ -167,6 +167,8 @@ test("a result has files, and reaches a webhook with a signature", async () => {
   assert.deepEqual((await codeq.artifacts.list(task.id)).map(({ name, size }) => [name, size]), [["out/a.bin", 3]]);
   assert.deepEqual(await codeq.artifacts.download(task.id, "out/a.bin"), content);
   while ((await all(codeq.webhooks.list({ queue: "files", state: "FAILED" }))).length === 0) await sleep(50);
+  assert.equal(await codeq.webhooks.redeliverMany({ queue: "files", finishedBefore: new Date(1000) }), 0);
+  assert.equal(await codeq.webhooks.redeliverMany({ queue: "files", urlPrefix: receiver.url }), 1);
   assert.equal((await codeq.webhooks.redeliver(task.id)).taskId, task.id);
 
   const other = await startFake(({ url = "" }, response) => response.writeHead(307, { location: server.url + url }).end());

@@ -53,3 +53,8 @@ export async function act(what: string, job: Job): Promise<{ place: string; atte
   if (what === "sleep") await sleep(60_000, undefined, { signal: job.signal });
   return { place: `${process.pid}:${threadId}`, attempt: job.attempt };
 }
+
+export function talk({ what, lines }: { what: string; lines: number }, job: Job): ReturnType<typeof act> {
+  for (let number = 0; number < lines; number += 1) job.log("line", number);
+  return act(what, job);
+}

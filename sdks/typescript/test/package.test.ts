@@ -45,7 +45,7 @@ async function compile(project: string): Promise<void> {
 test("the snippets of the README compile and run", async () => {
   const readme = await readFile(join(root, "README.md"), "utf8");
   const snippets = [...readme.matchAll(/```ts\n(.*?)```/gs)].map(([, code = ""]) => code);
-  assert.equal(snippets.length, 8);
+  assert.equal(snippets.length, 9);
   const names = snippets.map((_, place) => `snippet-${place}.ts`);
   for (const [place, code] of snippets.entries()) await writeFile(join(folder, `snippet-${place}.ts`), code);
   const compilerOptions = { strict: true, target: "ES2022", module: "NodeNext", types: ["node"], typeRoots: [join(root, "node_modules/@types")] };

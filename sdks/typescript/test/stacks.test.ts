@@ -10,6 +10,7 @@ import { detailsOf } from "../src/stacks.js";
 import type { TaskRecord } from "../src/task.js";
 import { TestCodeq } from "../src/testing.js";
 import { Attempt } from "../src/worker/attempt.js";
+import { Logs } from "../src/worker/logs.js";
 import { Reports } from "../src/worker/reports.js";
 import { act } from "./handlers.js";
 import { all, startFake, startServer } from "./server.js";
@@ -65,7 +66,7 @@ test("a refused failure is reported with its message and the reason, and then wi
 test("the time limit of an attempt has a type", async () => {
   const task = { id: "a", command: "mail", attemptTimeoutSeconds: 0.101 } as TaskRecord;
   const calls = new Calls([], { token: undefined, timeoutMs: 1, retryMs: 0, hasBigints: false, onWarning: () => undefined });
-  const verdict = await new Attempt({ calls, middleware: [] }, task, 1).run(() => new Promise(() => undefined));
+  const verdict = await new Attempt({ calls, middleware: [], logs: new Logs(calls) }, task, 1).run(() => new Promise(() => undefined));
   assert(verdict.kind === "outcome" && verdict.outcome.kind === "retry");
   assert.deepEqual(verdict.outcome.details, { errorType: "HandlerTimeout" });
 });

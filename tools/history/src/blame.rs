@@ -35,6 +35,7 @@ pub(crate) fn answer(
         (
             Call::Extend { lease, .. }
             | Call::Save { lease, .. }
+            | Call::Log { lease, .. }
             | Call::Release { lease, .. }
             | Call::Nack { lease, .. }
             | Call::Complete { lease, .. }

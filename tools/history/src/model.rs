@@ -78,6 +78,7 @@ impl Model {
         }
         self.free_keys();
         self.drop_slices();
+        self.expire_callbacks();
         self.tidy_batches();
         self.take_step();
         expired
@@ -108,6 +109,7 @@ impl Model {
             Call::Claim(claim) => Ok(Answer::Claimed(self.claim(claim).into())),
             Call::Extend { lease, length, progress } => self.extend(lease, *length, *progress),
             Call::Save { lease, values } => self.save(lease, values),
+            Call::Log { lease, offset, bytes } => self.log(lease, *offset, *bytes),
             Call::Release { lease, delay } => self.release(lease, *delay),
             Call::Nack { lease, delay, is_exact, reason } => self.nack(lease, *delay, *is_exact, *reason),
             Call::Complete { lease, result, error } => self.finish(lease, State::Completed, Some(*result), *error),
@@ -504,6 +506,7 @@ impl Model {
         let over = |model: &Model, slice: &Slice| {
             slice.closes.saturating_add(model.kept(slice.kind)) <= schedule
                 && slice.last_keyed.is_none_or(|last| last.saturating_add(window) <= lease)
+                && !model.is_held(slice.number)
         };
         if !self.slices.iter().any(|slice| over(self, slice)) {
             return;
@@ -518,7 +521,7 @@ impl Model {
                 let here = |item: &StoredTask| matches!(item.stage, Stage::Ended { slice, .. } if slice == number);
                 if self.tasks.get(&key).is_some_and(here) {
                     self.leave(key);
-                    self.forget_callbacks(key);
+                    self.outlive(key);
                     self.tasks.remove(&key);
                 }
             }
@@ -706,6 +709,17 @@ impl Model {
         options.saved.extend(values);
         options.saved.sort();
         item.options = Options::of(options);
+        Ok(Answer::Done)
+    }
+
+    fn log(&mut self, lease: &Lease, offset: Option<u64>, bytes: u64) -> Result<Answer, Rejection> {
+        let key = self.held(lease)?;
+        let item = self.item(key);
+        let Stage::Leased { index, .. } = item.stage else { panic!("it is held") };
+        let options = item.options.values();
+        let before = options.logged.filter(|(claim, _)| *claim == index).map_or(0, |(_, length)| length);
+        let logged = Some((index, before.max(offset.unwrap_or(before) + bytes)));
+        item.options = Options::of(OptionValues { logged, ..options });
         Ok(Answer::Done)
     }
 

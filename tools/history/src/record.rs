@@ -185,6 +185,15 @@ pub enum Call {
         /// Digests of the names and the values.
         values: Vec<(Digest, Digest)>,
     },
+    /// Add text to the log of the attempt.
+    Log {
+        /// The lease.
+        lease: Lease,
+        /// The position of the text in the log. `None`: its end.
+        offset: Option<u64>,
+        /// The length of the text.
+        bytes: u64,
+    },
     /// Release a task without counting the attempt.
     Release {
         /// The lease.
@@ -709,6 +718,8 @@ pub struct OptionValues {
     pub ordering_key: Option<Digest>,
     /// Digest of the fairness key.
     pub fairness_key: Option<Digest>,
+    /// The index of the last claim whose attempt has logged, and the length of its log.
+    pub logged: Option<(u64, u64)>,
     /// The batch of the task, and its number there.
     pub part: Option<(u64, u32)>,
     /// Digests of the names and the values that its attempts have saved, ascending.
@@ -947,6 +958,22 @@ pub struct Delete {
 pub enum CallbackCall {
     /// From now on, tasks with a webhook have a callback when they end.
     Begin,
+    /// The same, and a callback that waits outlives the retention time of its task.
+    Adopt,
+    /// The callback stores the result, so that its task can be deleted.
+    Keep {
+        /// The task.
+        task: Task,
+        /// How many times it has ended with a webhook.
+        ending: u32,
+    },
+    /// The tries of a waiting or failed callback begin again.
+    Restart {
+        /// The task.
+        task: Task,
+        /// How many times it has ended with a webhook.
+        ending: u32,
+    },
     /// A try has failed, and another one follows.
     Retry {
         /// The task.

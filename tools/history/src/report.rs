@@ -114,6 +114,7 @@ fn task_of(call: &Call) -> Option<Task> {
     match call {
         Call::Extend { lease, .. }
         | Call::Save { lease, .. }
+        | Call::Log { lease, .. }
         | Call::Release { lease, .. }
         | Call::Nack { lease, .. }
         | Call::Complete { lease, .. }
@@ -135,13 +136,18 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::BulkStart(_)
         | Call::BulkSetState { .. }
         | Call::BulkStep(_)
-        | Call::Callback(CallbackCall::Begin)
+        | Call::Callback(CallbackCall::Begin | CallbackCall::Adopt)
         | Call::Schedule(_)
         | Call::Batch(_)
         | Call::Deliver { .. }
         | Call::Confirm { .. }
         | Call::Operations { .. } => None,
-        Call::Callback(CallbackCall::Retry { task, .. } | CallbackCall::End { task, .. }) => Some(*task),
+        Call::Callback(
+            CallbackCall::Retry { task, .. }
+            | CallbackCall::End { task, .. }
+            | CallbackCall::Keep { task, .. }
+            | CallbackCall::Restart { task, .. },
+        ) => Some(*task),
         Call::Delete(delete) => Some(delete.task),
         Call::Discard { task, .. } => Some(*task),
     }

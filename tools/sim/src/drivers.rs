@@ -129,7 +129,7 @@ impl World {
         let of = CallbacksOf { has_failed: Some(false), limit: DUE_MAX, ..CallbacksOf::default() };
         let Some(Answer::Callbacks(page)) = self.process(n).query(shard, &Query::Callbacks(of)) else { return };
         if !page.has_begun {
-            self.propose_op(n, shard, &Op::Callback(CallbackOp::Begin));
+            self.propose_op(n, shard, &Op::Callback(CallbackOp::Adopt));
         }
         for callback in page.found {
             // Without entries, the clock of the state stands still.

@@ -73,6 +73,7 @@ fn unpacked(archive: &Path, name: &str) -> Result<()> {
     root.copy_libraries(&root.path.join(name).join("codeq"))?;
     check_links(&root.path.join(name))?;
     ensure!(root.path.join(name).join(licences::FILE).exists(), "the licences of the dependencies are missing");
+    ensure!(root.path.join(name).join("proto/producer.proto").exists(), "the .proto files are missing");
     root.serves(&format!("/{name}/codeq"), ROOT, &format!("{name}/systemd/codeq.env"))?;
     println!("tar: unpacked, ran");
     Ok(())
@@ -242,9 +243,12 @@ impl Root {
         ensure!(data.uid() == uid && data.mode() & 0o777 == 0o700, "wrong owner or mode of /var/lib/codeq");
         let settings = fs::metadata(self.path.join(SETTINGS))?;
         ensure!(settings.uid() == 0 && settings.mode() & 0o777 == 0o600, "wrong owner or mode of the settings");
-        for path in
-            ["usr/lib/systemd/system/codeq.service", "usr/share/man/man1/codeq.1", "usr/share/doc/codeq/README.md"]
-        {
+        for path in [
+            "usr/lib/systemd/system/codeq.service",
+            "usr/share/man/man1/codeq.1",
+            "usr/share/doc/codeq/README.md",
+            "usr/share/codeq/proto/worker.proto",
+        ] {
             ensure!(self.path.join(path).exists(), "/{path} is not installed");
         }
         check_links(&self.path.join(DOCUMENTS))?;

@@ -11,6 +11,7 @@ use crate::binary::Binary;
 use crate::dist::dependencies::Dependencies;
 use crate::dist::{licences, manual};
 use crate::docker::printed;
+use crate::interop::PROTO_FILES;
 use crate::programs::Folder;
 use crate::repository::root;
 
@@ -27,6 +28,9 @@ const UNIT_PATHS: [(&str, &str); 2] =
 
 /// The folder in which packages install the manual and the licences.
 pub(super) const DOCUMENTS: &str = "usr/share/doc/codeq";
+
+/// The folder in which packages install the files for other programs.
+pub(super) const SHARED: &str = "usr/share/codeq";
 
 /// A file of a release.
 pub(super) struct File {
@@ -67,6 +71,16 @@ pub(super) fn files(program: &Path, binary: &Binary, dependencies: &Dependencies
     for (path, bytes) in documents {
         files.push(file(&path, &format!("{DOCUMENTS}/{path}"), 0o644, bytes));
     }
+    for name in PROTO_FILES {
+        let bytes = read(&format!("crates/proto/proto/{name}"))?;
+        files.push(file(&format!("proto/{name}"), &format!("{SHARED}/proto/{name}"), 0o644, bytes));
+    }
+    files.push(file(
+        "nginx/codeq.conf",
+        &format!("{SHARED}/nginx/codeq.conf"),
+        0o644,
+        read("deploy/nginx/codeq.conf")?,
+    ));
     let unit = read("deploy/systemd/codeq.service")?;
     let packaged = UNIT_PATHS.iter().try_fold(String::from_utf8(unit.clone())?, |unit, (own, packaged)| {
         ensure!(unit.contains(own), "codeq.service does not contain {own}");

@@ -16,6 +16,9 @@ pub(super) const FILE: &str = "THIRD-PARTY-LICENSES.txt";
 /// The beginnings of the names of files with a licence or a notice.
 const NAMES: [&str; 6] = ["license", "licence", "unlicense", "copying", "copyright", "notice"];
 
+/// Crates that are published without their licence, each with a crate of the same repository that has it.
+const SIBLINGS: [(&str, &str); 1] = [("tonic-prost", "tonic")];
+
 const INTRODUCTION: &str = "\
 codeq contains the following software of other projects. Each text follows the packages to which it applies.
 It also contains SQLite, which is in the public domain.
@@ -32,7 +35,7 @@ pub(super) fn collect(dependencies: &Dependencies) -> Result<String> {
     let mut packages_by_text = BTreeMap::from([(apache.clone(), vec!["The Rust standard library".to_owned()])]);
     for Dependency { name, version, licence, sources, .. } in dependencies.all.values() {
         let mut texts = Vec::new();
-        if let Some(folder) = sources {
+        if let Some(folder) = sibling_sources(dependencies, name).or(sources.as_ref()) {
             texts = licence_files(folder)?.iter().map(|path| read(path)).collect::<Result<_>>()?;
         } else if of_dashboard.contains(&format!("{name} {version}\n")) {
             texts.push(of_dashboard.clone());
@@ -56,6 +59,11 @@ pub(super) fn collect(dependencies: &Dependencies) -> Result<String> {
         writeln!(all, "\n{rule}\n{}\n{rule}\n\n{text}", packages.join("\n"))?;
     }
     Ok(all)
+}
+
+fn sibling_sources<'a>(dependencies: &'a Dependencies, name: &str) -> Option<&'a PathBuf> {
+    let (_, sibling) = SIBLINGS.iter().find(|(known, _)| *known == name)?;
+    dependencies.all.values().find(|dependency| dependency.name == *sibling)?.sources.as_ref()
 }
 
 /// Searches all subfolders, because code that a crate bundles has its own licence.

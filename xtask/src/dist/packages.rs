@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::binary::Binary;
-use crate::dist::content::{DOCUMENTS, File, write};
+use crate::dist::content::{DOCUMENTS, File, SHARED, write};
 use crate::dist::release::Release;
 use crate::docker::printed;
 use crate::programs::Folder;
@@ -33,7 +33,7 @@ const RED_HAT: [(&str, &str); 3] = [
 ];
 
 /// Folders that belong to the RPM package with all their content.
-const OWN_FOLDERS: [&str; 3] = ["etc/codeq", DOCUMENTS, "usr/share/licenses/codeq"];
+const OWN_FOLDERS: [&str; 4] = ["etc/codeq", DOCUMENTS, SHARED, "usr/share/licenses/codeq"];
 
 pub(super) fn deb_name(release: &Release) -> String {
     let arch = release.arch.replace("x86_64", "amd64").replace("aarch64", "arm64");
@@ -119,7 +119,7 @@ pub(super) fn rpm(release: &Release, files: &[File], dist: &Path) -> Result<Path
          %pre\n{CREATE_USER}%post\n{RELOAD}%preun\nif [ \"$1\" = 0 ]; then\n{STOP}fi\n%postun\n{RELOAD}%files\n\
          %defattr(-, root, root)\n%dir /etc/codeq\n%config(noreplace) /etc/codeq/codeq.env\n\
          %dir %attr(700, codeq, codeq) /var/lib/codeq\n%doc /{DOCUMENTS}\n%license /usr/share/licenses/codeq\n\
-         {plain}"
+         /{SHARED}\n{plain}"
     );
     fs::write(folder.within("codeq.spec"), spec)?;
     let mut command = Command::new("rpmbuild");

@@ -10,9 +10,10 @@ use crate::documents::blocks::Block;
 use crate::programs::{PYTHON, install, target};
 use crate::repository::output;
 
+const PHP: (&str, &str) = ("php --version", "php-cli");
 const RUBY: (&str, &str) = ("ruby --version", "ruby");
 
-/// The virtual environment that has the Python SDK.
+/// The virtual environment that has the Python SDK, and the library that verifies webhooks.
 pub(super) fn python() -> PathBuf {
     target().join("documents-python")
 }
@@ -24,6 +25,9 @@ pub(super) fn python() -> PathBuf {
 pub(super) fn install_for<'a>(blocks: impl Iterator<Item = &'a Block>) -> Result<()> {
     let files: Vec<&str> = blocks.filter_map(Block::file).collect();
     let has = |ending: &str| files.iter().any(|name| name.ends_with(ending));
+    if has(".php") {
+        install(&[PHP])?;
+    }
     if has(".rb") {
         install(&[RUBY])?;
     }
@@ -34,7 +38,7 @@ pub(super) fn install_for<'a>(blocks: impl Iterator<Item = &'a Block>) -> Result
             output(Command::new("python3").args(["-m", "venv"]).arg(python()))?;
         }
         // pip installs a folder again even if its version is the same.
-        output(Command::new(pip).args(["install", "--quiet", "--no-compile", "./sdks/python"]))?;
+        output(Command::new(pip).args(["install", "--quiet", "--no-compile", "./sdks/python", "standardwebhooks"]))?;
     }
     Ok(())
 }

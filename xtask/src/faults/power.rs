@@ -18,6 +18,10 @@ const DISK_BYTES: u64 = 3 << 30;
 /// Tasks that the cluster without syncs acknowledges before each cut.
 const UNSYNCED_TASKS: usize = 20;
 
+/// The nodes that run without syncs. Of two nodes, the one that has kept more leads after a cut. A third could keep
+/// committed entries that the next leader has lost, and would stop.
+const UNSYNCED_NODES: [usize; 2] = [0, 1];
+
 /// Cuts of the cluster without syncs. One cut loses nothing if the nodes happen to sync just before it.
 const UNSYNCED_CUTS_MAX: u32 = 10;
 
@@ -36,7 +40,7 @@ pub(super) fn power_loss(run: &Run) -> Result<()> {
             calm(&mut rng);
             // The latest acknowledged writes are the ones at risk, so the cut follows one closely.
             Watch::begin(shared).first_after(Instant::now())?;
-            cut(cluster, &disks)?;
+            cut(cluster, &[0, 1, 2], &disks)?;
             let begun = Instant::now();
             cluster.start_all().with_context(|| format!("round {round}"))?;
             recoveries.add(begun.elapsed());
@@ -55,9 +59,13 @@ fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
     cluster.start_all()?;
     (0..NODES).try_for_each(|place| cluster.kill(place))?;
     cluster.option("--storage-durability", "buffered");
-    cluster.start_all()?;
+    let start = |cluster: &mut Cluster| {
+        UNSYNCED_NODES.iter().try_for_each(|place| cluster.spawn(*place))?;
+        UNSYNCED_NODES.iter().try_for_each(|place| cluster.wait_until_ready(*place))
+    };
+    start(&mut cluster)?;
     for _ in 0..UNSYNCED_CUTS_MAX {
-        let leader = cluster.leader()?;
+        let leader = cluster.leader_of(&UNSYNCED_NODES)?;
         let mut ids = Vec::new();
         for payload in 0..UNSYNCED_TASKS {
             let answer =
@@ -65,8 +73,8 @@ fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
             ensure!(answer.status == 202, "creating a task returned {answer}");
             ids.push(answer.json()?["id"].as_str().context("the task has no id")?.to_owned());
         }
-        cut(&mut cluster, &disks)?;
-        cluster.start_all()?;
+        cut(&mut cluster, &UNSYNCED_NODES, &disks)?;
+        start(&mut cluster)?;
         let mut lost = 0;
         for id in &ids {
             lost += usize::from(cluster.get(leader, &format!("/v1/codeq/tasks/{id}"))?.status == 404);
@@ -81,11 +89,11 @@ fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
     bail!("{UNSYNCED_CUTS_MAX} cuts lost no task with durability buffered: the cut has no effect on this machine")
 }
 
-/// Ends all nodes and drops what their disks have not stored. The disks are usable again afterwards.
-fn cut(cluster: &mut Cluster, disks: &[Disk]) -> Result<()> {
+/// Ends the running nodes and drops what their disks have not stored. The disks are usable again afterwards.
+fn cut(cluster: &mut Cluster, running: &[usize], disks: &[Disk]) -> Result<()> {
     // A kill waits for the end of its process, and the other nodes would use this time to sync.
-    (0..NODES).try_for_each(|place| cluster.pause(place))?;
-    (0..NODES).try_for_each(|place| cluster.kill(place))?;
+    running.iter().try_for_each(|place| cluster.pause(*place))?;
+    running.iter().try_for_each(|place| cluster.kill(*place))?;
     disks.iter().try_for_each(Disk::cut_power)?;
     disks.iter().try_for_each(Disk::restore_power)
 }

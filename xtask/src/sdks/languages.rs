@@ -8,6 +8,8 @@ pub(super) const GUIDES: [&str; 2] = ["docs/use/producers.md", "docs/use/workers
 
 /// Documents whose shell commands are among the steps below.
 pub(crate) const SDK_DOCUMENTS: &[&str] = &[
+    "docs/use/django.md",
+    "docs/use/spring-boot.md",
     "sdks/conformance/README.md",
     "sdks/go/README.md",
     "sdks/java/README.md",
@@ -86,6 +88,11 @@ pub(super) const SDKS: &[Sdk] = &[
                 "cd \"$SDK\"; mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$OLDPWD/repository\" test",
             ),
             (
+                "starter",
+                "cd \"$SDKS/spring-boot\"
+                mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$OLDPWD/repository\" install",
+            ),
+            (
                 "example",
                 "repository=$PWD/repository; cd \"$SDK/examples/spring-boot\"
                 mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$repository\" \
@@ -150,12 +157,24 @@ pub(super) const SDKS: &[Sdk] = &[
             ("tools", "venv/bin/pip install --quiet --no-compile \"$(echo dist/*.whl)[dev]\""),
             (
                 "lint",
-                "cd \"$SDK\"; tools=$OLDPWD/venv/bin; folders=(. ../conformance ../../bench/peers/sdks)
+                "cd \"$SDK\"; tools=$OLDPWD/venv/bin
+                folders=(. ../conformance ../../bench/peers/sdks ../../xtask/interop)
                 $tools/ruff check --config pyproject.toml \"${folders[@]}\"
                 $tools/ruff format --check --config pyproject.toml --exclude '*.md' \"${folders[@]}\"
                 $tools/mypy",
             ),
             ("tests", "cd \"$SDK\"; \"$OLDPWD/venv/bin/pytest\""),
+            // Django's tasks need Python 3.12.
+            (
+                "tools",
+                "if python3 -c 'import sys; sys.exit(sys.version_info < (3, 12))'; then python3 -m venv django
+                elif ! PYENV_VERSION=3.12 python3.12 -m venv django; then
+                    rm -rf django
+                    micromamba create --yes --quiet --prefix \"$PWD/django\" -c conda-forge python=3.12 pip
+                fi
+                django/bin/python -m pip install --quiet --no-compile \"$(echo dist/*.whl)[django]\" pytest",
+            ),
+            ("django", "cd \"$SDK\"; \"$OLDPWD/django/bin/pytest\" tests/test_django*.py"),
         ],
         producer: "venv/bin/python producer.py",
         worker: "venv/bin/python worker.py",

@@ -34,6 +34,10 @@ pub(crate) struct SdksArgs {
     /// Measure the workers instead, each for this number of seconds, and print a table.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "10")]
     measure: Option<u32>,
+    /// Run workers with tokens that expire instead, for this number of minutes. Tokens last a twentieth of it.
+    #[arg(long, value_name = "MINUTES", num_args = 0..=1, require_equals = true, default_missing_value = "20")]
+    #[arg(conflicts_with = "measure", value_parser = clap::value_parser!(u32).range(2..))]
+    renewal: Option<u32>,
     /// Run only the conformance scenarios that are fast and pass on a busy machine.
     #[arg(long)]
     quick: bool,
@@ -93,6 +97,9 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     if let Some(seconds) = args.measure {
         return measure(&chosen, seconds, folder, &program);
     }
+    if let Some(minutes) = args.renewal {
+        return renewal(&chosen, minutes, folder, &program);
+    }
     RELEASES.last().context("there is a release")?.extract(&folder.join(RELEASE))?;
     let site = Site { folder, program: &program, measured: 0, is_quick: args.quick };
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
@@ -151,9 +158,9 @@ fn choose(languages: &[String]) -> Result<Vec<&'static Sdk>> {
     Ok(chosen)
 }
 
-/// Copies the files that git tracks or would add: the SDKs, and the benchmark that their linters also check.
+/// Copies the files that git tracks or would add: the SDKs, and the programs that their linters also check.
 fn copy_sdks(folder: &Path) -> Result<()> {
-    let list = ["ls-files", "--cached", "--others", "--exclude-standard", "sdks", "bench/peers/sdks"];
+    let list = ["ls-files", "--cached", "--others", "--exclude-standard", "sdks", "bench/peers/sdks", "xtask/interop"];
     let listed = output(Command::new("git").args(list))?;
     for file in listed.lines() {
         let to = folder.join(file);
@@ -181,6 +188,21 @@ fn test(sdk: &Sdk, site: &Site<'_>) -> Result<()> {
 
     let place = site.place(sdk, format!("{}-released-sdk", sdk.name), released_sdk.subject)?;
     site.run_steps(&place, [("build", released_sdk.build), scenarios]).map(drop)
+}
+
+/// Runs the workers of all SDKs together, while their issuer rotates keys and fails, and the server restarts.
+fn renewal(sdks: &[&Sdk], minutes: u32, folder: &Path, program: &Path) -> Result<()> {
+    install(&[("openssl version", "openssl")])?;
+    let site = Site { folder, program, measured: 0, is_quick: false };
+    let mut runner = Command::new("python3");
+    runner.arg(folder.join("sdks/conformance/renewal.py")).arg("--program").arg(program);
+    runner.args(["--minutes", &minutes.to_string()]).current_dir(folder);
+    for sdk in sdks {
+        site.run_steps(&site.today(sdk)?, build_steps(sdk))?;
+        runner.args(["--subject", sdk.name, &format!("env --chdir={} {}", sdk.name, sdk.subject)]);
+    }
+    ensure!(runner.status().context("cannot run python3")?.success(), "a worker has ended, or a task is lost");
+    Ok(())
 }
 
 /// Measures the worker of each SDK, and the load generator's connections, which claim and complete one task at a time.

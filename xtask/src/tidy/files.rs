@@ -66,14 +66,16 @@ const EMPTY_NAMES: &[&str] =
 /// Files that name the current version, each with the text before it.
 const VERSIONED: &[(&str, &str)] = &[
     ("deploy/helm/codeq/Chart.yaml", "appVersion: \""),
+    ("docs/use/spring-boot.md", "<version>"),
     ("sdks/go/identity.go", "const Version = \""),
     ("sdks/java/README.md", "<version>"),
     ("sdks/java/README.md", "/codeq-"),
-    ("sdks/java/examples/spring-boot/pom.xml", "<artifactId>codeq</artifactId>\n      <version>"),
+    ("sdks/java/examples/spring-boot/pom.xml", "codeq-spring-boot-starter</artifactId>\n      <version>"),
     ("sdks/java/pom.xml", "<artifactId>codeq</artifactId>\n  <version>"),
     ("sdks/java/src/main/java/codeq/Identity.java", "VERSION = \""),
     ("sdks/python/pyproject.toml", "\nversion = \""),
     ("sdks/python/src/codeq/version.py", "\nVERSION = \""),
+    ("sdks/spring-boot/pom.xml", "codeq-spring-boot-starter</artifactId>\n  <version>"),
     ("sdks/typescript/README.md", "/codeq-"),
     ("sdks/typescript/examples/express/package.json", "/codeq-"),
     ("sdks/typescript/package.json", "\"version\": \""),

@@ -19,8 +19,9 @@ pub use misplaced::Misplaced;
 pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardUsage, TenantQuota};
 pub use requests::{
     ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
-    CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, MissedRuns, NackBody, NoBody,
-    OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody, ResultBatchBody, ResultBody,
-    ResultItem, SaveBody, ScheduleBody, ScheduledTask, SignInBody, SubscribeBody,
+    CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, LogBody, MissedRuns,
+    NackBody, NoBody, OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody,
+    ResultBatchBody, ResultBody, ResultItem, SaveBody, ScheduleBody, ScheduledTask, SignInBody, SsoFinishBody,
+    SsoStartBody, SubscribeBody,
 };
 pub use topic::{Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};

@@ -248,7 +248,7 @@ mod tests {
     }
 }
 
-/// The response to saved values.
+/// The response to saved values, or to text for a log.
 #[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
 pub struct Saved {

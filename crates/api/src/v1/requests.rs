@@ -163,6 +163,22 @@ json_object! {
 }
 
 json_object! {
+    /// Text for the log of an attempt.
+    #[schemars(rename = "AppendLog", deny_unknown_fields)]
+    pub struct LogBody<'a> {
+        /// Lease token.
+        lease_token: Text<'a> = "leaseToken",
+        /// The text, with its line breaks. At most 16 KiB.
+        #[schemars(required)]
+        text: Text<'a> = "text",
+        /// The number of bytes that the attempt has logged before this text. With it, a repetition has no effect.
+        #[schemars(range(min = 0))]
+        offset: Int = "offset",
+        ..unknown
+    }
+}
+
+json_object! {
     /// The release of a claimed task. The attempt is not counted.
     #[schemars(rename = "Abandon")]
     pub struct ReleaseBody<'a> {
@@ -402,6 +418,27 @@ json_object! {
         /// The token.
         #[schemars(required)]
         token: Text<'a> = "token",
+        ..unknown
+    }
+}
+
+json_object! {
+    /// The start of a single sign-on.
+    #[schemars(rename = "SsoStart", deny_unknown_fields)]
+    pub struct SsoStartBody<'a> {
+        /// Whether the identity provider must ask for an account, even if the user is signed in there.
+        ask_for_account: bool = "askForAccount",
+        ..unknown
+    }
+}
+
+json_object! {
+    /// The end of a single sign-on.
+    #[schemars(rename = "SsoFinish", deny_unknown_fields)]
+    pub struct SsoFinishBody<'a> {
+        /// The query with which the identity provider has sent the browser back, without the question mark.
+        #[schemars(required)]
+        query: Text<'a> = "query",
         ..unknown
     }
 }

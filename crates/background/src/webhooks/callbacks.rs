@@ -7,21 +7,21 @@ use api::Code;
 use api::json::Writer;
 use auth::rate_limits::{Client, Quota, RetryAfter};
 use base::rows::{Row, RowWriter};
-use base::{Index, Millis, ShardId};
+use base::{Index, Mono, ShardId};
 use bytes::Bytes;
 use cluster::Freshness;
-use config::settings::WebhookSettings;
 use observe::duties::CallKind;
 use queue::checkpoint::{COMPLETED, DEAD, FAILED, PAYLOADS};
-use queue::webhooks::{Callback, CallbackEnd, CallbackId, CallbackOp, CallbacksOf};
+use queue::webhooks::{Callback, CallbackEnd, CallbackId, CallbackOp, CallbacksOf, ending_of};
 use queue::{Payload, Rejection, TaskId, TaskView, record};
 use service::operations;
 use service::queries::{self, Lookup};
 use service::shards::Shards;
 use service::wire::{artifacts_json, has_ended, state, trace_parent, trace_state};
 
+use crate::webhooks::backoff;
 use crate::webhooks::courier::Courier;
-use crate::webhooks::sender::{Message, Sender, trace_headers};
+use crate::webhooks::sender::{Message, Response, Sender, reason, trace_headers};
 
 /// Delay before an operation or a read is repeated.
 const AGAIN: Duration = Duration::from_millis(200);
@@ -35,8 +35,12 @@ const GONE: u16 = 410;
 /// The next step for a callback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// It has ended, or another node takes care of it.
+    /// It has ended.
     Over,
+    /// This node seems not to lead the shard. If it does, it must read the shard's callbacks again.
+    Deposed,
+    /// Try again at this time of the node's clock.
+    At(Mono),
     /// Try again after this time.
     After(Duration),
 }
@@ -57,59 +61,85 @@ impl PendingCallback {
     }
 }
 
-/// The delay after try number `tries`.
-fn backoff(settings: &WebhookSettings, tries: u32) -> Millis {
-    let doubled = settings.backoff_base.0.checked_shl(tries.saturating_sub(1)).filter(|_| tries <= 32);
-    Millis(doubled.unwrap_or(u64::MAX)).min(settings.backoff_max)
-}
-
-/// Tries to deliver a callback once.
-pub(super) async fn deliver(courier: Arc<Courier>, sender: Arc<Sender>, pending: PendingCallback) -> Next {
-    let shards = &courier.shards;
-    let (shard, id) = (pending.task.shard, pending.id);
-    let callback = match find(shards, shard, id).await {
-        Ok(Some(callback)) if !callback.has_failed => callback,
-        Ok(Some(_)) => return Next::Over,
-        Ok(None) => return vanished(&courier, &pending).await,
-        Err(Unreadable) => return Next::After(AGAIN),
-    };
-    if let Err(RetryAfter(wait)) = courier.rate_limits.take(Quota::TaskResult, || Client::of(&callback.url)) {
-        return Next::After(wait);
-    }
-    let view = match callback.recorded() {
-        Some(view) => view,
-        None => match ended_task(shards, &callback.tenant, callback.task).await {
-            Ok(Some(view)) => view,
-            // The task was redriven or deleted since. Usually the callback has changed too.
-            Ok(None) if has_task(shards, &callback).await => return Next::After(AGAIN),
-            Ok(None) => return end(&courier, &callback, false, "the task no longer exists").await,
-            Err(Unreadable) => return Next::After(AGAIN),
-        },
+/// Tries to deliver a callback once. Also returns whether the receiver has answered, if it was called.
+pub(super) async fn deliver(
+    courier: Arc<Courier>,
+    sender: Arc<Sender>,
+    pending: PendingCallback,
+) -> (Next, Option<bool>) {
+    let (callback, view) = match prepare(&courier, &pending).await {
+        Ok(prepared) => prepared,
+        Err(next) => return (next, None),
     };
     let options = view.options.as_deref();
     let message = Message {
         id: format!("res-{}-{}", callback.task, callback.ending),
+        tenant: callback.tenant.clone(),
         body: body(&view),
         headers: trace_headers(trace_parent(options), trace_state(options)),
     };
-    let answered = sender.post(&callback.url, &message).await;
-    let settings = courier.webhooks.settings();
-    let tries = callback.tries + 1;
-    let (is_delivered, is_gone) = (matches!(answered, Ok(200..300)), answered == Ok(GONE));
-    let reason = answered.map_or_else(|why| why, |status| format!("status {status}"));
-    if is_delivered || is_gone || tries >= settings.tries_max {
-        return end(&courier, &callback, is_delivered, &reason).await;
+    let sent = sender.post(&callback.url, &message).await;
+    let has_answered = sent.is_ok();
+    (record_try(&courier, &callback, sent).await, Some(has_answered))
+}
+
+/// Reads a callback and its result. The error is the next step of one that cannot be sent now.
+async fn prepare(courier: &Courier, pending: &PendingCallback) -> Result<(Callback, TaskView), Next> {
+    let (node, shard) = (courier.shards.node(), pending.task.shard);
+    if node.leader(shard) != node.id() {
+        return Err(Next::Deposed);
     }
-    let delay = backoff(&settings, tries);
-    let retry = CallbackOp::Retry { id, tries: callback.tries, delay, error: &reason };
-    match propose(shards, shard, retry).await {
-        Some(Ok(())) => Next::After(delay.to_std()),
-        Some(_) => Next::After(AGAIN),
-        None => Next::Over,
+    let callback = match find(&courier.shards, shard, pending.id).await {
+        Ok(Some(callback)) if !callback.has_failed => callback,
+        Ok(Some(_)) => return Err(Next::Over),
+        Ok(None) => return Err(vanished(courier, pending).await),
+        Err(Unreadable) => return Err(Next::After(AGAIN)),
+    };
+    let token = courier.rate_limits.take(Quota::TaskResult, || Client::of(&callback.url));
+    token.map_err(|RetryAfter(wait)| Next::After(wait))?;
+    let view = result_of(courier, &callback).await?;
+    Ok((callback, view))
+}
+
+/// Reads the task as it ended. The error is the next step. A callback fails if its result no longer exists.
+pub(super) async fn result_of(courier: &Courier, callback: &Callback) -> Result<TaskView, Next> {
+    if let Some(view) = callback.recorded() {
+        return Ok(view);
+    }
+    match same_end(&courier.shards, callback).await {
+        Ok(Some(view)) => Ok(view),
+        // The task was redriven or deleted since. Usually the callback has changed too.
+        Ok(None) if has_task(&courier.shards, callback).await => Err(Next::After(AGAIN)),
+        Ok(None) => Err(end(courier, callback, false, "the task was deleted or redriven").await),
+        Err(Unreadable) => Err(Next::After(AGAIN)),
     }
 }
 
-/// Reports a callback that was deleted with its task, at the end of the retention or by a client. If the task still
+/// Reads the task of a callback. `None`: it was deleted or redriven.
+async fn same_end(shards: &Shards, callback: &Callback) -> Result<Option<TaskView>, Unreadable> {
+    Ok(ended_task(shards, &callback.tenant, callback.task).await?.filter(|view| ending_of(view) == callback.ending))
+}
+
+async fn record_try(courier: &Courier, callback: &Callback, sent: Result<Response, String>) -> Next {
+    let settings = courier.webhooks.settings();
+    let (response, tries) = (sent.as_ref().ok().copied(), callback.tries + 1);
+    let (status, reason) = (response.map(|response| response.status), reason(sent));
+    let is_delivered = matches!(status, Some(200..300));
+    if is_delivered || status == Some(GONE) || tries >= settings.tries_max {
+        return end(courier, callback, is_delivered, &reason).await;
+    }
+    let asked = response.and_then(|response| response.retry_after);
+    let delay = backoff::delay(&settings, tries, asked, getrandom::u64().unwrap_or_default());
+    let retry = CallbackOp::Retry { id: callback.id(), tries: callback.tries, delay, error: &reason };
+    let due = courier.shards.monotonic() + delay;
+    match propose(&courier.shards, callback.task.shard, retry).await {
+        Some(Ok(())) => Next::At(due),
+        Some(_) => Next::After(AGAIN),
+        None => Next::Deposed,
+    }
+}
+
+/// Reports a callback that was deleted with its task, by a client or by the retention of version 0.3. If the task still
 /// exists, or another node leads, the callback has ended in the usual way.
 async fn vanished(courier: &Courier, pending: &PendingCallback) -> Next {
     let PendingCallback { task, tenant, command, .. } = pending;
@@ -149,7 +179,8 @@ async fn end(courier: &Courier, callback: &Callback, is_delivered: bool, reason:
             // The task was redriven or edited since it was read.
             Some(Err(Rejection::RecordChanged)) => {}
             // Another leader has recorded the end, or the task was deleted.
-            Some(_) | None => return Next::Over,
+            Some(_) => return Next::Over,
+            None => return Next::Deposed,
         }
     }
     Next::After(AGAIN)
@@ -200,7 +231,7 @@ async fn has_task(shards: &Shards, callback: &Callback) -> bool {
     for _ in 0..5 {
         let again = find(shards, callback.task.shard, callback.id()).await;
         let is_same = matches!(&again, Ok(Some(again)) if again.record.is_none());
-        if !is_same || !matches!(ended_task(shards, &callback.tenant, callback.task).await, Ok(None)) {
+        if !is_same || !matches!(same_end(shards, callback).await, Ok(None)) {
             return true;
         }
         tokio::time::sleep(AGAIN).await;
@@ -243,17 +274,4 @@ fn body(view: &TaskView) -> Bytes {
     object.text("tenantId", &view.tenant);
     object.end();
     out.into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Goal: the tries are at 0, 2, 6, 14 and 30 s with the default settings, and the delay has a maximum.
-    #[test]
-    fn delays_double_up_to_their_maximum() {
-        let settings = WebhookSettings::default();
-        let delays = [1, 2, 3, 4, 5, 6, 33, 100].map(|tries| backoff(&settings, tries).0 / 1_000);
-        assert_eq!(delays, [2, 4, 8, 16, 32, 60, 60, 60]);
-    }
 }

@@ -1,11 +1,11 @@
 //! Decides when each call starts: follows the leadership, the inbox and the times of retries.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::{Millis, ShardId};
+use base::{Millis, Mono, ShardId};
 use cluster::Freshness;
 use config::settings::WebhookSettings;
 use observe::duties::CallKind;
@@ -17,12 +17,13 @@ use tokio::task::{Id, JoinSet};
 use crate::runner::Duty;
 use crate::wakeup::POLL_INTERVAL;
 use crate::webhooks::callbacks::{Next, PendingCallback, deliver};
+use crate::webhooks::clients;
 use crate::webhooks::courier::Courier;
 use crate::webhooks::inbox::Inbox;
 use crate::webhooks::lanes::{Lanes, Target};
 use crate::webhooks::notifications::{depth, notify};
 use crate::webhooks::ready::{Notice, Ready};
-use crate::webhooks::sender::{self, Sender};
+use crate::webhooks::sender::Sender;
 
 /// Number of callbacks that are read at once.
 const PAGE: usize = 500;
@@ -37,6 +38,17 @@ enum Job {
     Ready(Box<Notice>),
 }
 
+/// Identifies a callback in the cluster.
+type Key = (ShardId, CallbackId);
+
+/// Where a callback is.
+enum Place {
+    /// It waits for this time of the node's clock.
+    Later(Mono),
+    /// It waits for its turn or is on its way. `again`: it was restarted meanwhile, and is due at this time.
+    Lanes { again: Option<Mono> },
+}
+
 /// Starts the calls. Those in progress at the stop are repeated by the next leader.
 pub(crate) struct Dispatcher {
     courier: Arc<Courier>,
@@ -46,12 +58,10 @@ pub(crate) struct Dispatcher {
     sender: Arc<Sender>,
     lanes: Lanes<Job>,
     /// Callbacks that wait for their next try.
-    later: BTreeMap<(Instant, u64), (Target, Job)>,
-    /// Keeps the keys of `later` unique.
-    number: u64,
+    later: BTreeMap<(Mono, Key), (Target, PendingCallback)>,
     /// Callbacks in `lanes`, in `later` or on their way.
-    known: HashSet<(ShardId, CallbackId)>,
-    calls: JoinSet<Next>,
+    known: HashMap<Key, Place>,
+    calls: JoinSet<(Next, Option<bool>)>,
     running: HashMap<Id, (Target, Job)>,
     ready: Ready,
     /// When the subscriptions may be read again, if they have changed.
@@ -75,7 +85,9 @@ impl Duty for Dispatcher {
             while let Some((target, job)) = self.lanes.start() {
                 self.start(target, job);
             }
-            let next_retry = self.later.keys().next().map(|(time, _)| *time);
+            let now = self.courier.shards.monotonic();
+            let wait = |time: Mono| Duration::from_millis(time.0.saturating_sub(now.0));
+            let next_retry = self.later.keys().next().map(|(time, _)| Instant::now() + wait(*time));
             let due = [Some(next_poll), next_retry, self.ready.next(), self.refresh].into_iter().flatten().min();
             tokio::select! {
                 () = inbox.wakeup.wait_until(due) => {}
@@ -89,17 +101,16 @@ impl Duty for Dispatcher {
 }
 
 impl Dispatcher {
-    pub(crate) fn new(courier: Courier, inbox: Arc<Inbox>) -> Dispatcher {
+    pub(crate) fn new(courier: Arc<Courier>, inbox: Arc<Inbox>) -> Dispatcher {
         let settings = courier.webhooks.settings();
         Dispatcher {
             lanes: Lanes::new(settings.calls_max),
-            sender: Arc::new(Sender::new(settings.clone(), sender::system)),
+            sender: Arc::new(Sender::new(settings.clone(), clients::system)),
             settings,
-            courier: Arc::new(courier),
+            courier,
             inbox,
             later: BTreeMap::new(),
-            number: 0,
-            known: HashSet::new(),
+            known: HashMap::new(),
             calls: JoinSet::new(),
             running: HashMap::new(),
             ready: Ready::default(),
@@ -112,7 +123,7 @@ impl Dispatcher {
         let settings = self.courier.webhooks.settings();
         if !Arc::ptr_eq(&settings, &self.settings) {
             self.lanes.set_running_max(settings.calls_max);
-            self.sender = Arc::new(Sender::new(settings.clone(), sender::system));
+            self.sender = Arc::new(Sender::new(settings.clone(), clients::system));
             self.settings = settings;
         }
     }
@@ -142,7 +153,7 @@ impl Dispatcher {
             self.courier.webhooks.begun(shard);
             for callback in page.found {
                 let wait = Millis(callback.due.0.saturating_sub(page.now.0));
-                self.add(&callback, wait.to_std());
+                self.add(&callback, self.courier.shards.monotonic() + wait);
             }
             of.from = page.next;
             if page.next.is_none() {
@@ -163,20 +174,25 @@ impl Dispatcher {
         }
     }
 
-    fn add(&mut self, callback: &Callback, wait: Duration) {
-        let id = (callback.task.shard, callback.id());
-        if self.known.insert(id) {
-            let target = Target::of(&callback.tenant, &callback.url);
-            self.plan(target, Job::Callback(PendingCallback::of(callback)), wait);
+    /// Plans the next try of a callback. For a known one, the earlier time applies.
+    fn add(&mut self, callback: &Callback, due: Mono) {
+        let key = (callback.task.shard, callback.id());
+        match self.known.get_mut(&key) {
+            Some(Place::Lanes { again }) => *again = Some(due),
+            Some(Place::Later(planned)) if *planned <= due => {}
+            known => {
+                if let Some(Place::Later(planned)) = known {
+                    self.later.remove(&(*planned, key));
+                }
+                self.plan(Target::of(&callback.tenant, &callback.url), PendingCallback::of(callback), due);
+            }
         }
     }
 
-    fn plan(&mut self, target: Target, job: Job, wait: Duration) {
-        if wait.is_zero() {
-            return self.lanes.push(&target, job);
-        }
-        self.number += 1;
-        self.later.insert((Instant::now() + wait, self.number), (target, job));
+    fn plan(&mut self, target: Target, pending: PendingCallback, due: Mono) {
+        let key = (pending.task.shard, pending.id);
+        self.known.insert(key, Place::Later(due));
+        self.later.insert((due, key), (target, pending));
     }
 
     async fn take_news(&mut self) {
@@ -193,7 +209,7 @@ impl Dispatcher {
                 let task = callback.task;
                 tracing::warn!(event = "webhook.dropped", %task, "too many callbacks wait for delivery");
             } else {
-                self.add(&callback, Duration::ZERO);
+                self.add(&callback, self.courier.shards.monotonic());
             }
         }
         let now = Instant::now();
@@ -232,9 +248,11 @@ impl Dispatcher {
     /// interval.
     async fn take_due(&mut self) {
         let now = Instant::now();
-        while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= now) {
-            let (target, job) = entry.remove();
-            self.lanes.push(&target, job);
+        let of_node = self.courier.shards.monotonic();
+        while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= of_node) {
+            let ((_, key), (target, pending)) = entry.remove_entry();
+            self.known.insert(key, Place::Lanes { again: None });
+            self.lanes.push(&target, Job::Callback(pending));
         }
         for (subscription, missed) in self.ready.missed(now) {
             let mut full = BTreeSet::new();
@@ -257,29 +275,36 @@ impl Dispatcher {
     fn start(&mut self, target: Target, job: Job) {
         let (courier, sender) = (self.courier.clone(), self.sender.clone());
         let call = match job.clone() {
-            Job::Callback(pending) => self.calls.spawn(deliver(courier, sender, pending)),
-            Job::Ready(notice) => self.calls.spawn(async move {
-                notify(courier, sender, *notice).await;
-                Next::Over
-            }),
+            Job::Callback(pending) => {
+                self.known.insert((pending.task.shard, pending.id), Place::Lanes { again: None });
+                self.calls.spawn(deliver(courier, sender, pending))
+            }
+            Job::Ready(notice) => self.calls.spawn(async move { (Next::Over, notify(courier, sender, *notice).await) }),
         };
         self.running.insert(call.id(), (target, job));
     }
 
-    fn end(&mut self, ended: Result<(Id, Next), tokio::task::JoinError>) {
-        let (id, next) = match ended {
-            Ok((id, next)) => (id, next),
-            // The panic handler has logged the bug.
-            Err(panicked) => (panicked.id(), Next::After(POLL_INTERVAL)),
-        };
+    fn end(&mut self, ended: Result<(Id, (Next, Option<bool>)), tokio::task::JoinError>) {
+        // The panic handler has logged the bug.
+        let (id, (next, has_answered)) = ended.unwrap_or_else(|bug| (bug.id(), (Next::After(POLL_INTERVAL), None)));
         let (target, job) = self.running.remove(&id).expect("a call is known until it ends");
-        self.lanes.end(&target);
-        let Job::Callback(pending) = &job else { return };
-        match next {
-            Next::Over => {
-                self.known.remove(&(pending.task.shard, pending.id));
+        self.lanes.end(&target, has_answered);
+        let Job::Callback(pending) = job else { return };
+        let again = match self.known.remove(&(pending.task.shard, pending.id)) {
+            Some(Place::Lanes { again }) => again,
+            _ => None,
+        };
+        let due = match next {
+            Next::Over => None,
+            Next::Deposed => {
+                self.inbox.news.lock().led.remove(&pending.task.shard);
+                None
             }
-            Next::After(wait) => self.plan(target, job, wait),
+            Next::At(due) => Some(due),
+            Next::After(wait) => Some(self.courier.shards.monotonic() + Millis(wait.as_millis() as u64 + 1)),
+        };
+        if let Some(due) = due.into_iter().chain(again).min() {
+            self.plan(target, pending, due);
         }
     }
 }

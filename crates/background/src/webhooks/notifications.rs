@@ -5,21 +5,26 @@ use std::sync::Arc;
 use api::json::Writer;
 use auth::rate_limits::{Client, Quota};
 use cluster::Freshness;
-use hyper::HeaderMap;
 use observe::duties::CallKind;
+use reqwest::header::HeaderMap;
 use service::queries;
 use service::shards::Shards;
 
 use crate::webhooks::courier::Courier;
 use crate::webhooks::ready::Notice;
-use crate::webhooks::sender::{Message, Sender};
+use crate::webhooks::sender::{Message, Response, Sender, reason};
 
-/// Notifies a subscription once. A notification is a hint, so it is not repeated.
-pub(super) async fn notify(courier: Arc<Courier>, sender: Arc<Sender>, (subscription, command): Notice) {
+/// Notifies a subscription once. A notification is a hint, so it is not repeated. Returns whether the receiver has
+/// answered, if it was called.
+pub(super) async fn notify(
+    courier: Arc<Courier>,
+    sender: Arc<Sender>,
+    (subscription, command): Notice,
+) -> Option<bool> {
     let ready = depth(&courier.shards, &subscription.tenant, &command).await;
     let has_token = || courier.rate_limits.take(Quota::QueueReady, || Client::of(&subscription.url)).is_ok();
     if ready == 0 || !has_token() {
-        return;
+        return None;
     }
     let id = format!("ntf-{:016x}{:016x}", getrandom::u64().unwrap_or_default(), getrandom::u64().unwrap_or_default());
     let mut body = Vec::with_capacity(256);
@@ -31,14 +36,17 @@ pub(super) async fn notify(courier: Arc<Courier>, sender: Arc<Sender>, (subscrip
     object.time("sentAt", courier.shards.now().0);
     object.text("notificationId", &id);
     object.end();
-    let sent = sender.post(&subscription.url, &Message { id, body: body.into(), headers: HeaderMap::new() }).await;
-    let is_delivered = matches!(sent, Ok(200..300));
+    let message = Message { id, tenant: subscription.tenant.clone(), body: body.into(), headers: HeaderMap::new() };
+    let sent = sender.post(&subscription.url, &message).await;
+    let has_answered = sent.is_ok();
+    let is_delivered = matches!(sent, Ok(Response { status: 200..300, .. }));
     let count = courier.metrics.calls.add(CallKind::QueueReady, &command, is_delivered);
     // A subscriber that is away fails each notification, so the lines come at doubling intervals.
     if !is_delivered && count.is_power_of_two() {
-        let reason = sent.map_or_else(|why| why, |status| format!("status {status}"));
+        let reason = reason(sent);
         tracing::warn!(event = "subscription.failed", %command, reason, count, "a notification was not delivered");
     }
+    Some(has_answered)
 }
 
 /// Returns the number of ready tasks of a queue, or 0 if its shard cannot be read.

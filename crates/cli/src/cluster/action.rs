@@ -6,6 +6,7 @@ use std::time::Duration;
 use client::{AnyRequest, Repeat};
 use serde::Deserialize;
 
+use crate::interrupt::Notice;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::response::{parse_or_report, report_failure, report_refusal};
@@ -35,6 +36,7 @@ pub(crate) fn act<T: for<'a> Deserialize<'a>>(
     extra: Duration,
     describe: impl Fn(&T) -> String,
 ) -> ExitCode {
+    let _notice = Notice::new("the cluster may still complete the action; check with codeq member list".into());
     match endpoint.act(request, extra) {
         Ok(response) if response.status == 200 => {
             let Some(done) = parse_or_report::<T>(&response) else { return ExitCode::FAILURE };

@@ -1,4 +1,4 @@
-//! `codeq members` and `codeq version`: list the members of a cluster.
+//! `codeq member list` and `codeq version`: list the members of a cluster.
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -8,10 +8,14 @@ use serde::Deserialize;
 
 use crate::cluster::action::{ACTION_TIMEOUT, ActionResult, act, post};
 use crate::cluster::join::with_default_port;
+use crate::cluster::members::{MembersArgs, members};
 use crate::remote::endpoint::EndpointArgs;
 
 #[derive(Subcommand)]
 pub(crate) enum MemberCommand {
+    /// List the cluster members and their health.
+    #[command(after_help = "Example:\n  codeq member list --endpoints http://127.0.0.1:8080,http://127.0.0.1:8081")]
+    List(MembersArgs),
     /// Add a node that has no cluster.
     #[command(after_help = "Example:\n  codeq member add node-d:7000")]
     Add {
@@ -82,10 +86,11 @@ struct AddedMember {
     note: String,
 }
 
-/// Changes the members of the cluster.
+/// Lists or changes the members of the cluster.
 pub(crate) fn member(command: &MemberCommand) -> ExitCode {
     let note = |done: &ActionResult| done.note.clone();
     match command {
+        MemberCommand::List(args) => members(args),
         MemberCommand::Add { address, replica, endpoint } => {
             let body = serde_json::json!({ "address": with_default_port(address), "replica": replica });
             let when = if *replica { "after promotion" } else { "after it has caught up" };

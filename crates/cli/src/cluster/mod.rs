@@ -5,13 +5,14 @@
 //! | state | `members`, `status`, `health`, `check`, `wait`, `which_endpoint` |
 //! | changes | `join`, `membership`, `leader`, `token` |
 //! | data | `snapshot`, `checkpoint` |
-//! | diagnosis | `history`, `timeline`, `monitor`, `debug` |
+//! | diagnosis | `history`, `timeline`, `monitor`, `debug`, `explain` |
 //! | shared | `action` sends a change; `format` and `json` serve the output |
 
 mod action;
 pub(crate) mod check;
 mod checkpoint;
 pub(crate) mod debug;
+mod explain;
 mod format;
 pub(crate) mod health;
 pub(crate) mod history;

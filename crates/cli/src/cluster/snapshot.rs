@@ -11,6 +11,7 @@ use server::offline::{Consistency, Manifest, NewFile, SavedGroup};
 
 use crate::cluster::checkpoint::trigger;
 use crate::exit::{CHECK_FAILED, failed, usage_error};
+use crate::interrupt::Notice;
 use crate::local::environment::Settings;
 use crate::local::new_cluster::{next_steps, now};
 use crate::output;
@@ -260,8 +261,10 @@ fn restore_online(args: &RestoreArgs) -> ExitCode {
         Err(error) => return failed(&format!("cannot parse the response of the server: {error}")),
     };
     let Some(cluster) = of.cluster_id else {
-        return failed("the server is not a member of a cluster yet; see codeq members");
+        return failed("the server is not a member of a cluster yet; see codeq member list");
     };
+    let _notice =
+        Notice::new("if the server has the whole file, it still restores it; check with codeq cluster events".into());
     match args.endpoint.upload(&format!("/cluster/snapshot?confirm={cluster}"), &args.file, RESTORE_TIMEOUT) {
         Ok(response) if response.status == 200 => {
             output::data(&format!("restored {}, into cluster {cluster}", summary(&manifest)));

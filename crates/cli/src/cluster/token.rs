@@ -1,4 +1,4 @@
-//! `codeq token`: manages join tokens, with which nodes become members.
+//! `codeq token`: manages join tokens, with which nodes become members. `explain` is about access tokens.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::cluster::action::{ACTION_TIMEOUT, ActionResult, act, post};
+use crate::cluster::explain;
 use crate::output;
 use crate::output::fields::{FieldArgs, items};
 use crate::output::table::columns;
@@ -17,6 +18,12 @@ use crate::remote::response::{parse_or_report, report_failure, report_refusal};
 
 #[derive(Subcommand)]
 pub(crate) enum TokenCommand {
+    /// Show why the server refuses an access token, or what the token may do.
+    ///
+    /// The command explains the token that other commands would send. It exits with 5 if the token is refused, and with
+    /// 3 if the server cannot fetch the keys of its issuer.
+    #[command(after_help = "Example:\n  codeq token explain --token-file token")]
+    Explain(explain::ExplainArgs),
     /// Create a join token and print the command that starts a new node with it. The secret is shown only once.
     #[command(
         after_help = "Examples:\n  codeq token create --once --ttl 30m\n  token=$(codeq token create --field token)"
@@ -92,6 +99,7 @@ pub(crate) fn run(command: &TokenCommand) -> ExitCode {
             let describe = |NewToken { token, command }: &NewToken| format!("{}\n{command}", sentence(token));
             act(endpoint, request, ACTION_TIMEOUT, describe)
         }
+        TokenCommand::Explain(args) => explain::run(args),
         TokenCommand::List { fields, endpoint } => list(fields, endpoint),
         TokenCommand::Revoke { id, endpoint } => {
             let path = format!("/cluster/tokens/{id}");

@@ -7,6 +7,7 @@ use clap::Args;
 
 use crate::exit::{CHECK_FAILED, UNAVAILABLE};
 use crate::output;
+use crate::output::progress::Progress;
 use crate::remote::endpoint::EndpointArgs;
 
 /// Interval between two queries of `codeq wait`.
@@ -34,6 +35,7 @@ pub(crate) struct WaitArgs {
 pub(crate) fn wait(args: &WaitArgs) -> ExitCode {
     let begun = Instant::now();
     let wants_leader = args.leader || !(args.ready || args.voters.is_some());
+    let mut progress = Progress::new();
     loop {
         let missing = [
             wants_leader.then(|| lacks_leader(&args.endpoint)).flatten(),
@@ -45,6 +47,7 @@ pub(crate) fn wait(args: &WaitArgs) -> ExitCode {
             output::note(&format!("error: timeout after {:?}: {why}", args.longest));
             return ExitCode::from(status);
         }
+        progress.show(&format!("waiting: {why}"));
         std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -70,7 +70,7 @@ impl Log {
     pub(crate) fn brief(&self, text: impl FnOnce() -> String) {
         if self.is_brief {
             // Removes the `^C` that the terminal shows for Ctrl-C.
-            output::progress("");
+            output::status_line::overwrite("");
             output::note(&text());
         }
     }

@@ -7,10 +7,12 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::output;
 use crate::output::escape::escaped_line;
+use crate::output::names;
 
 /// The members that `id` stands for: the first one that an item has.
 const ID_MEMBERS: [&str; 4] = ["id", "taskId", "operationId", "batchId"];
@@ -28,6 +30,11 @@ impl FieldArgs {
     /// Whether the user has selected fields.
     pub(crate) fn are_given(&self) -> bool {
         !self.fields.is_empty()
+    }
+
+    /// Whether the user has selected this member, or a field inside it.
+    pub(crate) fn has(&self, member: &str) -> bool {
+        self.fields.iter().any(|name| name.split('.').next() == Some(member))
     }
 
     /// Prints the fields of each of these JSON values.
@@ -59,15 +66,22 @@ pub(crate) fn items<'a>(object: &'a str, name: &str) -> Vec<&'a str> {
     items.unwrap_or_default().into_iter().map(RawValue::get).collect()
 }
 
+/// The members of an object that are neither objects nor arrays. A payload can be nested too deeply for a `Value`.
+pub(crate) fn plain_members(object: &[u8]) -> Value {
+    let object = String::from_utf8_lossy(object);
+    let plain = members(&object).into_iter().filter(|(_, value)| !value.get().starts_with(['{', '[']));
+    Value::Object(plain.filter_map(|(name, value)| Some((name, serde_json::from_str(value.get()).ok()?))).collect())
+}
+
 fn select<'a>(item: &'a str, name: &str) -> Option<&'a str> {
     match name {
         "id" => ID_MEMBERS.iter().find_map(|member| find(item, member)),
-        _ => find(item, name),
+        _ => find(item, name).or_else(|| find(item, names::in_json(name)?)),
     }
 }
 
 /// The JSON at a path. The name of a member can contain dots, as that of a label does.
-fn find<'a>(json: &'a str, path: &str) -> Option<&'a str> {
+pub(crate) fn find<'a>(json: &'a str, path: &str) -> Option<&'a str> {
     let members = members(json);
     if let Some(value) = members.get(path) {
         return Some(value.get());
@@ -119,6 +133,11 @@ mod tests {
         check(r#"{"batchId":"b"}"#, "id", "b");
         check(r#"{"operationId":"o"}"#, "id", "o");
         check(r#"{"taskId":"t"}"#, "id", "t");
+    }
+
+    #[test]
+    fn a_field_also_has_the_name_that_tables_show() {
+        check(r#"{"command":"mail","dlq":2}"#, "queue,command,dead,leased", "mail\tmail\t2\t");
     }
 
     /// Goal: no value can start another line or column, or control the terminal.

@@ -6,12 +6,15 @@
 //! [`data`] prints a result; the command continues if the write fails. [`item`] prints an item of a list and ends the
 //! process if the write fails. Every command calls [`end`] last.
 //!
-//! The modules produce the text: `table` for lists, `record` for one object, `fields` for `--field`, and `escape` for
-//! text from others.
+//! The modules produce the text: `table` for lists, `record` for one object, `fields` for `--field`, `names` for the
+//! names of fields, `escape` for text from others, and `progress` and `status_line` for waits.
 
 pub(crate) mod escape;
 pub(crate) mod fields;
+mod names;
+pub(crate) mod progress;
 pub(crate) mod record;
+pub(crate) mod status_line;
 pub(crate) mod table;
 
 use std::io::{ErrorKind, Write};
@@ -36,6 +39,7 @@ static WRITE_FAILURE: OnceLock<WriteFailure> = OnceLock::new();
 
 /// Prints a result and a line break.
 pub(crate) fn data(text: &str) {
+    status_line::clear();
     if WRITE_FAILURE.get().is_none() {
         note_failure(writeln!(std::io::stdout(), "{text}"));
     }
@@ -100,14 +104,9 @@ pub(crate) fn pass(bytes: &[u8]) {
     let _ = std::io::stderr().write_all(bytes);
 }
 
-/// Shows progress on a single terminal line, which each call overwrites. An empty text clears the line.
-pub(crate) fn progress(text: &str) {
-    // There is no other place to report the error.
-    let _ = write!(std::io::stderr(), "\r\x1b[2K{text}");
-}
-
 /// Prints a message on standard error.
 pub(crate) fn note(text: &str) {
+    status_line::clear();
     // There is no other place to report the error.
     let _ = writeln!(std::io::stderr(), "{}", escaped(text));
 }

@@ -1,9 +1,10 @@
 //! Formats one JSON object of a response: as a table with a line per field, as JSON, or as single fields.
 
-use serde_json::Value;
+use serde_json::value::RawValue;
 
-use crate::output::escape::escaped;
+use crate::output::escape::{escaped, escaped_line};
 use crate::output::fields::FieldArgs;
+use crate::output::names;
 use crate::output::table::columns;
 
 /// How a command prints responses: the result of `--output` and `--field`.
@@ -16,14 +17,9 @@ pub(crate) enum Format<'a> {
 
 /// Formats a JSON value. In a table, an object has one line per field.
 pub(crate) fn render(body: &[u8], format: Format<'_>) -> String {
-    render_with(body, format, &[])
-}
-
-/// The same with other `names` for some fields in a table.
-pub(crate) fn render_with(body: &[u8], format: Format<'_>, names: &[(&str, &str)]) -> String {
     let text = String::from_utf8_lossy(body).into_owned();
     match format {
-        Format::Table => serde_json::from_slice::<Record>(body).map_or(text, |fields| fields.to_text(names)),
+        Format::Table => Record::parse(body).map_or_else(|| escaped(&text).into_owned(), |record| record.to_text()),
         Format::Json => text,
         Format::Fields(fields) => {
             fields.warn_about_absent(&[&text]);
@@ -32,14 +28,12 @@ pub(crate) fn render_with(body: &[u8], format: Format<'_>, names: &[(&str, &str)
     }
 }
 
-/// codeQ's members for the state of a task. A table omits them, because `state` says the same more exactly.
-const LEGACY_STATE: [&str; 2] = ["status", "lastKnownLocation"];
-
-/// The members that can be stack traces. With several lines, they follow the table.
+/// The fields that can be stack traces. With several lines, they follow the table.
 const ERRORS: [&str; 3] = ["error", "lastError", "errorStack"];
 
-/// The members of an object, unchanged and in their original order.
-struct Record(Vec<(String, Box<serde_json::value::RawValue>)>);
+/// The fields of an object with their texts, in the words of the command line.
+#[derive(Default)]
+pub(crate) struct Record(Vec<(String, String)>);
 
 impl<'de> serde::Deserialize<'de> for Record {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Record, D::Error> {
@@ -50,11 +44,13 @@ impl<'de> serde::Deserialize<'de> for Record {
                 f.write_str("an object")
             }
             fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<Record, A::Error> {
-                let mut members = Vec::new();
-                while let Some(member) = map.next_entry()? {
-                    members.push(member);
+                let mut record = Record::default();
+                while let Some((name, value)) = map.next_entry::<String, Box<RawValue>>()? {
+                    // Text unchanged, other values as JSON with all their digits.
+                    let text = serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned());
+                    record.push(names::in_text(&name), text);
                 }
-                Ok(Record(members))
+                Ok(record)
             }
         }
         deserializer.deserialize_map(Members)
@@ -62,28 +58,66 @@ impl<'de> serde::Deserialize<'de> for Record {
 }
 
 impl Record {
-    fn to_text(&self, names: &[(&str, &str)]) -> String {
+    /// Returns `None` unless `body` is a JSON object.
+    pub(crate) fn parse(body: &[u8]) -> Option<Record> {
+        let mut record: Record = serde_json::from_slice(body).ok()?;
+        record.remove("warnings");
+        record.replace_legacy_state();
+        Some(record)
+    }
+
+    /// Replaces codeQ's fields for the state of a task.
+    fn replace_legacy_state(&mut self) {
+        if self.remove("lastKnownLocation").is_some() {
+            self.remove("status");
+            self.remove("resultKey");
+            if let Some(state) = self.remove("state") {
+                let after_queue = self.0.len().min(2);
+                self.0.insert(after_queue, ("state".into(), state));
+            }
+        }
+        let Some((name, text)) = self.0.iter_mut().find(|(name, _)| name == "status") else { return };
+        (*name, *text) = match text.as_str() {
+            "dlq" => ("state".into(), "DEAD".into()),
+            "COMPLETED" | "FAILED" => ("state".into(), text.clone()),
+            // Such as `requeued`, which stands for two states.
+            _ => ("outcome".into(), text.clone()),
+        };
+    }
+
+    pub(crate) fn push(&mut self, name: &str, text: String) {
+        self.0.push((name.into(), text));
+    }
+
+    /// Removes a field and returns its text.
+    pub(crate) fn remove(&mut self, name: &str) -> Option<String> {
+        let index = self.0.iter().position(|(known, _)| known == name)?;
+        Some(self.0.remove(index).1)
+    }
+
+    /// The name and the text of a field, to change them.
+    pub(crate) fn field(&mut self, name: &str) -> Option<&mut (String, String)> {
+        self.0.iter_mut().find(|(known, _)| known == name)
+    }
+
+    pub(crate) fn to_text(&self) -> String {
         let mut rows = Vec::new();
         let mut traces = Vec::new();
-        let has = |member: &str| self.0.iter().any(|(name, _)| name == member);
-        let is_task = has("state") && has("lastKnownLocation");
-        let is_hidden = |name: &str| name == "warnings" || (is_task && LEGACY_STATE.contains(&name));
-        for (name, value) in self.0.iter().filter(|(name, _)| !is_hidden(name)) {
-            // Text unchanged, other values as JSON.
-            let text = match serde_json::from_str::<Value>(value.get()) {
-                Ok(Value::String(text)) => escaped(&text).into_owned(),
-                _ => value.get().to_owned(),
-            };
-            let other = names.iter().find(|(known, _)| known == name).map(|(_, other)| (*other).to_owned());
-            let name = other.unwrap_or_else(|| name.clone());
-            if ERRORS.contains(&&*name) && text.contains('\n') {
-                traces.push(format!("\n{name}:\n  {}", text.trim_matches('\n').replace('\n', "\n  ")));
+        for (name, text) in &self.0 {
+            if ERRORS.contains(&&**name) && text.contains('\n') {
+                traces.push(format!("\n{name}:\n{}", indented(text, 2)));
             } else {
-                rows.push(vec![name, text.replace('\n', "\n  ")]);
+                rows.push(vec![escaped_line(name).into_owned(), escaped(text).replace('\n', "\n  ")]);
             }
         }
         [columns(&rows), traces].concat().join("\n")
     }
+}
+
+/// Indents each line of a text from others, and escapes its control characters.
+pub(crate) fn indented(text: &str, spaces: usize) -> String {
+    let lines = text.trim_matches('\n').lines().map(|line| format!("{:spaces$}{}", "", escaped(line)));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -98,9 +132,13 @@ mod tests {
         assert_eq!(render(body, Format::Table), expected);
         assert_eq!(render(body, Format::Json), String::from_utf8_lossy(body));
         assert_eq!(render(b"ok", Format::Table), "ok");
-        let names = [("dlq", "dead")];
-        assert_eq!(render_with(br#"{"dlq":1}"#, Format::Table, &names), "dead  1");
-        assert_eq!(render_with(br#"{"dlq":1}"#, Format::Json, &names), r#"{"dlq":1}"#);
+        assert_eq!(render(br#"{"command":"a","dlq":1}"#, Format::Table), "queue  a\ndead   1");
+    }
+
+    /// Goal: JSON allows some control characters in its strings. They do not reach the terminal either.
+    #[test]
+    fn a_payload_cannot_control_the_terminal() {
+        assert_eq!(render("{\"payload\":[\"\u{9b}2J\"]}".as_bytes(), Format::Table), r#"payload  ["\u{9b}2J"]"#);
     }
 
     #[test]
@@ -110,12 +148,13 @@ mod tests {
         assert_eq!(render(task, Format::Table), expected);
     }
 
-    /// Goal: the table of a task has one state. A result keeps its `status`, and JSON keeps all members.
+    /// Goal: the table of a task has one state. JSON keeps all members.
     #[test]
     fn a_task_shows_one_state() {
         let task = br#"{"id":"x","status":"PENDING","lastKnownLocation":"PENDING_LIST","state":"READY"}"#;
         assert_eq!(render(task, Format::Table), "id     x\nstate  READY");
         assert_eq!(render(task, Format::Json), String::from_utf8_lossy(task));
-        assert_eq!(render(br#"{"status":"COMPLETED"}"#, Format::Table), "status  COMPLETED");
+        assert_eq!(render(br#"{"status":"COMPLETED"}"#, Format::Table), "state  COMPLETED");
+        assert_eq!(render(br#"{"status":"dlq"}"#, Format::Table), "state  DEAD");
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn cell(item: &Value, name: &str) -> String {
         Value::Null => "-".into(),
         Value::String(text) if text.is_empty() => "-".into(),
         Value::String(text) => escaped(&text.replace(['\n', '\r', '\t'], " ")).into_owned(),
-        other => other.to_string(),
+        other => escaped(&other.to_string()).into_owned(),
     }
 }
 
@@ -55,6 +55,16 @@ pub(crate) fn error_cell(item: &Value) -> String {
     }
 }
 
+/// Replaces the middle of `text` with `…` if it has more than `chars_max` characters.
+pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
+    let count = text.chars().count();
+    if count <= chars_max {
+        return text.into();
+    }
+    let (head, tail) = (chars_max / 2, chars_max.saturating_sub(1) / 2);
+    text.chars().take(head).chain(['…']).chain(text.chars().skip(count - tail)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,6 +76,11 @@ mod tests {
         assert_eq!(error_cell(&json!({"lastError": "busy\nnow"})), "busy now");
         assert_eq!(error_cell(&json!({"error": "ü".repeat(600)})), format!("{}...", "ü".repeat(ERROR_CHARS_MAX)));
         assert_eq!(error_cell(&json!({})), "-");
+    }
+
+    #[test]
+    fn a_long_text_loses_its_middle() {
+        assert_eq!([7, 6, 5].map(|most| shortened("äbcdefg", most)), ["äbcdefg", "äbc…fg", "äb…fg"]);
     }
 
     /// Goal: cells of any length are printed completely, and lines have no trailing spaces.

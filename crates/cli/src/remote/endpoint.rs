@@ -49,13 +49,17 @@ pub(crate) struct EndpointArgs {
     /// Profile with `endpoints` and `token-file`, from profiles.toml in ~/.config/codeq or in CODEQ_CONFIG_DIR.
     #[arg(help_heading = HEADING, long, value_name = "NAME", env = "CODEQ_PROFILE", hide_env_values = true)]
     profile: Option<String>,
+    /// Tenant of the tasks and queues, for operators of the cluster. With `*`, lists of tasks, dead letters and queues
+    /// show all tenants. Default: the tenant of the token, or else all.
+    #[arg(help_heading = HEADING, long = "tenant", value_name = "NAME", env = "CODEQ_TENANT", hide_env_values = true)]
+    acting_tenant: Option<String>,
     #[command(flatten)]
     trust: TrustArgs,
 }
 
 /// The flags of [`EndpointArgs`]; each takes a value.
-pub(crate) const FLAGS: [&str; 7] =
-    ["--endpoints", "--timeout", "--token-file", "--profile", "--ca", "--cert", "--key"];
+pub(crate) const FLAGS: [&str; 8] =
+    ["--endpoints", "--timeout", "--token-file", "--profile", "--tenant", "--ca", "--cert", "--key"];
 
 /// Moves the options of [`FLAGS`] from before the command name to the end of the arguments, where clap expects them.
 pub(crate) fn move_options_after_command(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
@@ -130,7 +134,13 @@ impl EndpointArgs {
     /// An address or the token is invalid.
     pub(crate) fn client(&self, side: Side) -> Result<Client> {
         let endpoints = self.endpoints().into_iter().filter(|endpoint| !endpoint.starts_with(SOCKET_PREFIX));
-        Ok(self.builder(endpoints.collect(), self.trust.read()?, side)?.patience(self.timeout).build()?)
+        let builder = self.builder(endpoints.collect(), self.trust.read()?, side)?.patience(self.timeout);
+        Ok(self.tenant().into_iter().fold(builder, Builder::tenant).build()?)
+    }
+
+    /// The tenant that the user has named. Requests about the cluster do not send it.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.acting_tenant.as_deref().filter(|tenant| !tenant.is_empty())
     }
 
     /// The client for operator requests. It tries each server once, in order.

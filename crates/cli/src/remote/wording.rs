@@ -6,7 +6,7 @@ use client::{Code, Error, Problem};
 type FieldFlag = (&'static str, &'static str, &'static str);
 
 /// Fields of task filters.
-const CONDITIONS: [FieldFlag; 19] = [
+const CONDITIONS: [FieldFlag; 22] = [
     ("command", "--queue", ""),
     ("ids", "--id", ""),
     ("workerId", "--worker", ""),
@@ -25,14 +25,17 @@ const CONDITIONS: [FieldFlag; 19] = [
     ("idempotencyKey", "--idempotency-key", ""),
     ("errorContains", "--error-contains", ""),
     ("fingerprint", "--fingerprint", ""),
-    ("topic", "--topic", ""),
+    ("topic", "--dead-letter-label", ""),
+    ("instance", "--instance", ""),
+    ("payloadContains", "--payload-contains", ""),
+    ("payloadField", "--payload-field", ""),
 ];
 
 /// Fields of the policy of a queue and of the limits of a tenant, by their whole paths.
 const POLICY: [FieldFlag; 30] = [
     ("priorityTiers", "--priority-tiers", ""),
     ("maxAttempts", "--max-attempts", ""),
-    ("deadLetterTopicRef", "--dead-letter-topic", ""),
+    ("deadLetterTopicRef", "--dead-letter-label", ""),
     ("retentionSeconds", "--retention", " in seconds"),
     ("retention.completedSeconds", "--retention-completed", " in seconds"),
     ("retention.failedSeconds", "--retention-failed", " in seconds"),
@@ -63,7 +66,8 @@ const POLICY: [FieldFlag; 30] = [
 ];
 
 /// Other fields.
-const OPTIONS: [FieldFlag; 20] = [
+const OPTIONS: [FieldFlag; 21] = [
+    ("tenant", "--tenant", ""),
     ("instance", "--instance", ""),
     ("priority", "--priority", ""),
     ("attempts", "--attempts", ""),
@@ -128,7 +132,12 @@ pub(crate) fn of_message(message: &str, code: &str, field: &str) -> String {
     if code == Code::MissingCredentials.name() {
         return "the server requires a token: set CODEQ_TOKEN or --token-file".into();
     }
-    with_flag_names(message, code, field)
+    with_flag_names(&message.replace("the header Codeq-Tenant", "--tenant or CODEQ_TENANT"), code, field)
+}
+
+/// The flag that sets the field of a policy at `path`, without its dashes.
+pub(crate) fn policy_flag(path: &str) -> Option<&'static str> {
+    flag(Code::PolicyInvalid.name(), path).map(|(_, flag, _)| flag.trim_start_matches('-'))
 }
 
 /// Replaces field names in `text` with their flags: all camelCase names, and `field` if it is the first word.

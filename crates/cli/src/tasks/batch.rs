@@ -10,7 +10,9 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::exit::usage_error;
+use crate::interrupt::Notice;
 use crate::output;
+use crate::output::progress::Progress;
 use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::dlq::RedriveOptions;
@@ -39,8 +41,8 @@ pub(crate) enum BatchCommand {
     #[command(after_help = "Example:\n  codeq batch list --state FAILED --label customer:acme")]
     List(ListArgs),
     /// Show a batch with the number of its tasks by state.
-    #[command(after_help = "Example:\n  codeq batch show bat-…")]
-    Show(BatchArgs),
+    #[command(alias = "show", after_help = "Example:\n  codeq batch get bat-…")]
+    Get(BatchArgs),
     /// List the tasks of a batch.
     #[command(after_help = "Example:\n  codeq batch tasks bat-…")]
     Tasks(TasksArgs),
@@ -48,7 +50,7 @@ pub(crate) enum BatchCommand {
     #[command(after_help = "Example:\n  codeq batch results bat-… --field result")]
     Results(ResultsArgs),
     /// Redrive the dead and failed tasks of a batch and of its child batches.
-    #[command(after_help = "Example:\n  codeq batch redrive bat-… --rate 1000")]
+    #[command(alias = "retry", after_help = "Example:\n  codeq batch redrive bat-… --rate 1000")]
     Redrive(RedriveArgs),
     /// Seal a batch: no more tasks can be added, so that it can end.
     #[command(after_help = "Example:\n  codeq batch seal bat-…")]
@@ -153,10 +155,22 @@ pub(crate) fn run(command: &BatchCommand) -> ExitCode {
             post(&target.path("/tasks"), tasks, idempotency_key.as_deref(), &target.call)
         }
         BatchCommand::List(args) => call(&args.call.endpoint, |client| list(client, args)),
-        BatchCommand::Redrive(RedriveArgs { id, options }) => options.run(&path_of(id, "/redrive"), &[]),
+        BatchCommand::Redrive(RedriveArgs { id, options }) => call(&options.bulk.call.endpoint, |client| async move {
+            options.run(&client, &path_of(id, "/redrive"), &[]).await?;
+            // The redrive has succeeded, whatever becomes of this read.
+            let batch = client.send(AnyRequest::get(&path_of(id, ""))).await;
+            let batch: Value = batch.ok().and_then(|answer| answer.json().ok()).unwrap_or_default();
+            if batch["state"] == "FAILED" && batch["counts"]["cancelled"].as_u64() > Some(0) {
+                output::note(&format!(
+                    "note: cancelled and expired tasks are not included; find them with codeq task list --batch {id} \
+                     --state CANCELLED, and run codeq task redrive for each"
+                ));
+            }
+            Ok(())
+        }),
         BatchCommand::Seal(target) => post(&target.path("/tasks"), r#"{"seal": true}"#, None, &target.call),
         BatchCommand::Cancel(target) => post(&target.path("/cancel"), "{}", None, &target.call),
-        BatchCommand::Show(target) => call(&target.call.endpoint, |client| async move {
+        BatchCommand::Get(target) => call(&target.call.endpoint, |client| async move {
             target.call.print(&client.send(AnyRequest::get(&target.path(""))).await?);
             Ok(())
         }),
@@ -242,7 +256,12 @@ async fn add_lines(client: Client, args: &AddArgs) -> Result<(), CommandError> {
         serde_json::from_str::<&RawValue>(line).map_err(|why| anyhow!("line {number}: invalid JSON: {why}"))?;
     }
     let mut rest = &lines[..];
+    let mut progress = Progress::new();
+    let _notice = Notice::new(format!(
+        "the batch may have a part of the tasks; to continue, repeat the command with --idempotency-key {key}"
+    ));
     while let Some((first, _)) = rest.first() {
+        progress.show(&format!("adding tasks: {} of {}", lines.len() - rest.len(), lines.len()));
         let mut bytes = 0;
         let has_room = |line: &&str| {
             let has_room = bytes < PART_BYTES_MAX;

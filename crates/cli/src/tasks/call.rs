@@ -4,11 +4,12 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use client::{Answer, Client, Error};
+use serde_json::Value;
 
 use crate::exit::{NOT_FOUND, status_of};
 use crate::output;
 use crate::output::fields::FieldArgs;
-use crate::output::record::{Format, render_with};
+use crate::output::record::{Format, render};
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::tokens::Side;
 use crate::remote::wording;
@@ -115,13 +116,19 @@ impl CallArgs {
 
     /// Prints a response.
     pub(crate) fn print(&self, answer: &Answer) {
-        self.print_with(answer, &[]);
+        print_warnings(answer);
+        output::data(&render(&answer.body, self.format()));
     }
 
-    /// Prints an answer. A table shows other `names` for some fields.
-    pub(crate) fn print_with(&self, answer: &Answer, names: &[(&str, &str)]) {
-        print_warnings(answer);
-        output::data(&render_with(&answer.body, self.format(), names));
+    /// Prints a response. `text` replaces its table.
+    pub(crate) fn print_as(&self, answer: &Answer, text: impl FnOnce(&Value) -> String) -> Result<(), CommandError> {
+        if self.format() == Format::Table {
+            print_warnings(answer);
+            output::data(&text(&answer.json()?));
+        } else {
+            self.print(answer);
+        }
+        Ok(())
     }
 }
 

@@ -4,40 +4,44 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
 use serde_json::Value;
 
 use crate::duration::seconds;
 use crate::output;
 use crate::output::fields::items;
 use crate::output::record::Format;
-use crate::output::table::{cell, columns, error_cell};
-use crate::tasks::call::{CallArgs, call, print_warnings};
-use crate::tasks::filter::FilterArgs;
-use crate::tasks::list::{List, PageArgs, get_latest};
+use crate::output::table::{cell, error_cell};
+use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
+use crate::tasks::filter::SelectionArgs;
+use crate::tasks::list::{List, PageArgs, Table, get_latest, included};
 use crate::tasks::operation::{BulkArgs, run_bulk};
 
 #[derive(Subcommand)]
 pub(crate) enum DlqCommand {
     /// List dead letters, most recent first.
-    #[command(after_help = "Example:\n  codeq dlq list --queue mail --error-contains timeout")]
+    #[command(after_help = "Example:\n  codeq dlq list mail --error-contains timeout")]
     List(ListArgs),
     /// Group dead letters by error, most frequent first.
-    #[command(after_help = "Example:\n  codeq dlq groups --queue mail")]
+    #[command(after_help = "Example:\n  codeq dlq groups mail")]
     Groups(ListArgs),
     /// Return dead letters to their queues, oldest first.
-    #[command(after_help = "Examples:\n  \
-        codeq dlq redrive --queue mail --error-contains timeout --dry-run\n  \
-        codeq dlq redrive --fingerprint 9f86d081884c7d65 --rate 50")]
+    #[command(
+        alias = "retry",
+        after_help = "Examples:\n  \
+        codeq dlq redrive mail --error-contains timeout --dry-run\n  \
+        codeq dlq redrive --fingerprint 9f86d081884c7d65 --rate 50"
+    )]
     Redrive(RedriveArgs),
     /// Delete dead letters permanently.
-    #[command(after_help = "Example:\n  codeq dlq purge --queue mail --finished-before 2026-01-01T00:00:00Z --yes")]
+    #[command(after_help = "Example:\n  codeq dlq purge mail --finished-before 2026-01-01 --yes")]
     Purge(PurgeArgs),
 }
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
-    filter: FilterArgs,
+    filter: SelectionArgs,
     #[command(flatten)]
     page: PageArgs,
     #[command(flatten)]
@@ -47,7 +51,7 @@ pub(crate) struct ListArgs {
 #[derive(Args)]
 pub(crate) struct RedriveArgs {
     #[command(flatten)]
-    filter: FilterArgs,
+    filter: SelectionArgs,
     #[command(flatten)]
     options: RedriveOptions,
 }
@@ -65,19 +69,24 @@ pub(crate) struct RedriveOptions {
     #[arg(long, value_parser = crate::duration::duration)]
     delay: Option<Duration>,
     #[command(flatten)]
-    bulk: BulkArgs,
+    pub(crate) bulk: BulkArgs,
 }
 
 impl RedriveOptions {
     /// Starts the redrive of the route `path`.
-    pub(crate) fn run(&self, path: &str, filter: &[(&'static str, String)]) -> ExitCode {
+    pub(crate) async fn run(
+        &self,
+        client: &Client,
+        path: &str,
+        filter: &[(&'static str, String)],
+    ) -> Result<(), CommandError> {
         let attempts = if self.attempts == Attempts::Keep { "keep" } else { "reset" };
         let more = [
             ("attempts", attempts.into()),
             ("priority", self.priority.map_or(Value::Null, Value::from)),
             ("delaySeconds", self.delay.map_or(Value::Null, |delay| seconds(delay).into())),
         ];
-        run_bulk(path, &self.bulk, filter, &more)
+        run_bulk(client, path, &self.bulk, filter, &more).await
     }
 }
 
@@ -95,7 +104,7 @@ pub(crate) struct PurgeArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    filter: FilterArgs,
+    filter: SelectionArgs,
     #[command(flatten)]
     bulk: BulkArgs,
 }
@@ -106,17 +115,13 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             let header = ["TASK", "QUEUE", "ATTEMPTS", "DIED", "ERROR"];
             let names = ["id", "command", "attempts", "finishedAt"];
             let row = |task: &Value| names.iter().map(|name| cell(task, name)).chain([error_cell(task)]).collect();
-            let list = List {
-                path: "/v1/codeq/dlq",
-                query: args.filter.pairs(),
-                member: "tasks",
-                header: &header,
-                limit: args.page.limit,
-            };
+            let mut query = args.filter.conditions(&client).await?;
+            query.extend(included(args.call.format()));
+            let list = List { path: "/v1/codeq/dlq", query, member: "tasks", header: &header, limit: args.page.limit };
             list.print(&client, args.call.format(), row).await
         }),
         DlqCommand::Groups(args) => call(&args.call.endpoint, |client| async move {
-            let mut pairs = args.filter.pairs();
+            let mut pairs = args.filter.conditions(&client).await?;
             pairs.push(("limit", args.page.limit.min(200).to_string()));
             let answer = get_latest(&client, "/v1/codeq/dlq/groups", &pairs, &mut true).await?;
             if args.call.format() == Format::Json {
@@ -129,12 +134,11 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
                 fields.print(&items(&String::from_utf8_lossy(&answer.body), "groups"));
             } else {
                 let names = ["fingerprint", "count", "command", "lastAt"];
-                let header = ["FINGERPRINT", "COUNT", "QUEUE", "LAST", "ERROR"].map(str::to_owned).to_vec();
-                let groups = body["groups"].as_array().into_iter().flatten();
-                let rows =
-                    groups.map(|group| names.iter().map(|name| cell(group, name)).chain([error_cell(group)]).collect());
-                let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
-                columns(&rows).iter().for_each(|line| output::data(line));
+                let mut table = Table::new(&["FINGERPRINT", "COUNT", "QUEUE", "LAST", "ERROR"]);
+                let row =
+                    |group: &Value| names.iter().map(|name| cell(group, name)).chain([error_cell(group)]).collect();
+                let groups = body["groups"].as_array().map(Vec::as_slice).unwrap_or_default();
+                table.lines(groups, row, true).iter().for_each(|line| output::data(line));
             }
             if body["partial"].as_bool().unwrap_or(false) {
                 output::note(
@@ -143,10 +147,15 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             }
             Ok(())
         }),
-        DlqCommand::Redrive(args) => args.options.run("/v1/codeq/dlq/redrive", &args.filter.pairs()),
-        DlqCommand::Purge(args) => {
-            let confirm = if args.yes { "purge".into() } else { Value::Null };
-            run_bulk("/v1/codeq/dlq/purge", &args.bulk, &args.filter.pairs(), &[("confirm", confirm)])
+        DlqCommand::Redrive(RedriveArgs { filter, options }) => {
+            call(&options.bulk.call.endpoint, |client| async move {
+                options.run(&client, "/v1/codeq/dlq/redrive", &filter.conditions(&client).await?).await
+            })
         }
+        DlqCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
+            let confirm = if args.yes { "purge".into() } else { Value::Null };
+            let filter = args.filter.conditions(&client).await?;
+            run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &[("confirm", confirm)]).await
+        }),
     }
 }

@@ -8,12 +8,16 @@ use serde_json::{Value, json};
 use crate::output;
 use crate::output::record::Format;
 use crate::output::table::cell;
-use crate::tasks::call::CallArgs;
-use crate::tasks::filter::path_with;
+use crate::tasks::call::{CallArgs, call};
+use crate::tasks::pages::path_with;
+use crate::tasks::spelling::warn_if_unknown;
 
 #[derive(Args)]
 pub(crate) struct EventsArgs {
-    /// Only events of this queue; can be repeated.
+    /// Only events of these queues.
+    #[arg(value_name = "QUEUE")]
+    named_queues: Vec<String>,
+    /// The same as an option; can be repeated.
     #[arg(long = "queue", alias = "command", value_name = "QUEUE")]
     queues: Vec<String>,
     /// Only events of this type, for example task.dead or queue.paused; can be repeated.
@@ -28,8 +32,23 @@ pub(crate) struct EventsArgs {
 
 /// Prints events until the process ends.
 pub(crate) fn run(args: &EventsArgs) -> ExitCode {
-    let mut pairs: Vec<(&'static str, String)> = Vec::new();
-    pairs.extend(args.queues.iter().map(|queue| ("command", queue.clone())));
+    let queues = [&args.named_queues[..], &args.queues].concat();
+    if !queues.is_empty() {
+        let checked = call(&args.call.endpoint, |client| {
+            let queues = &queues;
+            async move {
+                for queue in queues {
+                    warn_if_unknown(&client, queue).await;
+                }
+                Ok(())
+            }
+        });
+        if checked != ExitCode::SUCCESS {
+            return checked;
+        }
+    }
+    let mut pairs: Vec<(&'static str, String)> = queues.into_iter().map(|queue| ("command", queue)).collect();
+    pairs.extend(args.call.endpoint.tenant().map(|tenant| ("tenant", tenant.to_owned())));
     pairs.extend(args.types.iter().map(|of| ("type", of.clone())));
     pairs.extend(args.after.iter().map(|id| ("after", id.clone())));
     let format = args.call.format();

@@ -1,18 +1,18 @@
 //! Requests a list and prints it page by page.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use clap::Args;
 use client::{Answer, AnyRequest, Client, Error};
+use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
+use crate::interrupt::Notice;
 use crate::output;
+use crate::output::fields::items;
+use crate::output::progress::Progress;
 use crate::output::record::Format;
-use crate::output::table::columns;
+use crate::output::table::{cell, columns_from};
 use crate::tasks::call::CommandError;
-use crate::tasks::filter::path_with;
+use crate::tasks::pages::{INDEX_WAIT_MAX, path_with};
 
 /// Limits the length of a list.
 #[derive(Args)]
@@ -24,9 +24,6 @@ pub(crate) struct PageArgs {
 
 /// Maximum number of items per page.
 const PAGE_MAX: u32 = 500;
-
-/// Time for a server to index recent changes, in addition to `--timeout`. Thousands of new tasks take a while.
-pub(super) const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Requests a list that includes the effects of all earlier commands. If no server can guarantee that, returns the
 /// possibly outdated list of one server and sets `is_latest` to false, so that the remaining pages are requested in the
@@ -55,6 +52,13 @@ pub(crate) async fn get_latest(
     }
 }
 
+/// The parameter with which a list of tasks has the payloads and results that `--field` names.
+pub(crate) fn included(format: Format<'_>) -> Option<(&'static str, String)> {
+    let Format::Fields(fields) = format else { return None };
+    let members: Vec<&str> = ["payload", "result"].into_iter().filter(|member| fields.has(member)).collect();
+    (!members.is_empty()).then(|| ("include", members.join(",")))
+}
+
 /// A list of the API.
 pub(crate) struct List<'a> {
     pub(crate) path: &'a str,
@@ -68,52 +72,129 @@ pub(crate) struct List<'a> {
 }
 
 impl List<'_> {
-    /// Prints the list page by page. `row` returns the cells of an item.
+    /// Prints the list page by page. `row` returns the cells of an item. A search that needs several pages for its
+    /// items shows its progress.
     pub(crate) async fn print(
         &self,
         client: &Client,
         format: Format<'_>,
         row: impl Fn(&Value) -> Vec<String>,
     ) -> Result<(), CommandError> {
-        let mut left = self.limit;
+        let mut table = Table::new(self.header);
+        let mut progress = Progress::new();
+        let notice = Notice::new("the list is incomplete".into());
+        let (mut found, mut scanned) = (0, 0);
         let mut cursor: Option<String> = None;
-        let mut is_first = true;
         let mut is_latest = true;
         loop {
             let mut query = self.query.clone();
-            query.push(("limit", left.min(PAGE_MAX).to_string()));
+            query.push(("limit", (self.limit - found).min(PAGE_MAX).to_string()));
             query.extend(cursor.take().map(|cursor| ("cursor", cursor)));
             let answer = get_latest(client, self.path, &query, &mut is_latest).await?;
-            let members: BTreeMap<String, Box<RawValue>> = answer.json()?;
-            let read = |name: &str| members.get(name).map(|value| value.get());
-            let items: Vec<Box<RawValue>> =
-                serde_json::from_str(read(self.member).unwrap_or("[]")).map_err(anyhow::Error::from)?;
-            left = left.saturating_sub(items.len() as u32);
-            let items: Vec<&str> = items.iter().map(|item| item.get()).collect();
+            let text = String::from_utf8_lossy(&answer.body);
+            let (page, items): (Page, _) = (answer.json()?, items(&text, self.member));
             match format {
                 Format::Table => {
-                    let head = is_first.then(|| self.header.iter().map(|&name| name.to_owned()).collect());
-                    let parsed = items.iter().filter_map(|item| serde_json::from_str(item).ok());
-                    let rows: Vec<Vec<String>> = head.into_iter().chain(parsed.map(|item: Value| row(&item))).collect();
-                    columns(&rows).iter().for_each(|line| output::item(line));
+                    let items: Vec<Value> = items.iter().filter_map(|item| serde_json::from_str(item).ok()).collect();
+                    table.lines(&items, &row, page.next_cursor.is_none()).iter().for_each(|line| output::item(line));
                 }
                 Format::Json => items.iter().for_each(|item| output::item(item)),
                 Format::Fields(fields) => {
-                    if is_first {
+                    if found == 0 {
                         fields.warn_about_absent(&items);
                     }
                     items.iter().for_each(|item| output::item(&fields.line(item)));
                 }
             }
-            is_first = false;
-            cursor = read("nextCursor").and_then(|text| serde_json::from_str(text).ok());
+            (found, scanned) = (found + items.len() as u32, scanned + page.scanned);
+            cursor = page.next_cursor;
             if cursor.is_none() {
                 return Ok(());
             }
-            if left == 0 {
-                output::note("more items exist; use --limit to show them");
+            if found >= self.limit {
+                let exist = if page.partial { "may exist" } else { "exist" };
+                output::note(&format!("more items {exist}; use --limit to show them"));
                 return Ok(());
             }
+            if page.partial {
+                // Older servers do not count.
+                let examined = if scanned > 0 { format!("{scanned} tasks examined, ") } else { String::new() };
+                notice.set(format!("the search has stopped and is incomplete: {examined}{found} found"));
+                progress.show(&format!("searching: {examined}{found} found"));
+            }
         }
+    }
+}
+
+/// The members of a page beside its items.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Page {
+    next_cursor: Option<String>,
+    #[serde(default)]
+    partial: bool,
+    #[serde(default)]
+    scanned: u64,
+}
+
+/// A table that is printed page by page. It gets a column for the tenant as soon as its items have several.
+pub(super) struct Table<'a> {
+    header: &'a [&'a str],
+    /// The widths of the columns so far. Empty until the header is printed.
+    widths: Vec<usize>,
+    first_tenant: Option<String>,
+    spans_tenants: bool,
+}
+
+impl<'a> Table<'a> {
+    pub(super) fn new(header: &'a [&'a str]) -> Table<'a> {
+        Table { header, widths: Vec::new(), first_tenant: None, spans_tenants: false }
+    }
+
+    /// The lines of a page. The header waits for the first item, or for the last page.
+    pub(super) fn lines(&mut self, items: &[Value], row: impl Fn(&Value) -> Vec<String>, is_last: bool) -> Vec<String> {
+        for tenant in items.iter().filter_map(|item| item["tenantId"].as_str()) {
+            if *self.first_tenant.get_or_insert_with(|| tenant.into()) != tenant && !self.spans_tenants {
+                self.spans_tenants = true;
+                self.widths.clear();
+            }
+        }
+        let with_tenant = |mut cells: Vec<String>, tenant: String| {
+            if self.spans_tenants {
+                cells.insert(1, tenant);
+            }
+            cells
+        };
+        let needs_header = self.widths.is_empty() && (is_last || !items.is_empty());
+        let header = self.header.iter().map(|&name| name.to_owned()).collect();
+        let header = needs_header.then(|| with_tenant(header, "TENANT".into()));
+        let rows = items.iter().map(|item| with_tenant(row(item), cell(item, "tenantId")));
+        let rows: Vec<Vec<String>> = header.into_iter().chain(rows).collect();
+        for cells in &rows {
+            self.widths.resize(cells.len(), 0);
+            self.widths.iter_mut().zip(cells).for_each(|(width, cell)| *width = cell.chars().count().max(*width));
+        }
+        columns_from(&self.widths, &rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Goal: pages share one header and the widths of their columns, until a second tenant appears.
+    #[test]
+    fn pages_form_one_table() {
+        let mut table = Table::new(&["ID", "N"]);
+        let mut page = |items: &[(&str, &str)]| {
+            let items: Vec<Value> = items.iter().map(|(id, tenant)| json!({"id": id, "tenantId": tenant})).collect();
+            table.lines(&items, |item| vec![cell(item, "id"), "1".into()], false)
+        };
+        assert!(page(&[]).is_empty());
+        assert_eq!(page(&[("long", "acme")]), ["ID    N", "long  1"]);
+        assert_eq!(page(&[("a", "acme")]), ["a     1"]);
+        assert_eq!(page(&[("b", "other")]), ["ID  TENANT  N", "b   other   1"]);
+        assert_eq!(Table::new(&["ID", "N"]).lines(&[], |_| Vec::new(), true), ["ID  N"]);
     }
 }

@@ -9,8 +9,12 @@
 //! | `options` | the options of new tasks |
 //! | `filter`, `list` | select tasks, and print a list page by page |
 //! | `pages` | reads a whole list |
+//! | `short_id` | finds the task that a short ID means |
+//! | `spelling` | warns about mistyped queues |
+//! | `rate` | the options that limit how fast tasks start |
 //!
-//! `operation` also starts the bulk operations of `task`, `queue` and `dlq`. `moving` has `export` and `import`.
+//! `operation` also starts the bulk operations of `task`, `queue` and `dlq`. `moving` has `export` and `import`,
+//! and `policy` has `queue policy`.
 
 pub(crate) mod batch;
 mod call;
@@ -18,16 +22,20 @@ pub(crate) mod dlq;
 pub(crate) mod events;
 pub(crate) mod filter;
 mod input;
+mod limit;
 mod list;
 pub(crate) mod moving;
 pub(crate) mod operation;
 mod options;
 mod pages;
+pub(crate) mod policy;
 pub(crate) mod queue;
+mod rate;
 pub(crate) mod schedule;
+mod short_id;
+mod spelling;
 pub(crate) mod task;
 pub(crate) mod tenant;
 pub(crate) mod top;
-pub(crate) mod topic;
 pub(crate) mod webhook;
 pub(crate) mod worker;

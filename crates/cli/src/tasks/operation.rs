@@ -1,6 +1,5 @@
 //! `codeq operation`: manages background operations on many tasks.
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -8,7 +7,10 @@ use clap::{Args, Subcommand};
 use client::{Answer, AnyRequest, Client, Repeat, path_segment};
 use serde_json::{Map, Value};
 
-use crate::output;
+use crate::interrupt::Notice;
+use crate::output::escape::escaped_line;
+use crate::output::progress::Progress;
+use crate::output::record::Record;
 use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::as_object;
@@ -20,8 +22,8 @@ pub(crate) enum OperationCommand {
     #[command(after_help = "Example:\n  codeq operation list")]
     List(ListArgs),
     /// Show the progress of an operation. Exit status 1 if the operation failed.
-    #[command(after_help = "Example:\n  codeq operation show op-… --wait")]
-    Show(ShowArgs),
+    #[command(alias = "show", after_help = "Example:\n  codeq operation get op-… --wait")]
+    Get(GetArgs),
     /// Stop an operation after its current step.
     #[command(after_help = "Example:\n  codeq operation stop op-…")]
     Stop(OperationArgs),
@@ -47,7 +49,7 @@ pub(crate) struct OperationArgs {
 }
 
 #[derive(Args)]
-pub(crate) struct ShowArgs {
+pub(crate) struct GetArgs {
     /// Wait until the operation ends.
     #[arg(long)]
     wait: bool,
@@ -63,7 +65,7 @@ pub(crate) const HEADING: &str = "Bulk options";
 pub(crate) struct BulkArgs {
     /// Count the matching tasks and show examples, without changing anything.
     #[arg(long, help_heading = HEADING)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Tasks per second. Default: 100, and the server's maximum for purges.
     #[arg(long, help_heading = HEADING, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: Option<u32>,
@@ -80,16 +82,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) fn run(command: &OperationCommand) -> ExitCode {
     match command {
         OperationCommand::List(ListArgs { page, call: args }) => call(&args.endpoint, |client| async move {
-            let header = ["OPERATION", "KIND", "STATE", "CHANGED", "SKIPPED", "STARTED", "BY"];
-            let names = ["operationId", "kind", "state", "changed", "skipped", "startedAt", "startedBy"];
-            let row = |operation: &Value| names.iter().map(|name| cell(operation, name)).collect();
+            let header = ["OPERATION", "KIND", "QUEUE", "STATE", "CHANGED", "SKIPPED", "STARTED", "BY"];
             let path = "/v1/codeq/operations";
             let list = List { path, query: Vec::new(), member: "operations", header: &header, limit: page.limit };
             list.print(&client, args.format(), row).await
         }),
-        OperationCommand::Show(ShowArgs { wait, target }) => {
-            let path = path_of(&target.id);
-            call(&target.call.endpoint, |client| async move { follow(&client, &path, &target.call, *wait).await })
+        OperationCommand::Get(GetArgs { wait, target }) => {
+            call(&target.call.endpoint, |client| async move { follow(&client, &target.id, &target.call, *wait).await })
         }
         OperationCommand::Stop(target) => change_state(target, "/stop"),
         OperationCommand::Resume(target) => change_state(target, "/resume"),
@@ -103,68 +102,92 @@ fn path_of(id: &str) -> String {
 fn change_state(target: &OperationArgs, what: &str) -> ExitCode {
     call(&target.call.endpoint, |client| async move {
         let request = AnyRequest::post(&(path_of(&target.id) + what), "{}", Repeat::Always);
-        target.call.print(&client.send(request).await?);
-        Ok(())
+        print(&target.call, &client.send(request).await?)
     })
 }
 
 /// Starts a bulk operation and, unless `--detach` is set, waits for its end.
-pub(crate) fn run_bulk(
+pub(crate) async fn run_bulk(
+    client: &Client,
     path: &str,
     args: &BulkArgs,
     filter: &[(&'static str, String)],
     more: &[(&str, Value)],
-) -> ExitCode {
+) -> Result<(), CommandError> {
     let mut body: Map<String, Value> = more.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
     body.insert("filter".into(), as_object(filter));
     body.extend(args.rate.map(|rate| ("ratePerSecond".to_owned(), rate.into())));
     body.extend(args.dry_run.then(|| ("dryRun".to_owned(), true.into())));
     body.retain(|_, value| !value.is_null());
-    let body = Value::Object(body).to_string();
-    call(&args.call.endpoint, |client| async move {
-        // Not repeated after a lost response, because the server rejects a second operation of the same kind.
-        let begun = client.send(AnyRequest::post(path, body, Repeat::IfDefinite)).await?;
-        if args.detach {
-            args.call.print(&begun);
-            return Ok(());
-        }
-        let operation: Value = begun.json()?;
-        follow(&client, &path_of(&cell(&operation, "operationId")), &args.call, true).await
-    })
+    let begun = start(client, path, &Value::Object(body)).await?;
+    if args.detach {
+        return print(&args.call, &begun);
+    }
+    follow(client, &cell(&begun.json()?, "operationId"), &args.call, true).await
 }
 
 /// Starts a bulk operation and waits for its end, without printing it.
 pub(crate) async fn run_to_end(client: &Client, path: &str, body: &Value) -> Result<(), CommandError> {
-    let begun: Value = client.send(AnyRequest::post(path, body.to_string(), Repeat::IfDefinite)).await?.json()?;
-    check_state(&wait_for_end(client, &path_of(&cell(&begun, "operationId"))).await?.json()?, true)
+    let begun: Value = start(client, path, body).await?.json()?;
+    check_state(&wait_for_end(client, &cell(&begun, "operationId")).await?.json()?, true)
+}
+
+async fn start(client: &Client, path: &str, body: &Value) -> Result<Answer, CommandError> {
+    let _notice = Notice::new("the operation may have started; check with codeq operation list".into());
+    // Not repeated after a lost response, because the server rejects a second operation of the same kind.
+    Ok(client.send(AnyRequest::post(path, body.to_string(), Repeat::IfDefinite)).await?)
 }
 
 /// Prints an operation. With `to_end`, waits for its end first.
-async fn follow(client: &Client, path: &str, args: &CallArgs, to_end: bool) -> Result<(), CommandError> {
-    let answer = if to_end { wait_for_end(client, path).await? } else { client.send(AnyRequest::get(path)).await? };
-    args.print(&answer);
+async fn follow(client: &Client, id: &str, args: &CallArgs, to_end: bool) -> Result<(), CommandError> {
+    let answer =
+        if to_end { wait_for_end(client, id).await? } else { client.send(AnyRequest::get(&path_of(id))).await? };
+    print(args, &answer)?;
     check_state(&answer.json()?, to_end)
 }
 
-/// Returns an operation when it no longer runs. Shows the progress on a terminal.
-async fn wait_for_end(client: &Client, path: &str) -> Result<Answer, CommandError> {
-    let is_terminal = std::io::stderr().is_terminal();
-    let mut is_shown = false;
+fn print(args: &CallArgs, answer: &Answer) -> Result<(), CommandError> {
+    args.print_as(answer, |operation| {
+        let mut record = Record::parse(&answer.body).unwrap_or_default();
+        if let Some((name, _)) = record.field("changed").filter(|_| operation["dryRun"] == true) {
+            *name = "wouldChange".into();
+        }
+        record.to_text()
+    })
+}
+
+/// Returns an operation when it no longer runs, and shows its progress until then.
+async fn wait_for_end(client: &Client, id: &str) -> Result<Answer, CommandError> {
+    let _notice =
+        Notice::new(format!("the operation continues on the server; to stop it, run codeq operation stop {id}"));
+    let mut line = Progress::new();
     loop {
-        let answer = client.send(AnyRequest::get(path)).await?;
+        let answer = client.send(AnyRequest::get(&path_of(id))).await?;
         let operation: Value = answer.json()?;
         if cell(&operation, "state") != "RUNNING" {
-            if is_shown {
-                output::progress("");
-            }
             return Ok(answer);
         }
-        if is_terminal {
-            output::progress(&progress(&operation));
-            is_shown = true;
-        }
+        line.show(&progress(&operation));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// The cells of an operation in the list.
+fn row(operation: &Value) -> Vec<String> {
+    let names = ["operationId", "kind", "state", "changed", "skipped", "startedAt", "startedBy"];
+    let [id, mut kind, state, mut changed, skipped, started, by] = names.map(|name| cell(operation, name));
+    let request = &operation["request"];
+    let queues = match &request["filter"]["command"] {
+        _ if kind == "queue.purge" => cell(request, "confirm"),
+        Value::Array(queues) => {
+            escaped_line(&queues.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")).into()
+        }
+        _ => cell(&request["filter"], "command"),
+    };
+    if operation["dryRun"] == true {
+        (kind, changed) = (format!("{kind} (dry run)"), format!("0 of {changed}"));
+    }
+    vec![id, kind, queues, state, changed, skipped, started, by]
 }
 
 /// Returns an error if the operation has failed, or if it was stopped although it should run `to_end`.

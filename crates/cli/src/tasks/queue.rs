@@ -1,4 +1,4 @@
-//! `codeq queue`: inspects, pauses, purges and deletes queues.
+//! `codeq queue`: inspects, pauses, purges and deletes queues. Their policies are in `policy`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,12 +8,15 @@ use client::{AnyRequest, Client, Repeat, path_segment};
 use serde_json::{Value, json};
 
 use crate::duration::seconds;
+use crate::interrupt::Notice;
 use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::FilterArgs;
 use crate::tasks::list::{List, PageArgs};
 use crate::tasks::operation::{BulkArgs, run_bulk, run_to_end};
 use crate::tasks::pages::Pages;
+use crate::tasks::policy::{self, PolicyCommand};
+use crate::tasks::spelling::warn_if_unknown;
 
 #[derive(Subcommand)]
 pub(crate) enum QueueCommand {
@@ -21,8 +24,11 @@ pub(crate) enum QueueCommand {
     #[command(after_help = "Example:\n  codeq queue list --non-empty")]
     List(ListArgs),
     /// Show the task counts of a queue.
-    #[command(after_help = "Example:\n  codeq queue stats mail --field ready")]
-    Stats(QueueArgs),
+    #[command(aliases = ["stats", "show"], after_help = "Example:\n  codeq queue get mail --field ready")]
+    Get(QueueArgs),
+    /// Set the policies of queues: limits, retries, leases and retention.
+    #[command(subcommand, after_help = "Example:\n  codeq queue policy set mail --max-in-flight 10")]
+    Policy(PolicyCommand),
     /// Pause a queue: workers claim no more tasks from it. Leased tasks can still complete, and producers can still
     /// create tasks.
     #[command(after_help = "Example:\n  codeq queue pause mail --reason 'relay is down' --for 1h")]
@@ -106,16 +112,15 @@ pub(crate) struct DeleteArgs {
     target: QueueArgs,
 }
 
-/// The fields that count the tasks in a state, with the names that other commands give these states.
-const STATE_NAMES: [(&str, &str); 2] = [("inProgress", "leased"), ("dlq", "dead")];
-
 pub(crate) fn run(command: &QueueCommand) -> ExitCode {
     match command {
         QueueCommand::List(args) => list(args),
-        QueueCommand::Stats(target) => call(&target.call.endpoint, |client| async move {
-            target.call.print_with(&client.send(AnyRequest::get(&target.path(""))).await?, &STATE_NAMES);
+        QueueCommand::Get(target) => call(&target.call.endpoint, |client| async move {
+            warn_if_unknown(&client, &target.command).await;
+            target.call.print(&client.send(AnyRequest::get(&target.path(""))).await?);
             Ok(())
         }),
+        QueueCommand::Policy(command) => policy::run(command),
         QueueCommand::Pause(PauseArgs { reason, length, target }) => {
             let mut body = json!({"reason": reason});
             if let Some(length) = length {
@@ -124,13 +129,17 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
             target.post("/pause", &body)
         }
         QueueCommand::Resume(target) => target.post("/resume", &json!({})),
-        QueueCommand::Purge(args) => {
-            let confirm = if args.yes { args.command.as_str().into() } else { Value::Null };
+        QueueCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
+            warn_if_unknown(&client, &args.command).await;
+            // A dry run needs no confirmation, but only this member names the queue in the list of operations.
+            let confirm = if args.yes || args.bulk.dry_run { args.command.as_str().into() } else { Value::Null };
             let states = args.state.as_ref().map_or(Value::Null, |state| json!([state.to_ascii_uppercase()]));
             let path = format!("/v1/codeq/queues/{}/purge", path_segment(&args.command));
-            run_bulk(&path, &args.bulk, &args.filter.pairs(), &[("confirm", confirm), ("states", states)])
-        }
+            let filter = args.filter.conditions(&client).await?;
+            run_bulk(&client, &path, &args.bulk, &filter, &[("confirm", confirm), ("states", states)]).await
+        }),
         QueueCommand::Delete(DeleteArgs { purge, target, .. }) => call(&target.call.endpoint, |client| async move {
+            warn_if_unknown(&client, &target.command).await;
             let delete = || client.send(AnyRequest::delete(&target.path(""), Repeat::Always));
             // The first try reveals any other obstacle before a task is purged.
             match delete().await {
@@ -151,6 +160,7 @@ async fn purge_all(client: &Client, queue: &QueueArgs) -> Result<(), CommandErro
         let advice = "pause the queue, then wait for them or cancel them";
         return Err(anyhow::anyhow!("workers hold {leased} of the tasks of {command}; {advice}").into());
     }
+    let _notice = Notice::new(format!("queue {command} is not deleted yet; to continue, repeat the command"));
     let schedules = Pages::new("/v1/codeq/schedules", "schedules", vec![("command", command.clone())]);
     for schedule in schedules.all::<Value>(client).await? {
         client.delete_schedule(command, schedule["name"].as_str().unwrap_or_default()).await?;
@@ -190,9 +200,19 @@ impl QueueArgs {
 
     fn post(&self, rest: &str, body: &Value) -> ExitCode {
         call(&self.call.endpoint, |client| async move {
+            warn_if_unknown(&client, &self.command).await;
             let request = AnyRequest::post(&self.path(rest), body.to_string(), Repeat::Always);
-            self.call.print_with(&client.send(request).await?, &STATE_NAMES);
-            Ok(())
+            self.call.print_as(&client.send(request).await?, describe_pause)
         })
     }
+}
+
+fn describe_pause(queue: &Value) -> String {
+    let [name, until, ready, leased] = ["command", "pausedUntil", "ready", "inProgress"].map(|name| cell(queue, name));
+    let state = match (queue["paused"] == true, queue["pausedUntil"].is_string()) {
+        (false, _) => "is not paused".into(),
+        (true, false) => "is paused".into(),
+        (true, true) => format!("is paused until {until}"),
+    };
+    format!("queue {name} {state}: {ready} ready, {leased} leased")
 }

@@ -7,13 +7,13 @@ use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Client, Missed, NewSchedule, NewTask, Repeat, path_segment};
 use serde_json::Value;
 
-use crate::output;
-use crate::output::record::Format;
 use crate::output::table::{cell, columns};
 use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
+use crate::tasks::filter::OneQueueArgs;
 use crate::tasks::input::read_json;
 use crate::tasks::list::{List, PageArgs};
 use crate::tasks::options::TaskOptionArgs;
+use crate::tasks::spelling::warn_if_similar;
 
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
@@ -24,11 +24,11 @@ pub(crate) enum ScheduleCommand {
         codeq schedule set sync pull --every 15m")]
     Set(Box<SetArgs>),
     /// List schedules with their next runs.
-    #[command(after_help = "Example:\n  codeq schedule list --queue report")]
+    #[command(after_help = "Example:\n  codeq schedule list report")]
     List(ListArgs),
     /// Show a schedule with its next runs in local time and UTC.
-    #[command(after_help = "Example:\n  codeq schedule show report nightly")]
-    Show(ScheduleArgs),
+    #[command(alias = "show", after_help = "Example:\n  codeq schedule get report nightly")]
+    Get(ScheduleArgs),
     /// Pause a schedule. It creates no tasks until it is resumed, and does not make up for them later.
     #[command(after_help = "Example:\n  codeq schedule pause report nightly")]
     Pause(ScheduleArgs),
@@ -101,9 +101,8 @@ pub(crate) struct SetArgs {
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// Only schedules of this queue.
-    #[arg(long, value_name = "QUEUE")]
-    queue: Option<String>,
+    #[command(flatten)]
+    queue: OneQueueArgs,
     #[command(flatten)]
     page: PageArgs,
     #[command(flatten)]
@@ -128,7 +127,7 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
                     ["command", "name", "timeZone", "runs"].map(|name| cell(schedule, name));
                 vec![command, name, when(schedule), zone, next, runs]
             };
-            let pairs = queue.iter().map(|queue| ("command", queue.clone())).collect();
+            let pairs = queue.name().into_iter().map(|queue| ("command", queue.to_owned())).collect();
             let list = List {
                 path: "/v1/codeq/schedules",
                 query: pairs,
@@ -138,7 +137,7 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
             };
             list.print(&client, given.format(), row).await
         }),
-        ScheduleCommand::Show(target) => call(&target.call.endpoint, |client| show(client, target)),
+        ScheduleCommand::Get(target) => call(&target.call.endpoint, |client| show(client, target)),
         ScheduleCommand::Pause(target) => change_state(target, "/pause"),
         ScheduleCommand::Resume(target) => change_state(target, "/resume"),
         ScheduleCommand::Run(target) => call(&target.call.endpoint, |client| async move {
@@ -161,6 +160,7 @@ impl ScheduleArgs {
 
 async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
     let ScheduleArgs { command, name, .. } = &args.target;
+    warn_if_similar(&client, command).await;
     let task = args.options.add_to(NewTask::new(command, &read_json(&args.payload)?)?);
     let mut schedule = match (&args.cron, args.every) {
         (Some(cron), _) => NewSchedule::cron(name, cron, task),
@@ -195,12 +195,7 @@ fn change_state(target: &ScheduleArgs, what: &str) -> ExitCode {
 
 async fn show(client: Client, target: &ScheduleArgs) -> Result<(), CommandError> {
     let answer = client.send(AnyRequest::get(&target.path(""))).await?;
-    if target.call.format() == Format::Table {
-        output::data(&columns(&rows(&answer.json()?)).join("\n"));
-    } else {
-        target.call.print(&answer);
-    }
-    Ok(())
+    target.call.print_as(&answer, |schedule| columns(&rows(schedule)).join("\n"))
 }
 
 /// The cron expression or the interval of a schedule.
@@ -220,7 +215,7 @@ fn rows(schedule: &Value) -> Vec<Vec<String>> {
         row("schedule", cell(schedule, "name")),
         row("when", format!("{} {}", when(schedule), cell(schedule, "timeZone"))),
         row("missed", cell(schedule, "missed")),
-        row("task", schedule["task"].to_string()),
+        row("task", cell(schedule, "task")),
         row("runs", cell(schedule, "runs")),
     ];
     for (field, name) in [("overlap", "overlap"), ("startAt", "start"), ("endAt", "end")] {

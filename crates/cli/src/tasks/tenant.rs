@@ -10,7 +10,8 @@ use crate::output;
 use crate::output::record::{Format, render};
 use crate::output::table::{cell, columns};
 use crate::tasks::call::{CallArgs, CommandError, call};
-use crate::tasks::topic::{Limit, interval, limit, put_rate};
+use crate::tasks::limit::{Limit, limit};
+use crate::tasks::rate::{RateOptions, interval};
 
 #[derive(Subcommand)]
 pub(crate) enum TenantCommand {
@@ -20,7 +21,7 @@ pub(crate) enum TenantCommand {
         codeq tenant set acme --claims-per-minute 600 --claim-burst 20")]
     Set(SetArgs),
     /// Show the limits of a tenant.
-    #[command(after_help = "Example:\n  codeq tenant get acme")]
+    #[command(alias = "show", after_help = "Example:\n  codeq tenant get acme")]
     Get(TenantArgs),
     /// Show or set how many live tasks and bytes a tenant may have, and show its usage. The tenant `*` stands for the
     /// default. Options that you omit keep their values, and `none` removes a value.
@@ -44,13 +45,13 @@ pub(crate) struct SetArgs {
     /// Maximum number of leased tasks at one time, in all queues together.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     max_in_flight: Option<Limit>,
-    /// Number of tasks that can start in a minute, on average. Requires --claim-burst.
+    /// Number of tasks that can start in a minute, on average.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claims_per_minute: Option<Limit>,
-    /// Average time between two starts, for example 10m, instead of --claims-per-minute. Requires --claim-burst.
+    /// Average time between two starts, for example 10m, instead of --claims-per-minute.
     #[arg(long, value_name = "DURATION|none", value_parser = interval, conflicts_with = "claims_per_minute")]
     claim_interval: Option<Limit>,
-    /// Number of tasks that can start at once after a quiet time.
+    /// Number of tasks that can start at once after a quiet time. Default: the starts of one second.
     #[arg(long, value_name = "N|none", value_parser = limit)]
     claim_burst: Option<Limit>,
     #[command(flatten)]
@@ -75,9 +76,9 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
             call(&target.call.endpoint, |client| async move {
                 let mut limits = client.tenant_policy(&target.tenant).await?;
                 limits.max_in_flight = max_in_flight.unwrap_or(limits.max_in_flight);
-                limits.claim_burst = claim_burst.unwrap_or(limits.claim_burst);
-                let rate = [&mut limits.claims_per_minute, &mut limits.claim_interval_seconds];
-                put_rate(rate, [*claims_per_minute, *claim_interval]);
+                let (per_minute, interval, burst) = (*claims_per_minute, *claim_interval, *claim_burst);
+                let rate = [&mut limits.claims_per_minute, &mut limits.claim_interval_seconds, &mut limits.claim_burst];
+                RateOptions { per_minute, interval, burst, suffix: "" }.apply(rate)?;
                 print(&client.set_tenant_policy(&target.tenant, &limits).await?, target.call.format())
             })
         }
@@ -100,12 +101,7 @@ async fn quota(client: Client, args: &QuotaArgs) -> Result<(), CommandError> {
         client.send(AnyRequest::put(&path).body(quota.to_string())).await?;
     }
     let answer = client.send(AnyRequest::get(&path)).await?;
-    if args.target.call.format() == Format::Table {
-        output::data(&columns(&usage_rows(&answer.json()?)).join("\n"));
-    } else {
-        args.target.call.print(&answer);
-    }
-    Ok(())
+    args.target.call.print_as(&answer, |usage| columns(&usage_rows(usage)).join("\n"))
 }
 
 /// The usage in all shards together, and in each one if there are several.

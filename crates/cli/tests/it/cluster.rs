@@ -177,9 +177,9 @@ impl Plain {
         run(&[args, &["--endpoints", &self.addr(place)]].concat(), &[])
     }
 
-    /// The rows of `codeq members`, by node name.
+    /// The rows of `codeq member list`, by node name.
     pub(crate) fn members(&self, place: usize) -> serde_json::Value {
-        let End { status, output } = self.command(place, &["members", "-o", "json"]);
+        let End { status, output } = self.command(place, &["member", "list", "-o", "json"]);
         assert_eq!(status, Some(0), "{output}");
         serde_json::from_str(&output).expect("it is JSON")
     }
@@ -228,7 +228,7 @@ fn a_list_waits_for_all_of_it_and_another_token_never_enters() {
     (0..3).for_each(|place| ready(&plain.addr(place)));
     // Each node is ready after contact with one other node.
     let printed = eventually("all three see each other", || {
-        let printed = plain.command(1, &["members"]).output;
+        let printed = plain.command(1, &["member", "list"]).output;
         printed.contains("cluster healthy: 3 of 3").then_some(printed)
     });
     assert!(NAMES.iter().all(|name| printed.contains(name)), "{printed}");
@@ -277,7 +277,7 @@ fn introduced_nodes_found_a_cluster() {
     // The nodes cannot know whether the task exists, so they do not respond with 404.
     let read = request(&plain.addr(0), &format!("{TASKS}/7b06e441-4628-8000-8000-000000030000"), None, None).unwrap();
     assert_eq!((read.status, &read.json()["code"]), (503, &"not_joined".into()), "{read:?}");
-    let printed = plain.command(1, &["members"]).output;
+    let printed = plain.command(1, &["member", "list"]).output;
     assert!(printed.contains("unjoined") && printed.contains("codeq join"), "{printed}");
     let [dead] = free_ports().map(|port| format!("127.0.0.1:{port}"));
     let lost = plain.command(0, &["join", &dead]);
@@ -330,13 +330,13 @@ fn the_status_of_all_is_asked_of_one() {
 #[test]
 fn commands_say_whom_they_asked() {
     let [port] = free_ports();
-    let asked = run(&["members"], &[("PORT", &port.to_string())]);
+    let asked = run(&["member", "list"], &[("PORT", &port.to_string())]);
     assert_eq!(asked.status, Some(3), "{asked:?}");
     assert!(asked.output.contains(&format!("no server answers: http://127.0.0.1:{port}: ")), "{asked:?}");
     let folder = tempfile::tempdir().expect("a folder can be made");
     let (server, addr) = Codeq::serve(&folder.path().join("data").display().to_string(), &["--node-id", "only"]);
     let endpoints = format!("127.0.0.1:{port},http://{addr}");
-    let asked = run(&["members"], &[("CODEQ_ENDPOINTS", &endpoints)]);
+    let asked = run(&["member", "list"], &[("CODEQ_ENDPOINTS", &endpoints)]);
     assert!(asked.status == Some(0) && asked.output.contains("only"), "{asked:?}");
     let refused = run(&["join", "127.0.0.1:1", "--endpoints", &addr], &[]);
     assert!(refused.status == Some(1) && refused.output.contains("no peer address"), "{refused:?}");

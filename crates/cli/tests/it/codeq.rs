@@ -60,7 +60,7 @@ fn profiles_of_codeq_are_used() {
     assert_eq!(init, format!("[OK] Initialized profile 'test' at {}\n", file.display()));
     assert_eq!(std::fs::metadata(&file).expect("it exists").permissions().mode() & 0o777, 0o600);
     said(&["task", "create", "--event", "mail", "--payload", "{}"], &environment);
-    assert!(said(&["queue", "stats", "mail"], &environment).contains("ready"));
+    assert!(said(&["queue", "get", "mail"], &environment).contains("ready"));
 
     said(&["auth", "set", "--worker-token", "0123456789abcdef"], &environment);
     let shown = said(&["auth", "show"], &environment);
@@ -71,7 +71,7 @@ fn profiles_of_codeq_are_used() {
 
     // The names of this program choose another server.
     let elsewhere = [environment[0], ("CODEQ_ENDPOINTS", "http://127.0.0.1:1")];
-    assert_eq!(run(&["queue", "stats", "mail", "--timeout", "1s"], &elsewhere).status, Some(3));
+    assert_eq!(run(&["queue", "get", "mail", "--timeout", "1s"], &elsewhere).status, Some(3));
     server.stop();
 }
 

@@ -199,7 +199,7 @@ fn commands_go_on_without_the_first_node() {
     // In practice, the first node has the default address of the commands.
     let given_nothing = [("CODEQ_HTTP_ADDR", three.addrs[0].as_str()), ("CODEQ_CONFIG_DIR", &settings)];
     for environment in [&[("CODEQ_ENDPOINTS", exported)][..], &given_nothing] {
-        for args in [&["task", "get", &id][..], &["task", "list"], &["members"], &["queue", "stats", "greet"]] {
+        for args in [&["task", "get", &id][..], &["task", "list"], &["member", "list"], &["queue", "get", "greet"]] {
             let end = run(&[args, &["--timeout", "30s"]].concat(), environment);
             assert_eq!(end.status, Some(0), "{args:?}: {end:?}");
         }

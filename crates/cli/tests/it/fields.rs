@@ -31,7 +31,7 @@ fn a_script_needs_no_parser() {
     run(&format!("task nack {id} --lease-token {} --reason busy", leases[0].1));
     assert_eq!(run("dlq groups --field count,command"), "1\tmail");
     let operation = run("dlq redrive --queue mail --detach --field id");
-    assert_eq!(run(&format!("operation show {operation} --wait --field changed")), "1");
+    assert_eq!(run(&format!("operation get {operation} --wait --field changed")), "1");
 
     let batch = run(r#"batch create {"tasks":[{"command":"resize","payload":1}]} --field id"#);
     let task = run(&format!("batch tasks {batch} --field id"));
@@ -39,7 +39,7 @@ fn a_script_needs_no_parser() {
     assert_eq!(run("schedule set report nightly --every 24h --field command,name"), "report\tnightly");
     assert_eq!(run("topic set mail --max-in-flight 3 --field policy.limits.maxInFlight"), "3");
     assert_eq!(run("leader --field name"), run("members --field name"));
-    assert_eq!(run("task list --queue unused --field id"), "");
+    assert_eq!(run("task list --queue mail --priority-is 8 --field id"), "");
     server.stop();
 }
 

@@ -110,10 +110,10 @@ fn dead_letters_are_looked_through_redriven_and_purged() {
     assert!(refused.output.contains("add --yes to confirm"), "{refused:?}");
     let begun = server.json(&["dlq", "purge", "--yes", "--detach"]);
     let id = begun["operationId"].as_str().expect("it has an id");
-    assert_eq!(server.json(&["operation", "show", id, "--wait"])["changed"], 2);
+    assert_eq!(server.json(&["operation", "get", id, "--wait"])["changed"], 2);
     assert_eq!(first_cells(&server.run(&["operation", "list"]).output).len(), 3);
     assert_eq!(server.run(&["operation", "stop", id]).status, Some(1), "it has ended");
-    assert_eq!(server.run(&["operation", "show", "op-1"]).status, Some(10));
+    assert_eq!(server.run(&["operation", "get", "op-1"]).status, Some(10));
     server.stop();
 }
 

@@ -60,7 +60,10 @@ fn tasks_keep_their_options() {
         source.create("retried", payload, &["--ordering-key", "o", "--max-attempts", "3"]);
     }
     attempt(&source, "retried", &["nack", "--delay", "10m"]);
-    run(&source, &["topic", "set", "full", "--max-attempts", "2", "--priority-tiers", "1", "--max-in-flight", "4"]);
+    run(
+        &source,
+        &["queue", "policy", "set", "full", "--max-attempts", "2", "--priority-tiers", "1", "--max-in-flight", "4"],
+    );
     run(&source, &["queue", "pause", "full", "--reason", "moving"]);
     run(&source, &["schedule", "set", "report", "daily", "[1]", "--cron", "0 7 * * *", "--time-zone", "Europe/Berlin"]);
     run(&source, &["schedule", "pause", "report", "daily"]);
@@ -76,9 +79,9 @@ fn tasks_keep_their_options() {
         assert_eq!(before, after);
     };
     same(&|server| tasks(server, "full").remove(0));
-    same(&|server| server.json(&["topic", "get", "full"]));
+    same(&|server| server.json(&["queue", "policy", "get", "full"]));
     same(&|server| server.json(&["schedule", "show", "report", "daily"]));
-    assert_eq!(target.json(&["queue", "stats", "full"])["pauseReason"], "moving");
+    assert_eq!(target.json(&["queue", "get", "full"])["pauseReason"], "moving");
     let due = &tasks(&source, "retried")[0]["runAt"];
     let retried = tasks(&target, "retried");
     let found: Vec<_> =

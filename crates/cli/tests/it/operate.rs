@@ -141,7 +141,7 @@ fn a_waiting_node_is_added() {
     let first = plain.start(0, &["--bootstrap", "--promote-after", "100ms"]);
     ready(&plain.addr(0));
     let endpoint = plain.addr(0);
-    let mut watching = Codeq::start(&["members", "--watch", "--endpoints", &endpoint], &[]);
+    let mut watching = Codeq::start(&["member", "list", "--watch", "--endpoints", &endpoint], &[]);
     watching.wait_for("single node");
     let second = plain.start(1, &["--initial-cluster-state", "existing"]);
     eventually("it waits", || request(&plain.addr(1), "/readyz", None, None).ok());
@@ -182,7 +182,7 @@ fn a_machine_is_replaced() {
     assert_eq!(second.end().status, Some(7));
     plain.has_voters(0, 2);
     eventually("its zone is known", || {
-        let members = plain.command(0, &["members"]).output;
+        let members = plain.command(0, &["member", "list"]).output;
         members.lines().any(|line| line.starts_with("node-c") && line.contains("  dc3  ")).then_some(())
     });
     succeeds(&plain.command(0, &["leader", "transfer", "--zone", "dc3"]), "node-c is the leader in term");

@@ -39,8 +39,8 @@ fn lost_output_is_an_error() {
         &["task", "create", "mail", "2"],
         &["task", "list"],
         &["task", "list", "-o", "json"],
-        &["queue", "stats", "mail"],
-        &["members"],
+        &["queue", "get", "mail"],
+        &["member", "list"],
         &["status"],
         &["health"],
         &["cluster", "events"],
@@ -80,7 +80,9 @@ fn a_closed_pipe_ends_a_command() {
     eventually("the events are followed", || (streams()? == 1).then_some(()));
     drop(idle.stdout.take());
     assert_eq!(end(idle), (Some(0), String::new()));
-    for args in [&["monitor", "--level", "error"][..], &["cluster", "events", "--follow"], &["members", "--watch"]] {
+    for args in
+        [&["monitor", "--level", "error"][..], &["cluster", "events", "--follow"], &["member", "list", "--watch"]]
+    {
         let mut idle = start(args);
         drop(idle.stdout.take());
         assert_eq!(end(idle), (Some(0), String::new()), "{args:?}");

@@ -137,7 +137,7 @@ fn one_member_without_memory_stops_new_tasks() {
 /// the waiting connections are served when others close.
 #[test]
 fn connections_leave_descriptors_for_storage() {
-    const LIMIT: u64 = 400;
+    const LIMIT: u64 = 464;
     let folder = tempfile::tempdir().expect("a folder can be made");
     // The idle connections stay open for this time.
     let flags = ["--http-threads", "1", "--storage-segment-bytes", "1MiB", "--http-header-timeout", "1m"];

@@ -125,7 +125,7 @@ fn the_owner_of_the_directory_needs_no_token() {
     assert!(tokens.status == Some(0) && tokens.output.starts_with("Id"), "an administrator: {tokens:?}");
     assert_eq!(command(&["token", "list"], "viewer").status, Some(5), "who shows a token is who that says");
     assert_eq!(command(&["token", "list"], "stranger").status, Some(5));
-    let tenant = run(&["queue", "stats", "mail", "--endpoints", &format!("unix:{data}/codeq.sock")], &[]);
+    let tenant = run(&["queue", "get", "mail", "--endpoints", &format!("unix:{data}/codeq.sock")], &[]);
     assert_ne!(tenant.status, Some(0), "{tenant:?}");
     let moved = command(&["leader", "transfer"], "");
     assert!(moved.status == Some(1) && moved.output.contains("no peer address"), "{moved:?}");

@@ -33,6 +33,14 @@ impl MemoryServer {
         run(args, &[("CODEQ_ENDPOINTS", &self.url)])
     }
 
+    /// The output of a successful command, whose arguments are the words of `line`.
+    #[track_caller]
+    pub(crate) fn line(&self, line: &str) -> String {
+        let end = self.run(&line.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(end.status, Some(0), "{line}: {end:?}");
+        end.output
+    }
+
     /// The JSON value that a command prints.
     #[track_caller]
     pub(crate) fn json(&self, args: &[&str]) -> Value {
@@ -82,7 +90,7 @@ impl MemoryServer {
 fn a_task_goes_through_its_life_by_hand() {
     let server = MemoryServer::start(&[]);
     let stats = || {
-        let stats = server.json(&["queue", "stats", "mail"]);
+        let stats = server.json(&["queue", "get", "mail"]);
         ["ready", "delayed", "inProgress", "dlq"].map(|name| stats[name].as_u64().expect("it is a count"))
     };
     let id = server.create("mail", r#"{"n":12345678901234567890123}"#, &["--priority", "5", "--idempotency-key", "k"]);
@@ -179,7 +187,7 @@ fn payloads_come_from_the_standard_input() {
     let made = server.with_input(&["task", "create", "many", "--lines"], lines);
     assert!(made.status.success(), "{made:?}");
     assert_eq!(String::from_utf8_lossy(&made.stdout).lines().count(), 2500);
-    assert_eq!(server.json(&["queue", "stats", "many"])["ready"], 2500);
+    assert_eq!(server.json(&["queue", "get", "many"])["ready"], 2500);
     // Several requests run concurrently, so the order of the tasks is not defined.
     let first = server.json(&["task", "claim", "many"]);
     assert!(first["payload"]["n"].as_u64().is_some_and(|number| number < 2500), "{first}");
@@ -241,11 +249,11 @@ fn text_is_read_as_it_was_saved() {
         let made = server.with_input(&["task", "create", "lines", "--lines"], form);
         assert!(made.status.success(), "{made:?}");
     }
-    assert_eq!(server.json(&["queue", "stats", "lines"])["ready"], 4);
+    assert_eq!(server.json(&["queue", "get", "lines"])["ready"], 4);
     let folder = tempfile::tempdir().unwrap();
     let token = folder.path().join("token");
     std::fs::write(&token, utf16("a-token\r\n")).unwrap();
-    let end = server.run(&["queue", "stats", "lines", "--token-file", &token.display().to_string()]);
+    let end = server.run(&["queue", "get", "lines", "--token-file", &token.display().to_string()]);
     assert_eq!(end.status, Some(0), "{end:?}");
     server.stop();
 }
@@ -284,7 +292,7 @@ fn a_profile_says_which_servers() {
     let directory = folder.path().display().to_string();
     let stats = |more: &[&str], environment: &[(&str, &str)]| {
         let environment = [&[("CODEQ_CONFIG_DIR", directory.as_str())], environment].concat();
-        run(&[&["queue", "stats", "mail", "--timeout", "2s"], more].concat(), &environment).status
+        run(&[&["queue", "get", "mail", "--timeout", "2s"], more].concat(), &environment).status
     };
     assert_eq!(stats(&[], &[]), Some(0));
     assert_eq!(stats(&["--profile", "dead"], &[]), Some(3));
@@ -319,11 +327,11 @@ fn shells_and_man_know_the_commands() {
 #[test]
 fn a_policy_changes_attempts_only_if_it_names_them() {
     let server = MemoryServer::start(&["--queue-max-attempts", "20"]);
-    let topic = server.json(&["topic", "set", "mail", "--max-in-flight", "2"]);
+    let topic = server.json(&["queue", "policy", "set", "mail", "--max-in-flight", "2"]);
     assert_eq!(topic["policy"], serde_json::json!({"limits": {"maxInFlight": 2}}));
     assert_eq!(server.json(&["task", "create", "mail", "1"])["maxAttempts"], 20);
     assert_eq!(server.json(&["task", "create", "mail", "1", "--max-attempts", "25"])["maxAttempts"], 25);
-    server.json(&["topic", "set", "mail", "--max-attempts", "3"]);
+    server.json(&["queue", "policy", "set", "mail", "--max-attempts", "3"]);
     for command in [
         &["task", "create", "mail"][..],
         &["task", "create", "mail", "--lines"],

@@ -81,24 +81,24 @@ fn what_tls_init_makes_serves_a_cluster_and_its_clients() {
         eventually("it is ready", || (three.command(place, &["health"], &ann).status == Some(0)).then_some(()));
     }
     eventually("they have all heard of each other", || {
-        let members = three.command(1, &["members"], &ann);
+        let members = three.command(1, &["member", "list"], &ann);
         (members.status == Some(0) && members.output.contains("cluster healthy: 3 of 3")).then_some(())
     });
     let created = three.command(2, &["task", "create", "greet", "{}"], &ann);
     assert_eq!(created.status, Some(0), "{created:?}");
 
-    let nobody = three.command(0, &["members"], &[&ca]);
+    let nobody = three.command(0, &["member", "list"], &[&ca]);
     assert!(nobody.status == Some(3) && nobody.output.contains("no server answers"), "{nobody:?}");
     let (node, node_key) = (file("node-b.crt"), file("node-b.key"));
-    let member = three.command(0, &["members"], &[&ca, &node, &node_key]);
+    let member = three.command(0, &["member", "list"], &[&ca, &node, &node_key]);
     assert_eq!(member.status, Some(3), "a member's certificate is none of a client: {member:?}");
     let foreign = three.folder.path().join("foreign");
     init(&["--nodes", "node-a"], &foreign);
-    let distrusted = three.command(0, &["members"], &[&foreign.join("ca.crt"), ann[1], ann[2]]);
+    let distrusted = three.command(0, &["member", "list"], &[&foreign.join("ca.crt"), ann[1], ann[2]]);
     assert!(distrusted.status == Some(3) && distrusted.output.contains("UnknownIssuer"), "{distrusted:?}");
     let plain = format!("http://127.0.0.1:{}", three.http[0]);
-    assert_eq!(run(&["members", "--endpoints", &plain], &[]).status, Some(3));
-    let unnamed = run(&["members", "--endpoints", &three.url(0)], &[]);
+    assert_eq!(run(&["member", "list", "--endpoints", &plain], &[]).status, Some(3));
+    let unnamed = run(&["member", "list", "--endpoints", &three.url(0)], &[]);
     assert!(
         unnamed.output.contains("https:// needs a CA certificate to verify the server: set --ca FILE"),
         "{unnamed:?}"
@@ -238,7 +238,7 @@ fn keys_are_fetched_from_trusted_servers() {
     ];
     for (authorities, result) in [
         (authority.as_str(), "the response is not a key set"),
-        (&other, "no encrypted connection"),
+        (&other, "invalid peer certificate"),
         ("/dev/null", "this machine has no certificate authorities"),
     ] {
         let environment: Vec<(&str, &str)> = issuer.into_iter().chain([("SSL_CERT_FILE", authorities)]).collect();

@@ -1,4 +1,4 @@
-//! Join tokens on the command line.
+//! Join tokens, and the explanation of access tokens, on the command line.
 
 use std::path::Path;
 
@@ -10,6 +10,30 @@ use crate::process::{Codeq, End, eventually, free_ports, ready, run};
 
 /// The SHA-256 of the token `admin`.
 const TOKENS: &str = "admin ann 8c6976e5b5410415bde908bd4dee15dfb167a9c873fc4bb8a81f6f2ab448a918\n";
+
+/// Goal: the command shows what a token may do or why it is refused, and its exit status tells which.
+#[test]
+fn an_access_token_is_explained() {
+    let cluster = ClosedCluster::new();
+    let (server, addr) = Codeq::serve(&cluster.path("data"), &["--tokens-file", &cluster.path("tokens")]);
+    let explain = |token: &str, more: &[&str]| {
+        run(&[&["token", "explain", "--endpoints", &addr], more].concat(), &[("CODEQ_TOKEN", token)])
+    };
+    let End { status, output } = explain("admin", &[]);
+    let lines: Vec<String> = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    assert_eq!(
+        (status, &lines[..3]),
+        (Some(0), &["accepted", "subject ann", "cluster role admin"].map(String::from)[..])
+    );
+    assert!(lines.contains(&"operate the cluster yes".into()) && output.contains("no: "), "{output}");
+    let End { status, output } = explain("wrong", &[]);
+    let refusal = "refused (invalid_credentials): it is neither a configured token nor a JSON Web Token";
+    assert_eq!((status, output.trim()), (Some(5), refusal));
+    let json: Value = serde_json::from_str(&explain("wrong", &["--json"]).output).expect("it is JSON");
+    assert_eq!(json["accepted"], false);
+    assert_eq!(explain("admin", &["--field", "rights.subject"]).output.trim(), "ann");
+    server.stop(Signal::SIGTERM);
+}
 
 /// A node that requires a join token, and the new nodes.
 struct ClosedCluster {
@@ -77,7 +101,7 @@ impl ClosedCluster {
     }
 
     fn voters(&self) -> Value {
-        let End { output, .. } = self.command(&["members", "-o", "json"]);
+        let End { output, .. } = self.command(&["member", "list", "-o", "json"]);
         serde_json::from_str::<Value>(&output).expect("it is JSON")["quorum"]["voters"].clone()
     }
 
@@ -126,7 +150,7 @@ fn the_printed_command_joins_a_node_and_a_dead_token_does_not() {
     let (_, command) = closed.create(&["--replica"]);
     let replica = closed.join(5, "replica", &command, &[]);
     eventually("it learns", || {
-        let members = closed.command(&["members"]).output;
+        let members = closed.command(&["member", "list"]).output;
         members.lines().any(|line| line.starts_with("replica ") && line.contains("  false  ")).then_some(())
     });
     assert_eq!(closed.voters(), 2);

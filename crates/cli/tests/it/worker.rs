@@ -1,4 +1,4 @@
-//! `codeq worker run`.
+//! `codeq worker`.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -10,6 +10,7 @@ use tokio::signal::unix::SignalKind;
 
 use crate::process::eventually;
 use crate::task::MemoryServer;
+use crate::vocabulary::words;
 
 /// Creates a named pipe in this directory. Opening it blocks until the other end is open.
 fn pipe(folder: &Path, name: &str) -> String {
@@ -249,6 +250,18 @@ fn a_program_gets_the_results_of_its_dependencies() {
     server.stop();
 }
 
+#[test]
+fn a_program_sees_that_a_dependency_has_failed() {
+    let server = MemoryServer::start(&[]);
+    let first = r#"{"name":"a","command":"first","payload":1,"maxAttempts":1}"#;
+    let last = r#"{"command":"last","payload":1,"dependsOn":["a"],"ifFailed":"run"}"#;
+    server.line(&format!(r#"batch create {{"tasks":[{first},{last}]}}"#));
+    assert_eq!(server.worker("first", &["--tasks", "1"], "exit 1").end().status, Some(0));
+    let printed = server.worker("last", &["--tasks", "1"], "cat \"$CODEQ_TASK_DEPENDS_ON_FILE\" >&2").end().output;
+    assert!(printed.contains(r#""state":"DEAD""#), "{printed}");
+    server.stop();
+}
+
 /// Goal: the next attempt sees the options and the last error of its task, also one with a zero byte, and the standard
 /// error of a failed program becomes the stack.
 #[test]
@@ -263,5 +276,81 @@ fn a_program_sees_its_task_and_leaves_a_stack() {
     let stack = "2 3 {\"kind\":\"daily\"}\nexit status 7: no toner";
     assert_eq!(task["error"], format!("exit status 65: {stack}"));
     assert_eq!([&task["errorType"], &task["errorStack"]], ["exit status 65", stack]);
+    server.stop();
+}
+
+/// Goal: standard error is passed on, and stored with each attempt: while the program runs, and up to its last,
+/// incomplete line. A flood keeps both ends.
+#[test]
+fn standard_error_becomes_the_log() {
+    let server = MemoryServer::start(&["--queue-backoff-policy", "fixed", "--queue-backoff-base", "1ms"]);
+    let folder = tempfile::tempdir().unwrap();
+    let go = pipe(folder.path(), "go");
+    let id = server.create("work", "1", &[]);
+    let program = format!(
+        r#"[ $CODEQ_TASK_ATTEMPT = 2 ] && {{ seq 5000 >&2; echo result; exit 0; }}
+        echo asking >&2; cat {go}; printf 'two\nlast' >&2; exit 1"#
+    );
+    let worker = server.worker("work", &["--tasks", "2"], &program);
+    let log = |attempt: u32| server.line(&format!("task logs {id} --attempt {attempt}"));
+    eventually("the line of a running program arrives", || log(1).contains(" asking\n").then_some(()));
+    std::fs::write(&go, "").unwrap();
+    let end = worker.end();
+    assert!(end.status == Some(0) && end.output.contains("asking\ntwo\nlast\n"), "{:?}", end.status);
+    let first = log(1);
+    let lines: Vec<&str> = first.lines().map(|line| &line["12:34:56.789 ".len()..]).collect();
+    assert_eq!(lines, ["asking", "two", "last"]);
+    let flood = log(2);
+    assert!(flood.contains(" 1\n") && flood.contains("bytes are missing") && flood.ends_with(" 5000\n"), "{flood}");
+    server.stop();
+}
+
+/// Goal: the queues are the first argument or `--queue`, but not both.
+#[test]
+fn the_queues_are_the_first_argument() {
+    let server = MemoryServer::start(&[]);
+    let ids = ["mail", "sms"].map(|queue| server.create(queue, "1", &[]));
+    server.line("worker run mail,sms --tasks 2 -- /bin/cat");
+    assert_eq!(ids.map(|id| server.state(&id)), ["COMPLETED", "COMPLETED"]);
+    for line in ["worker run -- /bin/cat", "worker run mail --queue sms -- /bin/cat", "worker run mail /bin/cat"] {
+        assert_eq!(server.run(&words(line)).status, Some(2), "{line}");
+    }
+    server.stop();
+}
+
+/// Goal: the list shows each process. A drained one finishes its task beyond `--drain`, leaves further tasks, and exits
+/// with status 0. Its successor with the same name works.
+#[test]
+fn a_worker_is_listed_and_drained() {
+    let server = MemoryServer::start(&[]);
+    let folder = tempfile::tempdir().unwrap();
+    let go = pipe(folder.path(), "go");
+    let running = server.create("mail", "1", &[]);
+    let options = words("--instance web-1:1 --slots 2 --drain 0s");
+    let mut worker = server.worker("mail,pay", &options, &format!("echo began >&2; cat {go}"));
+    worker.wait_for("began");
+    server.create("sms", "1", &[]);
+    server.line("task claim sms --instance by-hand");
+    assert_eq!(server.line("worker list --field instance,tasks"), "by-hand\t1\nweb-1:1\t1\n");
+    let process = server.json(&["worker", "list", "--queue", "mail"]);
+    let version = format!("codeq-rust/{}", env!("CARGO_PKG_VERSION"));
+    let row = |state: &str| format!("web-1:1 {} {version} mail,pay 2 1 {state} ", process["host"].as_str().unwrap());
+    let table = || words(&server.line("worker list mail")).join(" ");
+    let header = "NAME HOST VERSION QUEUES SLOTS RUNNING STATE SEEN WORKER";
+    assert!(table().starts_with(&format!("{header} {}", row("working"))), "{}", table());
+
+    assert_eq!(server.run(&["worker", "drain", "web-2:2"]).status, Some(10));
+    let unsupported = server.run(&["worker", "drain", "by-hand"]);
+    assert!(unsupported.status == Some(1) && unsupported.output.contains("drain_unsupported"), "{unsupported:?}");
+    assert!(server.line("worker drain web-1:1").starts_with("web-1:1 gets no more tasks"));
+    worker.wait_for("drained by an administrator");
+    let later = server.create("mail", "2", &[]);
+    assert!(table().contains(&row("draining")), "{}", table());
+    std::fs::write(&go, "done").unwrap();
+    let end = worker.end();
+    assert_eq!(end.status, Some(0), "{end:?}");
+    assert_eq!([shown(&server, &running), shown(&server, &later)], [("COMPLETED".into(), 1), ("READY".into(), 0)]);
+    server.line("worker run mail --instance web-1:1 --tasks 1 -- /bin/cat");
+    assert_eq!(server.state(&later), "COMPLETED");
     server.stop();
 }

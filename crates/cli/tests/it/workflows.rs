@@ -58,8 +58,9 @@ fn an_export_refuses_saved_state() {
 #[test]
 fn a_rate_can_be_slower_than_one_a_minute() {
     let server = MemoryServer::start(&[]);
-    let limits =
-        |options: &[&str]| server.json(&[&["topic", "set", "mail"], options].concat())["policy"]["limits"].clone();
+    let limits = |options: &[&str]| {
+        server.json(&[&["queue", "policy", "set", "mail"], options].concat())["policy"]["limits"].clone()
+    };
     limits(&["--claims-per-minute", "5", "--claim-burst", "1"]);
     limits(&["--claim-interval", "2h"]);
     assert_eq!(
@@ -85,12 +86,12 @@ fn a_key_continues_an_interrupted_list() {
     let batch = server.json(&create);
     let id = batch["batchId"].as_str().unwrap();
     assert_eq!(server.json(&create)["batchId"], id);
-    server.json(&["topic", "set", "rows", "--max-pending", "45"]);
+    server.json(&["queue", "policy", "set", "rows", "--max-pending", "45"]);
     let lines = "{\"command\": \"rows\", \"payload\": 1}\n".repeat(60);
     let add = ["batch", "add", id, "--lines", "--part-size", "20", "--idempotency-key", "rows"];
     let full = server.with_input(&add, lines.as_str());
     assert!(String::from_utf8_lossy(&full.stderr).contains("before line 41 "), "{full:?}");
-    server.json(&["topic", "set", "rows", "--max-pending", "60"]);
+    server.json(&["queue", "policy", "set", "rows", "--max-pending", "60"]);
     assert!(server.with_input(&add, lines.as_str()).status.success());
     assert_eq!(server.json(&["batch", "cancel", id])["counts"]["cancelled"], 60);
     assert_eq!(server.run(&["batch", "results", id, "--field", "state"]).output.matches("CANCELLED").count(), 60);

@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 use crate::client::Client;
 use crate::error::Error;
 use crate::outcome::{Extended, Outcome, Report, ReportAck, Settled};
+use crate::profile::describe_worker;
 use crate::repeat::Repeat;
 use crate::request::{CallResult, USER_AGENT_NAME, body, path_segment};
 use crate::routes::optional;
@@ -112,6 +113,7 @@ impl Client {
         if let Some(slots) = claim.slots {
             let agent = HeaderValue::try_from(format!("{USER_AGENT_NAME} ({slots} slots)"));
             call.header(USER_AGENT, agent.expect("the name and the version of this crate are ASCII"));
+            describe_worker(slots, call.request.headers_mut());
         }
         let answer = self.call(&call).await.outcome?;
         if answer.status == 204 {

@@ -11,12 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming};
+use hyper::header::HeaderMap;
 use proto::{Frames, framed};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::connection::ANSWER_BYTES_MAX;
 use crate::lock::lock;
+use crate::profile::describe_worker;
 use crate::servers::Servers;
 
 /// What a worker says about itself. A producer says nothing.
@@ -145,7 +147,11 @@ impl<S: Service> OpenStream<S> {
         S::write_hello(identity, &mut out);
         let state = State { out, sending: None, waiting: BTreeMap::new(), phase: Phase::Open };
         let state = Arc::new(Mutex::new(state));
-        let mut replies = servers.open_grpc(S::PATH, Outgoing(state.clone())).await?;
+        let mut metadata = HeaderMap::new();
+        if identity.slots > 0 {
+            describe_worker(identity.slots, &mut metadata);
+        }
+        let mut replies = servers.open_grpc(S::PATH, metadata, Outgoing(state.clone())).await?;
         let mut frames = Frames::default();
         let first = timeout(servers.connect_timeout, next(&mut replies, &mut frames)).await.ok()??;
         let (hello, bytes_max) = S::read_hello(&first)?;

@@ -17,10 +17,10 @@ use crate::worker::gatherer::Gathering;
 use crate::worker::handler::Work;
 use crate::worker::job::{Group, Job};
 use crate::worker::leases::Hold;
-use crate::worker::panics;
 use crate::worker::settle::{settle, settle_all, with_time_limit};
 use crate::worker::state::{Many, Phase, QueueHandler, WorkerState};
 use crate::worker::stop::Stop;
+use crate::worker::{logs, panics};
 
 /// Time that a handler may continue after its lease was lost. Then the worker drops it at its next await point.
 const LEASE_LOSS_GRACE: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ pub(super) fn start(state: &Arc<WorkerState>, tasks: Vec<Task>, mut slots: Owned
     let received = Instant::now();
     let tasks = tasks.into_iter().take(slots.num_permits());
     let mut hold = |tasks: &mut dyn Iterator<Item = Task>| {
-        let group = Group::new(state.client.clone(), tasks, received);
+        let group = Group::new(state.client.clone(), state.logs_begun.clone(), tasks, received);
         let slots = slots.split(group.tasks().len()).expect("there is a permit for each task");
         state.leases.hold(group, received, slots)
     };
@@ -61,6 +61,7 @@ async fn run_one(state: Arc<WorkerState>, hold: Hold) {
         _ => Verdict::Release,
     };
     let verdict = with_time_limit(&job, verdict);
+    logs::finish(&state, std::slice::from_ref(&job)).await;
     let is_given_back = matches!(verdict, Verdict::Release);
     settle(&state, job, verdict).await;
     if is_given_back {
@@ -77,6 +78,7 @@ async fn run_many(state: Arc<WorkerState>, many: Arc<Many>, gathering: Gathering
     let ended = supervise(&state, &jobs, || (many.handler)(&jobs)).await;
     let verdicts = ended.unwrap_or_else(|instead| vec![instead; jobs.len()]);
     let verdicts: Vec<_> = jobs.iter().zip(verdicts).map(|(job, verdict)| with_time_limit(job, verdict)).collect();
+    logs::finish(&state, &jobs).await;
     let is_given_back = verdicts.iter().all(|verdict| matches!(verdict, Verdict::Release));
     settle_all(&state, jobs, verdicts).await;
     if is_given_back {

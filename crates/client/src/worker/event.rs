@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use crate::error::Error;
 use crate::error_detail::ErrorDetail;
@@ -38,6 +38,15 @@ pub enum WorkerEvent {
     },
     /// A server accepts claims again.
     ClaimsAgain,
+    /// The server has not received lines of [`Job::log`](crate::Job::log). A worker emits this only once.
+    LogNotSent {
+        /// The task, as it was claimed.
+        task: Arc<Task>,
+        /// The reason.
+        why: String,
+    },
+    /// An administrator has drained the process. The worker ends when its running tasks have ended.
+    Draining,
 }
 
 /// What happens to a task after a failed attempt.
@@ -89,6 +98,10 @@ impl WorkerEvent {
                 error!(name: "worker.cannot_claim", %error, "no server accepts claims");
             }
             WorkerEvent::ClaimsAgain => info!(name: "worker.claims_again", "a server accepts claims again"),
+            WorkerEvent::LogNotSent { task, why } => {
+                warn!(name: "worker.log_not_sent", task = %task.id, why, "cannot send a log; this is reported once");
+            }
+            WorkerEvent::Draining => info!(name: "worker.draining", "drained; ending after the running tasks"),
         }
     }
 }

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use serde_json::value::RawValue;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
 use crate::artifact::NewArtifact;
@@ -13,13 +15,16 @@ use crate::children::Children;
 use crate::client::Client;
 use crate::error::Error;
 use crate::lock::lock;
-use crate::task::Task;
+use crate::task::{Task, rfc3339};
 use crate::worker::lease::Lease;
+use crate::worker::log_buffer::LogBuffer;
 use crate::worker::stop::{Signal, Stop};
 
 /// Tasks of one claim that go to the same call of a handler. They share one allocation.
 pub(super) struct Group {
     client: Client,
+    /// Receives each job with its first log line.
+    logs_begun: UnboundedSender<Job>,
     tasks: Box<[HeldTask]>,
 }
 
@@ -31,6 +36,18 @@ pub(super) struct HeldTask {
     pub(super) artifacts: Mutex<Vec<NewArtifact>>,
     /// `None` until the handler uses the saved state.
     pub(super) saved: Mutex<Option<Box<Saved>>>,
+    /// Empty until the handler logs a line.
+    pub(super) log: OnceLock<Box<Log>>,
+}
+
+/// The log of an attempt.
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) buffer: Mutex<LogBuffer>,
+    /// The buffer has text that the server lacks.
+    pub(super) added: Notify,
+    /// The attempt has ended.
+    pub(super) ended: Notify,
 }
 
 /// The saved state of a task, as one attempt sees it.
@@ -43,15 +60,21 @@ pub(super) struct Saved {
 
 impl Group {
     /// `received` is the time at which the answer to the claim arrived.
-    pub(super) fn new(client: Client, tasks: impl Iterator<Item = Task>, received: Instant) -> Arc<Group> {
+    pub(super) fn new(
+        client: Client,
+        logs_begun: UnboundedSender<Job>,
+        tasks: impl Iterator<Item = Task>,
+        received: Instant,
+    ) -> Arc<Group> {
         let hold = |task: Task| HeldTask {
             lease: Mutex::new(Lease::new(received, Duration::from_millis(task.lease_ms))),
             task,
             stop: Signal::default(),
             artifacts: Mutex::default(),
             saved: Mutex::default(),
+            log: OnceLock::new(),
         };
-        Arc::new(Group { client, tasks: tasks.map(hold).collect() })
+        Arc::new(Group { client, logs_begun, tasks: tasks.map(hold).collect() })
     }
 
     pub(super) fn tasks(&self) -> &[HeldTask] {
@@ -99,6 +122,27 @@ impl Job {
         // The worker extends the lease in time only if it keeps its length.
         let lease = Some(Duration::from_millis(*lease_ms));
         self.client().report_progress(id, lease_token, lease, percent, text).await.map(|_| ())
+    }
+
+    /// Adds a line with the time in UTC to the log of this attempt. Never waits for the server, so any thread may call
+    /// it.
+    ///
+    /// The worker sends new lines after 2 s and before the outcome. The server keeps the first 4 KiB and the last
+    /// 12 KiB, and no lines after the attempt has ended. [`Client::logs`] reads them.
+    pub fn log(&self, text: impl fmt::Display) {
+        let now = rfc3339(SystemTime::now());
+        let mut line = format!("{} {text}", &now["2026-12-26T".len()..now.len() - "Z".len()]);
+        if !line.ends_with('\n') {
+            line.push('\n');
+        }
+        let log = self.held().log.get_or_init(Box::default);
+        let mut buffer = lock(&log.buffer);
+        if buffer.is_empty() {
+            // This fails only after the worker has ended.
+            let _ = self.group.logs_begun.send(self.clone());
+        }
+        buffer.add(&line);
+        log.added.notify_one();
     }
 
     /// Adds tasks or a child batch to the batch of this task, which ends only after them. Returns the id of the batch

@@ -58,6 +58,11 @@ impl Lease {
         self.stop_at.is_some_and(|stop_at| now >= stop_at)
     }
 
+    /// Returns the time until the lease ends, unless it is extended.
+    pub(super) fn left(&self, now: Instant) -> Duration {
+        (self.since + self.length).saturating_duration_since(now)
+    }
+
     /// Enters the state that the lease has at `now`. Returns that state if it is a new one.
     pub(super) fn check(&mut self, now: Instant) -> Option<LeaseState> {
         self.state = match self.state {

@@ -16,6 +16,8 @@
 //! | `lease` | when a lease is due or lost |
 //! | `leases` | the leases in progress; notifies a handler that lost its lease |
 //! | `heartbeats` | extends the leases |
+//! | `log_buffer` | the bounded log of an attempt |
+//! | `logs` | sends the logs to the server |
 //! | `stop` | asks a handler to stop |
 //! | `event` | events for the log and the program |
 //! | `instance` | the default name of the process |
@@ -25,7 +27,8 @@
 //! [`WorkerBuilder::drain`] to finish. Then the worker asks the remaining handlers to stop, and they have
 //! [`WorkerBuilder::stop`] to do so. Finally, the worker drops the remaining handlers at their next await point and
 //! releases their tasks, whose attempts do not count. The worker extends leases during all phases and reports all
-//! outcomes before it ends.
+//! outcomes before it ends. If an administrator drains the process, the first phase has no time limit until the program
+//! begins a shutdown.
 
 mod attempt;
 mod claim;
@@ -38,6 +41,8 @@ mod instance;
 mod job;
 mod lease;
 mod leases;
+mod log_buffer;
+mod logs;
 mod middleware;
 mod panics;
 mod reports;
@@ -47,13 +52,15 @@ mod steps;
 mod stop;
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::time::Duration;
 
+use api::Code;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -255,6 +262,9 @@ impl WorkerBuilder {
     /// Runs the worker until `until` resolves, then shuts it down in phases. If this future is dropped, the handlers
     /// are dropped too, and the worker releases their tasks if the runtime still runs.
     ///
+    /// If an administrator [drains](Client::drain_worker) the process, the worker claims no more tasks, waits for its
+    /// handlers without a time limit, and returns `Ok`. `until` still shuts it down meanwhile.
+    ///
     /// The first worker of a process adds a panic hook, which records where handlers panic and then calls the previous
     /// hook.
     ///
@@ -271,6 +281,7 @@ impl WorkerBuilder {
         let handlers = self.handlers.into_iter().map(|(queue, added)| (queue, added.wrap(&self.middleware, all)));
         let identity = Identity { instance: self.instance, slots: all };
         let (reports, pending) = Reports::new();
+        let (logs_begun, logs_to_send) = mpsc::unbounded_channel();
         let stream = Stream::new(self.client.servers(), identity.clone());
         stream.open().await;
         let state = Arc::new(WorkerState {
@@ -282,6 +293,9 @@ impl WorkerBuilder {
             slots: slots.clone(),
             leases: Arc::default(),
             reports,
+            logs_begun,
+            log_calls: Semaphore::new(logs::CALLS_MAX),
+            has_warned_of_logs: AtomicBool::new(false),
             counts: Counts::default(),
             phase: watch::Sender::new(Phase::Working),
             on_event: self.on_event,
@@ -294,15 +308,24 @@ impl WorkerBuilder {
         let mut parts = JoinSet::new();
         parts.spawn(heartbeats::run(state.clone()));
         parts.spawn(reports::run(state.client.clone(), stream, pending));
+        parts.spawn(logs::run(state.clone(), logs_to_send));
         let mut claimers = JoinSet::new();
         for _ in 0..claim::claimers(all as usize) {
             claimers.spawn(claim::claim(state.clone()));
         }
-        let refused = tokio::select! {
-            () = until => None,
-            ended = claimers.join_next() => Some(ended.expect("there is one").expect("a claimer does not panic")),
+        let mut until = pin!(until);
+        let mut refused = tokio::select! {
+            () = &mut until => None,
+            ended = claimers.join_next() => ended.expect("there is one").expect("a claimer does not panic").err(),
         };
         state.phase.send_replace(Phase::Draining);
+        if refused.take_if(|error| error.is(Code::WorkerDraining)).is_some() {
+            state.emit(&WorkerEvent::Draining, None);
+            tokio::select! {
+                () = until => {}
+                _ = slots.acquire_many(all) => {}
+            }
+        }
         for (phase, longest) in [(Phase::Stopping, self.drain), (Phase::Dropping, self.stop)] {
             if timeout(longest, slots.acquire_many(all)).await.is_ok() {
                 break;
@@ -317,10 +340,7 @@ impl WorkerBuilder {
         if !is_done {
             summary.lost += state.leases.count() as u64;
         }
-        match refused {
-            Some(Err(error)) => Err(error),
-            Some(Ok(())) | None => Ok(summary),
-        }
+        refused.map_or(Ok(summary), Err)
     }
 }
 

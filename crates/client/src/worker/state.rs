@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Semaphore, watch};
 use tracing::error;
 
@@ -16,6 +17,7 @@ use crate::task::Task;
 use crate::worker::event::WorkerEvent;
 use crate::worker::gatherer::Gatherer;
 use crate::worker::handler::{Handler, ManyHandler};
+use crate::worker::job::Job;
 use crate::worker::leases::Leases;
 use crate::worker::panics;
 use crate::worker::reports::Reports;
@@ -69,6 +71,12 @@ pub(super) struct WorkerState {
     pub(super) slots: Arc<Semaphore>,
     pub(super) leases: Arc<Leases>,
     pub(super) reports: Reports,
+    /// Receives each job with its first log line. It holds at most one job per attempt.
+    pub(super) logs_begun: UnboundedSender<Job>,
+    /// Limits the requests with logs.
+    pub(super) log_calls: Semaphore,
+    /// Whether the worker has emitted [`WorkerEvent::LogNotSent`].
+    pub(super) has_warned_of_logs: AtomicBool,
     pub(super) counts: Counts,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) on_event: OnEvent,

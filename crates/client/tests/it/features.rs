@@ -206,6 +206,12 @@ async fn webhooks_are_checked_and_repeated() {
     assert_eq!((&call.task_id, &*call.command, call.state), (&id, "mail", State::Completed));
     assert!(WebhookCall::read(&headers, &body, "another").is_err());
     while client.pending_webhooks(&Paging::default()).await.unwrap().items[0].state != "FAILED" {}
+    let filter = codeq_client::WebhookFilter::default().command("mail").url_prefix(&url);
+    assert_eq!(client.redeliver_many(&filter.clone().pending()).await.unwrap(), 0);
+    assert_eq!(client.redeliver_many(&filter.clone().finished_before(std::time::UNIX_EPOCH)).await.unwrap(), 0);
+    assert_eq!(client.redeliver_many(&filter.finished_after(std::time::UNIX_EPOCH)).await.unwrap(), 1);
+    timeout(LONG, receive(&listener)).await.unwrap();
+    while client.pending_webhooks(&Paging::default()).await.unwrap().items[0].state != "FAILED" {}
     assert_eq!(client.redeliver(&id).await.unwrap().webhook, url);
     let (headers, body) = timeout(LONG, receive(&listener)).await.unwrap();
     assert_eq!(WebhookCall::read(&headers, &body, secret).unwrap().result.unwrap().get(), r#"{"value":7}"#);

@@ -5,6 +5,7 @@ mod calls;
 mod encrypted;
 mod failures;
 mod features;
+mod investigation;
 mod limits;
 mod many;
 mod stopping;

@@ -135,7 +135,16 @@ async fn waiting_tasks_keep_their_leases_and_survive_a_shutdown() {
     };
     let summary = tokio::time::timeout(LONG, worker.run(until)).await.unwrap().unwrap();
     assert_eq!(summary, Summary { released: 2, ..Summary::default() });
-    let task = client.task(&ids[0]).await.unwrap().expect("it is there");
+    // The server may grant the task to the worker's last claim, and returns it when it finds that claim closed.
+    let returned = async {
+        loop {
+            let task = client.task(&ids[0]).await.unwrap().expect("it is there");
+            if task.state != State::Leased {
+                break task;
+            }
+        }
+    };
+    let task = tokio::time::timeout(LONG, returned).await.unwrap();
     assert_eq!((task.state, task.attempts), (State::Ready, 0));
     server.stop().await;
 }

@@ -1,5 +1,6 @@
 //! The validated settings of a server.
 
+pub(crate) mod sso;
 pub(crate) mod targets;
 pub(crate) mod traces;
 pub(crate) mod webhooks;
@@ -18,9 +19,10 @@ use crate::files::Files;
 use crate::show::ShownSetting;
 
 pub use crate::names::{Dialect, Names};
-pub use targets::{Targets, literal_address};
-pub use traces::{Endpoint, TraceSettings};
-pub use webhooks::{Proxy, Secrets, WebhookSettings, is_webhook};
+pub use sso::{ClientSecret, SsoSettings, SsoToken};
+pub use targets::Targets;
+pub use traces::{Collector, Pem, Protocol, TraceSettings};
+pub use webhooks::{Proxy, Secrets, WebhookSettings, is_webhook, webhook_url};
 
 /// All settings of a server.
 #[derive(Clone, Debug)]
@@ -88,6 +90,8 @@ pub struct DashboardSettings {
     pub trusted_proxies: Vec<IpNet>,
     /// Maximum number of open dashboards on this node.
     pub streams_max: usize,
+    /// Single sign-on. `None`: off.
+    pub sso: Option<SsoSettings>,
 }
 
 /// What the web dashboard can do.

@@ -1,13 +1,15 @@
 //! The settings of webhooks, and the URLs that they allow.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use api::{ApiResult, Code, Problem};
 use base::Millis;
 use http::Uri;
-use http::uri::Authority;
+use url::Url;
 
 use crate::settings::targets::{Targets, literal_address};
+use crate::signing::Secret;
 
 /// Maximum length of a webhook's URL.
 const URL_BYTES_MAX: usize = 2048;
@@ -49,9 +51,9 @@ impl Default for WebhookSettings {
             proxy: None,
             require_tls: false,
             timeout: Millis(15_000),
-            tries_max: 5,
+            tries_max: 40,
             backoff_base: Millis(2_000),
-            backoff_max: Millis(60_000),
+            backoff_max: Millis(3_600_000),
             calls_max: 64,
             subscription_length: Millis(300_000),
             subscription_interval: Millis(5_000),
@@ -66,61 +68,75 @@ impl WebhookSettings {
     /// # Errors
     /// `webhook.requireTls` or `webhook.targets` forbids the URL.
     pub fn check(&self, url: &str) -> ApiResult<()> {
-        let forbidden = |detail: &str| Err(Box::new(Problem::new(Code::WebhookTargetForbidden, detail)));
-        let Ok(uri) = url.parse::<Uri>() else { return Ok(()) };
-        if self.require_tls && uri.scheme_str() != Some("https") {
-            return forbidden("webhooks of this server must begin with https (webhook.requireTls)");
+        let refusal = Url::parse(url).ok().and_then(|url| self.refusal(&url));
+        refusal.map_or(Ok(()), |detail| Err(Box::new(Problem::new(Code::WebhookTargetForbidden, detail))))
+    }
+
+    /// Returns why no call may reach a URL, as far as this is known without its name server.
+    pub fn refusal(&self, url: &Url) -> Option<&'static str> {
+        if self.require_tls && url.scheme() != "https" {
+            return Some("webhooks of this server must begin with https (webhook.requireTls)");
         }
-        let is_allowed = literal_address(uri.host().unwrap_or_default()).is_none_or(|to| self.targets.allow(to));
-        if !is_allowed || !uri.port_u16().is_none_or(|port| self.targets.allow_port(port)) {
-            return forbidden("webhooks of this server may not reach this address or port (webhook.targets)");
-        }
-        Ok(())
+        let is_allowed = literal_address(url).is_none_or(|to| self.targets.allow(to))
+            && url.port_or_known_default().is_some_and(|port| self.targets.allow_port(port));
+        (!is_allowed).then_some("webhooks of this server may not reach this address or port (webhook.targets)")
     }
 }
 
 /// Whether calls can be sent to this URL.
 pub fn is_webhook(url: &str) -> bool {
-    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-    // Reject URLs with an empty host, with user information, or with an invalid port.
-    let authority = rest.and_then(|rest| rest.split(['/', '?', '#', '\\']).next()?.parse::<Authority>().ok());
-    let is_host = |authority: Authority| {
-        let port = authority.as_str().strip_prefix(authority.host()).unwrap_or("@");
-        !authority.host().is_empty() && (port.is_empty() || authority.port_u16().is_some())
-    };
-    let clean = !url.bytes().any(|byte| byte <= b' ' || byte == 0x7f);
-    url.len() <= URL_BYTES_MAX && clean && authority.is_some_and(is_host)
+    webhook_url(url).is_some()
 }
 
-/// The secrets with which calls are signed. The first one is the current one. If there is none, calls are not signed.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secrets(pub Vec<String>);
+/// Parses an http or https URL with a host and without user information.
+pub fn webhook_url(text: &str) -> Option<Url> {
+    // The parser would skip these mistakes, and call another URL than the one that was written.
+    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"))?;
+    let authority = rest.split(['/', '?', '#', '\\']).next()?;
+    let is_clean = !authority.is_empty() && !authority.contains('@') && !text.bytes().any(|b| b <= b' ' || b == 0x7f);
+    let url = Url::parse(text).ok().filter(|_| is_clean && text.len() <= URL_BYTES_MAX)?;
+    url.as_str().parse::<Uri>().is_ok().then_some(url)
+}
 
-impl fmt::Debug for Secrets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} secrets", self.0.len())
+/// The secrets with which calls are signed. In each list, the first one is the current one.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Secrets {
+    /// They sign the calls of all tenants.
+    pub shared: Vec<Secret>,
+    /// The secrets of tenants are derived from them. They sign no call themselves.
+    pub tenant_keys: Vec<Secret>,
+    /// They replace the derived secrets of a tenant.
+    pub of_tenants: BTreeMap<String, Vec<Secret>>,
+}
+
+impl Secrets {
+    /// Returns the secrets that sign only the calls of this tenant.
+    pub fn of_tenant(&self, tenant: &str) -> Vec<Secret> {
+        let derived = || self.tenant_keys.iter().map(|key| key.derive(tenant)).collect();
+        self.of_tenants.get(tenant).cloned().unwrap_or_else(derived)
+    }
+
+    /// Returns all secrets that sign a call of this tenant. The first one also makes codeQ's signature.
+    pub fn of_call(&self, tenant: &str) -> Vec<Secret> {
+        [self.shared.clone(), self.of_tenant(tenant)].concat()
     }
 }
 
-/// The address of an HTTP proxy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proxy {
-    /// A name or an address, without brackets.
-    pub host: String,
-    /// The port.
-    pub port: u16,
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Secrets { shared, tenant_keys, of_tenants } = self;
+        write!(f, "{} secrets, {} keys, secrets of {} tenants", shared.len(), tenant_keys.len(), of_tenants.len())
+    }
 }
+
+/// The URL of an HTTP proxy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proxy(pub Url);
 
 impl Proxy {
     /// Parses a URL such as `http://proxy:3128`. The default port is 80.
     pub fn parse(text: &str) -> Option<Proxy> {
-        let url: Uri = text.parse().ok()?;
-        let host = url.host().filter(|host| !host.is_empty())?.trim_matches(['[', ']']).to_owned();
-        // `port` ignores numbers that are too large.
-        let port = url.authority()?.as_str().strip_prefix(url.host()?)?;
-        let is_bare = url.path() == "/" && url.query().is_none() && (port.is_empty() || url.port_u16().is_some());
-        let is_valid = url.scheme_str() == Some("http") && is_bare;
-        is_valid.then(|| Proxy { host, port: url.port_u16().unwrap_or(80) })
+        webhook_url(text).filter(|url| url.scheme() == "http" && url.path() == "/" && url.query().is_none()).map(Proxy)
     }
 }
 
@@ -130,9 +146,8 @@ mod tests {
 
     #[test]
     fn proxies_are_plain_http_addresses() {
-        let proxy = |host: &str, port| Some(Proxy { host: host.into(), port });
-        assert_eq!(Proxy::parse("http://proxy:3128"), proxy("proxy", 3128));
-        assert_eq!(Proxy::parse("http://[::1]/"), proxy("::1", 80));
+        assert_eq!(Proxy::parse("http://proxy:3128"), Url::parse("http://proxy:3128/").ok().map(Proxy));
+        assert!(Proxy::parse("http://[::1]/").is_some());
         for bad in
             ["proxy:3128", "https://proxy", "http://", "http://me:secret@proxy", "http://proxy/path", "http://p:99999"]
         {

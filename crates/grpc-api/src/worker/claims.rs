@@ -13,6 +13,7 @@ use auth::rate_limits::{Client, Quota, RetryAfter};
 use base::Position;
 use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use observe::workers::Profile;
 use queue::outcome::Grant;
 use service::claim::{Claimant, ValidClaim};
 use tokio::time::sleep;
@@ -37,10 +38,21 @@ pub(super) struct Worker {
     pub(super) instance: Box<str>,
     /// The program, as the list of workers shows it.
     pub(super) agent: Box<str>,
+    /// The members of its [`Profile`].
+    pub(super) host: Box<str>,
+    pub(super) slots: u32,
+    pub(super) run: Box<str>,
     /// The client, for rate limits.
     pub(super) client: Client,
     /// Whether claims have failed for [`WITHOUT_LEADER_MAX`] because this node has no leader.
     pub(super) is_cut_off: AtomicBool,
+}
+
+impl Worker {
+    pub(super) fn claimant(&self) -> Claimant<'_> {
+        let Worker { principal, name, instance, agent, host, slots, run, .. } = self;
+        Claimant { tenant: &principal.tenant, name, instance, agent, profile: Profile { host, slots: *slots, run } }
+    }
 }
 
 /// A request for tasks.
@@ -148,13 +160,11 @@ async fn claim(grpc: Arc<Grpc>, worker: Arc<Worker>, request: TaskRequest) -> Se
     while let Err(RetryAfter(wait)) = grpc.shared.rate_limits.take(Quota::Claim, || worker.client) {
         sleep(wait).await;
     }
-    let Worker { principal, name, instance, agent, is_cut_off, .. } = &*worker;
-    let claimant = Claimant { tenant: &principal.tenant, name, instance, agent };
     let without_leader = |time: Duration| {
-        is_cut_off.fetch_or(time > WITHOUT_LEADER_MAX, Ordering::Relaxed);
+        worker.is_cut_off.fetch_or(time > WITHOUT_LEADER_MAX, Ordering::Relaxed);
     };
     let bytes_max = grpc.shared.settings.grpc.reply_bytes_max;
     let (position, grants) =
-        grpc.claiming.claim_until_served(claimant, &request.claim, bytes_max, without_leader).await;
+        grpc.claiming.claim_until_served(worker.claimant(), &request.claim, bytes_max, without_leader).await;
     Served { id: request.id, is_single: request.is_single, position, grants }
 }

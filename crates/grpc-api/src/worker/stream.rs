@@ -14,6 +14,7 @@ use bytes::Bytes;
 use config::settings::Release;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use observe::feed::Feed;
+use observe::workers::Profile;
 use proto::framed;
 use proto::worker::{self as wire, ServerEvent, WorkerEvent};
 use queue::op::Credential;
@@ -93,6 +94,8 @@ struct Stream {
     out: Vec<u8>,
     /// The cancellations of leased tasks, for a client that wants to know of them.
     stopping: Option<Pin<Box<dyn futures_util::Stream<Item = Stopping> + Send>>>,
+    /// Completes when an administrator drains the worker's process. `None`: that has happened, or cannot happen.
+    drained: Option<Pin<Box<dyn Future<Output = Box<Problem>> + Send>>>,
     /// The client sends no more events.
     is_read: bool,
     end: End,
@@ -120,7 +123,9 @@ impl Stream {
             id if id == &**subject => (subject.clone(), subject.clone()),
             id => (id.into(), format!("{subject}#{id}").into()),
         };
-        let Opening { grpc, requests, replies, .. } = opening;
+        let Opening { grpc, requests, replies, profile, .. } = opening;
+        let Profile { host, slots, run } = Profile::parse(&profile);
+        let slots = if slots == 0 { hello.slots } else { slots };
         let features = Features::of(&hello.features);
         let settings = &grpc.shared.settings;
         let ack = wire::HelloAck {
@@ -134,18 +139,23 @@ impl Stream {
         let mut hello = Vec::new();
         framed(&mut hello, |out| ServerEvent::HelloAck(ack).write(out));
         replies.send(Bytes::from(hello));
+        let worker = Arc::new(Worker {
+            principal,
+            name,
+            id,
+            instance,
+            agent,
+            host: host.into(),
+            slots,
+            run: run.into(),
+            client,
+            is_cut_off: AtomicBool::new(false),
+        });
         Ok(Stream {
             requests,
             replies,
-            worker: Arc::new(Worker {
-                principal,
-                name,
-                id,
-                instance,
-                agent,
-                client,
-                is_cut_off: AtomicBool::new(false),
-            }),
+            drained: (!run.is_empty()).then(|| Box::pin(drained(grpc.clone(), worker.clone())) as _),
+            worker,
             features,
             claims: Claims::default(),
             held: HashMap::new(),
@@ -177,6 +187,12 @@ impl Stream {
             while let Poll::Ready(Some(reported)) = self.work.poll_next_unpin(context) {
                 self.on_reported(reported);
                 is_idle = false;
+            }
+            if let Some(drained) = &mut self.drained
+                && let Poll::Ready(problem) = drained.as_mut().poll(context)
+            {
+                self.drained = None;
+                self.claims.withdraw(|_| true).into_iter().for_each(|id| self.refuse_ready(id, &problem));
             }
             while let Poll::Ready(served) = self.claims.poll_served(context, &self.grpc, &self.worker) {
                 self.on_served(served);
@@ -414,20 +430,18 @@ impl Stream {
         let request = match self.read_ready(ready) {
             Ok(request) => request,
             Err(problem) => {
-                let status = Status::from(problem.clone());
-                let error = wire::ServerError {
-                    message: text_of(&problem),
-                    code: &status.kind.name(),
-                    ready_id: ready.ready_id,
-                    error_code: problem.code.name(),
-                    definite: true,
-                    retry_after_ms: 0,
-                };
-                self.send(&ServerEvent::ServerError(error));
+                self.refuse_ready(ready.ready_id, &problem);
                 // Without the feature, the client would wait for a reply for ever.
-                return if self.features.ready_errors { Ok(()) } else { Err(status) };
+                return if self.features.ready_errors { Ok(()) } else { Err(Status::from(problem)) };
             }
         };
+        if self.drained.is_none()
+            && let Err(problem) = self.grpc.claiming.check_not_drained(self.worker.claimant())
+        {
+            // The stream stays open for the tasks that the worker still has.
+            self.refuse_ready(ready.ready_id, &problem);
+            return Ok(());
+        }
         if self.end.is_draining {
             return Ok(());
         }
@@ -438,6 +452,18 @@ impl Stream {
         }
         self.claims.add(request);
         Ok(())
+    }
+
+    fn refuse_ready(&mut self, ready_id: u64, problem: &Problem) {
+        let error = wire::ServerError {
+            message: text_of(problem),
+            code: &Kind::of(problem.code).name(),
+            ready_id,
+            error_code: problem.code.name(),
+            definite: true,
+            retry_after_ms: 0,
+        };
+        self.send(&ServerEvent::ServerError(error));
     }
 
     fn read_ready(&self, ready: &wire::Ready<'_>) -> ApiResult<TaskRequest> {
@@ -482,6 +508,10 @@ fn check_scope(principal: &Principal, scope: &str) -> ApiResult<()> {
     }
     let detail = format!("the token of this stream lacks the scope {scope}");
     Err(Box::new(Problem::new(Code::MissingScope, detail).error("missing scope")))
+}
+
+async fn drained(grpc: Arc<Grpc>, worker: Arc<Worker>) -> Box<Problem> {
+    grpc.claiming.drained(worker.claimant()).await
 }
 
 fn stopping(feed: &Feed) -> impl futures_util::Stream<Item = Stopping> + use<> {

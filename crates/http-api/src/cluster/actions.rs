@@ -128,14 +128,14 @@ pub(super) fn problem(refused: &Refused) -> Box<Problem> {
             ..problem
         },
         Refused::UnknownMember(_) => {
-            Problem { hint: Some("run codeq members to see the names of all members".into()), ..problem }
+            Problem { hint: Some("run codeq member list to see the names of all members".into()), ..problem }
         }
         Refused::VotesAlready(_) => {
             let hint = "to have one member fewer, remove the other member; to replace it, start a new node";
             Problem { hint: Some(hint.into()), ..problem }
         }
         Refused::TransferFailed(_) => {
-            let hint = "run codeq members to see which members are unreachable or lack log entries";
+            let hint = "run codeq member list to see which members are unreachable or lack log entries";
             Problem { hint: Some(hint.into()), ..problem }
         }
         _ => problem,

@@ -40,9 +40,11 @@ pub(crate) fn routes() -> Vec<Route> {
         .responds(503, ResponseBody::Text)
         .responds(200, ResponseBody::Plain(schema::<ReadyView<'_>>()))
         .responds(503, ResponseBody::Plain(schema::<ReadyView<'_>>())),
-        Route::new(Method::GET, "/metrics", Access::Metrics, |ctx, _, _| Box::pin(metrics(&ctx.state, &ctx.shards)))
-            .named("getMetrics", "Read the metrics for Prometheus")
-            .responds(200, ResponseBody::Text),
+        Route::new(Method::GET, "/metrics", Access::Metrics, |ctx, call, _| {
+            Box::pin(metrics(&ctx.state, &ctx.shards, call))
+        })
+        .named("getMetrics", "Read the metrics for Prometheus")
+        .responds(200, ResponseBody::Text),
         Route::new(Method::POST, "/cluster/reload", Access::Operator, |ctx, _, _| Box::pin(reload(&ctx.state)))
             .named("reload", "Reload certificates, tokens, log levels and settings of webhooks")
             .returns::<Reloaded>(200),
@@ -70,13 +72,15 @@ fn readiness(state: &HttpState, call: &Call, only: Option<&str>) -> ApiResult<Re
     Ok(Reply::from(cluster::http::ready(checks, &request).map_err(unknown)?))
 }
 
-async fn metrics(state: &HttpState, shards: &Shards) -> ApiResult<Reply> {
+async fn metrics(state: &HttpState, shards: &Shards, call: &Call) -> ApiResult<Reply> {
     let disabled = || Box::new(Problem::new(Code::RouteNotFound, "metrics are disabled (metrics.enabled)"));
-    render_metrics(state, shards).await.map(Reply::metrics).ok_or_else(disabled)
+    let tenant = (!call.principal.reads_all_metrics()).then_some(&*call.principal.tenant);
+    render_metrics(state, shards, tenant).await.map(Reply::metrics).ok_or_else(disabled)
 }
 
-/// Returns the metrics in Prometheus' text format, or `None` if metrics are disabled.
-pub(super) async fn render_metrics(state: &HttpState, shards: &Shards) -> Option<String> {
+/// Returns the metrics in Prometheus' text format, or `None` if metrics are disabled. With `tenant`, they name only
+/// the queues of this tenant.
+pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, tenant: Option<&str>) -> Option<String> {
     if !state.settings.metrics_enabled {
         return None;
     }
@@ -99,7 +103,10 @@ pub(super) async fn render_metrics(state: &HttpState, shards: &Shards) -> Option
     render_rate_limits(&mut text, &state.rate_limits);
     render_traces(&mut text, &state.traces);
     render_webhooks(&mut text, &state.metrics.calls, state.settings.metrics_commands_max);
-    Some(text)
+    Some(match tenant {
+        Some(tenant) => observe::metrics::of_tenant(&text, tenant, &queues),
+        None => text,
+    })
 }
 
 /// Reloads the files with certificates and tokens, and the log levels.

@@ -4,9 +4,8 @@ use api::ApiResult;
 use api::v1::dashboard::overview::Overview;
 use auth::Access;
 use hyper::Method;
-use observe::live::series::Range;
 use service::filter::{bad, unknown_parameter};
-use service::overview::{OverviewRequest, Overviews, ResumeId};
+use service::overview::{OverviewRequest, Overviews, Range, ResumeId};
 
 use crate::call::Call;
 use crate::reads::is_reading;

@@ -51,6 +51,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(list_results(&ctx.service.batches, call, id))
         })
         .named("listBatchResults", "List the results of the tasks of a batch")
+        .shows_payloads()
         .query(&["page", "read"])
         .returns::<BatchResultPage>(200),
         Route::new(Method::POST, "/v1/codeq/batches/{id}/tasks", Access::Producer, |ctx, call, id| {

@@ -10,7 +10,7 @@ use hyper::Method;
 use service::checks::no_unknown_field;
 use service::create::Creating;
 use service::filter::unknown_parameter;
-use service::schedules::{ScheduleRef, Schedules, StoredSchedule};
+use service::schedules::{ScheduleRef, Schedules, StoredSchedule, redact};
 
 use crate::call::Call;
 use crate::reads::{check_parameters, list_id, next_page, page_request, read_options, reply};
@@ -88,12 +88,15 @@ async fn list(schedules: &Schedules, call: &Call) -> ApiResult<Reply> {
         }
         Ok(())
     })?;
-    let found = schedules.list(call.caller(), command.as_deref(), &page, &read_options(call)?).await?;
+    let mut found = schedules.list(call.caller(), command.as_deref(), &page, &read_options(call)?).await?;
+    found.value.schedules.iter_mut().for_each(|schedule| redact(&call.principal, schedule));
     Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
 }
 
 async fn get(schedules: &Schedules, call: &Call, path: &str) -> ApiResult<Reply> {
-    Ok(reply(&schedules.read(named(schedules, call, path)?, &read_options(call)?).await?))
+    let mut found = schedules.read(named(schedules, call, path)?, &read_options(call)?).await?;
+    redact(&call.principal, &mut found.value);
+    Ok(reply(&found))
 }
 
 async fn put(schedules: &Schedules, redirects: &Redirects, call: &Call, path: &str) -> ApiResult<Reply> {

@@ -2,11 +2,10 @@
 
 use api::ApiResult;
 use api::v1::NoBody;
-use api::v1::resources::{Callback, CallbackPage};
+use api::v1::resources::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
 use auth::Access;
 use hyper::Method;
 use service::callbacks::{CallbackFilter, Callbacks};
-use service::filter::{bad, unknown_parameter};
 
 use crate::call::Call;
 use crate::reads::{check_parameters, list_id, next_page, page_request, read_options, reply};
@@ -27,7 +26,31 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("listCallbacks", "List results that wait for their webhook, or have failed")
         .query(&["webhookState", "page", "read"])
         .returns::<CallbackPage>(200),
+        Route::new(Method::POST, "/v1/codeq/webhooks/redeliver", Access::Admin, |ctx, call, _| {
+            Box::pin(redeliver_many(&ctx.service.callbacks, call))
+        })
+        .named("redeliverResults", "Send the failed or waiting results that match a filter again")
+        .may_take::<RedeliverBody<'_>>()
+        .returns::<Redelivered>(200),
+        // Not a GET, which the read-only roles could use.
+        Route::new(Method::POST, "/v1/codeq/webhooks/secret", Access::Admin, |ctx, call, _| {
+            Box::pin(async move { secret(&ctx.service.callbacks, call) })
+        })
+        .named("revealWebhookSecret", "Show the secret that signs the webhooks of the tenant")
+        .may_take::<NoBody<'_>>()
+        .returns::<WebhookSecret>(200),
     ]
+}
+
+fn secret(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
+    call.no_body()?;
+    check_parameters(call)?;
+    Ok(Reply::of(200, &callbacks.secret(call.caller())?))
+}
+
+async fn redeliver_many(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    Ok(Reply::of(200, &callbacks.redeliver_many(call.caller(), &call.json()?).await?))
 }
 
 async fn redeliver(callbacks: &Callbacks, call: &Call, id: &str) -> ApiResult<Reply> {
@@ -39,16 +62,7 @@ async fn redeliver(callbacks: &Callbacks, call: &Call, id: &str) -> ApiResult<Re
 
 async fn list(callbacks: &Callbacks, call: &Call) -> ApiResult<Reply> {
     let mut filter = CallbackFilter::default();
-    let page = page_request(call, list_id(call, "/v1/codeq/webhooks"), |name, value| {
-        match (name, value) {
-            ("state", "PENDING") => filter.has_failed = Some(false),
-            ("state", "FAILED") => filter.has_failed = Some(true),
-            ("state", _) => return Err(bad(name, value, "PENDING or FAILED")),
-            ("command", _) => filter.command = Some(value.into()),
-            _ => return Err(unknown_parameter(name)),
-        }
-        Ok(())
-    })?;
+    let page = page_request(call, list_id(call, "/v1/codeq/webhooks"), |name, value| filter.add(name, value))?;
     let found = callbacks.list(call.caller(), filter, &page, &read_options(call)?).await?;
     Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
 }

@@ -93,7 +93,7 @@ fn access(access: Access) -> (String, Value) {
         Access::Producer => "Producer token.",
         Access::WorkerStream => "Worker token.",
         Access::Worker(scope) => &format!("Worker token with scope `{scope}`."),
-        Access::Admin => "Administrator of the tenant.",
+        Access::Admin | Access::AdminRead => "Administrator of the tenant.",
         Access::Join => "Cluster role `join` or `operator`.",
         Access::Viewer => "Cluster role `viewer`.",
         Access::Operator => "Cluster role `operator`.",

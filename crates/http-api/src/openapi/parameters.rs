@@ -1,6 +1,7 @@
 //! The catalogue of parameters. A route names its own by their keys.
 
 use api::v1::cluster::members::ACTION_MS_MAX;
+use api::v1::dashboard::chart::ChartRange;
 use api::v1::limits::QUEUE_NAME_PATTERN;
 use api::v1::task::{State, Status};
 use observe::live::queues::Order;
@@ -12,16 +13,30 @@ use crate::route::Route;
 const POSITIONS: &str = "^[0-9]+:[0-9]+:[0-9]+(,[0-9]+:[0-9]+:[0-9]+)*$";
 const DURATION: &str = "^[0-9]{1,4}(ms|s|m|h)$";
 const BATCH_ID: &str = "^bat-[0-9a-f]{32}$";
+const TASK_ID: &str = "^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$";
+const TENANT: &str = "^[a-z][a-z0-9-]{1,62}$";
 const LABEL: &str = "^[A-Za-z0-9._/-]{1,128}:.{1,128}$";
 const RANGE: &str = "^[0-9]+(-[0-9]+)?$";
 
 /// Returns the parameters of a route: those of its path, and then the others.
 pub(super) fn of(route: &Route) -> Vec<Value> {
     let in_path = route.path.split('{').skip(1).filter_map(|rest| rest.split_once('}')).map(|(name, _)| {
-        let schema = json!({"type": "string", "minLength": 1});
+        let schema = of_path(route.path, name);
         json!({"name": name.trim_end_matches('*'), "in": "path", "required": true, "schema": schema})
     });
     in_path.chain(route.query.iter().flat_map(|key| named(key))).collect()
+}
+
+/// Returns the schema of the parameter `name` in `path`.
+fn of_path(path: &str, name: &str) -> Value {
+    let subject = path.strip_prefix("/v1/codeq/").and_then(|rest| rest.split('/').next());
+    match (subject, name) {
+        (_, "command") | (Some("schedules"), "name") => pattern(QUEUE_NAME_PATTERN),
+        (_, "tenant") => pattern(TENANT),
+        (Some("tasks"), "id") => pattern(TASK_ID),
+        (Some("batches"), "id") => pattern(BATCH_ID),
+        _ => json!({"type": "string", "minLength": 1}),
+    }
 }
 
 /// Returns the parameters that a key stands for.
@@ -47,6 +62,14 @@ fn named(key: &str) -> Vec<Value> {
             query("scheduleId", text(), "Only tasks of this schedule."),
             query("batchId", pattern(BATCH_ID), "Only tasks of this batch and of its child batches."),
             query("ids", list(text()), "Only these tasks."),
+            query("shortId", pattern("^[0-9a-fA-F]{4,16}$"), "Only the tasks with this short id: one in each shard."),
+            query("instance", text(), "Only tasks that this process holds."),
+            query(
+                "payloadContains",
+                json!({"type": "string", "minLength": 2, "maxLength": 200}),
+                "A text in the payload.",
+            ),
+            query("payloadField", list(pattern("^[^:.]+(\\.[^:.]+)*:")), "Values in the payload, as path:value."),
             query("priority", pattern(RANGE), "A priority, or a range of priorities."),
             query("attempts", pattern(RANGE), "A number of attempts, or a range."),
             query("createdAfter", time(), "Only tasks that were created after this time."),
@@ -102,6 +125,9 @@ fn named(key: &str) -> Vec<Value> {
         )],
         "webhookState" => vec![
             query("state", choice(&["PENDING", "FAILED"]), "Only calls in this state."),
+            query("urlPrefix", text(), "Only URLs that begin with this text."),
+            query("finishedAfter", time(), "Only tasks that ended after this time."),
+            query("finishedBefore", time(), "Only tasks that ended before this time."),
             query("command", text(), "Only this queue."),
         ],
         "oneCommand" => vec![query("command", pattern(QUEUE_NAME_PATTERN), "Only this queue.")],
@@ -126,6 +152,11 @@ fn named(key: &str) -> Vec<Value> {
             header["in"] = json!("header");
             vec![header]
         }
+        "worker" => {
+            let mut header = query("Codeq-Worker", text(), "The process, such as `host=web-1, slots=8, run=5f3a9c01`.");
+            header["in"] = json!("header");
+            vec![header]
+        }
         "deletionPolicy" => {
             let mut required = query("deletionPolicy", choice(&["Delete"]), "Confirms the deletion.");
             required["required"] = json!(true);
@@ -133,6 +164,9 @@ fn named(key: &str) -> Vec<Value> {
         }
         "range" => {
             vec![query("range", choice(&["15m", "24h"]), "15 minutes by the second, or 24 hours by the minute.")]
+        }
+        "chartRange" => {
+            vec![query("range", choice(ChartRange::NAMES), "How far the chart reaches back. Default: 15m.")]
         }
         "tenants" => vec![query("include", choice(&["tenants"]), "Lists the tenants, for operators of the cluster.")],
         "topics" => vec![query("topics", text(), "The names of the events to send, separated by commas.")],

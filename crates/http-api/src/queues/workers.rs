@@ -1,8 +1,9 @@
-//! Routes that show the workers of a tenant, the rights of a token, and the settings of this node.
+//! Routes that show and drain the workers of a tenant, and show the settings of this node.
 
 use api::ApiResult;
-use api::v1::resources::{self, Setting, Whoami, Workers};
-use auth::{Access, EventTypes};
+use api::v1::NoBody;
+use api::v1::resources::{self, Setting, WorkerInstance, Workers};
+use auth::Access;
 use config::settings::Settings;
 use hyper::Method;
 use service::filter::unknown_parameter;
@@ -22,9 +23,12 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("listWorkers", "List workers")
         .query(&["oneCommand", "prefix", "page"])
         .returns::<Workers>(200),
-        Route::new(Method::GET, "/v1/codeq/whoami", Access::Any, |ctx, call, _| ready(whoami(ctx.shards.node(), call)))
-            .named("whoami", "Read the rights of the token")
-            .returns::<Whoami>(200),
+        Route::new(Method::POST, "/v1/codeq/workers/{instance}/drain", Access::Admin, |ctx, call, instance| {
+            Box::pin(drain(&ctx.service.queues.workers, call, instance))
+        })
+        .named("drainWorker", "Drain the process of a worker")
+        .may_take::<NoBody<'_>>()
+        .returns::<WorkerInstance>(202),
         Route::new(Method::GET, "/cluster/settings", Access::Viewer, |ctx, call, _| {
             ready(settings(ctx.shards.node(), &ctx.state.settings, call))
         })
@@ -47,22 +51,10 @@ async fn list(workers: &WorkerList, call: &Call) -> ApiResult<Reply> {
     Ok(Reply::of(200, &found).link(next_page(call, found.next_cursor.as_deref())))
 }
 
-fn whoami(node: &Node, call: &Call) -> ApiResult<Reply> {
+async fn drain(workers: &WorkerList, call: &Call, instance: &str) -> ApiResult<Reply> {
     check_parameters(call)?;
-    let principal = &call.principal;
-    let rights = Whoami {
-        subject: principal.subject.to_string(),
-        tenant_id: principal.tenant.to_string(),
-        roles: principal.is_admin.then_some("admin").into_iter().collect(),
-        cluster_role: principal.cluster_role.map(|role| role.name()),
-        scopes: principal.scopes().map(str::to_owned).collect(),
-        event_types: match &principal.event_types {
-            EventTypes::Any => vec!["*".into()],
-            EventTypes::Listed(listed) => listed.iter().cloned().collect(),
-        },
-        node: node.identity().node.to_string(),
-    };
-    Ok(Reply::of(200, &rights))
+    call.no_body()?;
+    Ok(Reply::of(202, &workers.drain(call.caller(), instance).await?))
 }
 
 fn settings(node: &Node, settings: &Settings, call: &Call) -> ApiResult<Reply> {

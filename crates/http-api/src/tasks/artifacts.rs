@@ -17,6 +17,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(get(&ctx.service.tasks, call, parameter))
         })
         .named("getArtifact", "Download an artifact of a result")
+        .shows_payloads()
         .query(&["read"])
         .responds(200, ResponseBody::Bytes)
         .responds(307, ResponseBody::Nothing),

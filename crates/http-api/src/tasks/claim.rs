@@ -11,6 +11,7 @@ use auth::rate_limits::Quota;
 use auth::{Access, scope};
 use base::{Millis, Position};
 use hyper::Method;
+use observe::workers::Profile;
 use queue::outcome::Grant;
 use service::claim::{ClaimRequest, Claimant, Claiming, check_instance};
 use service::error::{MapField, count_too_large, invalid_body};
@@ -28,6 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("claimTask", "Claim a task")
         .quota(Quota::Claim)
+        .query(&["worker"])
         .may_take::<ClaimBody<'_>>()
         .returns::<Task<'_>>(200)
         .responds(204, ResponseBody::Nothing),
@@ -36,6 +38,7 @@ pub(crate) fn routes() -> Vec<Route> {
         })
         .named("claimTasks", "Claim several tasks")
         .quota(Quota::Claim)
+        .query(&["worker"])
         .takes::<ClaimBatchBody<'_>>()
         .returns::<ClaimedTasks<'_>>(200)
         .responds(204, ResponseBody::Nothing),
@@ -95,6 +98,7 @@ async fn claim(
         name: &call.principal.subject,
         instance: check_instance(body.instance.as_deref().unwrap_or_default())?,
         agent: call.header("user-agent").unwrap_or_default(),
+        profile: Profile::parse(call.header(Profile::HEADER).unwrap_or_default()),
     };
     redirects.check(call, claiming.shards_of(claimant.tenant, &claim))?;
     let wait = Millis(body.wait.map_or(0, |Seconds(ms)| ms.max(0) as u64));

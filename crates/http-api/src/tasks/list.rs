@@ -78,7 +78,7 @@ async fn list(lists: &Lists, call: &Call, kind: &Kind) -> ApiResult<Reply> {
         Ok(())
     })?;
     let found = lists.tasks(call.caller(), list, &page, &read_options(call)?).await?;
-    let body = found.value.to_api();
+    let body = found.value.to_api(&call.principal);
     Ok(with_state(Reply::of(200, &body), &found).link(next_page(call, body.next_cursor.as_deref())))
 }
 

@@ -9,5 +9,6 @@ pub(crate) mod groups;
 pub(crate) mod history;
 pub(crate) mod lease;
 pub(crate) mod list;
+pub(crate) mod logs;
 pub(crate) mod read;
 pub(crate) mod result;

@@ -29,6 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(get_result(&ctx.service.tasks, call, id))
         })
         .named("getResult", "Read a result, or wait for it")
+        .shows_payloads()
         .query(&["waitSeconds", "read"])
         .returns::<TaskAndResult<'_>>(200),
     ]
@@ -43,7 +44,7 @@ async fn get_task(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
     };
     let wait = Wait { up_to: seconds(call.query("waitSeconds")), until };
     let found = tasks.read(call.caller(), id, wait, &options).await?;
-    Ok(with_state(Reply::of(200, &wire::task(&found.value)), &found))
+    Ok(with_state(Reply::of(200, &wire::visible_to(&call.principal, wire::task(&found.value))), &found))
 }
 
 async fn get_result(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {

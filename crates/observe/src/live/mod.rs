@@ -1,18 +1,17 @@
-//! Live figures for dashboards: every queue with its rates, and the counts and times of each tenant over the last day.
+//! Live figures for dashboards: every queue with its rates, and the last 15 minutes of each tenant.
 //!
 //! The [`Sampler`] owns the figures. Once a second it asks the node which queues have changed, so the work depends on
 //! the activity and not on the number of queues, tasks or dashboards. A request sends it a function that reads the
-//! figures; no thread waits for a lock.
+//! figures; no thread waits for a lock. The sampler also passes the activity of each second to the charts.
 //!
-//! Reading order: [`queues`], [`series`], [`times`], [`alarms`], [`policy`].
+//! Reading order: [`queues`], [`series`], [`alarms`], [`policy`].
 
 pub mod alarms;
 pub mod policy;
 pub mod queues;
 pub mod series;
-pub mod times;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,12 +22,14 @@ use queue::outcome::Since;
 use queue::{Answer, Query, QueueMachine};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::activity::recent::{Period, RecentActivity};
+use crate::activity::{Activity, Backlog, Subject};
+use crate::charts::Recorder;
 pub use crate::clock::now;
 use crate::live::alarms::Alarm;
 use crate::live::policy::PolicyWatch;
-use crate::live::queues::{POINT_MS, Queues};
+use crate::live::queues::{OfTenant, POINT_MS, Queues};
 use crate::live::series::{Sample, Series};
-use crate::live::times::{Recent, TaskTimes, Times};
 use api::ApiResult;
 
 /// Time between two ticks.
@@ -49,6 +50,9 @@ const LISTED_PER_TICK: u64 = 30_000;
 /// Maximum number of requests that wait for the figures.
 const WAITING_MAX: usize = 1_000;
 
+/// Time between two tries to confirm that the node has caught up.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+
 type Read = Box<dyn FnOnce(&mut Figures) + Send>;
 
 /// Access to the figures.
@@ -60,7 +64,8 @@ pub struct Live {
 /// The figures, as of the last tick.
 pub struct Figures {
     node: Handle<QueueMachine>,
-    observed: Arc<TaskTimes>,
+    recent: Arc<RecentActivity>,
+    charts: Recorder,
     /// The queues with their rates.
     pub queues: Queues,
     /// The history of each tenant.
@@ -92,12 +97,18 @@ pub struct Health {
 
 impl Live {
     /// Returns the access to the figures, and the sampler that must run to answer it.
-    pub fn new(node: Handle<QueueMachine>, observed: Arc<TaskTimes>, policy: PolicyWatch) -> (Live, Sampler) {
+    pub fn new(
+        node: Handle<QueueMachine>,
+        recent: Arc<RecentActivity>,
+        charts: Recorder,
+        policy: PolicyWatch,
+    ) -> (Live, Sampler) {
         let (reads, requests) = mpsc::channel(WAITING_MAX);
         let (sender, ticks) = watch::channel(0);
         let figures = Figures {
             node,
-            observed,
+            recent,
+            charts,
             queues: Queues::default(),
             series: Series::default(),
             positions: BTreeMap::new(),
@@ -142,6 +153,26 @@ pub struct Sampler {
 impl Sampler {
     /// Updates the figures at each tick, and answers requests in between. Returns when [`Live`] is dropped.
     pub async fn serve(&mut self) {
+        let (node, recent) = (self.figures.node.clone(), self.figures.recent.clone());
+        let begin = async {
+            catch_up(&node).await;
+            recent.begin();
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = begin => {}
+            () = self.follow() => {}
+        }
+    }
+
+    /// Passes the activity since the last tick to the charts.
+    pub async fn flush(&mut self) {
+        if let Some(period) = self.figures.recent.take() {
+            self.figures.charts.record_last(period).await;
+        }
+    }
+
+    async fn follow(&mut self) {
         let Sampler { figures, policy, requests, ticks } = self;
         loop {
             // Samples end at full seconds, so that those of several nodes can be compared.
@@ -163,9 +194,22 @@ impl Sampler {
     }
 }
 
+/// Waits until the observers have received the signals of all entries that were committed before the node started.
+async fn catch_up(node: &Handle<QueueMachine>) {
+    node.ready().await;
+    for shard in (0..node.identity().shards).map(ShardId) {
+        // The node can answer the first read before it passes on the signals of the same turn.
+        for freshness in [Freshness::Linearizable, Freshness::STALE] {
+            while node.read(shard, Query::Policy, freshness).await.is_err() {
+                tokio::time::sleep(CATCH_UP_PAUSE).await;
+            }
+        }
+    }
+}
+
 impl Figures {
     async fn update(&mut self) {
-        let Recent { tenants: times, restored, .. } = self.observed.take();
+        let restored = self.recent.take_restored();
         self.since.retain(|shard, _| !restored.contains(shard));
         let before = std::mem::replace(&mut self.now, now().next_multiple_of(TICK_MS / 2) / TICK_MS * TICK_MS);
         self.tick += 1;
@@ -182,8 +226,16 @@ impl Figures {
                 self.since.clear();
             }
             if is_later {
-                self.sample(&times);
-                self.queues.end_tick();
+                match self.recent.take() {
+                    Some(period) => {
+                        let backlogs = self.sample(&period);
+                        self.charts.record(period, backlogs);
+                    }
+                    // A node without a leader still shows its tasks.
+                    None if !self.node.is_ready() => drop(self.sample(&Period::default())),
+                    // The first sample of a ready node tells clients that it counts events.
+                    None => {}
+                }
             }
         }
     }
@@ -220,28 +272,28 @@ impl Figures {
         }
     }
 
-    /// Adds a sample to the series of each tenant, and to that of all tenants together.
-    fn sample(&mut self, times: &[(Arc<str>, Times)]) {
-        let active = self.queues.tenants().filter(|(_, tenant)| tenant.events != [0; 7]).map(|(name, _)| name.clone());
-        for tenant in active.chain([Arc::from("")]).collect::<Vec<_>>() {
-            self.series.touch(&tenant, self.now);
+    /// Adds a sample to the series of each tenant, and to that of all tenants together. Returns the backlogs of these
+    /// tenants, and of all others with events.
+    fn sample(&mut self, period: &Period) -> Vec<(Subject, Backlog)> {
+        let active = period.activities.keys().filter(|subject| !subject.is_queue());
+        let mut tenants: BTreeSet<_> = active.map(|subject| subject.tenant.clone()).chain([Arc::default()]).collect();
+        tenants.iter().for_each(|tenant| self.series.touch(tenant, self.now));
+        tenants.extend(self.series.tenants());
+        let none = Activity::default();
+        let mut backlogs = Vec::new();
+        for tenant in tenants {
+            let (subject, backlog) = (Subject::of_tenant(&tenant), self.backlog(&tenant));
+            self.series.push(&tenant, Sample::new(self.now, period.activities.get(&subject).unwrap_or(&none), backlog));
+            backlogs.push((subject, backlog));
         }
-        let (mut events, mut tasks, mut oldest, mut all) = ([0; 7], [0; 5], None, Times::default());
-        for (_, tenant) in self.queues.tenants() {
-            events.iter_mut().zip(tenant.events).for_each(|(sum, count)| *sum += count);
-            tasks.iter_mut().zip(tenant.tasks).for_each(|(sum, count)| *sum += count);
-            oldest = [oldest, tenant.oldest_ready].into_iter().flatten().min();
-        }
-        times.iter().for_each(|(_, times)| all.add(times));
-        self.series.push("", Sample::new(self.now, events, tasks, oldest), &all);
-        let none = Times::default();
-        for name in self.series.tenants().into_iter().filter(|name| !name.is_empty()) {
-            let (events, tasks, oldest) = match self.queues.tenant(&name) {
-                Some(tenant) => (tenant.events, tenant.tasks, tenant.oldest_ready),
-                None => ([0; 7], [0; 5], None),
-            };
-            let times = times.iter().find(|(known, _)| *known == name).map_or(&none, |(_, times)| times);
-            self.series.push(&name, Sample::new(self.now, events, tasks, oldest), times);
+        backlogs
+    }
+
+    /// Returns the tasks of a tenant, or of all tenants if `tenant` is empty.
+    fn backlog(&self, tenant: &str) -> Backlog {
+        match tenant {
+            "" => self.queues.tenants().map(|(_, queues)| queues.backlog()).fold(Backlog::default(), Backlog::plus),
+            _ => self.queues.tenant(tenant).map(OfTenant::backlog).unwrap_or_default(),
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use base::ShardId;
 use queue::outcome::{QueueStats, Totals};
 
+use crate::activity::Backlog;
 use crate::live::alarms::{Alarm, AlarmState};
 
 /// Maximum number of queues in the copy. Empty queues leave it to make room.
@@ -160,19 +161,14 @@ fn tasks_of(stats: &QueueStats) -> [u64; 5] {
     [depth.ready_total(), depth.delayed, depth.retrying, depth.leased, depth.dead]
 }
 
-fn events_of(totals: &Totals) -> [u64; 7] {
-    let Totals { created, claimed, completed, failed, dead, cancelled, expired } = *totals;
-    [created, claimed, completed, failed, dead, cancelled, expired]
-}
-
 /// A tenant's queues together.
 #[derive(Debug, Default)]
 pub struct OfTenant {
     queues: BTreeMap<Arc<str>, TrackedQueue>,
     /// The tasks of all queues by state, as `tasks_of` orders them.
     pub tasks: [u64; 5],
-    /// What happened since the last tick, as `events_of` orders it.
-    pub events: [u64; 7],
+    /// The number of queues with ready tasks.
+    ready_queues: u64,
     /// When the oldest ready task became ready, in milliseconds since the Unix epoch.
     pub oldest_ready: Option<u64>,
     /// The number of paused queues.
@@ -185,6 +181,10 @@ impl OfTenant {
     /// Finds a queue by name.
     pub fn queue(&self, command: &str) -> Option<&TrackedQueue> {
         self.queues.get(command)
+    }
+
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog { tasks: self.tasks, ready_queues: self.ready_queues, oldest_ready: self.oldest_ready }
     }
 
     /// Returns the number of queues.
@@ -344,10 +344,10 @@ impl Queues {
     pub fn take(&mut self, shard: ShardId, stats: QueueStats, is_listing: bool, now: u64) {
         let listing = self.listings.get(&shard).copied().unwrap_or_default();
         let tenant = self.tenants.entry(stats.tenant.clone()).or_default();
-        let (tasks, events) = (tasks_of(&stats), events_of(&stats.totals));
-        let (tasks_before, events_before) = match tenant.queues.get_mut(&stats.command) {
+        let tasks = tasks_of(&stats);
+        let tasks_before = match tenant.queues.get_mut(&stats.command) {
             Some(known) => {
-                let before = (tasks_of(&known.stats), events_of(&known.stats.totals));
+                let before = tasks_of(&known.stats);
                 known.watch.note(&known.stats, &stats, now);
                 (known.stats, known.listing, known.shard, known.seen_at) = (stats, listing, shard, now);
                 before
@@ -369,14 +369,11 @@ impl Queues {
                 let known =
                     TrackedQueue { stats, shard, listing, pointed, points: VecDeque::new(), seen_at: now, watch };
                 tenant.queues.insert(command, known);
-                ([0; 5], events_of(&pointed))
+                [0; 5]
             }
         };
         for place in 0..tasks.len() {
             tenant.tasks[place] = tenant.tasks[place] + tasks[place] - tasks_before[place];
-        }
-        for place in 0..events.len() {
-            tenant.events[place] += events[place].saturating_sub(events_before[place]);
         }
     }
 
@@ -385,7 +382,7 @@ impl Queues {
     pub fn look(&mut self, tick: u64, now: u64, ends_points: bool) -> bool {
         let mut pointed = 0;
         for tenant in self.tenants.values_mut() {
-            (tenant.oldest_ready, tenant.paused) = (None, 0);
+            (tenant.oldest_ready, tenant.paused, tenant.ready_queues) = (None, 0, 0);
             tenant.alarms.clear();
             for queue in tenant.queues.values_mut() {
                 if ends_points {
@@ -393,6 +390,7 @@ impl Queues {
                 }
                 pointed += usize::from(!queue.points.is_empty());
                 tenant.paused += u64::from(queue.stats.pause.is_some());
+                tenant.ready_queues += u64::from(queue.stats.depth.ready_total() > 0);
                 let since = queue.stats.oldest_ready.map(|since| since.0);
                 tenant.oldest_ready = tenant.oldest_ready.into_iter().chain(since).min();
                 if tenant.alarms.len() < ALARMS_MAX {
@@ -424,11 +422,6 @@ impl Queues {
         let mut pointed: Vec<&mut TrackedQueue> = all.filter(|queue| !queue.points.is_empty()).collect();
         pointed.select_nth_unstable_by_key(count - 1, |queue| queue.seen_at);
         pointed[..count].iter_mut().for_each(|queue| queue.points = VecDeque::new());
-    }
-
-    /// Forgets what happened in this tick.
-    pub(crate) fn end_tick(&mut self) {
-        self.tenants.values_mut().for_each(|tenant| tenant.events = [0; 7]);
     }
 
     fn retain(&mut self, stays: impl Fn(&TrackedQueue) -> bool) {
@@ -509,7 +502,7 @@ mod tests {
         listed.places.iter().map(|(_, command)| &**command).collect()
     }
 
-    /// Goal: sums follow the changes of the queues, and a queue that a listing finds brings no events from before.
+    /// Goal: sums follow the changes of the queues, and an empty queue does not count as ready.
     #[test]
     fn sums_follow_changes() {
         let mut queues = Queues::default();
@@ -518,15 +511,16 @@ mod tests {
         queues.end_listing(SHARD);
         queues.take(SHARD, stats("old", 3, 1_002), false, 0);
         queues.take(SHARD, stats("new", 7, 9), false, 0);
+        queues.take(SHARD, stats("empty", 0, 9), false, 0);
+        queues.look(1, 0, false);
         let tenant = queues.tenant("acme").expect("it has queues");
-        assert_eq!((tenant.tasks[0], tenant.events[0], tenant.len()), (10, 2 + 9, 2));
-        queues.end_tick();
-        // A backup without the new queue was restored.
+        assert_eq!((tenant.tasks[0], tenant.ready_queues, tenant.len()), (10, 2, 3));
+        // A backup without the new queues was restored.
         queues.begin_listing(SHARD);
         queues.take(SHARD, stats("old", 1, 900), true, 0);
         queues.end_listing(SHARD);
         let tenant = queues.tenant("acme").expect("it has queues");
-        assert_eq!((tenant.tasks[0], tenant.events[0], tenant.len()), (1, 0, 1));
+        assert_eq!((tenant.tasks[0], tenant.len()), (1, 1));
     }
 
     /// Goal: each order puts the right queue first, pages continue after a place, and equal lists are evaluated once a

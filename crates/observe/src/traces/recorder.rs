@@ -2,29 +2,30 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+use config::settings::TraceSettings;
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
-use proto::traces::{PRODUCER, SERVER};
+use opentelemetry::KeyValue;
+use opentelemetry::trace::{SpanContext, SpanKind};
+use opentelemetry_sdk::trace::SpanData;
 use queue::options::TaskMetadata;
 use queue::{Payload, Signal, TaskId, TaskView};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use config::settings::TraceSettings;
-
 use crate::observer::Observer;
 use crate::traces::context::read_trace;
-use crate::traces::span::{Attribute, Context, Span};
+use crate::traces::span::{begin, begin_on_queue, context_of, fail, messaging, new_trace, trace_parent};
 
 /// Maximum number of spans and ended tasks that wait for the collector. Further ones are dropped and counted.
 const WAITING_MAX: usize = 8_192;
 
 /// What the collector's thread receives.
 pub(super) enum Item {
-    Span(Box<Span>),
-    /// A task that belongs to a trace and has ended.
-    Ended(Box<TaskView>),
+    Span(Box<SpanData>),
+    /// A task that has ended, and the parent of its spans.
+    Ended(Box<TaskView>, SpanContext),
 }
 
 /// Records spans.
@@ -33,8 +34,10 @@ pub struct Traces(Option<Recorder>);
 struct Recorder {
     queue: Sender<Item>,
     counts: Arc<Counts>,
-    /// [`TraceSettings::ratio`] as a part of `u64::MAX`.
+    /// [`TraceSettings::ratio`] as a part of 2⁶³.
     share: AtomicU64,
+    /// [`TraceSettings::follows_parent`].
+    follows_parent: bool,
 }
 
 /// The number of spans since the start.
@@ -52,14 +55,10 @@ pub struct SpanQueue {
 }
 
 /// A span in progress. Without [`OpenSpan::end`], it is not recorded.
-pub struct OpenSpan(Box<Span>);
+pub struct OpenSpan(Box<SpanData>);
 
 fn share_of(ratio: f64) -> u64 {
-    (ratio * u64::MAX as f64) as u64
-}
-
-fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos() as u64)
+    (ratio * (1_u64 << 63) as f64) as u64
 }
 
 impl Traces {
@@ -70,7 +69,7 @@ impl Traces {
         let counts = Arc::new(Counts::default());
         let share = AtomicU64::new(share_of(settings.ratio));
         (
-            Traces(Some(Recorder { queue, counts: counts.clone(), share })),
+            Traces(Some(Recorder { queue, counts: counts.clone(), share, follows_parent: settings.follows_parent })),
             Some(SpanQueue { settings: settings.clone(), items, counts }),
         )
     }
@@ -98,32 +97,34 @@ impl Traces {
         let recorder = self.0.as_ref()?;
         let mut options = TaskMetadata::default();
         read_trace(headers, &mut options);
-        let mut begun = recorder.begin(&mut options, creates)?;
-        let context = HeaderValue::try_from(begun.0.context.text()).expect("it consists of digits");
-        headers.insert("traceparent", context);
-        begun.0.name = format!("{method} {route}");
-        begun.0.kind = SERVER;
-        let attributes = [("http.request.method", method), ("http.route", route)];
-        begun.0.attributes = attributes.map(|(name, text)| (name, Attribute::Text(text.into()))).into();
-        Some(begun)
+        let parent = recorder.parent(&options, creates)?;
+        let mut attributes = vec![
+            KeyValue::new("http.request.method", method.to_owned()),
+            KeyValue::new("http.route", route.to_owned()),
+        ];
+        if creates {
+            attributes.extend(messaging("create"));
+        }
+        let span = begin(&parent, format!("{method} {route}"), SpanKind::Server, attributes);
+        headers.insert("traceparent", HeaderValue::try_from(trace_parent(&span)).expect("it consists of digits"));
+        Some(OpenSpan(Box::new(span)))
     }
 
     /// Begins the span of the creation of a task that does not arrive in a request of its own, and puts its context
     /// into the options.
     pub fn create(&self, options: &mut Option<Arc<TaskMetadata>>, command: &str) -> Option<OpenSpan> {
         let mut own = options.as_deref().cloned().unwrap_or_default();
-        let mut begun = self.0.as_ref()?.begin(&mut own, true)?;
+        let span = begin_on_queue(&self.0.as_ref()?.parent(&own, true)?, "create", SpanKind::Producer, command);
+        own.trace_parent = Some(trace_parent(&span).into());
         *options = own.stored();
-        begun.0.name = format!("create {command}");
-        begun.0.kind = PRODUCER;
-        Some(begun)
+        Some(OpenSpan(Box::new(span)))
     }
 
     /// Records a span.
     fn record(&self, begun: OpenSpan) {
         if let Some(recorder) = &self.0 {
             let mut span = begun.0;
-            span.ended = now();
+            span.end_time = SystemTime::now();
             recorder.put(Item::Span(span));
         }
     }
@@ -133,43 +134,32 @@ impl Observer for Traces {
     fn observe(&self, signals: &[Signal]) {
         let Some(recorder) = &self.0 else { return };
         for signal in signals {
-            if let Signal::Traced(task) = signal {
+            if let Signal::Traced(task) = signal
+                && let Some(options) = &task.options
+                && let Some(parent) = recorder.parent(options, options.is_of_slot())
+            {
                 // Payloads and results can be large, and would stay in memory while the collector is away.
                 let task = TaskView { payload: Payload::Stored(0), result: None, ..task.as_ref().clone() };
-                recorder.put(Item::Ended(Box::new(task)));
+                recorder.put(Item::Ended(Box::new(task), parent));
             }
         }
     }
 }
 
 impl Recorder {
-    /// Begins a span of the trace in the options, which then name the span. Without one, begins a trace if `may_begin`.
-    fn begin(&self, options: &mut TaskMetadata, may_begin: bool) -> Option<OpenSpan> {
-        let random = || getrandom::u64().unwrap_or_default();
-        let span = random().max(1).to_be_bytes();
-        let (context, parent) = match options.trace_parent.as_deref() {
-            Some(parent) => {
-                let parent = Context::read(parent)?;
-                (Context { span, ..parent }, Some(parent.span))
-            }
-            None if !may_begin || random() > self.share.load(Ordering::Relaxed) => return None,
-            None => {
-                let halves = [random().max(1), random()].map(u64::to_be_bytes);
-                (Context { trace: halves.concat().try_into().expect("two halves"), span }, None)
-            }
-        };
-        options.trace_parent = Some(context.text().into());
-        let (name, attributes) = (String::new(), Vec::new());
-        Some(OpenSpan(Box::new(Span {
-            context,
-            parent,
-            name,
-            kind: SERVER,
-            begun: now(),
-            ended: 0,
-            error: None,
-            attributes,
-        })))
+    /// Returns the parent for a span of the trace in `options`, if that trace is recorded. Without one, begins a trace
+    /// if `may_begin`.
+    fn parent(&self, options: &TaskMetadata, may_begin: bool) -> Option<SpanContext> {
+        match context_of(options) {
+            Some(parent) if self.follows_parent => Some(parent).filter(SpanContext::is_sampled),
+            named => named.or_else(|| may_begin.then(new_trace)).filter(|parent| self.selects(parent)),
+        }
+    }
+
+    /// Whether a trace is within the ratio. Its ID decides, so that all nodes agree.
+    fn selects(&self, context: &SpanContext) -> bool {
+        let low_half = u128::from_be_bytes(context.trace_id().to_bytes()) as u64;
+        low_half >> 1 < self.share.load(Ordering::Relaxed)
     }
 
     fn put(&self, item: Item) {
@@ -182,30 +172,45 @@ impl Recorder {
 impl OpenSpan {
     /// Ends the span of a request with the status of its response.
     pub fn end(mut self, traces: &Traces, status: u16) {
-        self.0.attributes.push(("http.response.status_code", Attribute::Number(status.into())));
-        self.0.error = (status >= 500).then(|| format!("status {status}"));
+        self.0.attributes.push(KeyValue::new("http.response.status_code", i64::from(status)));
+        if status >= 500 {
+            fail(&mut self.0, status.to_string(), format!("status {status}"));
+        }
         traces.record(self);
     }
 
     /// Ends the span of a creation.
     pub fn created(mut self, traces: &Traces, task: TaskId) {
-        self.0.attributes = vec![("messaging.message.id", Attribute::Text(task.to_string()))];
+        self.0.attributes.push(KeyValue::new("messaging.message.id", task.to_string()));
         traces.record(self);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use config::settings::Endpoint;
-    use data_encoding::HEXLOWER;
+    use base::Millis;
+    use config::settings::{Collector, Protocol};
 
     use super::*;
 
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
+    /// No exporter runs in these tests.
+    fn settings(ratio: f64) -> TraceSettings {
+        let collector = Collector {
+            url: String::new(),
+            protocol: Protocol::Grpc,
+            headers: HeaderMap::new(),
+            timeout: Millis(1),
+            is_compressed: false,
+            authorities: None,
+            identity: None,
+        };
+        TraceSettings { collector, resource: Vec::new(), ratio, follows_parent: true }
+    }
+
     fn recording(ratio: f64) -> (Traces, Option<SpanQueue>) {
-        let collector = Endpoint::read("localhost:4317", true).expect("an address");
-        Traces::new(Some(&TraceSettings { collector, service: "codeq".into(), ratio }))
+        Traces::new(Some(&settings(ratio)))
     }
 
     fn options(parent: Option<&str>) -> Option<Arc<TaskMetadata>> {
@@ -220,7 +225,7 @@ mod tests {
         let begun = traces.create(&mut given, "mail").expect("the trace is recorded");
         let context = given.and_then(|given| given.trace_parent.clone()).expect("a context");
         assert!(context.starts_with(&PARENT[..36]) && context.ends_with("-01") && *context != *PARENT, "{context}");
-        assert_eq!(begun.0.parent.map(|parent| HEXLOWER.encode(&parent)).as_deref(), Some("b7ad6b7169203331"));
+        assert_eq!(begun.0.parent_span_id.to_string(), "b7ad6b7169203331");
         let unsampled = format!("{}00", &PARENT[..53]);
         let mut given = options(Some(&unsampled));
         assert!(traces.create(&mut given, "mail").is_none() && given == options(Some(&unsampled)));
@@ -234,9 +239,22 @@ mod tests {
         let (traces, _recorded) = recording(1.0);
         let begins = |parent| traces.create(&mut options(parent), "mail").is_some();
         assert!((0..100).all(|_| begins(None)));
-        traces.set_ratio(1e-18);
+        traces.set_ratio(0.0);
         assert!((0..100).all(|_| !begins(None) && begins(Some(PARENT))));
         assert!(traces.serve(&mut HeaderMap::new(), "GET", "/", false).is_none());
+    }
+
+    /// Goal: without `follows_parent`, the ratio decides whatever the caller's flag says.
+    #[test]
+    fn the_ratio_can_overrule_the_caller() {
+        let (traces, _recorded) = Traces::new(Some(&TraceSettings { follows_parent: false, ..settings(1.0) }));
+        let begins = |parent: &str| traces.create(&mut options(Some(parent)), "mail").is_some();
+        assert!(begins(&format!("{}00", &PARENT[..53])));
+        // The low half of the trace's ID is 0.517 of its range.
+        for (ratio, is_recorded) in [(0.52, true), (0.51, false), (0.0, false)] {
+            traces.set_ratio(ratio);
+            assert_eq!(begins(PARENT), is_recorded, "{ratio}");
+        }
     }
 
     /// Goal: a collector that does not keep up costs no memory. What it misses is counted.

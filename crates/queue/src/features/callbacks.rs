@@ -2,7 +2,10 @@
 //!
 //! The entry that ends a task with a webhook also records its callback. The leader of the shard sends it. It records
 //! the outcome of each try as an operation, so that a new leader continues where the previous one stopped. A callback
-//! leaves the state when it was delivered, when its task is deleted, or when further callbacks have failed since.
+//! leaves the state when it was delivered, when a client deletes its task, or when further callbacks have failed since.
+//!
+//! A callback that waits outlives the retention time of its task: it holds the task's slice until the leader has copied
+//! the result into it ([`CallbackOp::Keep`]). Before [`CallbackOp::Adopt`], it is deleted with the slice, as in 0.3.
 //!
 //! A shard records callbacks only after [`CallbackOp::Begin`], because members of an older version would end the same
 //! tasks without them.
@@ -10,21 +13,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::LeaseTime;
-use base::rows::{Changes, RowSource, RowWriter, Unreadable};
+use base::machine::NextDue;
+use base::rows::{Changes, RowSource, Unreadable};
+use base::{LeaseTime, Stamps};
 
 use crate::features::access::TaskRecords;
 use crate::features::feature::Feature;
+use crate::format::callbacks;
 use crate::format::fields::put_or_delete;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::CALLBACKS;
-use crate::format::{callbacks, record};
 use crate::rules::annotate::Annotation;
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::callbacks::{
-    CALLBACKS_MAX, Callback, CallbackEnd, CallbackId, CallbackOp, CallbackPage, CallbacksOf, FAILED_MAX, Resend,
-    ending_of,
+    CALLBACKS_MAX, Callback, CallbackEnd, CallbackId, CallbackOp, CallbackPage, CallbacksOf, FAILED_KEPT_FOR,
+    FAILED_MAX, Resend, ending_of,
 };
 use crate::types::history::{HistoryKind, REASON_BYTES_MAX};
 use crate::types::id::TaskKey;
@@ -32,7 +36,7 @@ use crate::types::options::TaskMetadata;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
-use crate::types::task::{Payload, TaskView};
+use crate::types::task::TaskView;
 
 /// Maximum number of callbacks that a query examines.
 const SCANNED_MAX: usize = 2_000;
@@ -40,12 +44,23 @@ const SCANNED_MAX: usize = 2_000;
 /// The error of a callback that has no room.
 const TOO_MANY: &str = "too many callbacks are waiting";
 
+/// No id is lower.
+const FIRST: CallbackId = CallbackId { task: TaskKey(0), ending: 0 };
+
 /// The callbacks of a shard.
 #[derive(Default)]
 pub(crate) struct Callbacks {
     /// The next row in the checkpoint. `None`: the shard does not record callbacks yet.
     next_row: Option<u64>,
+    /// Whether callbacks outlive the retention time of their tasks.
+    has_adopted: bool,
     all: BTreeMap<CallbackId, Callback>,
+    /// Waiting callbacks without a record, by the slice of their task.
+    holds: BTreeSet<(u32, CallbackId)>,
+    /// Failed callbacks with a record, by the time of their deletion.
+    expiries: BTreeSet<(LeaseTime, CallbackId)>,
+    /// The size of all records.
+    kept_bytes: usize,
     /// Failed callbacks by row, which is their order.
     failed: BTreeMap<u64, CallbackId>,
     /// Rows of the checkpoint that are outdated, with their callbacks.
@@ -57,10 +72,46 @@ pub(crate) struct Callbacks {
 impl Callbacks {
     /// Adds a callback, from a checkpoint or a new one.
     fn insert(&mut self, callback: Callback) {
+        let id = callback.id();
         if callback.has_failed {
-            self.failed.insert(callback.row, callback.id());
+            self.failed.insert(callback.row, id);
         }
-        self.all.insert(callback.id(), callback);
+        self.holds.extend(hold_of(&callback));
+        self.expiries.extend(expiry_of(&callback));
+        self.kept_bytes += callback.record.as_deref().map_or(0, <[u8]>::len);
+        self.all.insert(id, callback);
+    }
+
+    /// Reverts [`Callbacks::insert`].
+    fn take(&mut self, id: CallbackId) -> Option<Callback> {
+        let callback = self.all.remove(&id)?;
+        self.failed.remove(&callback.row);
+        if let Some(hold) = hold_of(&callback) {
+            self.holds.remove(&hold);
+        }
+        if let Some(expiry) = expiry_of(&callback) {
+            self.expiries.remove(&expiry);
+        }
+        self.kept_bytes -= callback.record.as_deref().map_or(0, <[u8]>::len);
+        Some(callback)
+    }
+
+    /// Changes a callback in its row.
+    fn change(&mut self, id: CallbackId, change: impl FnOnce(&mut Callback)) {
+        let mut callback = self.take(id).expect("the caller has found it");
+        change(&mut callback);
+        self.changed.insert(callback.row, id);
+        self.insert(callback);
+    }
+
+    fn find_waiting(&self, id: CallbackId) -> Result<&Callback, Rejection> {
+        self.all.get(&id).filter(|callback| !callback.has_failed).ok_or(Rejection::NoCallback)
+    }
+
+    /// Returns the callbacks that still need the record of their task in `slice`.
+    pub(crate) fn holding(&self, slice: u32) -> impl Iterator<Item = CallbackId> {
+        let holds = self.holds.range((slice, FIRST)..).take_while(move |(of, _)| self.has_adopted && *of == slice);
+        holds.map(|(_, id)| *id)
     }
 
     fn add(&mut self, callback: Callback) {
@@ -75,8 +126,7 @@ impl Callbacks {
     }
 
     fn remove(&mut self, id: CallbackId) -> Option<Callback> {
-        let callback = self.all.remove(&id)?;
-        self.failed.remove(&callback.row);
+        let callback = self.take(id)?;
         if self.saved.contains(&callback.row) {
             self.changed.insert(callback.row, id);
         } else {
@@ -97,20 +147,22 @@ impl Callbacks {
         }
     }
 
-    /// Removes the callbacks of the tasks in a dropped slice.
+    /// Removes the callbacks of the tasks in a dropped slice, except those that have a record of their own.
     pub(crate) fn drop_slice(&mut self, slice: u32) {
         let gone = self.all.values().filter(|callback| callback.slice == Some(slice));
         for id in gone.map(Callback::id).collect::<Vec<_>>() {
-            self.remove(id);
+            if self.has_adopted && self.all[&id].record.is_some() {
+                self.change(id, |callback| callback.slice = None);
+            } else {
+                self.remove(id);
+            }
         }
     }
 
     /// Sets the slice with the record of a task in its callbacks.
     fn move_task(&mut self, task: TaskKey, slice: Option<u32>) {
         for id in self.of_task(task) {
-            let callback = self.all.get_mut(&id).expect("it was found");
-            callback.slice = slice;
-            self.changed.insert(callback.row, id);
+            self.change(id, |callback| callback.slice = slice);
         }
     }
 
@@ -160,13 +212,8 @@ impl Callbacks {
         }
         let id = CallbackId { task: view.id.key, ending: ending_of(view) };
         self.move_task(id.task, None);
-        if let Some(callback) = self.all.get_mut(&id).filter(|callback| !callback.has_failed) {
-            let mut bytes = Vec::new();
-            let bare =
-                TaskView { payload: Payload::Resident(b"null".as_slice().into()), history: Vec::new(), ..view.clone() };
-            record::encode(&bare, &mut RowWriter::new(&mut bytes));
-            callback.record = Some(bytes.into());
-            self.changed.insert(callback.row, id);
+        if self.find_waiting(id).is_ok() {
+            self.change(id, |callback| callback.record = Some(Callback::record_of(view).into()));
         }
         options.endings = Some(id.ending);
     }
@@ -176,31 +223,46 @@ impl Callbacks {
             CallbackOp::Begin => {
                 self.next_row.get_or_insert(1);
             }
+            CallbackOp::Adopt => {
+                self.next_row.get_or_insert(1);
+                self.has_adopted = true;
+            }
             CallbackOp::Retry { id, tries, delay, error } => {
-                let callback = self.all.get_mut(id).filter(|callback| !callback.has_failed);
-                let callback = callback.ok_or(Rejection::NoCallback)?;
-                if callback.tries != *tries {
+                if self.find_waiting(*id)?.tries != *tries {
                     return Err(Rejection::RecordChanged);
                 }
-                callback.tries = tries + 1;
-                callback.due = records.context().clocks.lease + *delay;
-                callback.error = shortened(error).into();
-                self.changed.insert(callback.row, *id);
+                self.change(*id, |callback| {
+                    callback.tries = tries + 1;
+                    callback.due = records.context().clocks.lease + *delay;
+                    callback.error = shortened(error).into();
+                });
             }
             CallbackOp::End(end) => self.end_callback(end, records)?,
             CallbackOp::Resend(resend) => self.resend(resend, records)?,
+            CallbackOp::Keep { id, record } => {
+                if self.find_waiting(*id)?.record.is_none() {
+                    self.change(*id, |callback| callback.record = Some((*record).into()));
+                }
+            }
+            CallbackOp::Restart(id) => {
+                let known = self.all.get(id).ok_or(Rejection::NoCallback)?.clone();
+                let ctx = &mut records.context();
+                let (row, due) = (self.next_row.expect("the shard has a callback"), ctx.clocks.lease);
+                self.announce(Callback { tries: 0, due, error: Arc::default(), has_failed: false, row, ..known }, ctx);
+            }
         }
         Ok(Outcome::Done)
     }
 
     fn end_callback(&mut self, end: &CallbackEnd<'_>, records: &mut TaskRecords<'_>) -> Result<(), Rejection> {
-        let known = self.all.get(&end.id).filter(|callback| !callback.has_failed);
-        let callback = known.ok_or(Rejection::NoCallback)?.clone();
+        let callback = self.find_waiting(end.id)?.clone();
+        let is_task_gone =
+            self.has_adopted && callback.slice.is_none() && !records.is_live(&callback.tenant, end.id.task);
         records.annotate(&Annotation {
             task: callback.task,
             what: if end.is_delivered { HistoryKind::WebhookDelivered } else { HistoryKind::WebhookFailed },
             reason: shortened(end.reason),
-            record: end.record,
+            record: if is_task_gone { &[] } else { end.record },
             ended_at: end.ended_at,
             slice: callback.slice,
         })?;
@@ -210,9 +272,11 @@ impl Callbacks {
             let row = self.next_row.expect("the shard has a callback");
             self.next_row = Some(row + 1);
             let error = shortened(end.reason).into();
+            let record = callback.record.clone().filter(|_| self.has_adopted);
+            let due = if record.is_some() { records.context().clocks.lease + FAILED_KEPT_FOR } else { callback.due };
             // The new row is behind those of earlier failures.
             let tries = callback.tries + 1;
-            self.add(Callback { tries, error, has_failed: true, record: None, row, ..callback });
+            self.add(Callback { tries, due, error, has_failed: true, record, row, ..callback });
         }
         Ok(())
     }
@@ -244,14 +308,28 @@ impl Callbacks {
         Ok(())
     }
 
-    pub(crate) fn page(&self, of: &CallbacksOf, now: LeaseTime) -> CallbackPage {
-        let first = of.from.unwrap_or(CallbackId { task: TaskKey(0), ending: 0 });
-        let mut rest = self.all.range(first..);
+    /// Answers a query. `overdue` are the slices whose retention time is over.
+    pub(crate) fn page(&self, of: &CallbacksOf, now: LeaseTime, overdue: impl Iterator<Item = u32>) -> CallbackPage {
+        let (found, next) = if of.is_overdue {
+            let holding = overdue.flat_map(|slice| self.holding(slice)).take(of.limit);
+            (holding.map(|id| self.all[&id].clone()).collect(), None)
+        } else {
+            self.search(of)
+        };
+        let Callbacks { has_adopted, kept_bytes, .. } = *self;
+        CallbackPage { found, next, now, has_begun: self.next_row.is_some(), has_adopted, kept_bytes }
+    }
+
+    /// Returns the callbacks that meet the conditions, and where the search continues.
+    fn search(&self, of: &CallbacksOf) -> (Vec<Callback>, Option<CallbackId>) {
+        let mut rest = self.all.range(of.from.unwrap_or(FIRST)..);
         let mut found = Vec::new();
         let is_asked = |callback: &Callback| {
             of.tenant.as_ref().is_none_or(|tenant| *tenant == callback.tenant)
                 && of.command.as_ref().is_none_or(|command| *command == callback.command)
                 && of.has_failed.is_none_or(|failed| failed == callback.has_failed)
+                && of.url_prefix.as_ref().is_none_or(|prefix| callback.url.starts_with(&**prefix))
+                && of.ended.as_ref().is_none_or(|range| range.contains(&callback.ended.0))
         };
         for (_, callback) in rest.by_ref().take(SCANNED_MAX) {
             if is_asked(callback) {
@@ -261,9 +339,17 @@ impl Callbacks {
                 break;
             }
         }
-        let next = rest.next().map(|(id, _)| *id);
-        CallbackPage { found, next, now, has_begun: self.next_row.is_some() }
+        (found, rest.next().map(|(id, _)| *id))
     }
+}
+
+fn hold_of(callback: &Callback) -> Option<(u32, CallbackId)> {
+    let slice = callback.slice.filter(|_| !callback.has_failed && callback.record.is_none())?;
+    Some((slice, callback.id()))
+}
+
+fn expiry_of(callback: &Callback) -> Option<(LeaseTime, CallbackId)> {
+    (callback.has_failed && callback.record.is_some()).then(|| (callback.due, callback.id()))
 }
 
 fn shortened(text: &str) -> &str {
@@ -275,8 +361,19 @@ impl Feature for Callbacks {
         self.all.is_empty()
     }
 
+    fn tidy(&mut self, ctx: &mut Context<'_>) {
+        while let Some(&(_, id)) = self.expiries.first().filter(|(time, _)| *time <= ctx.clocks.lease) {
+            self.remove(id);
+        }
+    }
+
+    fn next_due(&self, _now: Stamps) -> NextDue {
+        NextDue { lease: self.expiries.first().map(|(time, _)| *time), ..NextDue::default() }
+    }
+
     fn save(&mut self, changes: &mut Changes, shard_row: &mut ShardRow) {
         shard_row.next_callback = self.next_row;
+        shard_row.keeps_callbacks = self.has_adopted;
         for (row, id) in std::mem::take(&mut self.changed) {
             let callback = self.all.get(&id).filter(|callback| callback.row == row);
             if callback.is_some() {
@@ -291,6 +388,7 @@ impl Feature for Callbacks {
     fn restore(&mut self, rows: &mut dyn RowSource, ids: &TaskIds) -> Result<(), Unreadable> {
         ShardRow::read(rows, |row| {
             self.next_row = row.next_callback;
+            self.has_adopted = row.keeps_callbacks;
             Ok(())
         })?;
         rows.for_each(CALLBACKS, &mut |_, number, row| {

@@ -143,6 +143,10 @@ impl TaskObserver for Observers {
         self.callbacks.forget(task);
     }
 
+    fn holds_slice(&self, slice: u32) -> bool {
+        self.callbacks.holding(slice).next().is_some()
+    }
+
     fn on_slice_dropped(&mut self, slice: u32) {
         self.callbacks.drop_slice(slice);
     }

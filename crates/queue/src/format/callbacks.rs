@@ -7,9 +7,17 @@ use base::{Index, LeaseTime, Millis, ScheduleTime};
 use crate::format::record;
 use crate::types::callbacks::{Callback, CallbackEnd, CallbackId, CallbackOp, Resend};
 use crate::types::id::{TaskId, TaskKey};
-use crate::types::task::TaskView;
+use crate::types::task::{Payload, TaskView};
 
 impl Callback {
+    /// Encodes what a callback needs of an ended task: its record without payload and history.
+    pub fn record_of(view: &TaskView) -> Vec<u8> {
+        let payload = Payload::Resident(b"null".as_slice().into());
+        let mut bytes = Vec::new();
+        record::encode(&TaskView { payload, history: Vec::new(), ..view.clone() }, &mut RowWriter::new(&mut bytes));
+        bytes
+    }
+
     /// Returns the task as it ended, if the callback itself stores it.
     pub fn recorded(&self) -> Option<TaskView> {
         record::decode(self.record.as_ref()?, self.task).ok()
@@ -56,6 +64,9 @@ const RETRY: u8 = 1;
 const DELIVERED: u8 = 2;
 const FAILED: u8 = 3;
 const RESEND: u8 = 4;
+const ADOPT: u8 = 5;
+const KEEP: u8 = 6;
+const RESTART: u8 = 7;
 
 impl<'a> CallbackOp<'a> {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -85,13 +96,25 @@ impl<'a> CallbackOp<'a> {
                 [tenant, command, url].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
                 bytes.put_varint(ended.0);
             }
+            CallbackOp::Adopt => bytes.put_u8(ADOPT),
+            CallbackOp::Keep { id, record } => {
+                bytes.put_u8(KEEP);
+                put_id(id, bytes);
+                bytes.put_bytes(record);
+            }
+            CallbackOp::Restart(id) => {
+                bytes.put_u8(RESTART);
+                put_id(id, bytes);
+            }
         }
     }
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<CallbackOp<'a>, Malformed> {
         let kind = r.u8()?;
-        if kind == BEGIN {
-            return Ok(CallbackOp::Begin);
+        match kind {
+            BEGIN => return Ok(CallbackOp::Begin),
+            ADOPT => return Ok(CallbackOp::Adopt),
+            _ => {}
         }
         let id = CallbackId { task: TaskKey(r.varint()?), ending: r.narrow()? };
         Ok(match kind {
@@ -111,6 +134,8 @@ impl<'a> CallbackOp<'a> {
                 url: r.text()?,
                 ended: ScheduleTime(r.varint()?),
             }),
+            KEEP => CallbackOp::Keep { id, record: r.bytes()? },
+            RESTART => CallbackOp::Restart(id),
             _ => return Err(Malformed),
         })
     }

@@ -50,6 +50,8 @@ const SET_QUOTA: u8 = 24;
 const DELETE_QUEUE: u8 = 25;
 /// Limits with a rate whose period is not a minute.
 const LIMIT_TENANT_WITH_PERIOD: u8 = 26;
+/// The same as [`CLAIM_WITH_OPTIONS`], with [`Claim::records_instances`].
+const CLAIM_RECORDING_INSTANCES: u8 = 27;
 const CALLBACK: u8 = 30;
 const SUBSCRIPTION: u8 = 31;
 const REPORT_WITH_ARTIFACTS: u8 = 32;
@@ -58,6 +60,7 @@ const PROGRESS: u8 = 34;
 const RETRY: u8 = 35;
 const REPORT_WITH_DETAILS: u8 = 36;
 const SAVE: u8 = 37;
+const LOG: u8 = 38;
 const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
@@ -69,8 +72,13 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
         Op::Claim(claim) => {
             let has_options =
                 !claim.instance.is_empty() || claim.bytes_max.is_some() || claim.count > u16::from(u8::MAX);
-            bytes.put_u8(if has_options { CLAIM_WITH_OPTIONS } else { CLAIM });
-            if has_options {
+            let kind = match (claim.records_instances, has_options) {
+                (true, _) => CLAIM_RECORDING_INSTANCES,
+                (false, true) => CLAIM_WITH_OPTIONS,
+                (false, false) => CLAIM,
+            };
+            bytes.put_u8(kind);
+            if kind != CLAIM {
                 bytes.put_bytes(claim.instance.as_bytes());
                 bytes.put_option(claim.bytes_max);
                 bytes.put_varint(u64::from(claim.count));
@@ -106,6 +114,12 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
                 bytes.put_bytes(name.as_bytes());
                 bytes.put_bytes(value.as_bytes());
             }
+        }
+        Op::Log { lease, offset, text } => {
+            bytes.put_u8(LOG);
+            put_lease(lease, bytes);
+            bytes.put_option(*offset);
+            bytes.put_bytes(text.as_bytes());
         }
         Op::Nack { lease, delay, reason } => {
             bytes.put_u8(NACK);
@@ -279,16 +293,18 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
     let op = match r.u8()? {
         kind @ (CREATE | CREATE_WITH_OPTIONS) => Op::Create(read_creation(kind, r)?),
         CLAIM => Op::Claim(claim(r)?),
-        CLAIM_WITH_OPTIONS => {
+        kind @ (CLAIM_WITH_OPTIONS | CLAIM_RECORDING_INSTANCES) => {
+            let records_instances = kind == CLAIM_RECORDING_INSTANCES;
             let instance = r.text()?;
             let bytes_max = r.option()?;
             let count = r.narrow()?;
-            Op::Claim(Claim { instance, bytes_max, count, ..claim(r)? })
+            Op::Claim(Claim { instance, records_instances, bytes_max, count, ..claim(r)? })
         }
         EXTEND => Op::Extend { lease: lease(r)?, length: millis(r)? },
         RELEASE => Op::Release { lease: lease(r)? },
         SNOOZE => Op::Snooze { lease: lease(r)?, delay: Millis(r.varint()?) },
         SAVE => Op::Save { lease: lease(r)?, values: list(r, |r| Ok((r.text()?, r.text()?)))? },
+        LOG => Op::Log { lease: lease(r)?, offset: r.option()?, text: r.text()? },
         PROGRESS => Op::Progress { lease: lease(r)?, length: millis(r)?, percent: r.u8()?, text: r.text()? },
         NACK => Op::Nack { lease: lease(r)?, delay: millis(r)?, reason: r.text()? },
         RETRY => Op::Retry { lease: lease(r)?, delay: Millis(r.varint()?), reason: r.text()? },
@@ -425,7 +441,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
         }
         REPORT_WITH_ARTIFACTS => return tenant(ReportWithArtifacts::decode(r).ok()?.result),
         REPORT_WITH_DETAILS => return ErrorDetails::read(r).and_then(|_| r.bytes()).ok().and_then(tenant),
-        CLAIM_WITH_OPTIONS => {
+        CLAIM_WITH_OPTIONS | CLAIM_RECORDING_INSTANCES => {
             let _ = (r.bytes().ok()?, r.option().ok()?, r.varint().ok()?);
         }
         _ => {}
@@ -480,6 +496,7 @@ fn claim<'a>(r: &mut Reader<'a>) -> Result<Claim<'a>, Malformed> {
         tenant: r.text()?,
         worker: r.text()?,
         instance: "",
+        records_instances: false,
         order: match r.u8()? {
             0 => ClaimOrder::Request,
             1 => ClaimOrder::Priority,

@@ -8,7 +8,8 @@
 //! creation in ms (varint), flags (1 byte: bits 0 and 1 actor; 4 worker, 8 reason, 16 delay, 32 lease, 64 count,
 //! 128 details), states before and after (1 byte: low and high half, each 0 for none or the state's number + 1),
 //! attempt (varint), then the fields indicated by the flags: worker and reason (text), delay and lease in ms, count
-//! (varints), type and stack of the error (texts; since version 0.4).
+//! (varints), type and stack of the error (texts; since version 0.4). If the kind has bit 7, the instance of the worker
+//! follows (text; since version 0.4).
 //! [`HistoryKind::Truncated`] replaces dropped entries and contains their number (varint). Kinds, states and flags keep
 //! their numbers.
 
@@ -27,6 +28,9 @@ const LEASE: u8 = 32;
 const COUNT: u8 = 64;
 const DETAILS: u8 = 128;
 
+/// The flag in the byte of the kind.
+const INSTANCE: u8 = 128;
+
 /// The creation of a task, to which its entries are relative.
 pub(crate) type Creation = (Index, ScheduleTime);
 
@@ -36,7 +40,7 @@ impl<'a> Entry<'a> {
     }
 
     pub(crate) fn put(&self, since: Creation, bytes: &mut Vec<u8>) {
-        bytes.put_u8(self.what as u8);
+        bytes.put_u8(self.what as u8 | if self.instance.is_empty() { 0 } else { INSTANCE });
         if self.what == HistoryKind::Truncated {
             bytes.put_varint(self.count);
             return;
@@ -68,10 +72,14 @@ impl<'a> Entry<'a> {
         if !self.details.is_empty() {
             self.details.put(bytes);
         }
+        if !self.instance.is_empty() {
+            bytes.put_bytes(self.instance.as_bytes());
+        }
     }
 
     pub(crate) fn read(since: Creation, r: &mut Reader<'a>) -> Result<Entry<'a>, Malformed> {
-        let (what, _) = *HistoryKind::NAMES.get(usize::from(r.u8()?)).ok_or(Malformed)?;
+        let kind = r.u8()?;
+        let (what, _) = *HistoryKind::NAMES.get(usize::from(kind & !INSTANCE)).ok_or(Malformed)?;
         if what == HistoryKind::Truncated {
             return Ok(Entry::truncated(r.varint()?));
         }
@@ -99,6 +107,7 @@ impl<'a> Entry<'a> {
             lease: if has(LEASE) { Some(Millis(r.varint()?)) } else { None },
             count: if has(COUNT) { r.varint()? } else { 1 },
             details: if has(DETAILS) { ErrorDetails::read(r)? } else { ErrorDetails::default() },
+            instance: if kind & INSTANCE != 0 { r.text()? } else { "" },
         })
     }
 }
@@ -260,6 +269,7 @@ mod tests {
             at: ScheduleTime(2_000 + number),
             actor: Actor::Worker,
             worker: "w1",
+            instance: "",
             from: Some(State::Ready),
             to: Some(State::Leased),
             attempt: 3,
@@ -291,7 +301,7 @@ mod tests {
     fn entries_read_back() {
         let full = Entry { reason: "busy", delay: Some(Millis(5)), count: 9, ..entry(0, HistoryKind::Retry) };
         let bare = Entry { worker: "", from: None, to: None, lease: None, attempt: 0, ..entry(1, HistoryKind::Edited) };
-        let detailed = Entry { details: ErrorDetails { kind: "KeyError", stack: "at x" }, ..full };
+        let detailed = Entry { details: ErrorDetails { kind: "KeyError", stack: "at x" }, instance: "web-1:7", ..full };
         for given in [full, detailed, bare, entry(2, HistoryKind::Deleted), Entry::truncated(300)] {
             let mut bytes = Vec::new();
             given.put(SINCE, &mut bytes);

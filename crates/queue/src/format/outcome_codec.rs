@@ -422,6 +422,7 @@ impl TaskDecoder {
         let fields = Fields::read(r)?;
         Ok(TaskView {
             id,
+            instance: None,
             state: State::NAMES.get(usize::from(r.u8()?)).ok_or(Malformed)?.0,
             priority: r.u8()?,
             attempts: r.narrow()?,

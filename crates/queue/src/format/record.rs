@@ -119,6 +119,7 @@ fn read(row: &[u8], id: TaskId, stored: Option<u32>) -> Result<TaskView, Malform
         options: options(r)?,
         updated_at: ScheduleTime(0),
         worker: None,
+        instance: None,
         lease_until: None,
         run_at: None,
         cancel_requested: false,

@@ -25,6 +25,10 @@ pub(crate) struct ShardRow {
     pub(crate) batches: Option<Vec<u8>>,
     /// The key of the first task that a producer session has created.
     pub(crate) first_session_task: Option<u64>,
+    /// Whether histories name the instances of workers.
+    pub(crate) records_instances: bool,
+    /// Whether callbacks outlive the retention time of their tasks.
+    pub(crate) keeps_callbacks: bool,
 }
 
 impl ShardRow {
@@ -43,6 +47,8 @@ impl ShardRow {
             row.added_number(self.next_callback);
             row.added(self.batches.as_deref().map_or(Value::Null, Value::Blob));
             row.added_number(self.first_session_task);
+            row.added_number(self.records_instances.then_some(1));
+            row.added_number(self.keeps_callbacks.then_some(1));
         });
     }
 
@@ -64,6 +70,8 @@ impl ShardRow {
                 next_callback: r.added_number()?,
                 batches: if r.is_empty() { None } else { r.maybe_bytes()?.map(Vec::from) },
                 first_session_task: r.added_number()?,
+                records_instances: r.added_number()?.is_some(),
+                keeps_callbacks: r.added_number()?.is_some(),
             })
         })
     }

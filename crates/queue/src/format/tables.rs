@@ -138,7 +138,7 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! {
             shard INTEGER, lease_clock INTEGER, schedule_clock INTEGER, next_place INTEGER, next_slice INTEGER,
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
-            first_session_task INTEGER NULL,
+            first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
         },
         indexes: &[],
     },

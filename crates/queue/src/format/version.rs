@@ -8,6 +8,7 @@ use base::Index;
 
 use crate::format::codec::decode;
 use crate::types::batches::BatchOp;
+use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, CreationKey};
 use crate::types::op::{Claim, Op};
 use crate::types::options::{BatchPart, Dependency, TaskMetadata};
@@ -59,10 +60,10 @@ impl Op<'_> {
             | Op::Progress { .. }
             | Op::Discard(_)
             | Op::ReportWithArtifacts(_)
-            | Op::Callback(_)
             | Op::Subscription(_) => V0_3,
             Op::Retry { .. }
             | Op::Save { .. }
+            | Op::Log { .. }
             | Op::ReportWithDetails { .. }
             | Op::SetQuota { .. }
             | Op::DeleteQueue { .. } => V0_4,
@@ -70,6 +71,7 @@ impl Op<'_> {
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),
             Op::LimitTenant { limits, .. } => limits.since(),
+            Op::Callback(op) => op.since(),
             Op::Schedule(op) => op.since(),
             Op::Batch(op) => op.since(),
             Op::Outbox(op) => op.since(),
@@ -95,12 +97,16 @@ impl Claim<'_> {
     /// The version of [`Claim::instance`].
     pub const INSTANCE_SINCE: Version = V0_3;
 
+    /// The version of [`Claim::records_instances`].
+    pub const RECORDS_INSTANCES_SINCE: Version = V0_4;
+
     /// The version of [`Claim::bytes_max`].
     pub const BYTES_MAX_SINCE: Version = V0_3;
 
     fn since(&self) -> Version {
         latest([
             (!self.instance.is_empty(), Claim::INSTANCE_SINCE),
+            (self.records_instances, Claim::RECORDS_INSTANCES_SINCE),
             (self.bytes_max.is_some(), Claim::BYTES_MAX_SINCE),
             (self.count > u16::from(u8::MAX), V0_3),
         ])
@@ -130,6 +136,7 @@ impl TaskMetadata {
             batch,
             error,
             saved,
+            logs,
         } = self;
         latest([
             (trace_parent.is_some(), V0_3),
@@ -151,6 +158,7 @@ impl TaskMetadata {
             (batch.is_some(), batch.as_deref().map_or(V0_3, BatchPart::since)),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
+            (logs.is_some(), V0_4),
         ])
     }
 }
@@ -216,6 +224,18 @@ impl Rate {
     fn since(self) -> Version {
         let Rate { starts: _, period, burst: _ } = self;
         if period == Rate::MINUTE { V0_3 } else { V0_4 }
+    }
+}
+
+impl CallbackOp<'_> {
+    /// The version of [`CallbackOp::Adopt`], [`CallbackOp::Keep`] and [`CallbackOp::Restart`].
+    pub const ADOPT_SINCE: Version = V0_4;
+
+    fn since(&self) -> Version {
+        match self {
+            CallbackOp::Begin | CallbackOp::Retry { .. } | CallbackOp::End(_) | CallbackOp::Resend(_) => V0_3,
+            CallbackOp::Adopt | CallbackOp::Keep { .. } | CallbackOp::Restart(_) => CallbackOp::ADOPT_SINCE,
+        }
     }
 }
 

@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use crate::format::tables::{LIVE, table_of};
 use crate::read::fingerprint::fingerprint;
+use crate::read::payload_filter::PayloadFilter;
 use crate::read::row::ScannedTask;
-use crate::types::id::TaskId;
+use crate::read::text::contains;
+use crate::types::id::{TaskId, TaskKey};
 use crate::types::task_state::State;
 
 /// In a filter, stands for all tenants. It is not a valid name.
@@ -24,6 +26,10 @@ pub struct Filter {
     pub states: BTreeSet<State>,
     /// The task ids.
     pub ids: Option<BTreeSet<TaskId>>,
+    /// The key of the task, in any shard.
+    pub key: Option<TaskKey>,
+    /// The process that holds a lease.
+    pub instance: Option<Arc<str>>,
     /// The workers that hold a lease.
     pub workers: Option<BTreeSet<Arc<str>>>,
     /// The name of the schedule that created the task.
@@ -50,6 +56,8 @@ pub struct Filter {
     pub dead_letter_topic: Option<Arc<str>>,
     /// Names and values of labels. The task must have all of them.
     pub labels: BTreeSet<(Box<str>, Box<str>)>,
+    /// The payload. A list reads it only for tasks that meet the other conditions.
+    pub payload: PayloadFilter,
 }
 
 impl Filter {
@@ -60,6 +68,8 @@ impl Filter {
             commands: None,
             states: State::NAMES.iter().map(|(state, _)| *state).collect(),
             ids: None,
+            key: None,
+            instance: None,
             workers: None,
             schedule: None,
             batch: None,
@@ -73,6 +83,7 @@ impl Filter {
             fingerprint: None,
             dead_letter_topic: None,
             labels: BTreeSet::new(),
+            payload: PayloadFilter::default(),
         }
     }
 
@@ -81,7 +92,7 @@ impl Filter {
         if self.dead_letter_topic.is_some() {
             self.states.retain(|state| *state == State::Dead);
         }
-        if self.workers.is_some() {
+        if self.workers.is_some() || self.instance.is_some() {
             self.states.retain(|state| *state == State::Leased);
         }
         if self.run_at.is_some() {
@@ -101,16 +112,20 @@ impl Filter {
         self.commands.as_ref().is_none_or(|commands| commands.contains(command))
     }
 
+    pub(crate) fn has_queue_of(&self, task: &ScannedTask<'_>) -> bool {
+        (self.is_of_all() || task.tenant == &*self.tenant) && self.has_command(task.command)
+    }
+
     pub(crate) fn matches(&self, task: &ScannedTask<'_>) -> bool {
-        (self.is_of_all() || task.tenant == &*self.tenant)
+        self.has_queue_of(task)
             && self.states.contains(&task.state)
-            && self.has_command(task.command)
             && holds(&self.priority, Some(u64::from(task.priority)))
             && holds(&self.attempts, Some(u64::from(task.attempts)))
             && holds(&self.created, Some(task.created_at))
             && holds(&self.finished, task.finished_at)
             && holds(&self.run_at, task.run_at)
             && self.workers.as_ref().is_none_or(|workers| workers.contains(task.worker))
+            && self.instance.as_deref().is_none_or(|instance| instance == task.instance)
             && self.schedule.as_ref().is_none_or(|name| task.schedule() == Some(&**name))
             && self.batch.as_ref().is_none_or(|id| task.is_in_batch(id))
             && self.idempotency_key.as_ref().is_none_or(|key| **key == *task.idempotency_key)
@@ -123,30 +138,4 @@ impl Filter {
 
 fn holds(range: &Option<RangeInclusive<u64>>, value: Option<u64>) -> bool {
     range.as_ref().is_none_or(|range| value.is_some_and(|value| range.contains(&value)))
-}
-
-fn contains(text: &str, lower_part: &str) -> bool {
-    if text.is_ascii() {
-        let text = text.as_bytes();
-        let part = lower_part.as_bytes();
-        return text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
-    }
-    text.to_lowercase().contains(lower_part)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn part_of_an_error_is_found_whatever_its_case() {
-        for (text, part, found) in [
-            ("Connection Refused", "refused", true),
-            ("Connection Refused", "refuses", false),
-            ("ÄRGER hier", "ärger", true),
-            ("x", "longer than that", false),
-        ] {
-            assert_eq!(contains(text, part), found, "{text} {part}");
-        }
-    }
 }

@@ -26,6 +26,8 @@ const PAGE: usize = 2_000;
 /// Tasks with the same fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
+    /// The tenant of the queue.
+    pub tenant: Arc<str>,
     /// The queue.
     pub command: Arc<str>,
     /// The error of the task that died last.
@@ -46,7 +48,7 @@ pub struct Group {
 #[derive(Clone, Debug)]
 pub struct Grouping {
     listing: Listing,
-    groups: BTreeMap<u64, Group>,
+    groups: BTreeMap<(u64, Arc<str>), Group>,
     is_partial: bool,
 }
 
@@ -85,12 +87,13 @@ impl Grouping {
     fn add(&mut self, task: &TaskView) {
         let at = task.finished_at.unwrap_or_default();
         let error_type = task.error_details().kind;
-        let key = fingerprint(&task.command, error_type, &task.error);
+        let key = (fingerprint(&task.command, error_type, &task.error), task.tenant.clone());
         if self.groups.len() == GROUPS_MAX && !self.groups.contains_key(&key) {
             self.is_partial = true;
             return;
         }
         let group = self.groups.entry(key).or_insert_with(|| Group {
+            tenant: task.tenant.clone(),
             command: task.command.clone(),
             error: task.error.clone(),
             error_type: error_type.into(),
@@ -108,7 +111,8 @@ impl Grouping {
 
     /// Returns the largest groups with their fingerprints, and whether tasks were omitted.
     pub fn most_frequent(&mut self, limit: usize) -> (Vec<(u64, Group)>, bool) {
-        let mut groups: Vec<(u64, Group)> = std::mem::take(&mut self.groups).into_iter().collect();
+        let groups = std::mem::take(&mut self.groups).into_iter();
+        let mut groups: Vec<(u64, Group)> = groups.map(|((fingerprint, _), group)| (fingerprint, group)).collect();
         groups.sort_by_key(|(fingerprint, group)| (std::cmp::Reverse(group.count), *fingerprint));
         groups.truncate(limit);
         (groups, self.is_partial)

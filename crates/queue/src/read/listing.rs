@@ -5,10 +5,10 @@
 //! keeps its rank is therefore on exactly one page, regardless of changes to other tasks. A task that moves to another
 //! table keeps its rank. Rows that no index can exclude are read and skipped within the time limit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use base::codec::Malformed;
 use base::rows::{Row, RowView, Scan, TableId, Value};
 use base::{ShardId, Stamps};
 
@@ -61,6 +61,15 @@ pub struct Listing {
     /// The beginning of the payload of each task found.
     pub previews: Vec<Vec<u8>>,
     included_bytes: usize,
+    /// The number of tasks that were compared with the filter. Those of other tenants and queues stay secret.
+    pub scanned: u64,
+}
+
+/// The large parts of a task, which a scan does not read.
+struct Contents {
+    payload: Payload,
+    result: Option<Arc<[u8]>>,
+    history: Vec<u8>,
 }
 
 /// A group of an index, or a whole table or slice.
@@ -89,7 +98,15 @@ impl Listing {
         if let Order::Finished { .. } = search.order {
             search.filter.states.retain(|state| table_of(*state) != LIVE);
         }
-        Listing { search, places, found: Vec::new(), preview_bytes: 0, previews: Vec::new(), included_bytes: 0 }
+        Listing {
+            search,
+            places,
+            found: Vec::new(),
+            preview_bytes: 0,
+            previews: Vec::new(),
+            included_bytes: 0,
+            scanned: 0,
+        }
     }
 
     /// Also reads the first `bytes` bytes of each payload. They do not count for the size limit of a page.
@@ -142,12 +159,23 @@ impl Listing {
             // more.
             let behind = sources.iter_mut().filter_map(|source| {
                 let frontier = source.frontier()?;
-                Some((frontier.map(|at| (at.order, source.shard, at.key)), source))
+                // In a tie, the source without rows reads first. Otherwise the page could end with a row beyond that
+                // source's frontier, and the next page would begin with the same row.
+                let has_rows = !source.found.is_empty();
+                Some(((frontier.map(|at| (at.order, source.shard, at.key)), has_rows), source))
             });
             let Some((_, source)) = behind.min_by_key(|(frontier, _)| *frontier) else { return Ok(Reached::End) };
             let is_full = self.found.len() >= self.search.limit || self.included_bytes >= INCLUDED_BYTES_MAX;
             let shard = &mut shards[source.shard];
             match source.found.pop_front() {
+                // This check is slow for large payloads, so it happens for one task at a time.
+                Some((place, view)) if !self.has_payload(shard, source, &view)? => {
+                    source.read_to = source.read_to.max(Some(place));
+                    last_chunks += usize::from(is_full);
+                    if last_chunks > LAST_CHUNKS_MAX || !has_time() {
+                        return Ok(if is_full { Reached::Full } else { Reached::OutOfTime });
+                    }
+                }
                 Some(next) if is_full => {
                     source.found.push_front(next);
                     return Ok(Reached::Full);
@@ -186,39 +214,37 @@ impl Listing {
         if !with_payload && !with_preview && (!with_result || is_live) {
             return Ok(());
         }
-        let mut take = |payload: Payload| {
-            if let (true, Payload::Resident(bytes)) = (with_preview, &payload) {
-                self.previews.push(bytes[..bytes.len().min(self.preview_bytes)].to_vec());
-            }
-            payload
-        };
-        let key = view.id.key.0 as i64;
-        let table = if is_live { PAYLOADS } else { source.table };
-        let damaged = || Unlisted::Damaged { shard: shard.id, table, key };
-        let row = shard.look.row(table, source.slice, key)?.ok_or_else(damaged)?;
-        if is_live {
-            let payload = Row(&row).reader().maybe_bytes().ok().flatten().ok_or_else(damaged)?;
-            let payload = take(Payload::Resident(payload.into()));
-            if with_payload {
-                view.payload = payload;
-            }
-        } else {
-            let whole = record::decode(&row, view.id).map_err(|Malformed| damaged())?;
-            let payload = take(whole.payload);
-            if with_payload {
-                view.payload = payload;
-                view.history = whole.history;
-            }
-            view.result = whole.result.filter(|_| with_result);
+        let (whole, bytes) = shard.read_whole(source, view)?;
+        if let (true, Payload::Resident(bytes)) = (with_preview, &whole.payload) {
+            self.previews.push(bytes[..bytes.len().min(self.preview_bytes)].to_vec());
         }
+        if with_payload {
+            (view.payload, view.history) = (whole.payload, whole.history);
+        }
+        view.result = whole.result.filter(|_| with_result);
         if with_payload || with_result {
-            self.included_bytes += row.len();
+            self.included_bytes += bytes;
         }
         Ok(())
     }
 
+    /// Returns whether the payload of a task meets the conditions of the filter.
+    fn has_payload<L: RowView + ?Sized>(
+        &mut self,
+        shard: &mut ShardReader<'_, L>,
+        source: &Source,
+        view: &TaskView,
+    ) -> Result<bool, Unlisted<L::Error>> {
+        let wanted = &self.search.filter.payload;
+        if wanted.is_empty() {
+            return Ok(true);
+        }
+        self.scanned += 1;
+        Ok(matches!(shard.read_whole(source, view)?.0.payload, Payload::Resident(bytes) if wanted.matches(&bytes)))
+    }
+
     fn read_chunk<L: RowView + ?Sized>(
-        &self,
+        &mut self,
         shard: &mut ShardReader<'_, L>,
         source: &mut Source,
     ) -> Result<(), Unlisted<L::Error>> {
@@ -241,6 +267,7 @@ impl Listing {
         };
         let mut left = source.chunk;
         let mut found = VecDeque::new();
+        let mut own = 0;
         let mut reached = None;
         let mut damaged = None;
         shard.look.scan(&scan, &mut |by, key, row| {
@@ -259,8 +286,11 @@ impl Listing {
             let place = Place { order: by, key };
             let place = if descending { place.negated() } else { place };
             reached = Some(place);
+            own += usize::from(filter.has_queue_of(&task_row));
             let task = id_of(epochs, id, key as u64);
-            if filter.matches(&task_row) && filter.ids.as_ref().is_none_or(|ids| ids.contains(&task)) {
+            let is_named = filter.ids.as_ref().is_none_or(|ids| ids.contains(&task))
+                && filter.key.is_none_or(|key| key == task.key);
+            if is_named && filter.matches(&task_row) {
                 found.push_back((place, task_row.view(task)));
             }
             left -= 1;
@@ -269,10 +299,13 @@ impl Listing {
         if let Some(key) = damaged {
             return Err(Unlisted::Damaged { shard: id, table, key });
         }
+        // Tasks whose payloads decide count when those are read.
+        let undecided = if filter.payload.is_empty() { 0 } else { found.len() };
+        self.scanned += (own - undecided) as u64;
         source.is_at_end = left > 0;
         source.after = reached.or(source.after);
         source.read_to = source.read_to.max(reached);
-        if found.len() < source.chunk / 2 {
+        if found.len() - undecided < source.chunk / 2 {
             source.chunk = (source.chunk * 2).min(CHUNK_MAX);
         }
         source.found.extend(found);
@@ -280,12 +313,14 @@ impl Listing {
     }
 
     fn add_sources<L: RowView + ?Sized>(
-        &self,
+        &mut self,
         place: usize,
         shard: &mut ShardReader<'_, L>,
         sources: &mut Vec<Source>,
     ) -> Result<(), Unlisted<L::Error>> {
-        let Search { filter, order, .. } = &self.search;
+        let Search { filter, order, .. } = &self.search.clone();
+        let of_key = filter.key.map(|key| BTreeSet::from([id_of(&shard.epochs, shard.id, key.0)]));
+        let ids = of_key.as_ref().or(filter.ids.as_ref());
         let first = sources.len();
         let source = |table: TableId, slice, index: Option<(&str, Vec<u8>)>, offset| Source {
             shard: place,
@@ -321,7 +356,7 @@ impl Listing {
                 }
                 let mut groups_help = true;
                 for slice in shard.slices(table, filter)? {
-                    if let Some(ids) = &filter.ids {
+                    if let Some(ids) = ids {
                         for id in ids {
                             let mut one = source(table, slice, None, 0);
                             shard.read_one(self, &mut one, *id)?;
@@ -340,7 +375,7 @@ impl Listing {
         }
         let begun = self.places.get(&shard.id).copied();
         for source in &mut sources[first..] {
-            if filter.ids.is_some() && order != &Order::Queue {
+            if ids.is_some() && order != &Order::Queue {
                 source.found.retain(|(place, _)| begun.is_none_or(|begun| *place > begun));
                 continue;
             }
@@ -367,8 +402,24 @@ impl Source {
 }
 
 impl<L: RowView + ?Sized> ShardReader<'_, L> {
+    /// Reads the payload of a task, and for an ended one its result and its history. Also returns the size of the row.
+    fn read_whole(&mut self, source: &Source, view: &TaskView) -> Result<(Contents, usize), Unlisted<L::Error>> {
+        let (shard, key) = (self.id, view.id.key.0 as i64);
+        let table = if source.table == LIVE { PAYLOADS } else { source.table };
+        let damaged = || Unlisted::Damaged { shard, table, key };
+        let row = self.look.row(table, source.slice, key)?.ok_or_else(damaged)?;
+        let contents = if table == PAYLOADS {
+            let payload = Row(&row).reader().maybe_bytes().ok().flatten().ok_or_else(damaged)?;
+            Contents { payload: Payload::Resident(payload.into()), result: None, history: Vec::new() }
+        } else {
+            let TaskView { payload, result, history, .. } = record::decode(&row, view.id).map_err(|_| damaged())?;
+            Contents { payload, result, history }
+        };
+        Ok((contents, row.len()))
+    }
+
     /// Restricts a source to a single task.
-    fn read_one(&mut self, listing: &Listing, source: &mut Source, id: TaskId) -> Result<(), Unlisted<L::Error>> {
+    fn read_one(&mut self, listing: &mut Listing, source: &mut Source, id: TaskId) -> Result<(), Unlisted<L::Error>> {
         let key = id.key.0 as i64;
         let after = if listing.search.order.is_descending() { -key - 1 } else { key - 1 };
         source.after = Some(Place { order: 0, key: after });

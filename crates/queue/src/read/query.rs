@@ -10,7 +10,7 @@ use crate::features::outbox::confirmation_by;
 use crate::read::stats::{ages, changed_queues, holdings, page, stats};
 use crate::rules::admission::Capacity;
 use crate::rules::lease::leased_slot;
-use crate::state::task::Slot;
+use crate::state::task::{Lease, Slot, Task};
 use crate::state::wait_keys::change_of;
 use crate::task::store::TaskStore;
 use crate::types::bulk::BulkState;
@@ -46,7 +46,7 @@ pub(crate) fn answer(
             let task = store.tasks().get(slot);
             let history = task.extras.as_ref().map_or(Vec::new(), |extras| extras.history.bytes().to_vec());
             let waits = after.is_some_and(|after| !store.changes().has_changed(id.key.0, after));
-            let view = TaskView { history, ..store.view(task) };
+            let view = TaskView { history, ..view_of(store, task) };
             (Answer::Task(Arc::new(view)), waits.then(|| change_of(id.key.0)))
         }
         Query::Terms => {
@@ -97,7 +97,9 @@ pub(crate) fn answer(
         }
         Query::OutdatedOperations(time) => (Answer::Operations(bulk.outdated(*time).cloned().collect()), None),
         Query::Contents(id) => (Answer::Contents(store.contents(*id)), None),
-        Query::Callbacks(of) => (Answer::Callbacks(callbacks.page(of, store.clocks().lease)), None),
+        Query::Callbacks(of) => {
+            (Answer::Callbacks(callbacks.page(of, store.clocks().lease, store.overdue_slices())), None)
+        }
         Query::Subscriptions(tenant) => {
             (Answer::Subscriptions(subscriptions.of(tenant.as_deref()).cloned().collect()), None)
         }
@@ -127,10 +129,14 @@ pub(crate) fn answer(
 /// Returns a task if it is live or has ended recently.
 fn task(store: &TaskStore, tenant: &str, id: TaskId) -> Answer {
     if let Some(slot) = find(store, tenant, id) {
-        return Answer::Task(Arc::new(store.view(store.tasks().get(slot))));
+        return Answer::Task(Arc::new(view_of(store, store.tasks().get(slot))));
     }
     let recent = store.unsaved_task(tenant, id);
     recent.map_or_else(|| Answer::NotLive { dropped: store.outdated_slices(id.key.0) }, Answer::Task)
+}
+
+fn view_of(store: &TaskStore, task: &Task) -> TaskView {
+    TaskView { instance: task.lease().and_then(Lease::instance), ..store.view(task) }
 }
 
 fn find(store: &TaskStore, tenant: &str, id: TaskId) -> Option<Slot> {

@@ -31,13 +31,14 @@ pub(crate) struct ScannedTask<'a> {
     pub(crate) finished_at: Option<u64>,
     pub(crate) ended_at: Option<u64>,
     pub(crate) worker: &'a str,
+    pub(crate) instance: &'a str,
     pub(crate) lease_until: Option<u64>,
     pub(crate) run_at: Option<u64>,
     pub(crate) cancel_requested: bool,
 }
 
 const OF_ALL: [&str; 7] = ["tenant", "command", "state", "priority", "attempts", "max_attempts", "created_at"];
-const OF_LIVE: [&str; 11] = [
+const OF_LIVE: [&str; 12] = [
     "updated_at",
     "error",
     "webhook",
@@ -47,6 +48,7 @@ const OF_LIVE: [&str; 11] = [
     "due_lease",
     "due_schedule",
     "worker",
+    "instance",
     "lease_until",
     "cancel_requested",
 ];
@@ -86,6 +88,7 @@ impl<'a> ScannedTask<'a> {
             finished_at: None,
             ended_at: None,
             worker: "",
+            instance: "",
             lease_until: None,
             run_at: None,
             cancel_requested: false,
@@ -101,6 +104,7 @@ impl<'a> ScannedTask<'a> {
                 };
                 task_row.run_at = due.filter(|_| task_row.state == State::Delayed).map(|due| estimate(due, clocks).0);
                 task_row.worker = r.text()?;
+                task_row.instance = r.text()?;
                 task_row.lease_until = r.maybe_number()?;
                 task_row.cancel_requested = r.number()? != 0;
             }
@@ -150,6 +154,7 @@ impl<'a> ScannedTask<'a> {
             priority: self.priority,
             state: self.state,
             worker: (self.state == State::Leased).then(|| self.worker.into()),
+            instance: (!self.instance.is_empty()).then(|| self.instance.into()),
             lease_until: self.lease_until.map(ScheduleTime),
             attempts: self.attempts,
             max_attempts: self.max_attempts,

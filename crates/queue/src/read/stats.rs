@@ -93,9 +93,11 @@ pub(super) fn holdings(store: &TaskStore, tenant: &str) -> Vec<Holding> {
         let command = queue.command.clone();
         let holding = move |holder: &Holder| Holding {
             worker: holder.worker.clone(),
+            instance: holder.instance.clone().unwrap_or_default(),
             command: command.clone(),
             leases: u64::from(holder.leases),
             claimed_at: holder.claimed_at,
+            seen_at: holder.claimed_at.max(holder.extended_at),
         };
         queue.holders.all().map(holding).collect::<Vec<_>>()
     };

@@ -25,9 +25,10 @@ pub(crate) fn headline(message: &str) -> &str {
     python(&lines).or_else(|| go(&lines)).or_else(|| node_or_java(&lines)).map_or(message, str::trim)
 }
 
-/// Python names the exception below its last frame. The lines of an exception group begin with a bar.
+/// Python names the exception below its last frame. The lines of an exception group begin with a bar, and its last
+/// member counts, because the group itself only counts its members.
 fn python<'a>(lines: &[&'a str]) -> Option<&'a str> {
-    let unboxed = || lines.iter().map(|line| line.strip_prefix("  | ").unwrap_or(line));
+    let unboxed = || lines.iter().map(|line| line.trim_start().strip_prefix("| ").unwrap_or(line));
     let is_frame = |line: &str| line.starts_with("  File \"") && line.contains("\", line ");
     let frame = unboxed().rposition(is_frame)?;
     unboxed().skip(frame).find(|line| is_unindented(line))
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     fn check(trace: &[&str], line: usize) {
-        assert_eq!(headline(&trace.join("\n")), trace[line].trim_start_matches("  | "));
+        assert_eq!(headline(&trace.join("\n")), trace[line].trim_start_matches("    | "));
     }
 
     #[test]
@@ -69,7 +70,7 @@ mod tests {
         check(&[begin, frame, "KeyError: 1", "", chain, "", begin, frame, "shop.Declined: no"], 8);
         let group = "  | ExceptionGroup: all failed (1 sub-exception)";
         let (boxed, inner) = (format!("  | {frame}"), format!("    | {frame}"));
-        check(&["  + Exception Group Traceback", &boxed, group, "  +-+--- 1 ---", &inner, "    | KeyError: 1"], 2);
+        check(&["  + Exception Group Traceback", &boxed, group, "  +-+--- 1 ---", &inner, "    | KeyError: 1"], 5);
     }
 
     #[test]

@@ -46,6 +46,9 @@ pub(crate) fn claim(
     observer: &mut impl TaskObserver,
     mut on_leased: impl FnMut(&TaskStore, Leased),
 ) {
+    if claim.records_instances {
+        store.record_instances();
+    }
     let holder = Holder { worker: claim.worker.into(), instance: claim.instance.into() };
     let mut count = 0;
     let mut room = claim.bytes_max.unwrap_or(u64::MAX);

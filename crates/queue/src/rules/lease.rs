@@ -1,5 +1,7 @@
 //! The operations of a worker on its lease: which worker may act on a task, and until when.
 
+use std::sync::Arc;
+
 use base::{LeaseTime, Millis};
 
 use crate::format::codec;
@@ -12,6 +14,7 @@ use crate::types::artifacts::ReportWithArtifacts;
 use crate::types::backoff::RetryDelay;
 use crate::types::failure::{ErrorDetails, Failure};
 use crate::types::history::HistoryKind;
+use crate::types::logs::AttemptLog;
 use crate::types::op::{Credential, LeaseRef, Op};
 use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, SAVED_BYTES_MAX, TaskMetadata};
 use crate::types::outcome::Outcome;
@@ -47,6 +50,7 @@ pub(crate) fn extend(
     let deadline = lease.deadline.max(latest.map_or(asked, |latest| asked.min(latest)));
     let remaining = deadline - store.clocks().lease;
     let until = store.clocks().schedule + remaining;
+    store.note_extension(store.tasks().get(slot).queue, lease.holder());
     store.move_deadline(slot, deadline, until);
     note_lease(store, slot, HistoryKind::Extended, State::Leased, Some(remaining));
     Ok(Outcome::Extended { remaining, until, cancel_requested: store.tasks().get(slot).cancel_requested })
@@ -78,6 +82,23 @@ pub(crate) fn save(store: &mut TaskStore, lease: &LeaseRef<'_>, values: &[(&str,
         return Err(Rejection::StateTooLarge);
     }
     store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default().options = options.stored();
+    Ok(Outcome::Done)
+}
+
+/// Adds text to the log of the attempt.
+pub(crate) fn log(
+    store: &mut TaskStore,
+    lease: &LeaseRef<'_>,
+    offset: Option<u64>,
+    text: &str,
+) -> Result<Outcome, Rejection> {
+    let slot = leased_slot(store, lease)?;
+    let task = store.tasks().get(slot);
+    let held = task.lease().expect("it is held");
+    let empty =
+        AttemptLog::new(held.index, task.attempts, &held.instance().unwrap_or_default(), store.clocks().schedule);
+    let rare = store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default();
+    Arc::make_mut(rare.options.get_or_insert_default()).logs.get_or_insert_default().append(empty, offset, text);
     Ok(Outcome::Done)
 }
 
@@ -137,7 +158,16 @@ pub(crate) fn release(
     let attempt = task.attempts;
     let delay = Some(delay).filter(|delay| *delay > Millis(0));
     let to = Some(if delay.is_some() { State::Delayed } else { State::Ready });
-    let note = HistoryNote { from: Some(State::Leased), to, worker: &worker, attempt, delay, ..HistoryNote::default() };
+    let instance = store.recorded_instance(slot);
+    let note = HistoryNote {
+        from: Some(State::Leased),
+        to,
+        worker: &worker,
+        instance,
+        attempt,
+        delay,
+        ..HistoryNote::default()
+    };
     store.note(slot, HistoryKind::Released, &note);
     store.give_back(slot, delay.map(|delay| Due::Lease(store.clocks().lease + delay)));
     Ok(Outcome::Released)

@@ -21,20 +21,35 @@ pub(crate) struct Holders {
 /// A worker, or one of its instances, that holds leases of a queue.
 pub(crate) struct Holder {
     pub(crate) worker: Arc<str>,
+    /// `None` or empty: its claims name no instance.
+    pub(crate) instance: Option<Arc<str>>,
     pub(crate) leases: u32,
     /// The time of its last claim.
     pub(crate) claimed_at: ScheduleTime,
+    /// The time of its last extension of a lease. 0: there was none.
+    pub(crate) extended_at: ScheduleTime,
 }
 
 impl Holders {
     /// Counts a lease. Returns true if it is the holder's first one.
     pub(crate) fn add(&mut self, lease: &Lease, claimed_at: ScheduleTime) -> bool {
         self.leases += 1;
-        let new = || Holder { worker: lease.worker.clone(), leases: 0, claimed_at };
+        let new = || Holder {
+            worker: lease.worker.clone(),
+            instance: lease.details.as_ref().map(|details| details.instance.clone()),
+            leases: 0,
+            claimed_at,
+            extended_at: ScheduleTime(0),
+        };
         let holder = self.by_worker.entry(lease.holder()).or_insert_with(new);
         holder.leases += 1;
         holder.claimed_at = holder.claimed_at.max(claimed_at);
         holder.leases == 1
+    }
+
+    /// Records that the holder has extended a lease.
+    pub(crate) fn on_extend(&mut self, holder: u64, now: ScheduleTime) {
+        self.by_worker.get_mut(&holder).expect("who holds a lease is known").extended_at = now;
     }
 
     /// Removes a lease from the count. Returns true if it was the holder's last one.

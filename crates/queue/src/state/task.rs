@@ -115,6 +115,11 @@ impl Lease {
         LeaseToken { attempt, index: self.index, suffix: self.suffix }
     }
 
+    /// Returns the process of the worker, if the claim has named it.
+    pub(crate) fn instance(&self) -> Option<Arc<str>> {
+        self.details.as_ref().map(|details| details.instance.clone()).filter(|instance| !instance.is_empty())
+    }
+
     pub(crate) fn holder(&self) -> u64 {
         holder(&self.worker, self.details.as_ref().map_or("", |details| &details.instance))
     }

@@ -56,6 +56,9 @@ pub(crate) trait TaskObserver {
     /// A live or ended task was deleted.
     fn on_deleted(&mut self, task: TaskKey);
 
+    /// Returns whether `slice` must stay, even if its retention time is over.
+    fn holds_slice(&self, slice: u32) -> bool;
+
     /// The ended tasks in `slice` were deleted, because their retention time is over.
     fn on_slice_dropped(&mut self, slice: u32);
 }

@@ -34,8 +34,9 @@ impl TaskStore {
     }
 
     /// Returns when [`TaskStore::apply_due`] has work again.
-    pub(crate) fn next_due(&self) -> NextDue {
-        let tidying = earliest(self.next_drop(), NextDue { lease: self.next_key_tidying(), ..NextDue::default() });
+    pub(crate) fn next_due(&self, observer: &impl TaskObserver) -> NextDue {
+        let tidying =
+            earliest(self.next_drop(observer), NextDue { lease: self.next_key_tidying(), ..NextDue::default() });
         NextDue { overdue: self.is_overdue(), ..earliest(self.tasks.next_due(), tidying) }
     }
 

@@ -1,6 +1,7 @@
 //! Records changes as events for subscribers, and in the histories of tasks.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use base::codec::{Malformed, Write};
 use base::{Incarnation, Millis, ScheduleTime};
@@ -31,6 +32,8 @@ pub(crate) struct HistoryNote<'a> {
     pub(crate) to: Option<State>,
     /// The worker that holds the task or requested the change.
     pub(crate) worker: &'a str,
+    /// The process of the attempt that ends, see [`TaskStore::recorded_instance`].
+    pub(crate) instance: Option<Arc<str>>,
     pub(crate) attempt: u32,
     pub(crate) reason: &'a str,
     /// The details of a failure. With them, even with empty ones, a long reason loses its middle instead of its end.
@@ -62,6 +65,7 @@ impl TaskStore {
             at: self.clocks.schedule,
             actor: self.originator.actor,
             worker: if self.originator.actor == Actor::Worker { note.worker } else { "" },
+            instance: note.instance.as_deref().unwrap_or_default(),
             from: note.from,
             to: note.to,
             attempt: note.attempt,
@@ -85,6 +89,17 @@ impl TaskStore {
             let since = (TaskKey(key).index(), created_at);
             history.push(entry, &self.events.bytes[encoded], since, entries_max);
         }
+    }
+
+    /// Lets histories name the instances of workers from now on. Version 0.3 cannot read such entries.
+    pub(crate) fn record_instances(&mut self) {
+        self.records_instances = true;
+    }
+
+    /// Returns the process that holds a task, for the entry that ends its attempt. Completions have none, so that tasks
+    /// without a failure take no more space.
+    pub(crate) fn recorded_instance(&self, slot: Slot) -> Option<Arc<str>> {
+        self.tasks.get(slot).lease().filter(|_| self.records_instances)?.instance()
     }
 
     /// Like [`TaskStore::note`], for an ended task, which stays in `state`. Replaces its record by `task` with the

@@ -221,6 +221,7 @@ impl TaskStore {
         };
         self.leave_stage(slot);
         let worker = self.tasks.get(slot).lease().map(|lease| lease.worker.clone()).unwrap_or_default();
+        let instance = self.recorded_instance(slot);
         self.tasks.slab.get_mut(slot).attempts = attempts;
         let error: Arc<str> = self.truncate_error(error).into();
         self.set_last_error(slot, error.clone(), details.unwrap_or_default());
@@ -235,6 +236,7 @@ impl TaskStore {
             from,
             to,
             worker: &worker,
+            instance,
             attempt: attempts,
             reason: &error,
             details,
@@ -242,6 +244,8 @@ impl TaskStore {
             lease: None,
         };
         self.note(slot, what, &note);
+        let queue = self.tasks.queue(self.tasks.get(slot).queue);
+        self.effects.signals.push(Signal::Retried { tenant: queue.tenant.clone(), command: queue.command.clone() });
         AttemptEnd::Retried { delay, attempts }
     }
 
@@ -281,7 +285,9 @@ impl TaskStore {
         let worker = view.worker.as_deref().unwrap_or_default();
         let attempt = view.attempts;
         let (from, to) = (Some(from), Some(state));
-        let note = HistoryNote { from, to, worker, attempt, reason: error, details, ..HistoryNote::default() };
+        let instance = if state == State::Completed { None } else { self.recorded_instance(slot) };
+        let note =
+            HistoryNote { from, to, worker, instance, attempt, reason: error, details, ..HistoryNote::default() };
         self.note(slot, what, &note);
         let mut task = self.leave_memory(slot);
         view.history =
@@ -318,7 +324,7 @@ impl TaskStore {
         let (tenant, command) = (view.tenant.clone(), view.command.clone());
         self.effects.signals.push(Signal::Ended { tenant, command, state, lived: now - task.created_at, ran });
         let contents = attach(&mut view, ending);
-        if view.options.as_ref().is_some_and(|options| options.trace_parent.is_some()) {
+        if view.options.as_ref().is_some_and(|options| options.trace_parent.is_some() || options.is_of_slot()) {
             self.effects.signals.push(Signal::Traced(Arc::new(view.clone())));
         }
         let slice = self.retain(&task, &view, contents);

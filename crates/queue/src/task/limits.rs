@@ -36,6 +36,11 @@ impl TaskStore {
         self.follow_access(queue);
     }
 
+    /// Records that a holder has extended a lease of a queue, for the list of workers.
+    pub(crate) fn note_extension(&mut self, queue: u32, holder: u64) {
+        self.tasks.queues[queue as usize].holders.on_extend(holder, self.clocks.schedule);
+    }
+
     /// Removes a lease of a queue from the count.
     pub(super) fn remove_holder(&mut self, queue: u32, holder: u64) {
         let entry = &mut self.tasks.queues[queue as usize];

@@ -13,6 +13,7 @@ use crate::task::store::TaskStore;
 use crate::types::outcome::Outcome;
 use crate::types::queue_policy::Quota;
 use crate::types::rejection::Rejection;
+use crate::types::signal::Signal;
 use crate::types::stats::Depth;
 
 impl TaskStore {
@@ -69,6 +70,7 @@ impl TaskStore {
         self.tasks.tenants[deleted.owner as usize].queues.remove(command);
         self.tasks.suppliers.remove(&deleted.wait_keys[0].0);
         self.queue_changes.forget(self.entry.index);
+        self.effects.signals.push(Signal::QueueDeleted { tenant: deleted.tenant, command: deleted.command });
         self.remove_tenant_if_empty(tenant);
         Ok(Outcome::Done)
     }

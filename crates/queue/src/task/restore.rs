@@ -43,6 +43,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.policy = row.policy;
         store.terms = row.terms;
         store.first_session_task = row.first_session_task;
+        store.records_instances = row.records_instances;
         store.ids.epochs.clear();
         Ok(())
     })?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use base::machine::NextDue;
 use base::rows::TableId;
-use base::{Millis, ScheduleTime};
+use base::{Millis, ScheduleTime, Stamps};
 
 use crate::format::record::Record;
 use crate::format::tables::{COMPLETED, DEAD, table_of};
@@ -20,6 +20,7 @@ use crate::state::task::Task;
 use crate::task::context::TaskObserver;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskId;
+use crate::types::policy::Policy;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
 
@@ -34,6 +35,11 @@ const SLICE_MIN: Millis = Millis(1_000);
 /// Returns the length of the slices of a retention time.
 fn length(kept: Millis) -> Millis {
     Millis(kept.0 / SLICES_PER_RETENTION).max(SLICE_MIN)
+}
+
+fn is_over(slice: &Slice, policy: &Policy, now: Stamps) -> bool {
+    slice.ends(&policy.retention) <= now.schedule
+        && slice.last_keyed.is_none_or(|last| last + policy.idempotency_window <= now.lease)
 }
 
 impl TaskStore {
@@ -174,14 +180,16 @@ impl TaskStore {
         slice.map(|slice| slice.number)
     }
 
-    /// Drops the slices whose retention time is over.
+    /// Returns the slices whose retention time is over. They exist only while an observer holds them.
+    pub(crate) fn overdue_slices(&self) -> impl Iterator<Item = u32> {
+        let overdue = self.ended.slices.iter().filter(|slice| is_over(slice, &self.policy, self.clocks));
+        overdue.map(|slice| slice.number)
+    }
+
+    /// Drops the slices whose retention time is over, unless `observer` holds them.
     pub(crate) fn drop_slices(&mut self, observer: &mut impl TaskObserver) {
-        let policy = self.policy;
-        let now = self.clocks;
-        let over = |slice: &Slice| {
-            slice.ends(&policy.retention) <= now.schedule
-                && slice.last_keyed.is_none_or(|last| last + policy.idempotency_window <= now.lease)
-        };
+        let (policy, now) = (self.policy, self.clocks);
+        let over = |slice: &Slice| is_over(slice, &policy, now) && !observer.holds_slice(slice.number);
         if !self.ended.slices.iter().any(over) {
             return;
         }
@@ -214,9 +222,13 @@ impl TaskStore {
 
     /// Returns the time at which the next slice can be dropped. On the lease clock if only an idempotency key delays
     /// it.
-    pub(crate) fn next_drop(&self) -> NextDue {
+    pub(crate) fn next_drop(&self, observer: &impl TaskObserver) -> NextDue {
         let mut next = NextDue::default();
         for slice in &self.ended.slices {
+            // No entry can drop it before the one that releases it.
+            if is_over(slice, &self.policy, self.clocks) && observer.holds_slice(slice.number) {
+                continue;
+            }
             let kept = slice.ends(&self.policy.retention);
             match slice.last_keyed {
                 Some(last) if kept <= self.clocks.schedule => {

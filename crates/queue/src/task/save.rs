@@ -221,6 +221,8 @@ impl TaskStore {
             next_callback: None,
             batches: None,
             first_session_task: self.first_session_task,
+            records_instances: self.records_instances,
+            keeps_callbacks: false,
         }
     }
 

@@ -39,6 +39,8 @@ pub(crate) struct TaskStore {
     pub(super) sessions: Sessions,
     /// The key of the first task that a producer session has created. No release before 0.4 has one.
     pub(super) first_session_task: Option<u64>,
+    /// Whether histories name the instances of workers.
+    pub(super) records_instances: bool,
     /// Maximum number of delays and leases that end at the start of an entry.
     pub(super) due_per_entry: usize,
 
@@ -81,6 +83,7 @@ impl TaskStore {
             bindings: KeyBindings::default(),
             sessions: Sessions::default(),
             first_session_task: None,
+            records_instances: false,
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
             originator: Originator::SYSTEM,
@@ -168,6 +171,7 @@ impl TaskStore {
             priority: task.priority,
             state: task.state(),
             worker: lease.map(|lease| lease.worker.clone()),
+            instance: None,
             lease_until: lease.map(|lease| lease.until),
             attempts: task.attempts,
             max_attempts: task.max_attempts,

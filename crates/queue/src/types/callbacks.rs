@@ -1,5 +1,6 @@
 //! Callbacks, which send the result of a task to its webhook: their operations and queries.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base::{Index, LeaseTime, Millis, ScheduleTime};
@@ -12,6 +13,13 @@ pub const CALLBACKS_MAX: usize = 500_000;
 
 /// Maximum number of failed callbacks that a shard stores for operators. The oldest are removed.
 pub const FAILED_MAX: usize = 10_000;
+
+/// Size of the records in the callbacks of a shard above which the leader adds no more. Tasks whose callbacks wait then
+/// stay in the checkpoint beyond their retention time.
+pub const KEPT_BYTES_MAX: usize = 64 << 20;
+
+/// How long a failed callback with a record of its own can be restarted.
+pub const FAILED_KEPT_FOR: Millis = Millis(7 * 24 * 3_600_000);
 
 /// Identifies a callback in a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,15 +47,16 @@ pub struct Callback {
     pub ended: ScheduleTime,
     /// The number of tries so far.
     pub tries: u32,
-    /// The earliest time of the next try.
+    /// The earliest time of the next try. For a failed callback with a record: when it is deleted.
     pub due: LeaseTime,
     /// The error of the last try. May be empty.
     pub error: Arc<str>,
     /// All tries failed.
     pub has_failed: bool,
-    /// The record of the end, without its payload, if the task was redriven since. Otherwise the task itself has it.
+    /// The record of the end, without its payload, if the task was redriven since or its retention time is over.
+    /// Otherwise the task itself has it.
     pub record: Option<Arc<[u8]>>,
-    /// The slice with the task's record. `None` while the task is live again.
+    /// The slice with the task's record. `None` if the task is live again or was deleted by its retention.
     pub(crate) slice: Option<u32>,
     /// The row in the checkpoint.
     pub(crate) row: u64,
@@ -80,6 +89,17 @@ pub enum CallbackOp<'a> {
     End(CallbackEnd<'a>),
     /// Sends the callback of an ended task again.
     Resend(Resend<'a>),
+    /// As [`CallbackOp::Begin`], and from now on a callback that waits outlives the retention time of its task.
+    Adopt,
+    /// Stores the end of a task in its callback, so that the task can be deleted.
+    Keep {
+        /// The callback.
+        id: CallbackId,
+        /// The record, encoded by [`Callback::record_of`].
+        record: &'a [u8],
+    },
+    /// Makes a waiting or failed callback due now, with all its tries.
+    Restart(CallbackId),
 }
 
 /// The end of a callback. The operation carries the task's record, because the record is in the checkpoint and not in
@@ -124,6 +144,12 @@ pub struct CallbacksOf {
     pub command: Option<Arc<str>>,
     /// Only failed ones, or only those that wait for delivery.
     pub has_failed: Option<bool>,
+    /// Only those whose URL begins with this text.
+    pub url_prefix: Option<Arc<str>>,
+    /// Only those whose task ended in this range of the schedule clock.
+    pub ended: Option<RangeInclusive<u64>>,
+    /// Instead of all other conditions: those that delay the deletion of their task until [`CallbackOp::Keep`].
+    pub is_overdue: bool,
     /// The first id to examine.
     pub from: Option<CallbackId>,
     /// Maximum number of callbacks.
@@ -141,6 +167,10 @@ pub struct CallbackPage {
     pub now: LeaseTime,
     /// Whether the shard records callbacks.
     pub has_begun: bool,
+    /// Whether the shard has applied [`CallbackOp::Adopt`].
+    pub has_adopted: bool,
+    /// The size of all records in callbacks. See [`KEPT_BYTES_MAX`].
+    pub kept_bytes: usize,
 }
 
 /// Returns how many times a task has ended with a webhook, including its current end.

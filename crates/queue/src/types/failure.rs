@@ -96,7 +96,12 @@ pub fn cut_middle(text: &str, bytes_max: usize) -> Cow<'_, str> {
     let half = bytes_max.saturating_sub(MARK_BYTES_MAX) / 2;
     let (head_end, tail_begin) = (text.floor_char_boundary(half), text.ceil_char_boundary(text.len() - half));
     let missing = original_bytes(&text[head_end..tail_begin]);
-    format!("{}{MARK_BEGIN}{missing}{MARK_END}{}", &text[..head_end], &text[tail_begin..]).into()
+    around_gap(&text[..head_end], missing, &text[tail_begin..]).into()
+}
+
+/// Joins both ends of a text by the line that says how many bytes are missing.
+pub(crate) fn around_gap(head: &str, missing: u64, tail: &str) -> String {
+    format!("{head}{MARK_BEGIN}{missing}{MARK_END}{tail}")
 }
 
 /// Returns the size that a text had before [`cut_middle`].

@@ -125,6 +125,8 @@ pub struct Entry<'a> {
     pub actor: Actor,
     /// The name of the worker that the operation names or that held the task. Otherwise empty.
     pub worker: &'a str,
+    /// The process of an attempt that this entry ends without completing it. May be empty.
+    pub instance: &'a str,
     /// The task's state before.
     pub from: Option<State>,
     /// The task's state after.
@@ -152,6 +154,7 @@ impl<'a> Entry<'a> {
             at,
             actor,
             worker: "",
+            instance: "",
             from: None,
             to: None,
             attempt: 0,

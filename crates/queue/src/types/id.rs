@@ -24,6 +24,12 @@ impl TaskKey {
         TaskKey(index.0 << RANK_BITS | u64::from(rank))
     }
 
+    /// Reads a short id: the key in hexadecimal digits, as a task's id ends with it.
+    pub fn of_short_id(text: &str) -> Option<TaskKey> {
+        let is_valid = (4..=16).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        u64::from_str_radix(text, 16).ok().filter(|_| is_valid).map(|key| TaskKey(key & ((1 << KEY_BITS) - 1)))
+    }
+
     /// Returns the index of the entry that created the task.
     pub fn index(self) -> Index {
         Index(self.0 >> RANK_BITS)

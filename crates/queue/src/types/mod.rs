@@ -15,6 +15,7 @@ pub(crate) mod failure;
 pub(crate) mod history;
 pub mod id;
 pub(crate) mod idempotency;
+pub(crate) mod logs;
 pub(crate) mod op;
 pub mod options;
 pub(crate) mod outbox;

@@ -62,6 +62,15 @@ pub enum Op<'a> {
         /// Names with values, which are JSON.
         values: Vec<(&'a str, &'a str)>,
     },
+    /// Adds text to the log of the attempt.
+    Log {
+        /// The task and the proof that the caller holds its lease.
+        lease: LeaseRef<'a>,
+        /// The number of bytes that the attempt has logged before the text. `None`: as many as have arrived.
+        offset: Option<u64>,
+        /// The text.
+        text: &'a str,
+    },
     /// Reports a failed attempt that may be retried.
     Nack {
         /// The task and the proof that the caller holds its lease.
@@ -211,6 +220,8 @@ pub struct Claim<'a> {
     pub worker: &'a str,
     /// The process of the worker that claims. May be empty. Limits of holders distinguish a worker's instances.
     pub instance: &'a str,
+    /// From this claim on, the shard's histories name the instance of each attempt that ends without completing.
+    pub records_instances: bool,
     /// The names of the queues, without duplicates. If empty, all queues of the tenant.
     pub commands: Vec<&'a str>,
     /// The order in which the queues are served. Must be `Fair` if `commands` is empty.
@@ -375,6 +386,7 @@ impl Originator {
             | Op::Snooze { .. }
             | Op::Progress { .. }
             | Op::Save { .. }
+            | Op::Log { .. }
             | Op::Nack { .. }
             | Op::Retry { .. }
             | Op::Complete { .. }

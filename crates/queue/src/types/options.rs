@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::artifacts::Artifact;
 use crate::types::failure::{ErrorDetails, StoredDetails};
+use crate::types::logs::Logs;
 use crate::types::queue_policy::OwnBackoff;
 
 /// Properties that few tasks have. Absent ones need no space anywhere.
@@ -77,6 +78,9 @@ pub struct TaskMetadata {
     /// What the attempts have saved for later ones: JSON values by name. Removed when the task completes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub saved: BTreeMap<Box<str>, Box<str>>,
+    /// What the attempts have logged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logs: Option<Box<Logs>>,
 }
 
 /// Maximum size of the names and values in [`TaskMetadata::saved`], in bytes.
@@ -215,6 +219,11 @@ impl PayloadEncoding {
 }
 
 impl TaskMetadata {
+    /// Whether a schedule has created the task at one of its times, and not on request.
+    pub fn is_of_slot(&self) -> bool {
+        self.scheduled.as_ref().is_some_and(|scheduled| scheduled.slot.is_some())
+    }
+
     /// Returns the options to store with a task: `None` if there are none.
     pub fn stored(self) -> Option<Arc<TaskMetadata>> {
         (self != TaskMetadata::default()).then(|| Arc::new(self))
@@ -227,7 +236,8 @@ impl TaskMetadata {
         let texts = [&self.trace_parent, &self.trace_state, &self.ordering_key, &self.fairness_key];
         let results = self.batch.iter().flat_map(|batch| &batch.depends_on).map(Dependency::result_bytes);
         let ErrorDetails { kind, stack } = TaskMetadata::error_details(Some(self));
-        let others = [labels, progress, self.saved_bytes(), kind.len(), stack.len()];
+        let logs = self.logs.as_deref().map_or(0, Logs::size);
+        let others = [labels, progress, self.saved_bytes(), logs, kind.len(), stack.len()];
         texts.into_iter().flatten().map(|text| text.len()).chain(results).chain(others).sum()
     }
 

@@ -40,6 +40,20 @@ pub enum Signal {
         /// The time for which the task was ready.
         waited: Millis,
     },
+    /// An attempt failed or its lease expired, and the task gets another one.
+    Retried {
+        /// The tenant of the queue.
+        tenant: Arc<str>,
+        /// The name of the queue.
+        command: Arc<str>,
+    },
+    /// A queue was deleted.
+    QueueDeleted {
+        /// The tenant of the queue.
+        tenant: Arc<str>,
+        /// The name of the queue.
+        command: Arc<str>,
+    },
     /// A task ended.
     Ended {
         /// The tenant of the queue.
@@ -54,7 +68,7 @@ pub enum Signal {
         /// was restored.
         ran: Option<Millis>,
     },
-    /// A task that belongs to a trace has ended. Contains its history.
+    /// A task that belongs to a trace or to a slot of a schedule has ended. Contains its history.
     Traced(Arc<TaskView>),
     /// The worker of a leased task should stop, because a client has cancelled the task.
     Stopping(Stopping),

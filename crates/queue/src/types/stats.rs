@@ -89,10 +89,14 @@ pub struct QueueStats {
 pub struct Holding {
     /// The worker's name.
     pub worker: Arc<str>,
+    /// The name of its process. May be empty.
+    pub instance: Arc<str>,
     /// The name of the queue.
     pub command: Arc<str>,
     /// The number of leases.
     pub leases: u64,
     /// The time of the last claim.
     pub claimed_at: ScheduleTime,
+    /// The time of the last claim, or of the last extension of a lease.
+    pub seen_at: ScheduleTime,
 }

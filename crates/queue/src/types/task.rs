@@ -26,6 +26,8 @@ pub struct TaskView {
     pub state: State,
     /// The worker that holds the lease.
     pub worker: Option<Arc<str>>,
+    /// The process that holds the lease. Only queries and lists have it, outcomes do not.
+    pub instance: Option<Arc<str>>,
     /// The estimated time at which the lease expires.
     pub lease_until: Option<ScheduleTime>,
     /// The number of attempts that count, including the current one.

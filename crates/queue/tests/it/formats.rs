@@ -218,6 +218,7 @@ fn operations() {
         tenant: "acme",
         worker: "w1",
         instance: "",
+        records_instances: false,
         commands: vec!["mail", "print"],
         order: ClaimOrder::Request,
         count: 10,
@@ -312,7 +313,7 @@ fn operations() {
         Op::BulkSetState { tenant: "acme", id: [7; 16], to: BulkState::Failed, error: "no" },
         Op::Amend(Amend { tenant: "acme", task: TaskKey(300), ended_at: Index(99), record: &[1, 0, 2] }),
         Op::Create(Create { options: options(), ..mail() }),
-        Op::Claim(Claim { count: 300, instance: "host-7", bytes_max: Some(4 << 20), ..claim }),
+        Op::Claim(Claim { count: 300, instance: "host-7", bytes_max: Some(4 << 20), ..claim.clone() }),
         Op::Discard(Discard {
             tenant: "acme",
             task: TaskKey(300),
@@ -350,6 +351,9 @@ fn operations() {
             url: "https://example.org/done",
             ended: ScheduleTime(1_767_225_600_000),
         })),
+        Op::Callback(CallbackOp::Adopt),
+        Op::Callback(CallbackOp::Keep { id: callback, record: b"record" }),
+        Op::Callback(CallbackOp::Restart(callback)),
         Op::Subscription(SubscriptionOp::Add(Subscribe {
             id: [7; 16],
             tenant: "acme",
@@ -418,6 +422,8 @@ fn operations() {
             tenant: "acme",
             limits: TenantLimits { in_flight: None, rate: Some(Rate { starts: 1, burst: 2, period: Millis(300) }) },
         },
+        Op::Claim(Claim { instance: "host-7", records_instances: true, ..claim }),
+        Op::Log { lease: lease(Credential::Token(token)), offset: Some(300), text: "a line\n" },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -441,6 +447,7 @@ fn outcomes() -> Vec<Outcome> {
     let id = TaskId { incarnation: 0xba98_7654_3210, shard: ShardId(5), key: TaskKey::new(Index(77), 2) };
     let at = |offset: u64| ScheduleTime(1_767_225_600_000 + offset);
     let bare = TaskView {
+        instance: None,
         id,
         tenant: "acme".into(),
         command: "mail".into(),
@@ -620,6 +627,7 @@ fn checkpoint() {
         tenant: "acme",
         worker: "w1",
         instance: "",
+        records_instances: false,
         commands: vec!["mail"],
         order: ClaimOrder::Request,
         count: 4,

@@ -138,6 +138,7 @@ impl World {
                     tenant: "acme",
                     worker: if command == 0 { "w1" } else { "w2" },
                     instance: "",
+                    records_instances: false,
                     commands: vec![COMMANDS[usize::from(command)]],
                     order: ClaimOrder::Request,
                     count: 2,
@@ -301,6 +302,26 @@ fn rank(order: Order, task: &TaskView) -> (i64, i64) {
         Order::Finished { descending: true } => (-finished, -key),
         Order::Finished { descending: false } => (finished, key),
         Order::Queue => panic!("the rank in a queue is not to be seen"),
+    }
+}
+
+/// Goal: pages that end at any point repeat no task, also where the tasks of several queues alternate.
+#[test]
+fn interrupted_pages_repeat_no_task() {
+    let mut world = World::new(true);
+    for number in 0..150 {
+        world.step(&Step::Create { tenant: 1, command: number % 3, priority: 0, delay: 0, key: None });
+    }
+    for (limit, time) in [16, 47, 1_000].into_iter().flat_map(|limit| (0..5).map(move |time| (limit, time))) {
+        let (filter, order) = (Filter::of(&"acme".into()), Order::Created { descending: false });
+        let search = Search { filter, order, limit, with_payload: false, with_result: false };
+        let (mut ids, mut places) = (Vec::new(), Some(BTreeMap::new()));
+        while let Some(from) = places {
+            let (found, next) = world.page(&search, from, time);
+            ids.extend(found.iter().map(|task| task.id));
+            places = next;
+        }
+        assert_eq!(ids, world.ids, "limit {limit}, time {time}");
     }
 }
 

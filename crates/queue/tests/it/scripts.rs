@@ -23,7 +23,7 @@ use queue::policy::{LeaseBounds, Retention};
 use queue::queue_policy::{QueuePolicy, Rate, TenantLimits};
 use queue::schedules::{Every, Missed, Next, ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, Timetable};
 use queue::subscriptions::{Mode, Subscribe, Subscription, SubscriptionOp};
-use queue::webhooks::{CallbackEnd, CallbackId, CallbackOp, CallbacksOf, Resend};
+use queue::webhooks::{Callback, CallbackEnd, CallbackId, CallbackOp, CallbacksOf, Resend};
 use queue::{Answer, Backoff, BackoffPolicy, LeaseToken, Op, Payload, TaskId, TaskKey};
 
 use crate::support::{INFO, Shard};
@@ -258,6 +258,7 @@ impl Script {
             Some(_) => return Err("request, priority or fair".into()),
         };
         let claim = Claim {
+            records_instances: false,
             tenant: args.take_key("tenant").unwrap_or("acme"),
             worker: args.take_key("worker").unwrap_or("w1"),
             instance: args.take_key("instance").unwrap_or(""),
@@ -898,12 +899,33 @@ impl goldenscript::Runner for Script {
                 });
                 format!("{} leases of {} workers, {next}\n", stats.depth.leased, stats.consumers)
             }
-            // callbacks [begin=yes]: lists the callbacks; with begin, first starts to record them
+            // callbacks [begin=yes] [adopt=yes]: lists the callbacks; first starts to record them, or to keep them
             "callbacks" => {
                 if args.take_key("begin").is_some() {
                     self.apply(&Op::Callback(CallbackOp::Begin));
                 }
+                if args.take_key("adopt").is_some() {
+                    self.apply(&Op::Callback(CallbackOp::Adopt));
+                }
                 self.callbacks()
+            }
+            // keep: copies results into the callbacks that delay the deletion of their tasks
+            "keep" => {
+                let of = CallbacksOf { is_overdue: true, limit: 100, ..CallbacksOf::default() };
+                let (Answer::Callbacks(page), _) = self.shard.query(&Query::Callbacks(of)) else {
+                    unreachable!("callbacks were asked for")
+                };
+                let mut lines = String::new();
+                for callback in page.found {
+                    let record = Callback::record_of(&self.shard.task(callback.task).ok_or("it is gone")?);
+                    lines += &self.apply(&Op::Callback(CallbackOp::Keep { id: callback.id(), record: &record }));
+                }
+                lines + &self.callbacks()
+            }
+            // again tN: restarts the tries of the task's first callback
+            "again" => {
+                let id = CallbackId { task: self.task(args.next_pos())?.key, ending: 1 };
+                self.apply(&Op::Callback(CallbackOp::Restart(id))) + &self.callbacks()
             }
             // call tN [ending=N] [tries=N] [after=D] [fails=yes] [stale=yes] [reason=TEXT]: records a try of a
             // callback, after which the next one is due after D, or the callback has been delivered or has failed
@@ -1142,7 +1164,7 @@ scripts! {
     idempotency { repeat, conflict, window, scope, outlives_the_task, until_ended, replace }
     retention { slices, live_tasks_stay, keyed, discard, discard_own }
     checkpoint { restart_everywhere, born_and_ended_between, payload_memory }
-    webhooks { callbacks, redriven, deleted, resent, subscriptions }
+    webhooks { callbacks, redriven, deleted, kept, resent, subscriptions }
     schedules { slots, missed, changes, full, period, overlap }
     batches { callbacks, dependencies, open, cancel, shards }
 }

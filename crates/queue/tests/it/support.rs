@@ -211,6 +211,7 @@ pub(crate) fn claim(shard: &mut Shard, worker: &str) -> Option<Grant> {
         tenant: "acme",
         worker,
         instance: "",
+        records_instances: false,
         commands: vec![],
         order: ClaimOrder::Fair,
         count: 1,

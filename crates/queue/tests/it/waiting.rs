@@ -33,7 +33,17 @@ fn create(command: &str) -> Op<'_> {
 }
 
 fn claim(worker: &'static str, commands: Vec<&'static str>, order: ClaimOrder) -> Claim<'static> {
-    Claim { tenant: "acme", worker, instance: "", commands, order, count: 1, lease: None, bytes_max: None }
+    Claim {
+        tenant: "acme",
+        worker,
+        instance: "",
+        records_instances: false,
+        commands,
+        order,
+        count: 1,
+        lease: None,
+        bytes_max: None,
+    }
 }
 
 fn set_policy<'a>(command: &'a str, json: Option<&str>) -> Op<'a> {

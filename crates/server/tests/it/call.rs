@@ -46,6 +46,10 @@ impl Body for Messages {
 impl Call {
     /// Opens a call. The server may send `window` bytes that this client has not read.
     pub(crate) async fn open(addr: SocketAddr, path: &str, window: u32) -> Call {
+        Call::open_with(addr, path, window, &[]).await
+    }
+
+    async fn open_with(addr: SocketAddr, path: &str, window: u32, metadata: &[(&str, &str)]) -> Call {
         let stream = TcpStream::connect(addr).await.expect("the server listens");
         let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         let handshake = builder.initial_stream_window_size(window).handshake(TokioIo::new(stream)).await;
@@ -54,6 +58,7 @@ impl Call {
         let (requests, messages) = unbounded_channel();
         let request = hyper::Request::post(format!("http://localhost{path}"));
         let request = request.header("content-type", "application/grpc").header("te", "trailers");
+        let request = metadata.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let response = sender.send_request(request.body(Messages(messages)).expect("a request")).await;
         let response = response.expect("the server answers");
         assert_eq!(response.status(), 200);
@@ -64,7 +69,12 @@ impl Call {
 
     /// Opens the stream of a worker and waits for its acceptance.
     pub(crate) async fn worker(addr: SocketAddr, hello: worker::Hello<'_>) -> Call {
-        let mut call = Call::open(addr, worker::STREAM, 1 << 20).await;
+        Call::worker_with(addr, hello, &[]).await
+    }
+
+    /// The same with metadata.
+    pub(crate) async fn worker_with(addr: SocketAddr, hello: worker::Hello<'_>, metadata: &[(&str, &str)]) -> Call {
+        let mut call = Call::open_with(addr, worker::STREAM, 1 << 20, metadata).await;
         call.work(&WorkerEvent::Hello(hello));
         let first = call.next().await;
         let accepted = worker::ServerEvent::read(&first).expect("an event");

@@ -11,7 +11,7 @@ const ADMIN: &str =
     r#"{"token": "p-token", "subject": "boss", "raw": {"tenantId": "acme", "role": "admin", "clusterRole": "viewer"}}"#;
 
 /// A client that sends what the dashboard sends with each request.
-fn page(server: &Running, client: &Client) -> Client {
+pub(crate) fn page(server: &Running, client: &Client) -> Client {
     client.header("X-Codeq-UI", "1").header("Origin", &format!("http://{}", server.addr()))
 }
 
@@ -102,8 +102,8 @@ async fn a_cookie_counts_only_for_the_dashboard() {
         assert!(refused.status == 401 && offer.starts_with("Bearer "), "{refused:?}");
     }
     sign_in(&page, r#"{"token": " "}"#).await.problem(400, "invalid_body");
-    let long = sign_in(&page, &json!({"token": "x".repeat(3_801)}).to_string()).await;
-    assert!(text(&long.problem(400, "token_too_long"), "detail").contains("3801 bytes"));
+    let long = sign_in(&page, &json!({"token": "x".repeat(11_401)}).to_string()).await;
+    assert!(text(&long.problem(400, "token_too_long"), "detail").contains("11401 bytes"));
     sign_in(&client, r#"{"token": "p-token"}"#).await.problem(403, "origin_not_allowed");
     let signed_in = sign_in(&page, r#"{"token": "p-token"}"#).await;
     let me = signed_in.expect(200);

@@ -1037,6 +1037,13 @@ async fn the_standard_services_answer() {
         assert_eq!(answer.file_descriptor_response.is_some(), is_known, "{symbol}");
         assert_eq!(answer.error_response.is_some(), !is_known);
     }
+    let mut alpha = Call::open(*addr, reflection::INFO_ALPHA, 1 << 20).await;
+    message.clear();
+    reflection::ServerReflectionRequest { list_services: Some(""), ..Default::default() }.write(&mut message);
+    alpha.send(&message);
+    let listed = alpha.next().await;
+    let listed = reflection::ServerReflectionResponse::read(&listed).expect("a message").list_services_response;
+    assert_eq!(listed.expect("a list").service.len(), names.len());
     let client = crate::client::Client::of(*addr);
     assert_eq!(client.raw(&client.request("GET", "/healthz", None)).await.status, 415);
     server.stop().await;

@@ -1,9 +1,8 @@
 //! An issuer of JSON Web Tokens for tests: signing keys, and a server on this machine that publishes them.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use data_encoding::BASE64URL_NOPAD;
@@ -11,12 +10,12 @@ use ring::rand::SystemRandom;
 use ring::rsa::PublicKeyComponents;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
-    RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RsaKeyPair,
+    RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaKeyPair,
 };
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::AbortHandle;
+use tls::{Authority, ServerTls, Usage, Validity};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 /// The issuer and the audience of all tokens.
 pub(crate) const ISSUER: &str = "https://id.example";
@@ -83,9 +82,12 @@ impl SigningKey {
         let signature = match &self.pair {
             Pair::Rsa(pair) => {
                 let mut signature = vec![0; pair.public().modulus_len()];
-                let encoding = match self.algorithm {
+                let encoding: &dyn ring::signature::RsaEncoding = match self.algorithm {
                     "RS384" => &RSA_PKCS1_SHA384,
                     "RS512" => &RSA_PKCS1_SHA512,
+                    "PS256" => &RSA_PSS_SHA256,
+                    "PS384" => &RSA_PSS_SHA384,
+                    "PS512" => &RSA_PSS_SHA512,
                     _ => &RSA_PKCS1_SHA256,
                 };
                 pair.sign(encoding, &random, message.as_bytes(), &mut signature).expect("a signature");
@@ -124,32 +126,80 @@ pub(crate) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later than 1970").as_secs()
 }
 
-/// An HTTP server that publishes key sets. Its responses can change at any time.
+/// An HTTP server that publishes key sets, until the end of the test. Its responses can change at any time.
+#[derive(Clone)]
 pub(crate) struct KeyServer {
-    addr: SocketAddr,
+    origin: String,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
     /// Whole responses by path. `None`: the server reads the request and does not answer.
-    responses: Arc<Mutex<BTreeMap<String, Option<Vec<u8>>>>>,
-    requests: Arc<AtomicUsize>,
-    serving: AbortHandle,
+    responses: BTreeMap<String, Option<Vec<u8>>>,
+    /// Texts that the head of a request must contain.
+    required: Vec<String>,
+    requests: usize,
 }
 
 impl KeyServer {
     /// Starts a server that publishes these keys at `/keys`.
     pub(crate) async fn start(keys: &[&SigningKey]) -> KeyServer {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let addr = listener.local_addr().expect("an address");
-        let (responses, requests) = (Arc::new(Mutex::new(BTreeMap::new())), Arc::new(AtomicUsize::new(0)));
-        let (shared, counted) = (responses.clone(), requests.clone());
-        let serving = tokio::spawn(async move {
-            loop {
-                let (stream, _) = listener.accept().await.expect("a connection");
-                counted.fetch_add(1, Ordering::Relaxed);
-                tokio::spawn(respond(stream, shared.clone()));
-            }
-        });
-        let server = KeyServer { addr, responses, requests, serving: serving.abort_handle() };
+        let server = KeyServer::listen(None).await;
         server.publish(keys);
         server
+    }
+
+    /// Starts a server with HTTPS, and writes the certificate of its authority to `ca_file`.
+    pub(crate) async fn start_encrypted(ca_file: &Path) -> KeyServer {
+        let validity = Validity { from: -1, to: 2 };
+        let authority = Authority::new("keys", validity).expect("an authority");
+        std::fs::write(ca_file, &authority.own().certificate).expect("it is written");
+        let own = authority.issue(&["127.0.0.1"], Usage::Server, validity).expect("a certificate");
+        let tls = ServerTls::new(own.certificate.as_bytes(), own.key.as_bytes(), None).expect("they fit");
+        KeyServer::listen(Some(tls)).await
+    }
+
+    async fn listen(tls: Option<ServerTls>) -> KeyServer {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let origin = format!("{scheme}://{}", listener.local_addr().expect("an address"));
+        let server = KeyServer { origin, state: Arc::default() };
+        let shared = server.clone();
+        tokio::spawn(async move {
+            loop {
+                let (stream, _) = listener.accept().await.expect("a connection");
+                match &tls {
+                    None => drop(tokio::spawn(shared.clone().respond(stream))),
+                    Some(tls) => {
+                        drop(tls.accept(stream).await.map(|stream| tokio::spawn(shared.clone().respond(stream))))
+                    }
+                }
+            }
+        });
+        server
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("it is free")
+    }
+
+    /// The URL of a path.
+    pub(crate) fn url(&self, path: &str) -> String {
+        format!("{}{path}", self.origin)
+    }
+
+    /// Publishes the discovery document of the issuer at `path`, and returns the issuer.
+    pub(crate) fn announce(&self, path: &str) -> String {
+        let document = json!({"issuer": self.url(path), "jwks_uri": self.url("/keys")}).to_string();
+        let place = format!("{}/.well-known/openid-configuration", path.trim_end_matches('/'));
+        self.set(&place, Some(&response("200 OK", &document)));
+        self.url(path)
+    }
+
+    /// Refuses requests whose head lacks one of these texts.
+    pub(crate) fn require(&self, texts: &[&str]) {
+        self.state().required = texts.iter().map(|text| (*text).to_owned()).collect();
     }
 
     /// Replaces the published keys.
@@ -161,49 +211,50 @@ impl KeyServer {
     /// Replaces the response for a path.
     pub(crate) fn set(&self, path: &str, response: Option<&str>) {
         let response = response.map(|text| text.as_bytes().to_vec());
-        self.responses.lock().expect("it is free").insert(path.into(), response);
+        self.state().responses.insert(path.into(), response);
     }
 
     /// Number of requests so far.
     pub(crate) fn requests(&self) -> usize {
-        self.requests.load(Ordering::Relaxed)
+        self.state().requests
     }
 
     /// The configuration of a `jwks` provider with the keys at a path, and with further members.
     pub(crate) fn config(&self, path: &str, more: &Value) -> Value {
-        let url = format!("http://{}{path}", self.addr);
+        let url = self.url(path);
         let mut config = json!({"jwksUrl": url, "issuer": ISSUER, "audience": AUDIENCE, "requireExp": true});
         for (name, value) in more.as_object().expect("an object") {
             config[name] = value.clone();
         }
         config
     }
-}
 
-impl Drop for KeyServer {
-    fn drop(&mut self) {
-        self.serving.abort();
+    async fn respond(self, mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+        let mut head = Vec::new();
+        while !head.windows(4).any(|end| end == b"\r\n\r\n") {
+            if stream.read_buf(&mut head).await.unwrap_or(0) == 0 {
+                return;
+            }
+        }
+        let head = String::from_utf8(head).expect("a head is text");
+        let path = head.split(' ').nth(1).expect("a request line has a path");
+        let answer = {
+            let mut state = self.state();
+            state.requests += 1;
+            match state.required.iter().all(|text| head.contains(text)) {
+                true => state.responses.get(path).cloned().expect("the path has a response"),
+                false => Some(response("403 Forbidden", "").into_bytes()),
+            }
+        };
+        match answer {
+            // The client may close the connection before it has read everything.
+            Some(bytes) => drop((stream.write_all(&bytes).await, stream.shutdown().await)),
+            None => drop(stream.read(&mut [0]).await),
+        }
     }
 }
 
 /// A whole response.
 pub(crate) fn response(status: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len())
-}
-
-async fn respond(mut stream: TcpStream, responses: Arc<Mutex<BTreeMap<String, Option<Vec<u8>>>>>) {
-    let mut head = Vec::new();
-    while !head.ends_with(b"\r\n\r\n") {
-        if stream.read_buf(&mut head).await.is_ok_and(|length| length == 0) {
-            return;
-        }
-    }
-    let head = String::from_utf8(head).expect("a head is text");
-    let path = head.split(' ').nth(1).expect("a request line has a path");
-    let response = responses.lock().expect("it is free").get(path).cloned().expect("the path has a response");
-    match response {
-        // The client may close the connection before it has read everything.
-        Some(bytes) => drop(stream.write_all(&bytes).await),
-        None => drop(stream.read(&mut [0]).await),
-    }
 }

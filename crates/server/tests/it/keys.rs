@@ -6,8 +6,9 @@ use auth::AuthSettings;
 use config::settings::Settings;
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::client::{Client, Response, text};
 use crate::issuer::{ISSUER, KeyServer, SigningKey, now, response, unsigned, with_claims};
+use crate::recipes::settings_of;
 use crate::server::{Running, provider, settings};
 
 /// The claims of a worker with all rights.
@@ -30,8 +31,34 @@ async fn start(keys: &KeyServer, more: &Value) -> Running {
     Running::start(Settings { auth, ..settings() }).await
 }
 
+/// The first response to `whoami` that is not 503: on a busy machine, keys can arrive later than a request waits.
+pub(crate) async fn settled(client: &Client) -> Response {
+    let ask = async {
+        loop {
+            match client.get("/v1/codeq/whoami").await {
+                response if response.status == 503 => {}
+                response => return response,
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), ask).await.expect("the keys arrive")
+}
+
 async fn status(server: &Running, token: &str) -> u16 {
-    server.with_token(token).get("/v1/codeq/whoami").await.status
+    settled(&server.with_token(token)).await.status
+}
+
+/// The statuses of requests that are sent together.
+async fn statuses(server: &Running, tokens: impl Iterator<Item = String>) -> Vec<u16> {
+    let ask = |token: String| {
+        let client = server.with_token(&token);
+        async move { settled(&client).await.status }
+    };
+    tokens.map(ask).collect::<tokio::task::JoinSet<u16>>().join_all().await
+}
+
+async fn explain(server: &Running, token: &str) -> Value {
+    server.with_token(token).get("/v1/codeq/whoami/explain").await.expect(200)
 }
 
 /// Waits until an alarm with this text is raised.
@@ -47,11 +74,10 @@ async fn until_alarmed(client: &Client, text: &str) {
 /// Goal: the server accepts the listed algorithms, RSA by default, and no key with another algorithm than its own.
 #[tokio::test]
 async fn algorithms_must_be_listed() {
-    let all = ["RS256", "RS384", "RS512", "ES256", "ES384", "EdDSA"].map(|name| SigningKey::new(name, name));
+    let names = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"];
+    let all = names.map(|name| SigningKey::new(name, name));
     let keys = KeyServer::start(&all.each_ref()).await;
-    for (listed, count) in
-        [(json!({}), 3), (json!({"algorithms": ["EdDSA", "ES384", "ES256", "RS256", "RS384", "RS512"]}), 6)]
-    {
+    for (listed, count) in [(json!({}), 3), (json!({"algorithms": names}), names.len())] {
         let server = start(&keys, &listed).await;
         for (number, key) in all.iter().enumerate() {
             let expected = if number < count { 200 } else { 401 };
@@ -116,7 +142,6 @@ async fn a_wrong_token_is_refused() {
     let by_secret = unsigned(&json!({"alg": "HS256", "kid": "rsa"}), &claims);
     let secret = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, public.as_bytes());
     let mac = data_encoding::BASE64URL_NOPAD.encode(ring::hmac::sign(&secret, by_secret.as_bytes()).as_ref());
-    let list: Vec<u32> = (0..300).collect();
     let wrong = [
         ("no signature", format!("{message}.")),
         (
@@ -133,7 +158,7 @@ async fn a_wrong_token_is_refused() {
         ("a stranger's key", other.sign(&json!({"alg": "ES256", "kid": "one"}), &claims)),
         ("an own key", other.sign(&json!({"alg": "ES256", "kid": "one", "jwk": other.jwk()}), &claims)),
         ("an unknown key", other.token(&json!({}))),
-        ("no key id", key.sign(&json!({"alg": "ES256"}), &claims)),
+        ("a stranger's key without an id", other.sign(&json!({"alg": "ES256"}), &claims)),
         ("a long key id", header(json!({"kid": "x".repeat(129)}))),
         ("an extension", header(json!({"crit": ["exp"]}))),
         ("another type", header(json!({"typ": "id+jwt"}))),
@@ -144,16 +169,14 @@ async fn a_wrong_token_is_refused() {
         ("not valid yet", key.token(&json!({"nbf": now() + 600}))),
         ("no expiry time", key.token(&json!({"exp": null}))),
         ("an expiry time as text", key.token(&json!({"exp": "never"}))),
-        ("a deep claim", key.token(&json!({"x": [[[[[[[[[]]]]]]]]]}))),
-        ("a long list", key.token(&json!({"x": list}))),
-        ("too long", key.token(&json!({"x": "x".repeat(9_000)}))),
+        ("too long", key.token(&json!({"x": "x".repeat(auth::TOKEN_BYTES_MAX * 3 / 4)}))),
         ("a fourth part", format!("{valid}.x")),
         ("padding", format!("{valid}=")),
     ];
     for (number, (what, token)) in wrong.iter().enumerate() {
         // Each from its own address, so that the attempts are not limited.
         let client = server.with_token(token).from([127, 0, 1, number as u8]);
-        let problem = client.get("/v1/codeq/whoami").await.problem(401, "invalid_credentials");
+        let problem = settled(&client).await.problem(401, "invalid_credentials");
         assert_eq!(problem["error"], "invalid token", "{what}");
     }
     let expired = server.with_token(&key.token(&json!({"exp": now() - 61}))).get("/v1/codeq/whoami").await;
@@ -162,35 +185,117 @@ async fn a_wrong_token_is_refused() {
     server.stop().await;
 }
 
-/// Goal: the first token with a new key is accepted, because it causes a fetch, also if many arrive together. Tokens of
-/// a removed key are then refused. Unknown keys cause no further fetch.
+/// Goal: a token needs no key id, a key needs none, and claims that no rule reads can have any size and shape.
+#[tokio::test]
+async fn unusual_tokens_are_accepted() {
+    let [key, nameless] = [SigningKey::new("one", "RS256"), SigningKey::new("", "ES256")];
+    let keys = KeyServer::start(&[]).await;
+    let mut jwk = nameless.jwk();
+    jwk["kid"] = Value::Null;
+    keys.set("/keys", Some(&response("200 OK", &json!({"keys": [key.jwk(), jwk]}).to_string())));
+    let server = start(&keys, &json!({"algorithms": ["RS256", "ES256"]})).await;
+    let claims = with_claims(&json!({}));
+    for token in [
+        key.sign(&json!({"alg": "RS256"}), &claims),
+        nameless.sign(&json!({"alg": "ES256"}), &claims),
+        nameless.sign(&json!({"alg": "ES256", "kid": "any"}), &claims),
+        key.token(&json!({"deep": [[[[[[[[[]]]]]]]]], "list": (0..300).collect::<Vec<u32>>()})),
+        key.token(&json!({"long": "x".repeat(17_000)})),
+    ] {
+        assert_eq!(status(&server, &token).await, 200);
+    }
+    server.stop().await;
+}
+
+/// Goal: the first token with a new key is accepted on both sides, also if many arrive together, and right after
+/// invalid tokens have caused a fetch and reached the limit of their address. Tokens of a removed key are then refused.
 #[tokio::test]
 async fn keys_are_rotated_without_a_refusal() {
-    let [old, new] = ["old", "new"].map(|id| SigningKey::new(id, "RS256"));
+    let [old, new] = ["old", "new"].map(|id| SigningKey::new(id, "ES256"));
     let keys = KeyServer::start(&[&old]).await;
-    let server = start(&keys, &json!({})).await;
-    let (by_old, by_new) = (old.token(&json!({})), new.token(&json!({})));
+    let begun = std::time::Instant::now();
+    let server = start(&keys, &json!({"algorithms": ["ES256"]})).await;
+    let (by_old, by_new) = (old.token(&json!({})), new.token(&of_a_worker()));
     assert_eq!(status(&server, &by_old).await, 200);
+    let early = (0..55).map(|number| new.token(&json!({"jti": number})));
+    let refused = statuses(&server, early).await;
+    assert!(refused.contains(&429) && refused.iter().all(|status| [401, 429].contains(status)), "{refused:?}");
     keys.publish(&[&new]);
-    assert_eq!(status(&server, &by_old).await, 200, "the fetched keys are still in use");
-    let mut requests = tokio::task::JoinSet::new();
-    for _ in 0..20 {
-        let client = server.with_token(&by_new);
-        requests.spawn(async move { client.get("/v1/codeq/whoami").await.status });
+    let worker = server.with_token(&by_new);
+    let claimed = loop {
+        match worker.post("/tasks/claim", json!({})).await.status {
+            503 => {}
+            status => break status,
+        }
+    };
+    assert_eq!(claimed, 204);
+    assert_eq!(statuses(&server, std::iter::repeat_n(by_new, 20)).await, [200; 20]);
+    assert_eq!(status(&server, "static").await, 200);
+    assert_eq!(settled(&server.with_token(&by_old).from([127, 0, 1, 1])).await.status, 401);
+
+    // The issuer replaces a key and keeps its id.
+    let replaced = SigningKey::new("new", "ES256");
+    keys.publish(&[&replaced]);
+    assert_eq!(status(&server, &replaced.token(&json!({}))).await, 200);
+    let most = 2 * (begun.elapsed().as_secs() as usize + 1);
+    assert!(keys.requests() <= most, "{} requests; each side may send one a second", keys.requests());
+    server.stop().await;
+}
+
+/// Goal: the URL of an issuer is enough for producers and workers, beside other issuers with their own audiences.
+#[tokio::test]
+async fn issuers_are_discovered() {
+    let key = SigningKey::new("one", "EdDSA");
+    let keys = KeyServer::start(&[&key]).await;
+    let [plain, other] = ["/plain", "/other/"].map(|path| keys.announce(path));
+    let yaml = format!("auth:\n  issuers: ['{plain}', {{issuer: '{other}', audience: [a, b]}}]");
+    let server = Running::start(settings_of(&yaml)).await;
+    for (issuer, audience, expected) in [(&plain, "codeq", 200), (&other, "b", 200), (&plain, "a", 401)] {
+        assert_eq!(status(&server, &key.token(&json!({"iss": issuer, "aud": audience}))).await, expected);
     }
-    assert_eq!(requests.join_all().await, [200; 20]);
-    assert_eq!(status(&server, &by_old).await, 401);
-    for number in 0..40 {
-        let unknown = new.sign(&json!({"alg": "RS256", "kid": number.to_string()}), &with_claims(&json!({})));
-        assert_eq!(status(&server, &unknown).await, 401);
+    let claims = json!({"iss": plain, "aud": "codeq", "scope": "codeq:claim", "eventTypes": ["*"]});
+    let client = server.with_token(&key.token(&claims));
+    let id = client.create(json!({"command": "mail", "payload": 1})).await;
+    assert_eq!(client.post("/tasks/claim", json!({})).await.expect(200)["id"], id);
+    server.stop().await;
+}
+
+/// Goal: the holder of a token learns why it is refused, with the token's values, or what it may do.
+#[tokio::test]
+async fn tokens_are_explained() {
+    let key = SigningKey::new("one", "EdDSA");
+    let keys = KeyServer::start(&[&key]).await;
+    let rules =
+        json!([{"when": {"tid": "{tenant}"}}, {"when": {"groups": "mailers"}, "role": "worker", "queues": "mail"}]);
+    let issuers = json!({"auth": {"issuers": [keys.config("/keys", &json!({"rules": rules}))]}});
+    let server = Running::start(settings_of(&issuers.to_string())).await;
+    let worker = key.token(&json!({"groups": ["mailers"]}));
+    assert_eq!(status(&server, &worker).await, 200);
+    let accepted = explain(&server, &worker).await;
+    assert_eq!((&accepted["accepted"], &accepted["rules"]), (&json!(true), &json!([1, 2])));
+    assert_eq!((&accepted["rights"]["eventTypes"], &accepted["claims"]["sub"]), (&json!(["mail"]), &json!("ann")));
+    let permissions = accepted["permissions"].as_array().expect("a list");
+    assert!(text(&permissions[1], "reason").contains("requires the role producer"), "{accepted}");
+    assert_eq!(permissions[2], json!({"action": "claim tasks", "allowed": true}));
+    let invalid = "invalid_credentials";
+    for (token, code, reason) in [
+        ("nonsense".into(), invalid, "neither a configured token nor a JSON Web Token"),
+        (key.token(&json!({"iss": format!("{ISSUER}/")})), invalid, "example/\" is not configured; a configured one"),
+        (key.token(&json!({"aud": "shop"})), invalid, r#"audience (aud) is ["shop"]; expected one of ["tasks"]"#),
+        (key.sign(&json!({"alg": "ES512"}), &with_claims(&json!({}))), invalid, "\"ES512\" is not supported"),
+        (key.token(&json!({"exp": now() - 600})), "token_expired", "it expired 6"),
+        (key.token(&json!({})), "role_required", "no rule of its issuer gives it a role"),
+        (key.token(&json!({"groups": "mailers", "tid": ["a1", "b1"]})), "tenant_invalid", "several tenants"),
+    ] {
+        let refused = explain(&server, &token).await;
+        assert_eq!((&refused["accepted"], text(&refused, "code")), (&json!(false), code), "{refused}");
+        assert!(text(&refused, "reason").contains(reason) && refused["rights"].is_null(), "{refused}");
     }
-    // For each side: one at the start, and one because of an unknown key.
-    assert!(keys.requests() <= 4, "{} requests", keys.requests());
     server.stop().await;
 }
 
 /// Goal: without its key server, the server starts, accepts static tokens at once, and raises an alarm. Tokens of the
-/// issuer are refused until the keys arrive, and do not count as attempts. If the key server fails later, the last keys
+/// issuer get 503 until the keys arrive, and do not count as attempts. If the key server fails later, the last keys
 /// stay valid.
 #[tokio::test]
 async fn the_server_runs_without_its_key_server() {
@@ -204,11 +309,14 @@ async fn the_server_runs_without_its_key_server() {
     for _ in 0..50 {
         assert_eq!(known.get("/v1/codeq/whoami").await.status, 200);
     }
-    assert_eq!(waiting.await.expect("it does not panic"), 401);
+    assert_eq!(waiting.await.expect("it does not panic"), 503);
     until_alarmed(&known, &format!("cannot fetch the keys of {ISSUER}: no complete response within 200ms")).await;
-    for _ in 0..60 {
-        assert_eq!(status(&server, &key.token(&json!({}))).await, 401, "the address is not blocked");
+    let requests = (0..60).map(|_| server.with_token(&key.token(&json!({}))));
+    let requests = requests.map(|client| async move { client.get("/v1/codeq/whoami").await });
+    for response in requests.collect::<tokio::task::JoinSet<Response>>().join_all().await {
+        assert_eq!(response.problem(503, "issuer_unavailable")["retryAfterSeconds"], 1);
     }
+    assert_eq!(status(&server, "wrong").await, 401, "the address has not reached its limit");
     server.stop().await;
 
     // The keys arrive after the start.
@@ -223,8 +331,9 @@ async fn the_server_runs_without_its_key_server() {
     let server = start(&keys, &json!({})).await;
     assert_eq!(status(&server, &key.token(&json!({}))).await, 200);
     keys.set("/keys", Some("nonsense"));
-    assert_eq!(status(&server, &SigningKey::new("two", "RS256").token(&json!({}))).await, 401);
-    until_alarmed(&server.with_token("static"), "its tokens are refused in 59 min").await;
+    let by_new = server.with_token(&SigningKey::new("two", "RS256").token(&json!({})));
+    by_new.get("/v1/codeq/whoami").await.problem(503, "issuer_unavailable");
+    until_alarmed(&server.with_token("static"), "its tokens are refused in 5").await;
     assert_eq!(status(&server, &key.token(&json!({"sub": "ben"}))).await, 200);
     server.stop().await;
 }
@@ -254,7 +363,6 @@ async fn responses_of_a_key_server_are_limited() {
         ("/torn", response("200 OK", "{}")[..30].into(), "no complete response"),
         ("/encryption", response("200 OK", &with("use", json!("enc"))), "no signature key"),
         ("/secret", response("200 OK", &with("kty", json!("oct"))), "no signature key"),
-        ("/nameless", response("200 OK", &with("kid", json!(null))), "no signature key"),
         ("/other", response("200 OK", &with("alg", json!("RSA-OAEP"))), "no signature key"),
     ];
     let members = bodies.iter().map(|(path, answer, _)| {
@@ -272,7 +380,6 @@ async fn responses_of_a_key_server_are_limited() {
         let alarms = client.get("/cluster/alarms").await.text();
         let of_path = alarms.split("; cannot").find(|text| text.contains(&format!("keys of {path}:")));
         assert!(of_path.is_some_and(|text| text.contains(why)), "{path}: {alarms}");
-        assert_eq!(status(&server, &key.token(&json!({"iss": path}))).await, 401);
     }
     server.stop().await;
 }

@@ -13,6 +13,8 @@ use tokio::net::UnixStream;
 
 use crate::client::{Client, Response, text};
 use crate::issuer::{KeyServer, SigningKey, now};
+use crate::keys::settled;
+use crate::recipes::settings_of;
 use crate::roles::{token_file, with_roles};
 use crate::server::{Running, provider, settings, settings_in};
 
@@ -35,14 +37,16 @@ pub(crate) enum Group {
     Metrics,
     /// Open to everybody. Not a column of the tables of rights.
     Open,
+    /// Needs no token, but the headers of the dashboard. Not a column either.
+    SignIn,
 }
 
 use Group::{
-    Abandon, Admin, Any, Claim, Heartbeat, Join, Metrics, Nack, Open, Operator, Producer, Result, Root, Subscribe,
-    Viewer,
+    Abandon, Admin, Any, Claim, Heartbeat, Join, Metrics, Nack, Open, Operator, Producer, Result, Root, SignIn,
+    Subscribe, Viewer,
 };
 
-const ROUTES: [(Group, &str); 129] = [
+const ROUTES: &[(Group, &str)] = &[
     (Producer, "POST /v1/codeq/tasks"),
     (Producer, "POST /v1/codeq/tasks/batch"),
     (Producer, "POST /v1/codeq/tasks/{id}/cancel"),
@@ -60,6 +64,7 @@ const ROUTES: [(Group, &str); 129] = [
     (Heartbeat, "POST /v1/codeq/tasks/{id}/heartbeat"),
     (Heartbeat, "POST /v1/codeq/tasks/batch/heartbeat"),
     (Heartbeat, "POST /v1/codeq/tasks/{id}/save"),
+    (Heartbeat, "POST /v1/codeq/tasks/{id}/logs"),
     (Result, "POST /v1/codeq/tasks/{id}/children"),
     (Abandon, "POST /v1/codeq/tasks/{id}/abandon"),
     (Nack, "POST /v1/codeq/tasks/{id}/nack"),
@@ -73,6 +78,7 @@ const ROUTES: [(Group, &str); 129] = [
     (Any, "GET /v1/codeq/tasks/{id}"),
     (Any, "GET /v1/codeq/tasks/{id}/events"),
     (Any, "GET /v1/codeq/tasks/{id}/history"),
+    (Any, "GET /v1/codeq/tasks/{id}/logs"),
     (Any, "GET /v1/codeq/tasks/{id}/result"),
     (Any, "GET /v1/codeq/tasks/{id}/artifacts/{name}"),
     (Any, "GET /v1/codeq/batches"),
@@ -90,6 +96,8 @@ const ROUTES: [(Group, &str); 129] = [
     (Any, "GET /v1/codeq/raft/status"),
     (Any, "GET /v1/codeq/workers"),
     (Any, "GET /v1/codeq/overview"),
+    (Any, "GET /v1/codeq/overview/chart"),
+    (Any, "GET /v1/codeq/queues/{command}/chart"),
     (Any, "GET /v1/codeq/stream"),
     (Any, "GET /ui/me"),
     (Admin, "GET /v1/codeq/admin/queues"),
@@ -108,9 +116,12 @@ const ROUTES: [(Group, &str); 129] = [
     (Admin, "POST /v1/codeq/tasks/{id}/redrive"),
     (Admin, "POST /v1/codeq/tasks/{id}/redeliver"),
     (Admin, "GET /v1/codeq/webhooks"),
+    (Admin, "POST /v1/codeq/webhooks/redeliver"),
+    (Admin, "POST /v1/codeq/webhooks/secret"),
     (Admin, "POST /v1/codeq/dlq/purge"),
     (Admin, "POST /v1/codeq/dlq/redrive"),
     (Admin, "POST /v1/codeq/batches/{id}/redrive"),
+    (Admin, "POST /v1/codeq/workers/{instance}/drain"),
     (Admin, "POST /v1/codeq/queues/{command}/pause"),
     (Admin, "DELETE /v1/codeq/queues/{command}"),
     (Admin, "POST /v1/codeq/queues/{command}/purge"),
@@ -153,8 +164,15 @@ const ROUTES: [(Group, &str); 129] = [
     (Root, "POST /cluster/tokens"),
     (Root, "DELETE /cluster/tokens/{id}"),
     (Metrics, "GET /metrics"),
+    (Open, "GET /v1/codeq/whoami/explain"),
     (Open, "GET /openapi.json"),
     (Open, "GET /v1/codeq/openapi.json"),
+    (SignIn, "POST /ui/login"),
+    (SignIn, "POST /ui/logout"),
+    (SignIn, "POST /ui/sso/start"),
+    (SignIn, "POST /ui/sso/finish"),
+    (SignIn, "POST /ui/sso/refresh"),
+    (Open, "GET /ui/sso"),
     (Open, "GET /ui"),
     (Open, "GET /ui/{file}"),
     (Open, "GET /healthz"),
@@ -175,7 +193,8 @@ const ROUTES: [(Group, &str); 129] = [
 ];
 
 /// The refusals in the tables of rights: status, code, and codeQ's text if it has one. `+` allows the request.
-const REFUSALS: [(&str, u16, &str, &str); 10] = [
+const REFUSALS: [(&str, u16, &str, &str); 14] = [
+    ("origin", 403, "origin_not_allowed", ""),
     ("missing", 401, "missing_credentials", "missing Authorization header"),
     ("unknown", 401, "invalid_credentials", "invalid token"),
     ("expired", 401, "token_expired", "invalid token"),
@@ -186,14 +205,35 @@ const REFUSALS: [(&str, u16, &str, &str); 10] = [
     ("admin", 403, "admin_required", "unauthorized. Admin only"),
     ("tenant", 403, "tenant_invalid", "invalid tenant claims"),
     ("role", 403, "operator_required", ""),
+    ("no-role", 403, "role_required", ""),
+    ("reader", 403, "read_only_token", ""),
+    ("hidden", 403, "payloads_hidden", ""),
 ];
 
-/// Calls every route as `client`. `rights` has a word for each group but `Open`, in their order.
+/// Returns the word for one route. Some words in the tables of rights allow only a part of their group.
+fn word_for<'a>(word: &'a str, route: &str) -> &'a str {
+    let path = route.strip_prefix("GET /v1/codeq/");
+    let of_cluster = ["whoami", "raft/status", "overview", "overview/chart", "stream"];
+    let is_of_cluster = path.is_none_or(|path| of_cluster.contains(&path));
+    let spans_tenants = path.is_some_and(|path| ["tasks", "dlq", "dlq/groups", "queues"].contains(&path));
+    let shows_payloads = ["/result", "/results", "/logs", "/artifacts/{name}"].iter().any(|end| route.ends_with(end));
+    let (is_allowed, refusal) = match word {
+        "cluster" => (is_of_cluster, "tenant"),
+        "lists" => (is_of_cluster || spans_tenants, "tenant"),
+        "reads" => (route.starts_with("GET "), "reader"),
+        "outline" => (!shows_payloads, "hidden"),
+        _ => (false, word),
+    };
+    if is_allowed { "+" } else { refusal }
+}
+
+/// Calls every route as `client`. `rights` has a word for each group before `Open`, in their order.
 pub(crate) async fn check(client: &Client, rights: &str) {
     let rights: Vec<&str> = rights.split_whitespace().collect();
     assert_eq!(rights.len(), Open as usize, "{rights:?}");
     for (number, (group, route)) in ROUTES.iter().enumerate() {
-        let expected = rights.get(*group as usize).copied().unwrap_or("+");
+        let for_everybody = if *group == SignIn { "origin" } else { "+" };
+        let expected = word_for(rights.get(*group as usize).copied().unwrap_or(for_everybody), route);
         // Each route from its own address, so that refused tokens are not limited.
         let client = client.from([127, 0, 2, number as u8]);
         let answer = call(&client, route, "00001234-5678-8000-8000-000000000007").await;
@@ -215,6 +255,7 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
     let path = path.replace("{id}", id).replace("{command}", "mail").replace("{node}", "n1");
     let path = path
         .replace("{name}", "a")
+        .replace("{instance}", "web:7")
         .replace("{tenant}", "acme")
         .replace("{code}", "503")
         .replace("{check}", "leader")
@@ -230,7 +271,7 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
 
 /// A `multi` provider of static tokens. Each row has a token, its tenant, its scopes, its event types, and further
 /// claims.
-fn tokens(rows: &[(&str, &str, &[&str], &[&str], Value)], more: &[Value]) -> String {
+pub(crate) fn tokens(rows: &[(&str, &str, &[&str], &[&str], Value)], more: &[Value]) -> String {
     let members = rows.iter().map(|(token, tenant, scopes, event_types, claims)| {
         let mut raw = claims.clone();
         raw["tenantId"] = json!(tenant);
@@ -254,8 +295,7 @@ async fn every_route_has_its_rights() {
         let methods = methods.as_object().expect("a path has methods").keys();
         methods.map(move |method| format!("{} {path}", method.to_ascii_uppercase()))
     });
-    // The dashboard's sign-in needs no token, but its headers. It has tests of its own.
-    let routes: BTreeSet<String> = routes.filter(|route| !route.starts_with("POST /ui/")).collect();
+    let routes: BTreeSet<String> = routes.collect();
     let known: BTreeSet<String> = ROUTES.iter().map(|(_, route)| (*route).to_owned()).collect();
     let difference: Vec<&String> = routes.symmetric_difference(&known).collect();
     assert_eq!(difference, ["GET /unknown"], "add these routes to ROUTES with their rights, or remove them");
@@ -272,6 +312,8 @@ async fn each_token_has_its_rights() {
     let producers = [
         ("producer", "acme", &["codeq:claim", "codeq:administrator"][..], &["*"][..], none.clone()),
         ("tenant-admin", "acme", &[], &[], json!({"role": "Admin"})),
+        ("tenant-viewer", "acme", &["codeq:admin"], &[], json!({"role": "Viewer"})),
+        ("observer", "acme", &[], &[], json!({"role": "observer"})),
         ("admin-by-scope", "acme", &["codeq:admin"], &[], none.clone()),
         ("operator-by-claim", "acme", &[], &[], json!({"clusterRole": "operator"})),
         ("operator-by-scope", "acme", &["codeq:operator"], &[], none.clone()),
@@ -314,6 +356,10 @@ async fn each_token_has_its_rights() {
                                role    role    +"),
         ("tenant-admin",      "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
                                role    role    +"),
+        ("tenant-viewer",     "reader  unknown unknown unknown unknown unknown unknown +       reads   role    role    \
+                               role    role    +"),
+        ("observer",          "reader  unknown unknown unknown unknown unknown unknown outline reads   role    role    \
+                               role    role    +"),
         ("admin-by-scope",    "+       unknown unknown unknown unknown unknown unknown +       +       role    role    \
                                role    role    +"),
         ("worker",            "unknown +       +       +       +       +       +       +       unknown role    role    \
@@ -336,11 +382,11 @@ async fn each_token_has_its_rights() {
                                role    role    +"),
         ("join",              "unknown unknown unknown unknown unknown unknown unknown role    unknown role    +       \
                                role    role    +"),
-        ("viewer",            "unknown unknown unknown unknown unknown unknown unknown +       unknown +       role    \
+        ("viewer",            "unknown unknown unknown unknown unknown unknown unknown cluster unknown +       role    \
                                role    role    +"),
-        ("operator",          "tenant  unknown unknown unknown unknown unknown unknown +       tenant  +       +       \
+        ("operator",          "tenant  unknown unknown unknown unknown unknown unknown lists   tenant  +       +       \
                                +       role    +"),
-        ("admin",             "tenant  unknown unknown unknown unknown unknown unknown +       tenant  +       +       \
+        ("admin",             "tenant  unknown unknown unknown unknown unknown unknown lists   tenant  +       +       \
                                +       +       +"),
     ];
     for (token, rights) in rows {
@@ -355,6 +401,70 @@ async fn each_token_has_its_rights() {
     let everywhere = "+ unknown unknown unknown unknown unknown unknown + + + + + role +";
     check(&server.with_token("operator").header("Codeq-Tenant", "acme"), everywhere).await;
     server.stop().await;
+}
+
+/// Goal: every role that the rules of an issuer can give has exactly its rights on every route, whatever standard
+/// claims the token has.
+#[tokio::test]
+async fn each_role_of_a_rule_has_its_rights() {
+    let key = SigningKey::new("one", "EdDSA");
+    let keys = KeyServer::start(&[&key]).await;
+    let mut rules = vec![json!({"when": {"groups": "{role}"}, "tenant": "acme", "queues": "*"})];
+    for (_, role) in auth::ClusterRole::NAMES {
+        rules.push(json!({"when": {"groups": format!("cluster-{role}")}, "clusterRole": role}));
+    }
+    let file = json!({"auth": {"issuers": [keys.config("/keys", &json!({"rules": rules}))]}});
+    let server = Running::start(Settings { metrics_need_token: true, ..settings_of(&file.to_string()) }).await;
+    // The columns: create, the six of workers, read, admin, viewer, join, operate, root, metrics.
+    #[rustfmt::skip]
+    let rows = [
+        ("none",                    "no-role", "no-role", "no-role no-role no-role no-role no-role no-role no-role"),
+        ("producer",                "+",       "claims",  "+       admin   role    role    role    role    +"),
+        ("worker",                  "no-role", "+",       "+       admin   role    role    role    role    +"),
+        ("producer worker",         "+",       "+",       "+       admin   role    role    role    role    +"),
+        ("admin",                   "+",       "claims",  "+       +       role    role    role    role    +"),
+        ("viewer",                  "reader",  "claims",  "+       reads   role    role    role    role    +"),
+        ("observer",                "reader",  "claims",  "outline reads   role    role    role    role    +"),
+        ("observer cluster-viewer", "reader",  "claims",  "outline reads   +       role    role    role    +"),
+        ("cluster-metrics",         "tenant",  "claims",  "role    admin   role    role    role    role    +"),
+        ("cluster-join",            "tenant",  "claims",  "role    admin   role    +       role    role    +"),
+        ("cluster-viewer",          "tenant",  "claims",  "cluster admin   +       role    role    role    +"),
+        ("cluster-operator",        "tenant",  "claims",  "lists   tenant  +       +       +       role    +"),
+        ("cluster-admin",           "tenant",  "claims",  "lists   tenant  +       +       +       +       +"),
+    ];
+    for (groups, create, work, others) in rows {
+        let groups: Vec<&str> = groups.split(' ').collect();
+        let claims =
+            json!({"groups": groups, "role": "admin", "clusterRole": "admin", "scope": SCOPES, "eventTypes": "*"});
+        let client = server.with_token(&key.token(&claims));
+        settled(&client).await;
+        check(&client, &format!("{create} {} {others}", [work; 6].join(" "))).await;
+    }
+    server.stop().await;
+}
+
+/// Goal: the metrics name the queues of other tenants only to a token with a cluster role.
+#[tokio::test]
+async fn metrics_show_only_the_queues_of_the_tenant() {
+    let rows = [
+        ("one", "acme", &[][..], &[][..], json!({})),
+        ("two", "other", &[], &[], json!({})),
+        ("scraper", "ops", &[], &[], json!({"clusterRole": "metrics"})),
+    ];
+    for metrics_by_tenant in [false, true] {
+        let auth = AuthSettings { producer: Some(provider("multi", &tokens(&rows, &[]))), ..AuthSettings::default() };
+        let server = Running::start(Settings { auth, metrics_need_token: true, metrics_by_tenant, ..settings() }).await;
+        for (token, command) in [("one", "mail"), ("two", "mail"), ("two", "secret")] {
+            server.with_token(token).create(json!({"command": command, "payload": 1})).await;
+        }
+        for (token, sees_all) in [("one", false), ("scraper", true)] {
+            let page = server.with_token(token).get("/metrics").await.text();
+            assert!(page.contains("command=\"mail\"") && page.contains("codeq_build_info{"), "{page}");
+            assert_eq!(page.contains("command=\"secret\""), sees_all, "{page}");
+            assert_eq!(page.contains("tenant=\"other\""), sees_all && metrics_by_tenant, "{page}");
+        }
+        server.stop().await;
+    }
 }
 
 /// Goal: only operators act in another tenant than their own, by a header or by a parameter. The owner of the data

@@ -179,7 +179,12 @@ pub(crate) fn settings() -> Settings {
         metrics_by_tenant: false,
         shown: Vec::new(),
         raft: true,
-        dashboard: DashboardSettings { mode: DashboardMode::Full, trusted_proxies: Vec::new(), streams_max: 100 },
+        dashboard: DashboardSettings {
+            mode: DashboardMode::Full,
+            trusted_proxies: Vec::new(),
+            streams_max: 100,
+            sso: None,
+        },
     }
 }
 

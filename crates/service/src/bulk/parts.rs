@@ -8,6 +8,8 @@ use api::v1::resources;
 use base::ShardId;
 use cluster::Freshness;
 use queue::bulk::{BulkId, BulkState, Operation, SAMPLES_MAX, operation_text};
+use serde_json::value::to_raw_value;
+use serde_json::{Map, Value};
 
 use crate::reading::Observed;
 use crate::shards::Shards;
@@ -62,10 +64,15 @@ impl Whole {
     }
 }
 
-/// Returns an operation as the API shows it.
-pub fn operation_to_api(operation: &Operation) -> resources::Operation {
+/// Returns an operation as the API shows it to a client that may read payloads, or may not.
+pub fn operation_to_api(operation: &Operation, reads_payloads: bool) -> resources::Operation {
+    let request = if reads_payloads {
+        serde_json::from_slice(&operation.request)
+    } else {
+        serde_json::from_slice(&operation.request).and_then(|request| to_raw_value(&without_payloads(request)))
+    };
     // The request was valid JSON when it arrived, or it was empty.
-    let request = serde_json::from_slice(&operation.request).or_else(|_| serde_json::from_str("{}"));
+    let request = request.or_else(|_| serde_json::from_str("{}"));
     resources::Operation {
         operation_id: operation_text(&operation.id),
         kind: operation.kind.name(),
@@ -83,4 +90,13 @@ pub fn operation_to_api(operation: &Operation) -> resources::Operation {
         started_by: operation.by.to_string(),
         error: operation.error.to_string(),
     }
+}
+
+/// Hides the values for which a request searches payloads. A request can spell their names in another letter case.
+fn without_payloads(mut request: Map<String, Value>) -> Map<String, Value> {
+    let conditions = request.values_mut().filter_map(Value::as_object_mut).flatten();
+    for (_, value) in conditions.filter(|(name, _)| name.to_ascii_lowercase().starts_with("payload")) {
+        *value = "(hidden)".into();
+    }
+    request
 }

@@ -155,7 +155,8 @@ impl Scope<'_> {
         self.command.iter().try_for_each(|command| filter.add("command", command))?;
         let mut filter = filter.finish(&EventTypes::Any)?;
         filter.states.retain(|state| self.kind.states().contains(state));
-        let since = if filter.batch.is_some() { V0_4 } else { ALWAYS };
+        let is_new = filter.batch.is_some() || filter.key.is_some() || filter.instance.is_some();
+        let since = if is_new || !filter.payload.is_empty() { V0_4 } else { ALWAYS };
         let plan = Plan {
             kind: self.kind,
             filter,

@@ -119,7 +119,7 @@ impl Bulk {
         }
         self.wake.notify_one();
         let started = self.find(tenant, id, |_| Freshness::Linearizable).await?;
-        Ok((positions, operation_to_api(&started.value.sum)))
+        Ok((positions, operation_to_api(&started.value.sum, caller.principal.reads_payloads())))
     }
 
     /// Ends the parts of an operation that did not start in all shards.
@@ -159,7 +159,8 @@ impl Bulk {
                 place.put_u64(last.started_at.0);
                 place.extend(last.id);
             });
-            OperationPage { operations: found.iter().map(operation_to_api).collect(), next_cursor }
+            let operations = found.iter().map(|one| operation_to_api(one, caller.principal.reads_payloads())).collect();
+            OperationPage { operations, next_cursor }
         }))
     }
 
@@ -180,7 +181,7 @@ impl Bulk {
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         let found = self.find(caller.tenant(), id, |shard| reading.freshness(shard)).await?;
-        Ok(found.map(|whole| operation_to_api(&whole.sum)))
+        Ok(found.map(|whole| operation_to_api(&whole.sum, caller.principal.reads_payloads())))
     }
 
     /// Checks a request to stop or resume an operation.
@@ -208,7 +209,7 @@ impl Bulk {
         }
         self.wake.notify_one();
         let changed = self.find(caller.tenant(), change.id, |_| Freshness::Linearizable).await?;
-        Ok(changed.map(|whole| operation_to_api(&whole.sum)))
+        Ok(changed.map(|whole| operation_to_api(&whole.sum, caller.principal.reads_payloads())))
     }
 
     /// Stops the running redrives whose filter names the batch with the id `batch`.

@@ -1,6 +1,8 @@
 //! Callbacks: the results of tasks on their way to webhooks.
 
-use api::v1::resources::{Callback, CallbackPage};
+use std::sync::Arc;
+
+use api::v1::resources::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
 use api::{ApiResult, Code, Problem};
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
@@ -9,12 +11,16 @@ use queue::webhooks::{CallbackId, CallbackOp, CallbacksOf, Resend, ending_of};
 use queue::{Rejection, TaskId, TaskKey};
 
 use crate::caller::Caller;
+use crate::checks::no_unknown_field;
 use crate::create::WebhookGate;
 use crate::cursor::PageRequest;
 use crate::error::{LegacyErrorText, task_not_found};
+use crate::filter::{after, bad, before, unknown_parameter};
+use crate::multi_submit::MultiSubmit;
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
+use crate::webhooks::Webhooks;
 use crate::wire::{self, has_ended};
 use crate::writing::refusal;
 use crate::{find, operations, queries};
@@ -22,31 +28,129 @@ use crate::{find, operations, queries};
 const PENDING: &str = "PENDING";
 const FAILED: &str = "FAILED";
 
+/// Number of callbacks that a redelivery by filter restarts in one entry.
+const RESTARTS_PER_ENTRY: usize = 500;
+
+/// Number of callbacks of a deleted task among which a redelivery takes the latest.
+const ENDINGS_MAX: usize = 100;
+
 /// Lists and repeats the calls of webhooks.
 pub struct Callbacks {
     shards: Shards,
     webhooks: WebhookGate,
+    current: Arc<Webhooks>,
 }
 
 /// Selects callbacks.
 #[derive(Debug, Default)]
-pub struct CallbackFilter {
-    /// Their queue.
-    pub command: Option<String>,
-    /// Whether the server has given up.
-    pub has_failed: Option<bool>,
+pub struct CallbackFilter(CallbacksOf);
+
+impl CallbackFilter {
+    /// Adds a condition.
+    ///
+    /// # Errors
+    /// The name is unknown, or the value is invalid.
+    pub fn add(&mut self, name: &str, value: &str) -> ApiResult<()> {
+        let CallbackFilter(of) = self;
+        match name {
+            "state" if [PENDING, FAILED].contains(&value) => of.has_failed = Some(value == FAILED),
+            "state" => return Err(bad(name, value, "PENDING or FAILED")),
+            "command" => of.command = Some(value.into()),
+            "urlPrefix" => of.url_prefix = Some(value.into()),
+            "finishedAfter" => after(&mut of.ended, name, value)?,
+            "finishedBefore" => before(&mut of.ended, name, value)?,
+            _ => return Err(unknown_parameter(name)),
+        }
+        Ok(())
+    }
+
+    fn of(self, caller: Caller<'_>) -> CallbacksOf {
+        CallbacksOf { tenant: Some(caller.tenant().clone()), ..self.0 }
+    }
 }
 
 impl Callbacks {
     pub(crate) fn new(parts: &Parts, shards: &Shards) -> Callbacks {
-        Callbacks { shards: shards.clone(), webhooks: WebhookGate::new(parts, shards) }
+        Callbacks { shards: shards.clone(), webhooks: WebhookGate::new(parts, shards), current: parts.webhooks.clone() }
+    }
+
+    /// Returns the current secret of the caller's tenant. The shared secret stays hidden: it signs for all tenants.
+    pub fn secret(&self, caller: Caller<'_>) -> ApiResult<WebhookSecret> {
+        let secrets = self.current.settings().secrets.of_tenant(caller.tenant());
+        let detail = "this server has no secrets for tenants; its operator must set webhook.tenantKeys";
+        let secret = secrets.first().ok_or_else(|| Box::new(Problem::new(Code::NoWebhookSecret, detail)))?;
+        Ok(WebhookSecret { tenant_id: caller.tenant().to_string(), secret: secret.text().into() })
+    }
+
+    /// Restarts the tries of the results that meet the conditions. After an error, some of them may have restarted.
+    pub async fn redeliver_many(&self, caller: Caller<'_>, body: &RedeliverBody<'_>) -> ApiResult<Redelivered> {
+        no_unknown_field(body.unknown.as_deref())?;
+        let mut filter = CallbackFilter::default();
+        let conditions = [
+            ("state", Some(body.state.as_deref().unwrap_or(FAILED))),
+            ("command", body.command.as_deref()),
+            ("urlPrefix", body.url_prefix.as_deref()),
+            ("finishedAfter", body.finished_after.as_deref()),
+            ("finishedBefore", body.finished_before.as_deref()),
+        ];
+        conditions.into_iter().try_for_each(|(name, value)| value.map_or(Ok(()), |value| filter.add(name, value)))?;
+        self.shards.check_running()?;
+        self.shards.versions().require(CallbackOp::ADOPT_SINCE)?;
+        let mut of = CallbacksOf { limit: RESTARTS_PER_ENTRY, ..filter.of(caller) };
+        let mut counts = Redelivered::default();
+        for shard in self.shards.all() {
+            loop {
+                let question = queries::callbacks(of.clone());
+                let (_, page) = self.shards.read(shard, question, Freshness::Linearizable).await?;
+                counts.matched += page.found.len() as u64;
+                if body.dry_run != Some(true) && !page.found.is_empty() {
+                    counts.redelivered += self.restart(shard, &page.found).await?;
+                }
+                of.from = page.next;
+                if of.from.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Returns how many callbacks have restarted. The others were delivered meanwhile.
+    async fn restart(&self, shard: ShardId, callbacks: &[queue::webhooks::Callback]) -> ApiResult<u64> {
+        let mut restarts = MultiSubmit::default();
+        for callback in callbacks {
+            restarts.push(shard, &operations::callback(CallbackOp::Restart(callback.id())));
+        }
+        let items = restarts.submit(&self.shards).await?.items;
+        items.into_iter().map(|item| item.map(|(_, outcome)| u64::from(outcome.is_ok()))).sum()
+    }
+
+    /// Restarts the last callback of a task, or that of its `ending`. Returns `None` if the shard has none.
+    async fn restart_one(
+        &self,
+        caller: Caller<'_>,
+        id: TaskId,
+        ending: Option<u32>,
+    ) -> ApiResult<Option<(Position, Callback)>> {
+        let from = Some(CallbackId { task: id.key, ending: ending.unwrap_or(0) });
+        let of = CallbacksOf { from, limit: ENDINGS_MAX, ..CallbackFilter::default().of(caller) };
+        let (_, page) = self.shards.read(id.shard, queries::callbacks(of), Freshness::Linearizable).await?;
+        let found = page.found.iter().rfind(|kept| kept.task == id && ending.is_none_or(|own| own == kept.ending));
+        let Some(kept) = found.filter(|_| page.has_adopted) else { return Ok(None) };
+        let restart = operations::callback(CallbackOp::Restart(kept.id()));
+        let (position, outcome) = self.shards.submit(id.shard, &restart).await?;
+        Ok(outcome
+            .ok()
+            .map(|()| (position, Callback { state: PENDING, tries: 0, error: String::new(), ..shown(kept) })))
     }
 
     /// Sends the result of an ended task to its webhook again.
     pub async fn redeliver(&self, caller: Caller<'_>, id: &str) -> ApiResult<(Position, Callback)> {
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
         let (_, task) = find::task(&self.shards, caller.tenant(), id, Freshness::Linearizable).await?;
-        let task = task.ok_or_else(|| task_not_found(LegacyErrorText::Tasks))?;
+        let Some(task) = task else {
+            return self.restart_one(caller, id, None).await?.ok_or_else(|| task_not_found(LegacyErrorText::Tasks));
+        };
         let not_finished =
             || Box::new(Problem::new(Code::NotFinished, "the task has not ended, so it has no result to send"));
         let ended = task.finished_at.filter(|_| has_ended(task.state)).ok_or_else(not_finished)?;
@@ -56,6 +160,10 @@ impl Callbacks {
         self.webhooks.check(&task.webhook, caller.warnings)?;
         self.webhooks.prepare(id.shard).await;
         let ending = ending_of(&task);
+        // A new callback would lack the copy of the result that outlives the task.
+        if let Some(restarted) = self.restart_one(caller, id, Some(ending)).await? {
+            return Ok(restarted);
+        }
         let resend =
             Resend { tenant: &task.tenant, command: &task.command, task: id.key, ending, url: &task.webhook, ended };
         let callback = Callback {
@@ -86,12 +194,7 @@ impl Callbacks {
         let (first_shard, mut from) = page.start(decode_place)?.unzip();
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
-        let query = CallbacksOf {
-            tenant: Some(caller.tenant().clone()),
-            command: filter.command.map(Into::into),
-            has_failed: filter.has_failed,
-            ..CallbacksOf::default()
-        };
+        let query = filter.of(caller);
         let (mut found, mut next) = (Observed::new(Vec::new()), None);
         for shard in self.shards.all().filter(|shard| Some(*shard) >= first_shard) {
             if found.value.len() >= page.limit {
@@ -101,16 +204,7 @@ impl Callbacks {
             let query = CallbacksOf { from: from.take(), limit: page.limit - found.value.len(), ..query.clone() };
             let (position, of_shard) = reading.read(shard, queries::callbacks(query)).await?;
             reading.include(position, &mut found)?;
-            found.value.extend(of_shard.found.iter().map(|callback| Callback {
-                task_id: callback.task.to_string(),
-                command: callback.command.to_string(),
-                webhook: callback.url.to_string(),
-                state: if callback.has_failed { FAILED } else { PENDING },
-                tries: callback.tries,
-                webhook_id: webhook_id(callback.task, callback.ending),
-                ended_at: wire::time(callback.ended),
-                error: callback.error.to_string(),
-            }));
+            found.value.extend(of_shard.found.iter().map(shown));
             // A page also ends where the search has examined many callbacks.
             if let Some(id) = of_shard.next {
                 next = Some((shard, id));
@@ -122,6 +216,19 @@ impl Callbacks {
             next_cursor: next.map(|place| page.cursor_at(&encode_place(place))),
             webhooks,
         }))
+    }
+}
+
+fn shown(callback: &queue::webhooks::Callback) -> Callback {
+    Callback {
+        task_id: callback.task.to_string(),
+        command: callback.command.to_string(),
+        webhook: callback.url.to_string(),
+        state: if callback.has_failed { FAILED } else { PENDING },
+        tries: callback.tries,
+        webhook_id: webhook_id(callback.task, callback.ending),
+        ended_at: wire::time(callback.ended),
+        error: callback.error.to_string(),
     }
 }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::ApiResult;
+use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ShardId};
 use cluster::{Operations, Unavailable};
 use config::settings::Limits;
 use futures_util::future::select_all;
-use observe::workers::{Process, Workers};
+use observe::workers::{Process, Profile, Run, Workers};
 use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
 
@@ -59,6 +59,14 @@ pub struct Claimant<'a> {
     pub instance: &'a str,
     /// The program, as the list of workers shows it.
     pub agent: &'a str,
+    /// What the process says about itself.
+    pub profile: Profile<'a>,
+}
+
+impl<'a> Claimant<'a> {
+    fn run(self) -> Run<'a> {
+        Run { id: self.profile.run, instance: self.instance, tenant: self.tenant }
+    }
 }
 
 /// The position of a claim, and its tasks.
@@ -107,7 +115,7 @@ impl Claiming {
     /// Claims tasks. If none is ready, waits up to `wait` for one.
     ///
     /// # Errors
-    /// A shard is not available, too many requests wait, or claims are slowed.
+    /// A shard is not available, too many requests wait, claims are slowed, or the process is drained.
     pub async fn claim(
         &self,
         claimant: Claimant<'_>,
@@ -116,9 +124,10 @@ impl Claiming {
         warnings: &Warnings,
     ) -> ApiResult<Claimed> {
         self.shards.check_running()?;
-        let Claimant { tenant, name, instance, agent } = claimant;
+        let Claimant { tenant, name, instance, agent, profile } = claimant;
         let process = Process { tenant, name, instance };
-        self.workers.on_claim(process, agent, &claim.commands);
+        self.workers.on_claim(process, agent, profile, &claim.commands);
+        self.check_not_drained(claimant)?;
         if !instance.is_empty() {
             self.shards.versions().supports("instance", Claim::INSTANCE_SINCE, warnings);
         }
@@ -136,10 +145,28 @@ impl Claiming {
             let target = WaitTarget::Work(&claim.commands);
             let _waiter = self.waiting.enter(tenant, target, waiters_max, waiters_per_tenant_max)?;
             let _waits = self.workers.wait(process);
-            (position, grants) = self.wait_on_all(&plan, wait.min(WAIT_MAX)).await.map_err(unavailable)?;
+            (position, grants) = tokio::select! {
+                biased;
+                claimed = self.wait_on_all(&plan, wait.min(WAIT_MAX)) => claimed.map_err(unavailable)?,
+                problem = self.drained(claimant) => return Err(problem),
+            };
         }
         claim.warn_of_leases(&grants, warnings);
         Ok((position, with_payloads(&self.shards, &self.loads, position, grants).await?))
+    }
+
+    /// Checks that the process may claim.
+    ///
+    /// # Errors
+    /// An administrator has drained it.
+    pub fn check_not_drained(&self, claimant: Claimant<'_>) -> ApiResult<()> {
+        if self.workers.drains.has(claimant.run()) { Err(worker_draining(claimant)) } else { Ok(()) }
+    }
+
+    /// Waits until an administrator drains the process, and returns the error of its claims.
+    pub async fn drained(&self, claimant: Claimant<'_>) -> Box<Problem> {
+        self.workers.drains.ordered(claimant.run()).await;
+        worker_draining(claimant)
     }
 
     /// Claims at least one task for a stream, however long it takes, and at most `bytes_max` bytes of tasks. Problems
@@ -153,11 +180,11 @@ impl Claiming {
     ) -> Claimed {
         let ValidClaim { ref commands, order, count, lease } = *claim;
         let claim = ValidClaim { commands: commands.iter().map(|command| &**command).collect(), order, count, lease };
-        let Claimant { tenant, name, instance, agent } = claimant;
+        let Claimant { tenant, name, instance, agent, profile } = claimant;
         let process = Process { tenant, name, instance };
         // The limits of long polls do not apply to streams, which have their own.
         let _waiter = self.waiting.enter(tenant, WaitTarget::Work(&claim.commands), usize::MAX, usize::MAX);
-        self.workers.on_claim(process, agent, &claim.commands);
+        self.workers.on_claim(process, agent, profile, &claim.commands);
         let _waits = self.workers.wait(process);
         let mut pause = PAUSE_MIN;
         let mut leader_lost_at = None;
@@ -209,6 +236,7 @@ impl Claiming {
             worker: claimant.name,
             // Older members know no limit that counts instances.
             instance: if has_instance { claimant.instance } else { "" },
+            records_instances: has_instance && is_supported(Claim::RECORDS_INSTANCES_SINCE),
             commands: Vec::new(),
             order: claim.order,
             count: claim.count,
@@ -293,4 +321,9 @@ impl Claiming {
         // The state machine rejects no claim.
         Ok((position, outcome_type.read(outcomes.pop())?.map_err(|_| Unavailable::Unknown)?))
     }
+}
+
+fn worker_draining(Claimant { instance, .. }: Claimant<'_>) -> Box<Problem> {
+    let detail = format!("an administrator has drained the worker {instance}; finish the running tasks and exit");
+    Box::new(Problem::new(Code::WorkerDraining, detail))
 }

@@ -302,6 +302,7 @@ impl Creating {
             priority: create.priority,
             state: State::Ready,
             worker: None,
+            instance: None,
             lease_until: None,
             attempts: 0,
             max_attempts: create.max_attempts.unwrap_or(self.default_max_attempts),

@@ -40,8 +40,10 @@ impl WebhookGate {
     /// Lets a shard record callbacks, if it does not yet. The call itself queues the operation, ahead of those that the
     /// caller submits next. While a member has an older version, tasks are accepted without callbacks.
     pub fn prepare(&self, shard: ShardId) -> impl Future<Output = ()> + use<> {
-        let begin = operations::callback(CallbackOp::Begin);
-        let is_needed = !self.webhooks.has_begun(shard) && self.shards.node().behind(begin.since()).is_none();
+        let can_adopt = || self.shards.node().behind(CallbackOp::ADOPT_SINCE).is_none();
+        let is_new = !self.webhooks.has_begun(shard);
+        let begin = operations::callback(if is_new && can_adopt() { CallbackOp::Adopt } else { CallbackOp::Begin });
+        let is_needed = is_new && self.shards.node().behind(begin.since()).is_none();
         let begun = is_needed.then(|| {
             let mut operations = MultiSubmit::default();
             operations.push(shard, &begin);
@@ -73,7 +75,9 @@ mod tests {
 
     #[test]
     fn webhooks_are_http_urls_with_a_host() {
-        for good in ["", "http://example.com", "https://example.com:8443/path?x=1", "http://[::1]:80/"] {
+        for good in
+            ["", "http://example.com", "https://example.com:8443/path?x=1", "http://[::1]:80/", "http://a:81?x=<\"1\">"]
+        {
             assert_eq!(check_url(good), Ok(good));
         }
         let long = format!("http://example.com/{}", "x".repeat(2048));
@@ -83,6 +87,7 @@ mod tests {
             "http:///x",
             "example.com",
             "http://user@example.com",
+            "http://ann:hunter2@example.com:8080/u",
             "http://a b",
             "http://:80/",
             "http://example.com:port",

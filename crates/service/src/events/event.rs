@@ -38,7 +38,7 @@ impl Event {
     }
 
     /// Converts an event of the state machine that happened at `position`.
-    pub(super) fn of(event: &events::Event<'_>, position: Position, id: String) -> Event {
+    pub(super) fn of(event: &events::Event<'_>, position: Position, id: String, reads_payloads: bool) -> Event {
         let name = name_of(event);
         let of_queue = |queue: &events::Queue<'_>, version: u64| QueueEvent {
             command: event.command.into(),
@@ -65,7 +65,7 @@ impl Event {
             }
             Body::Policy { queue, version } => Event::new(name, id, &of_queue(queue, *version)),
             Body::Started(operation) | Body::Progress(operation) | Body::Ended(operation) => {
-                Event::new(name, id, &operation_to_api(operation))
+                Event::new(name, id, &operation_to_api(operation, reads_payloads))
             }
         }
     }

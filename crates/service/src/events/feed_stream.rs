@@ -114,7 +114,8 @@ impl FeedStream {
                         let Ok(event) = event else { continue };
                         if self.selection.includes(&event) {
                             let position = Position { shard, term: entry.term, index: entry.index };
-                            events.push(Event::of(&event, position, self.cursor.to_string()));
+                            let id = self.cursor.to_string();
+                            events.push(Event::of(&event, position, id, self.selection.reads_payloads));
                         }
                     }
                 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::v1::resources::{Actor, History, HistoryEntry};
+use api::v1::resources::{Actor, AttemptLog, History, HistoryEntry, TaskLogs};
 use api::{ApiResult, Code, Problem};
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, Position};
@@ -50,7 +50,27 @@ pub(super) async fn read(
 impl TaskHistory {
     /// Returns the position of an entry in the log.
     pub(super) fn position_of(&self, entry: &Entry<'_>) -> Position {
-        Position { shard: self.task.id.shard, term: self.terms.of(entry.index), index: entry.index }
+        self.position_at(entry.index)
+    }
+
+    fn position_at(&self, index: Index) -> Position {
+        Position { shard: self.task.id.shard, term: self.terms.of(index), index }
+    }
+
+    /// Returns the logs of the attempts.
+    pub(super) fn logs(&self) -> TaskLogs {
+        let Some(stored) = self.task.options.as_ref().and_then(|options| options.logs.as_deref()) else {
+            return TaskLogs::default();
+        };
+        let logs = stored.kept.iter().map(|log| AttemptLog {
+            attempt: log.attempt,
+            position: self.position_at(Index(log.claim)).to_string(),
+            instance: log.instance.to_string(),
+            started_at: wire::time(log.started_at),
+            text: log.text(),
+            omitted_bytes: log.missing,
+        });
+        TaskLogs { logs: logs.collect(), omitted_logs: stored.dropped }
     }
 
     /// Returns the page that follows the entry `after`.
@@ -83,7 +103,11 @@ pub(super) fn entry_to_api(entry: &Entry<'_>, position: Position) -> HistoryEntr
         position: Some(position.to_string()),
         at: Some(wire::time(entry.at)),
         kind,
-        actor: Some(Actor { kind: entry.actor.name(), worker_id: entry.worker.into() }),
+        actor: Some(Actor {
+            kind: entry.actor.name(),
+            worker_id: entry.worker.into(),
+            instance: entry.instance.into(),
+        }),
         from: entry.from.map(wire::state),
         to: entry.to.map(wire::state),
         attempt: Some(entry.attempt),

@@ -46,6 +46,7 @@ pub(super) struct Selection {
     types: Option<BTreeSet<String>>,
     /// Only administrators receive the events of operations on many tasks.
     is_admin: bool,
+    pub(super) reads_payloads: bool,
 }
 
 impl Selection {
@@ -54,7 +55,8 @@ impl Selection {
             tenant: principal.tenant.clone(),
             commands: visible_queues(filter.commands, &principal.event_types),
             types: filter.types,
-            is_admin: principal.is_admin,
+            is_admin: principal.is_admin || principal.read_only.is_some(),
+            reads_payloads: principal.reads_payloads(),
         }
     }
 

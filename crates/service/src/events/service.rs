@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api::v1::resources::History;
+use api::v1::resources::{History, TaskLogs};
 use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, ShardId};
 use cluster::Freshness;
@@ -50,11 +50,26 @@ impl Events {
         options: &ReadOptions,
     ) -> ApiResult<Observed<History>> {
         let after = page.start(history::decode_number)?;
+        self.read(caller, id, options, |found| found.page(after, page)).await
+    }
+
+    /// Reads the logs of a task.
+    pub async fn logs(&self, caller: Caller<'_>, id: TaskId, options: &ReadOptions) -> ApiResult<Observed<TaskLogs>> {
+        self.read(caller, id, options, |found| Ok(found.logs())).await
+    }
+
+    async fn read<T>(
+        &self,
+        caller: Caller<'_>,
+        id: TaskId,
+        options: &ReadOptions,
+        select: impl FnOnce(&TaskHistory) -> ApiResult<T>,
+    ) -> ApiResult<Observed<T>> {
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         self.shards.check_running()?;
         let found = history::read(&self.shards, caller.tenant(), id, reading.freshness(id.shard), None).await?;
         let found = found.ok_or_else(|| task_not_found(LegacyErrorText::Tasks))?;
-        reading.observed(found.position, found.page(after, page)?)
+        reading.observed(found.position, select(&found)?)
     }
 
     /// Reads a task as this node has it. With `wait`, waits until the task changes after the given index, or until the

@@ -79,7 +79,8 @@ impl TaskStream {
                 let position = found.position_of(&entry);
                 let body = Body::Task { id: self.id, entry };
                 let event = events::Event { tenant: &task.tenant, command: &task.command, body };
-                unsent.push(Event::of(&event, position, self.advance_to(number)));
+                // The events of a task have no part of a payload.
+                unsent.push(Event::of(&event, position, self.advance_to(number), false));
             }
         }
         if has_ended(task.state) {

@@ -29,6 +29,8 @@ pub(crate) struct Matches {
     /// Where the next search continues.
     pub(crate) places: BTreeMap<ShardId, Place>,
     pub(crate) reached: Reached,
+    /// The number of tasks that it has examined.
+    pub(crate) scanned: u64,
 }
 
 /// Finds the next tasks of a listing whose filter is `filter`.
@@ -44,7 +46,7 @@ pub(crate) async fn search(
             return Ok(None);
         }
         let (tasks, previews) = (std::mem::take(&mut listing.found), std::mem::take(&mut listing.previews));
-        Ok(Some(Matches { tasks, previews, places: listing.places.clone(), reached }))
+        Ok(Some(Matches { tasks, previews, places: listing.places.clone(), reached, scanned: listing.scanned }))
     };
     scan(shards, reading, filter, read).await
 }

@@ -2,6 +2,7 @@
 
 use api::v1::resources::{DeadGroup, DeadGroups, TaskPage};
 use api::{ApiResult, Code, Problem};
+use auth::Principal;
 use config::settings::Names;
 use queue::groups::Grouping;
 use queue::listing::{Listing, Order, Reached, Search, decode_places, encode_places};
@@ -59,14 +60,15 @@ pub struct FoundTasks {
     previews: Vec<String>,
     next_cursor: Option<String>,
     is_partial: bool,
+    scanned: u64,
 }
 
 impl FoundTasks {
-    /// Returns the page as the API shows it.
-    pub fn to_api(&self) -> TaskPage<'_> {
-        let preview = |index: usize| self.previews.get(index).map(String::as_str);
-        let tasks = self.tasks.iter().enumerate().map(|(index, task)| wire::listed(task, preview(index))).collect();
-        TaskPage { tasks, next_cursor: self.next_cursor.clone(), partial: self.is_partial }
+    /// Returns the page as the API shows it to `principal`.
+    pub fn to_api(&self, principal: &Principal) -> TaskPage<'_> {
+        let listed = |(index, task): (usize, _)| wire::listed(task, self.previews.get(index).map(String::as_str));
+        let tasks = self.tasks.iter().enumerate().map(listed).map(|task| wire::visible_to(principal, task)).collect();
+        TaskPage { tasks, next_cursor: self.next_cursor.clone(), partial: self.is_partial, scanned: Some(self.scanned) }
     }
 }
 
@@ -92,6 +94,7 @@ impl Lists {
         let event_types = &caller.principal.event_types;
         let filter = if is_of_dead { conditions.finish_dead(event_types)? } else { conditions.finish(event_types)? };
         check_order(order, &filter)?;
+        check_payloads(caller, &filter)?;
         let places = page.start(decode_places)?.unwrap_or_default();
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let query = Search {
@@ -108,6 +111,7 @@ impl Lists {
             previews: found.previews.iter().map(preview).collect(),
             next_cursor: (found.reached != Reached::End).then(|| page.cursor_at(&encode_places(&found.places))),
             is_partial: found.reached == Reached::OutOfTime,
+            scanned: found.scanned,
         }))
     }
 
@@ -121,6 +125,7 @@ impl Lists {
     ) -> ApiResult<Observed<DeadGroups>> {
         let limit = limit.min(GROUPS_MAX);
         let filter = conditions.finish_dead(&caller.principal.event_types)?;
+        check_payloads(caller, &filter)?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let mut grouping = Grouping::new(filter.clone());
         let found = scan(&self.shards, &reading, &filter, move |rows, time| {
@@ -140,6 +145,7 @@ impl Lists {
             }
             let groups = groups.into_iter().take(limit).map(|(fingerprint, group)| DeadGroup {
                 fingerprint: format!("{fingerprint:016x}"),
+                tenant_id: group.tenant.to_string(),
                 command: group.command.to_string(),
                 error: group.error.to_string(),
                 error_type: group.error_type.to_string(),
@@ -152,6 +158,11 @@ impl Lists {
             DeadGroups { groups: groups.collect(), partial }
         }))
     }
+}
+
+/// Refuses conditions on payloads that the caller may not read, because their matches would reveal them.
+fn check_payloads(caller: Caller<'_>, filter: &Filter) -> ApiResult<()> {
+    if filter.payload.is_empty() { Ok(()) } else { caller.principal.check_reads_payloads() }
 }
 
 fn check_order(order: Order, filter: &Filter) -> ApiResult<()> {

@@ -4,12 +4,22 @@ use std::cmp::Reverse;
 
 use api::v1::dashboard::overview::{Alarm, Health, Overview, Scope, TenantTasks};
 use base::Position;
+use observe::charts::Tier;
 use observe::live::queues::Queues;
-use observe::live::series::{COLUMNS, Range, Sample};
+use observe::live::series::{COLUMNS, Sample};
 use observe::live::{self, Figures};
 
 /// Maximum number of tenants in an overview.
 const TENANTS_MAX: usize = 1_000;
+
+/// The resolution of an overview.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Range {
+    /// The last 15 minutes by second.
+    Seconds,
+    /// The last day by minute.
+    Minutes,
+}
 
 /// What an overview contains.
 #[derive(Clone, Copy, Debug)]
@@ -22,15 +32,20 @@ pub struct OverviewRequest {
     pub with_tenants: bool,
 }
 
-/// Returns the overview of `tenant`, or of all tenants if it is empty.
+/// Returns the overview of `tenant`, or of all tenants if it is empty. `minutes` are the samples for
+/// [`Range::Minutes`], which the charts keep.
 pub(super) fn overview(
     figures: &mut Figures,
     node: String,
     tenant: &std::sync::Arc<str>,
     request: OverviewRequest,
+    minutes: Vec<Sample>,
 ) -> Overview {
     figures.series.touch(tenant, figures.now);
-    let samples = figures.series.samples(tenant, request.range, request.after);
+    let (samples, interval_ms) = match request.range {
+        Range::Seconds => (figures.series.samples(tenant, request.after), 1_000),
+        Range::Minutes => (minutes, Tier::DayByMinute.interval_ms()),
+    };
     let health = health(figures, tenant);
     let counted = || figures.queues.tenants().filter(|(name, _)| tenant.is_empty() || *name == tenant);
     Overview {
@@ -39,7 +54,7 @@ pub(super) fn overview(
         scope: if tenant.is_empty() { Scope::All } else { Scope::Tenant },
         queues: counted().map(|(_, queues)| queues.len() as u64).sum(),
         paused: counted().map(|(_, queues)| queues.paused).sum(),
-        interval_ms: request.range.interval_ms(),
+        interval_ms,
         columns: &COLUMNS,
         rows: samples.iter().map(Sample::values).collect(),
         health,

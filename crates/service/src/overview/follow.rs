@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::Principal;
 use base::Millis;
 use cluster::events::cursor::Cursor;
 use cluster::http::KEEP_ALIVE;
@@ -66,11 +67,11 @@ pub(super) async fn cluster(node: Node, live: Arc<Live>, mut cursor: Cursor, upd
 }
 
 /// Sends the operations on many tasks that have changed, once a second.
-pub(super) async fn operations(bulk: Bulk, live: Arc<Live>, tenant: Arc<str>, updates: Sender<Update>) {
+pub(super) async fn operations(bulk: Bulk, live: Arc<Live>, principal: Principal, updates: Sender<Update>) {
     let mut previous: Option<BTreeMap<_, _>> = None;
     let mut ticks = live.ticks();
     loop {
-        if let Ok(all) = bulk.recent(&tenant).await {
+        if let Ok(all) = bulk.recent(&principal.tenant).await {
             let states: BTreeMap<_, _> = all.iter().map(|one| (one.id, (one.state, one.processed))).collect();
             for operation in &all {
                 let is_news = match &previous {
@@ -78,7 +79,8 @@ pub(super) async fn operations(bulk: Bulk, live: Arc<Live>, tenant: Arc<str>, up
                     None => operation.finished_at.is_none(),
                     Some(previous) => previous.get(&operation.id) != states.get(&operation.id),
                 };
-                if is_news && updates.send(Update::Operation(Box::new(operation_to_api(operation)))).await.is_err() {
+                let update = || Update::Operation(Box::new(operation_to_api(operation, principal.reads_payloads())));
+                if is_news && updates.send(update()).await.is_err() {
                     return;
                 }
             }

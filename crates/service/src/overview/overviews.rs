@@ -2,12 +2,17 @@
 
 use std::sync::Arc;
 
+use api::v1::dashboard::chart::{Chart, ChartRange};
 use api::v1::dashboard::overview::Overview;
 use api::{ApiResult, Code, Problem};
 use auth::Principal;
 use base::Position;
 use cluster::events::cursor::Cursor;
+use config::settings::Names;
+use observe::activity::Subject;
+use observe::charts::Charts;
 use observe::live::Live;
+use observe::live::series::Sample;
 use tokio::sync::mpsc::channel;
 use tokio::task::JoinSet;
 
@@ -15,7 +20,8 @@ use crate::bulk::Bulk;
 use crate::error::LegacyErrorText;
 use crate::events::Events;
 use crate::filter::visible_queues;
-use crate::overview::figures::{OverviewRequest, overview, positions};
+use crate::overview::chart::{chart_to_api, tier_of};
+use crate::overview::figures::{OverviewRequest, Range, overview, positions};
 use crate::overview::follow;
 use crate::overview::resume::ResumeId;
 use crate::overview::subscription::{StreamRequest, Subscription, Topic};
@@ -30,7 +36,9 @@ const UPDATES_MAX: usize = 16;
 /// Reads and follows the live figures.
 pub struct Overviews {
     shards: Shards,
+    names: Names,
     live: Arc<Live>,
+    charts: Arc<Charts>,
     waiting: Arc<Waiting>,
     bulk: Bulk,
     events: Events,
@@ -41,7 +49,9 @@ impl Overviews {
     pub fn new(parts: &Parts, shards: &Shards) -> Overviews {
         Overviews {
             shards: shards.clone(),
+            names: parts.settings.limits.names,
             live: parts.live.clone(),
+            charts: parts.charts.clone(),
             waiting: parts.waiting.clone(),
             bulk: Bulk::new(parts, shards),
             events: Events::new(parts, shards),
@@ -61,10 +71,33 @@ impl Overviews {
         request.with_tenants &= principal.operates();
         let tenant = principal.tenant.clone();
         let node = self.shards.node().identity().node.clone();
+        let minutes = match request.range {
+            Range::Seconds => Vec::new(),
+            Range::Minutes => self.minutes(&tenant, request.after).await?,
+        };
         let read = self.live.read(move |figures| {
-            (figures.positions.values().copied().collect(), overview(figures, node, &tenant, request))
+            (figures.positions.values().copied().collect(), overview(figures, node, &tenant, request, minutes))
         });
         read.await
+    }
+
+    /// Returns the samples of the last day that end after `after`.
+    async fn minutes(&self, tenant: &Arc<str>, after: u64) -> ApiResult<Vec<Sample>> {
+        let points = self.charts.minutes(Subject::of_tenant(tenant), after).await?;
+        Ok(points.iter().filter_map(|(end, point)| Some(Sample::new(*end, &point.activity, point.backlog?))).collect())
+    }
+
+    /// Returns the chart of a queue. Without `command`, returns that of the principal's tenant, or of all tenants if it
+    /// has none.
+    ///
+    /// # Errors
+    /// The name of the queue is invalid, or this node cannot read its charts at the moment.
+    pub async fn chart(&self, principal: &Principal, command: Option<&str>, range: ChartRange) -> ApiResult<Chart> {
+        let command = command.map(|command| self.names.check(command)).transpose()?;
+        let subject = Subject { tenant: principal.tenant.clone(), command: command.unwrap_or_default().into() };
+        let tier = tier_of(range);
+        let chart = self.charts.chart(subject, tier).await?;
+        Ok(chart_to_api(self.shards.node().identity().node.clone(), tier, &chart))
     }
 
     /// Subscribes to the changes of some topics.
@@ -90,7 +123,12 @@ impl Overviews {
             producers.spawn(follow::cluster(self.shards.node().clone(), self.live.clone(), cursor, sender.clone()));
         }
         if request.topics.contains(&Topic::Operation) {
-            producers.spawn(follow::operations(self.bulk.clone(), self.live.clone(), tenant.clone(), sender.clone()));
+            producers.spawn(follow::operations(
+                self.bulk.clone(),
+                self.live.clone(),
+                principal.clone(),
+                sender.clone(),
+            ));
         }
         if let Some(id) = task {
             producers.spawn(follow::task(self.events.clone(), tenant.clone(), id, sender.clone()));

@@ -8,7 +8,7 @@ use api::v1::dashboard::stream::{QueueRow, QueueRows, Samples};
 use api::v1::resources::PerSecond;
 use observe::live::Figures;
 use observe::live::queues::Row;
-use observe::live::series::{Range, Sample};
+use observe::live::series::Sample;
 
 use crate::overview::figures::{health, positions};
 use crate::overview::subscription::{StreamRequest, Topic, Update};
@@ -70,7 +70,7 @@ impl Viewer {
         // The wall clock was set back.
         self.sample = self.sample.min(figures.now);
         figures.series.touch(&self.tenant, figures.now);
-        let samples = figures.series.samples(&self.tenant, Range::Seconds, self.sample);
+        let samples = figures.series.samples(&self.tenant, self.sample);
         self.sample = samples.last()?.at;
         let rows = samples.iter().map(Sample::values).collect();
         Some(Update::Samples { last: self.sample, samples: Samples { rows } })

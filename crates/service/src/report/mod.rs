@@ -5,6 +5,7 @@
 
 mod check;
 mod details;
+mod log;
 mod refusal;
 mod reporting;
 mod request;

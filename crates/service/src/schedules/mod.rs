@@ -9,3 +9,4 @@ mod view;
 
 pub use request::ScheduleFields;
 pub use service::{NewSchedule, ScheduleRef, Schedules, StoredSchedule};
+pub use view::redact;

@@ -2,8 +2,10 @@
 
 use api::Problem;
 use api::v1::resources::{Blocked, LastRun, NextRun, Schedule, SkippedRuns};
+use auth::Principal;
 use base::{Millis, ScheduleTime};
 use queue::schedules::{Next, Slots, TaskSchedule, Timetable};
+use serde_json::{Map, Value};
 
 use crate::schedules::rule::{Rule, RuleText, unreadable};
 use crate::wire;
@@ -43,6 +45,17 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
         blocked: blocked.map(|problem| Blocked { code: problem.code.name(), detail: problem.detail.to_string() }),
         created_at: wire::time(schedule.created_at),
         updated_at: wire::time(schedule.updated_at),
+    }
+}
+
+/// Replaces the payload of a schedule's task by `null`, unless `principal` may read it.
+pub fn redact(principal: &Principal, schedule: &mut Schedule) {
+    if !principal.reads_payloads() {
+        let mut task: Map<String, Value> = serde_json::from_str(schedule.task.get()).unwrap_or_default();
+        // A request can spell the name in another letter case.
+        task.retain(|name, _| !name.to_ascii_lowercase().starts_with("payload"));
+        task.insert("payload".into(), Value::Null);
+        schedule.task = serde_json::value::to_raw_value(&task).expect("it was JSON");
     }
 }
 

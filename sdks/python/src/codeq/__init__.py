@@ -21,12 +21,14 @@ from .errors import Error, OutcomeUnknown, Problem, Refused, TaskFailed, Unavail
 from .function import TaskFunction, TaskHandle
 from .hooks import Creation, Event, Middleware
 from .job import Fail, Interruption, Job, Release, Retry, current_job
+from .log_handler import LogHandler
 from .options import Backoff, DependsOn, IfFailed, KeyMode, NewTask, TaskOptions
 from .routes.base import Listing
 from .routes.batches import Batch, BatchMember, BatchOptions, BatchResult, BatchState
 from .routes.dead_letters import DeadGroup, DeadGroups
 from .routes.events import Change
 from .routes.filter import Filter
+from .routes.logs import AttemptLog, TaskLogs
 from .routes.operations import Operation
 from .routes.queues import LeaseLengths, Limits, Policy, Queue, QueueBackoff, Retention, StoredPolicy
 from .routes.quotas import Quota, QuotaUsage, ShardUsage, TenantLimits
@@ -37,6 +39,7 @@ from .task import Artifact, Dependency, ServerWarning, Task
 
 __all__ = [
     "Artifact",
+    "AttemptLog",
     "Backoff",
     "Batch",
     "BatchMember",
@@ -63,6 +66,7 @@ __all__ = [
     "LeaseLengths",
     "Limits",
     "Listing",
+    "LogHandler",
     "Middleware",
     "Mismatch",
     "NewTask",
@@ -86,6 +90,7 @@ __all__ = [
     "TaskFailed",
     "TaskFunction",
     "TaskHandle",
+    "TaskLogs",
     "TaskOptions",
     "TenantLimits",
     "Unavailable",

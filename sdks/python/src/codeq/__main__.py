@@ -10,21 +10,8 @@ from pathlib import Path
 
 from .app import Codeq
 from .errors import Error, WorkerFailed
-from .worker import Settings, django
+from .worker import django, flags
 from .worker.child import LOG_FORMAT
-
-OPTIONS: list[tuple[str, type, str, str]] = [
-    ("slots", int, "N", "number of functions that run at once, in threads or in the event loop"),
-    ("processes", int, "N", "run functions in this number of processes instead, one function in each"),
-    ("lease", float, "SECONDS", "time until another worker gets the tasks of a dead one"),
-    ("drain", float, "SECONDS", "time that running tasks have after a signal"),
-    ("stop", float, "SECONDS", "time that tasks have after they were asked to stop"),
-    ("time_limit", float, "SECONDS", "time after which an attempt fails; with --processes, its process is killed"),
-    ("max_memory_mib", int, "MIB", "replace a process after its task if its resident memory has exceeded this"),
-    ("max_tasks", int, "N", "replace a process after this number of tasks"),
-    ("instance", str, "NAME", "name of the worker at the server (default: HOST:PID)"),
-]
-"""The fields of `WorkerOptions`, each with its type, the name of its value and its help."""
 
 
 class NotFound(ValueError):
@@ -34,7 +21,7 @@ class NotFound(ValueError):
 def main() -> int:
     """Starts a worker and returns the exit status.
 
-    0: stopped by a signal. 1: the worker cannot run, or the server refused it. 2: invalid arguments.
+    0: stopped by a signal, or drained. 1: the worker cannot run, or the server refused it. 2: invalid arguments.
     """
     parser = argparse.ArgumentParser(prog="python -m codeq", description="Process tasks of codeq.")
     worker = parser.add_subparsers(dest="command", required=True).add_parser(
@@ -45,11 +32,7 @@ def main() -> int:
     )
     worker.add_argument("app", metavar="MODULE:APP", help="the application, for example shop.tasks:app")
     worker.add_argument("--queues", help="queues to process, separated by commas (default: all of the application)")
-    for name, kind, value, text in OPTIONS:
-        default = getattr(Settings, name)
-        worker.add_argument(
-            f"--{name.replace('_', '-')}", type=kind, metavar=value, help=f"{text} (default: {default})" if default else text
-        )
+    flags.add_to(worker)
     worker.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"], help="default: info")
     arguments = parser.parse_args()
     logging.basicConfig(level=arguments.log_level.upper(), format=LOG_FORMAT)
@@ -57,7 +40,7 @@ def main() -> int:
         app = load(arguments.app)
     except NotFound as error:
         worker.error(str(error))
-    options = {name: value for name, *_ in OPTIONS if (value := getattr(arguments, name)) is not None}
+    options = flags.given(vars(arguments))
     try:
         ready = app.worker(arguments.queues.split(",") if arguments.queues else None, **options)
     except ValueError as error:

@@ -99,6 +99,8 @@ class Codeq(Tasks):
         self._transport: Transport = Http(Tokens(token, token_file), ssl_context, proxy)
         self.tasks: dict[str, TaskFunction[..., Any, Any]] = {}
         """The task functions by queue."""
+        self._factory: Callable[[], Codeq] | None = None
+        """Builds this application in a worker process, if it is no global variable. It must be picklable."""
         self.middleware: list[Middleware] = []
         self.hooks: list[Callable[[Event], object]] = []
         self.schedules = Schedules(self)
@@ -202,7 +204,7 @@ class Codeq(Tasks):
         return Worker(self, {name: self.tasks[name] for name in names}, Settings(**options))
 
     def work(self, queues: Iterable[str] | None = None, **options: Unpack[WorkerOptions]) -> None:
-        """Processes tasks until the process receives SIGINT or SIGTERM. The parameters are those of `worker`."""
+        """Processes tasks until the process receives SIGINT or SIGTERM, or is drained. The parameters are those of `worker`."""
         self.worker(queues, **options).run()
 
     # Tests and connections

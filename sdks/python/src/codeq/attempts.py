@@ -15,6 +15,7 @@ from .batching import send_items
 from .calls import Answer, Calls, Flow, Hangup, Request, post
 from .convert import dump
 from .errors import Error, OutcomeUnknown, Problem, Refused
+from .logs import Piece
 from .task import Task
 from .version import USER_AGENT
 
@@ -22,6 +23,8 @@ CLAIM_RETRY = 2.0
 """Time in seconds for which a claim is tried at all servers before the worker reports an outage."""
 REPORT_RETRY = 120.0
 """Time in seconds for which the worker tries to report an outcome. It is long because finished work would be lost."""
+LOG_ANSWER = 2.0
+"""Time in seconds that the server has to accept log lines."""
 ERROR_MAX = 1 << 16
 """Highest value of the server's `limits.maxErrorBytes`. The server truncates longer errors too."""
 LEASE_LOST = frozenset({"lease_lost", "not_in_progress", "not_owner", "task_not_found"})
@@ -29,6 +32,8 @@ LEASE_LOST = frozenset({"lease_lost", "not_in_progress", "not_owner", "task_not_
 STATE_MAX = 64 << 10
 """The server's limit for the names and values of a task's saved state, in bytes."""
 STATE_TOO_LARGE = "state_too_large"
+DRAINING = "worker_draining"
+"""The code with which the server refuses the claims of a process that an operator drains."""
 NO_SPACE = "no_space"
 """The code with which the server refuses a large result while its disk is full. It still accepts small ones."""
 
@@ -112,6 +117,8 @@ class Claimant:
     instance: str
     slots: int
     lease: float
+    header: str
+    """The value of the header `Codeq-Worker`."""
 
 
 def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int, wait: float, hangup: Hangup) -> Flow[list[Task]]:
@@ -121,7 +128,7 @@ def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int
     if len(queues) > 1:
         # By priority, so that no queue starves another one of the same priority.
         members["order"] = "priority"
-    headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}"}
+    headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}", "Codeq-Worker": claimant.header}
     request = post(
         "tasks/claim/batch", dump(members), is_idempotent=False, wait=wait, headers=headers, is_urgent=True, hangup=hangup
     )
@@ -165,6 +172,16 @@ def save(calls: Calls, task: Task, name: str, text: bytes) -> Flow[None]:
         raise Refused(Problem(413, STATE_TOO_LARGE, f"the value has {size} bytes, the limit is {STATE_MAX}", definite=True))
     body = b'{"leaseToken":%b,"state":{%b:%b}}' % (dump(task.lease_token), dump(name), text)
     yield from calls.call(post(f"tasks/{quote(task.id, safe='')}/save", body))
+
+
+def log(calls: Calls, task: Task, piece: Piece) -> Flow[None]:
+    """Stores a piece of the log of a claimed task. Never pauses, and repeats the call once after a lost answer."""
+    body = dump({"leaseToken": task.lease_token, "text": piece.content.decode(), "offset": piece.offset})
+    request = post(f"tasks/{quote(task.id, safe='')}/logs", body, is_urgent=True)
+    try:
+        yield from calls.call(request, 0, LOG_ANSWER)
+    except OutcomeUnknown:
+        yield from calls.call(request, 0, LOG_ANSWER)
 
 
 def release(calls: Calls, task: Task, delay: float) -> Flow[None]:

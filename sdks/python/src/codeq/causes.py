@@ -13,13 +13,13 @@ IMPLICIT_MODULES = ("builtins", "__main__", "__mp_main__")
 """Modules that are no part of the name of a type. The last one is the main program in a worker process."""
 
 
-def describe(error: BaseException, cause: BaseException) -> dict[str, str]:
-    """Returns the members of a report: the type of `cause`, and the traceback of `error` if it was raised."""
+def describe(error: BaseException, cause: BaseException, stack: str | None = None) -> dict[str, str]:
+    """Returns the members of a report: the type of `cause`, and `stack` or else the traceback of `error` if it was raised."""
     kind = type(cause)
     name = kind.__qualname__ if kind.__module__ in IMPLICIT_MODULES else f"{kind.__module__}.{kind.__qualname__}"
     members = {"errorType": _encoded(name)[:TYPE_MAX].decode(errors="ignore")}
-    if error.__traceback__ or cause.__traceback__:
-        members["errorStack"] = _without_middle(_encoded(stack_of(error)))
+    if stack or error.__traceback__ or cause.__traceback__:
+        members["errorStack"] = _without_middle(_encoded(stack or stack_of(error)))
     return members
 
 

@@ -19,6 +19,7 @@ from . import attempts
 from .calls import Flow
 from .convert import dump
 from .errors import Problem, Refused
+from .logs import line_of
 from .options import NewTask, seconds
 from .parts import asplit, split
 from .task import Task
@@ -79,10 +80,11 @@ class Release(Exception):
 class Job:
     """A task in progress. Handlers get it from `current_job`."""
 
-    def __init__(self, task: Task, app: Codeq) -> None:
-        """`app` is the application whose worker processes the task."""
+    def __init__(self, task: Task, app: Codeq, log_to: Callable[[Job, bytes], None] | None = None) -> None:
+        """`app` is the application whose worker processes the task. `log_to` gets the lines of its log."""
         self.task = task
         self.app = app
+        self._log_to = log_to
         self.group: Sequence[Job] = ()
         """For a function that takes many tasks: the jobs of its call, in the order of the payloads."""
         self.artifacts: list[dict[str, str]] = []
@@ -142,6 +144,17 @@ class Job:
     async def aprogress(self, percent: float, text: str = "") -> None:
         """Like `progress`, for handlers with `async def`."""
         await self.app._transport.adrive(attempts.progress(self.app._calls, self.task, percent, text))
+
+    def log(self, text: object) -> None:
+        """Adds a line to the log of this attempt, which the server stores. Never fails, and does not wait for the server.
+
+        Any thread or coroutine can call it. Lines after the end of the attempt are ignored.
+        """
+        self._add_line(line_of(text))
+
+    def _add_line(self, line: bytes) -> None:
+        if log_to := self._log_to:
+            log_to(self, line)
 
     def attach(self, name: str, content: bytes | None = None, *, url: str | None = None, content_type: str | None = None) -> None:
         """Adds a file to the result: its `content`, which the server stores, or the `url` at which it is stored."""
@@ -261,9 +274,14 @@ def _check_name(name: str) -> None:
 _current: contextvars.ContextVar[Job] = contextvars.ContextVar("codeq_job")
 
 
+def running_job() -> Job | None:
+    """Returns the task in progress, or `None` outside of a handler."""
+    return _current.get(None)
+
+
 def current_job() -> Job:
     """Returns the task in progress. Raises `RuntimeError` outside of a handler."""
-    job = _current.get(None)
+    job = running_job()
     if job is None:
         raise RuntimeError("current_job() works only in a handler that processes a task")
     return job

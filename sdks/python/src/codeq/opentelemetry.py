@@ -60,7 +60,11 @@ class OpenTelemetry(Middleware):
 
 
 def _attributes(operation: str, queue: str | None, count: int) -> dict[str, str | int]:
-    attributes: dict[str, str | int] = {"messaging.system": "codeq", "messaging.operation.type": operation}
+    attributes: dict[str, str | int] = {
+        "messaging.system": "codeq",
+        "messaging.operation.name": operation,
+        "messaging.operation.type": operation,
+    }
     if queue:
         attributes["messaging.destination.name"] = queue
     if count != 1:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
@@ -10,6 +11,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
+
+QUEUE_NAME = re.compile(r"[A-Za-z0-9._:-]{1,128}")
+"""The names that the server accepts for a queue."""
 
 
 @dataclass(frozen=True)

@@ -114,6 +114,12 @@ class Task:
     """Its stack trace."""
     saved_state: dict[str, Any] | None = None
     """What its attempts had saved when it was claimed or read. Lists omit it."""
+    instance: str | None = None
+    """The process that holds the lease, by default `HOST:PID`."""
+    has_logs: bool = False
+    """Whether a handler has logged lines. `Codeq.logs` reads them."""
+    redacted: bool = False
+    """Whether the payload and the result are missing because the token may not read them."""
 
     @staticmethod
     def parse(members: dict[str, Any], record: dict[str, Any] | None = None) -> Task:
@@ -195,5 +201,8 @@ _MEMBERS: dict[str, tuple[str, Callable[[Any], object] | None]] = {
     "errorType": ("error_type", None),
     "errorStack": ("error_stack", None),
     "savedState": ("saved_state", None),
+    "instance": ("instance", None),
+    "hasLogs": ("has_logs", None),
+    "redacted": ("redacted", None),
 }
 """The optional members of a task in a response, each with its field and the conversion of its value."""

@@ -9,7 +9,6 @@ import asyncio
 import base64
 import contextvars
 import json
-import re
 import threading
 import time
 from collections.abc import Callable, Coroutine
@@ -24,7 +23,9 @@ from .errors import Refused
 from .execution import Execution
 from .hooks import Event, EventKind, emit
 from .job import Job, context_of
+from .logs import LogBuffer
 from .memory_batches import MemoryBatches
+from .options import QUEUE_NAME
 from .session import PREFIX
 from .task import ENDED, Task
 from .transport import Transport
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
 
 TASKS = "/v1/codeq/tasks"
 BATCHES = "/v1/codeq/batches"
-QUEUE_NAME = re.compile(r"[A-Za-z0-9._:-]{1,128}")
 RELEASES_MAX = 100
 """A test that returns a task more often than this fails, because it would never end."""
 
@@ -51,6 +51,7 @@ class TestServer(Transport):
         self._records: dict[str, dict[str, Any]] = {}
         self._keys: dict[tuple[str, str], str] = {}
         self._files: dict[tuple[str, str], bytes] = {}
+        self._logs: dict[str, dict[Job, LogBuffer]] = {}
         self._batches = MemoryBatches(self._enqueue, self._records)
         self._lock = threading.RLock()
         """Makes creating and claiming a task atomic. Handlers run without the lock, because they may create tasks in any thread."""
@@ -82,9 +83,10 @@ class TestServer(Transport):
         function, releases = self._app.tasks[task["command"]], 0
         while task["state"] not in ENDED:
             task["attempts"] += 1
-            job = Job(Task.parse(task), self._app)
+            job = Job(Task.parse(task), self._app, self._log)
             # Failed assertions of pytest and Ctrl-C are no outcomes; they end the test.
             [outcome] = context_of(job).run(Execution(function, [job], self._app.middleware).run, _finish, (Exception, SystemExit))
+            job._log_to = None
             report = outcome.report
             kind: EventKind = "failed"
             if report is None:
@@ -103,6 +105,11 @@ class TestServer(Transport):
             else:
                 task["lastError"], kind = report.error, "retried"
             emit(self._app.hooks, Event(kind, job.task, outcome.error))
+
+    def _log(self, job: Job, line: bytes) -> None:
+        with self._lock:
+            self._tasks[job.id]["hasLogs"] = True
+            self._logs.setdefault(job.id, {}).setdefault(job, LogBuffer()).add(line)
 
     def _store(self, job: Job) -> list[dict[str, Any]]:
         """Keeps the artifacts of a job, and returns them as a result lists them."""
@@ -150,6 +157,9 @@ class TestServer(Transport):
                 time.sleep(min(request.wait, 0.01))  # Another thread may run the task.
                 return _problem(404, "result_not_found", "the task has not finished")
             return _answer(200, {"task": task, "result": self._records[task["id"]]})
+        if action == "logs":
+            with self._lock:
+                return _answer(200, {"logs": [_shown(job, kept) for job, kept in self._logs.get(task["id"], {}).items()]})
         if action in ("save", "children") and task["state"] != "LEASED":
             return _problem(409, "lease_lost", "the lease has ended")
         if action == "save":
@@ -236,6 +246,14 @@ def _finish(result: Coroutine[Any, Any, Any]) -> Any:
     if outcome[1]:
         raise outcome[1]
     return outcome[0]
+
+
+def _shown(job: Job, kept: LogBuffer) -> dict[str, Any]:
+    """Returns the log of an attempt as the server shows it."""
+    pieces = kept.pieces()
+    omitted = pieces[-1].end - sum(len(piece.content) for piece in pieces)
+    text = f"\n... {omitted} bytes are missing ...\n".join(piece.content.decode() for piece in pieces)
+    return {"attempt": job.attempt, "text": text, "omittedBytes": omitted}
 
 
 def _answer(status: int, members: dict[str, Any]) -> Answer:

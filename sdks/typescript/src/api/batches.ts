@@ -173,7 +173,7 @@ export class Batches<H = Handlers> {
 
   /** Yields the batches that `filter` selects, the newest first. */
   async *list(filter: BatchFilter = {}): AsyncGenerator<Batch, void> {
-    yield* this.#routes.pages<Batch>(pathOf("batches"), "batches", filterQuery(filter), CURRENT);
+    yield* this.#routes.pages<Batch>(pathOf("batches"), "batches", filterQuery(filter), { firstQuery: CURRENT });
   }
 
   tasks(id: string): AsyncGenerator<BatchMember, void> {

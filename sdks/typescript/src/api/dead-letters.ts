@@ -3,6 +3,7 @@ import { seconds } from "../checks.js";
 import type { Task, TaskRecord } from "../task.js";
 import { CURRENT, filterQuery, type TaskFilter } from "./filter.js";
 import type { Operation, OperationOptions } from "./operations.js";
+import type { ListOptions } from "./list-options.js";
 import { pathOf, type Routes } from "./routes.js";
 
 export type DeadFilter = Omit<TaskFilter, "state">;
@@ -40,9 +41,10 @@ export class DeadLetters {
   }
 
   /** Yields the dead letters with their payloads, the latest first. */
-  async *list(filter: DeadFilter = {}): AsyncGenerator<Task, void> {
+  async *list(filter: DeadFilter = {}, options: ListOptions = {}): AsyncGenerator<Task, void> {
     const query = { ...filterQuery(filter), include: "payload" };
-    for await (const record of this.#routes.pages<TaskRecord>(pathOf("dlq"), "tasks", query, CURRENT)) yield this.#taskOf(record);
+    const records = this.#routes.pages<TaskRecord>(pathOf("dlq"), "tasks", query, { ...options, firstQuery: CURRENT });
+    for await (const record of records) yield this.#taskOf(record);
   }
 
   /** Returns the largest groups. `partial` is true if they count only a part of the dead letters. */

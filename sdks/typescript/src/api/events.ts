@@ -19,7 +19,7 @@ export interface HistoryEntry extends ErrorDetails {
   from?: State;
   to?: State;
   attempt?: number;
-  actor?: { kind: "producer" | "worker" | "admin" | "system"; workerId?: string };
+  actor?: { kind: "producer" | "worker" | "admin" | "system"; workerId?: string; instance?: string };
   reason?: string;
   delayMs?: number;
   leaseMs?: number;

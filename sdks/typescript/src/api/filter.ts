@@ -12,6 +12,14 @@ export interface TaskFilter {
   ids?: readonly string[];
   labels?: Readonly<Record<string, string>>;
   workerId?: string;
+  /** The process that holds the task, such as `web-1:4711`. */
+  instance?: string;
+  /** The short id that the dashboard and the command line show. */
+  shortId?: string;
+  /** 2 to 200 characters of the payload, in any case. */
+  payloadContains?: string;
+  /** Values in the payload by their paths: `{ "order.id": 100015 }`. A path through an array matches any item. */
+  payloadFields?: Readonly<Record<string, string | number | bigint | boolean | null>>;
   scheduleId?: string;
   /** A batch, with the batches that its tasks have added. */
   batchId?: string;
@@ -36,12 +44,14 @@ export interface TaskFilter {
 export const CURRENT: Query = { consistency: "linearizable", wait: "10s" };
 
 /** @internal Converts a filter to parameters. The server refuses unknown ones. */
-export function filterQuery({ queue, labels = {}, ...rest }: (TaskFilter | BatchFilter) & Pick<TaskFilter, "queue">): Query {
-  for (const [field, value] of Object.entries({ queue, ...rest })) {
+export function filterQuery(filter: (TaskFilter | BatchFilter) & Pick<TaskFilter, "queue" | "payloadFields">): Query {
+  const { queue, labels = {}, payloadFields, ...rest } = filter;
+  const payloadField = payloadFields && Object.entries(payloadFields).map(([path, value]) => `${path}:${String(value)}`);
+  for (const [field, value] of Object.entries({ queue, payloadFields: payloadField, ...rest })) {
     if (value instanceof Date) checkDate(field, value);
     // Without a parameter, the filter would select all tasks.
     if (Array.isArray(value) && value.length === 0) throw new CodeqError("invalid_field", `${field} must not be empty`, { field });
   }
   const label = Object.entries(labels).map(([name, value]) => `${name}:${value}`);
-  return { command: queue, label: label.length > 0 ? label : undefined, ...rest };
+  return { command: queue, label: label.length > 0 ? label : undefined, payloadField, ...rest };
 }

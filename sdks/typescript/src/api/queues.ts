@@ -83,9 +83,28 @@ export interface WorkerInfo {
   waiting: number;
   nodes: string[];
   /** The processes that have named themselves in their claims. */
-  instances?: { instance: string; agent?: string; commands: string[]; waiting: number; lastClaimAt: string }[];
+  instances?: WorkerInstance[];
   lastClaimAt?: string;
   lastExtendAt?: string;
+}
+
+/** A process of a worker. Older servers and SDKs lack the optional members. */
+export interface WorkerInstance {
+  /** By default `HOST:PID`. */
+  instance: string;
+  agent?: string;
+  commands: string[];
+  waiting: number;
+  lastClaimAt: string;
+  host?: string;
+  slots?: number;
+  /** The number of tasks that it holds. */
+  tasks?: number;
+  nodes?: string[];
+  lastSeenAt?: string;
+  draining?: boolean;
+  /** Whether its SDK follows `drainWorker`. */
+  canDrain?: boolean;
 }
 
 export class Queues {
@@ -107,6 +126,11 @@ export class Queues {
   /** Yields the workers that hold tasks or have sent a request within the last hour. */
   workers(queue?: string): AsyncGenerator<WorkerInfo, void> {
     return this.#routes.pages(pathOf("workers"), "workers", { command: queue });
+  }
+
+  /** Tells the process `instance` to claim no more tasks, and to end when its running tasks have. */
+  drainWorker(instance: string): Promise<WorkerInstance> {
+    return this.#routes.set("POST", pathOf("workers", instance, "drain"), {});
   }
 
   /** Lets claims skip the queue, for `durationMs` or until `resume`. */

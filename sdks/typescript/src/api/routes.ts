@@ -1,6 +1,7 @@
 /** What the typed routes share: paths, queries and pages. */
 import type { Call, Calls } from "../calls.js";
 import { checkDate } from "../checks.js";
+import type { ListOptions } from "./list-options.js";
 
 type Value = string | number | boolean | Date | readonly string[] | undefined;
 export type Query = Readonly<Record<string, Value>>;
@@ -27,8 +28,8 @@ export function withQuery(path: string, query: Query): string {
 export class Routes {
   constructor(readonly calls: Calls) {}
 
-  async get<Body>(path: string, query: Query = {}): Promise<Body> {
-    return (await this.calls.call<Body>({ method: "GET", path: withQuery(path, query), isIdempotent: true })).body;
+  async get<Body>(path: string, query: Query = {}, signal?: AbortSignal): Promise<Body> {
+    return (await this.calls.call<Body>({ method: "GET", path: withQuery(path, query), isIdempotent: true, signal })).body;
   }
 
   /** Sends a request whose repetition is harmless. `body` is an object, or its JSON. */
@@ -42,11 +43,21 @@ export class Routes {
   }
 
   /** Yields the items of the list `member` from all pages. Only the request for the first page has `firstQuery`. */
-  async *pages<Item>(path: string, member: string, query: Query = {}, firstQuery: Query = {}): AsyncGenerator<Item, void> {
+  async *pages<Item>(
+    path: string,
+    member: string,
+    query: Query = {},
+    { firstQuery = {}, signal, onProgress }: ListOptions & { firstQuery?: Query } = {},
+  ): AsyncGenerator<Item, void> {
     let cursor: string | undefined;
+    let scanned = 0;
     do {
-      const page = await this.get<Record<string, unknown>>(path, { ...query, ...(cursor === undefined ? firstQuery : { cursor }) });
-      yield* page[member] as Item[];
+      signal?.throwIfAborted();
+      const page = await this.get<Record<string, unknown>>(path, { ...query, ...(cursor === undefined ? firstQuery : { cursor }) }, signal);
+      const items = page[member] as Item[];
+      scanned += (page.scanned as number | undefined) ?? items.length;
+      onProgress?.(scanned);
+      yield* items;
       cursor = page.nextCursor as string | undefined;
     } while (cursor !== undefined);
   }

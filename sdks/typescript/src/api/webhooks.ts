@@ -1,6 +1,7 @@
 /** Webhooks: the calls with which the server sends results to a URL. */
 import { createHmac, timingSafeEqual } from "node:crypto";
 
+import { checkDate } from "../checks.js";
 import { CodeqError } from "../errors.js";
 import { parse } from "../json.js";
 import { pathOf, type Routes } from "./routes.js";
@@ -19,6 +20,16 @@ export interface Delivery {
   endedAt: string;
 }
 
+/** Selects the results that are sent again. */
+export interface DeliveryFilter {
+  queue?: string;
+  /** Default: `FAILED`. */
+  state?: Delivery["state"];
+  urlPrefix?: string;
+  finishedAfter?: Date;
+  finishedBefore?: Date;
+}
+
 /** The body of a call. */
 export interface WebhookBody {
   taskId: string;
@@ -33,7 +44,7 @@ export interface WebhookBody {
 }
 
 export interface VerifyOptions {
-  /** The server's setting `webhook.hmacSecret`. */
+  /** The secret of the tenant, or the server's setting `webhook.hmacSecret`. */
   secret: string;
   /** The headers of the call, as `node:http` or `fetch` has them. */
   headers: Readonly<Record<string, string | string[] | undefined>> | { get(name: string): string | null };
@@ -59,6 +70,12 @@ export class Webhooks {
   /** Sends the result of an ended task to its webhook again. */
   redeliver(taskId: string): Promise<Delivery> {
     return this.#routes.act(pathOf("tasks", taskId, "redeliver"));
+  }
+
+  /** Sends the results that meet all conditions again, and returns their number. */
+  async redeliverMany({ queue, ...filter }: DeliveryFilter = {}): Promise<number> {
+    for (const [name, value] of Object.entries(filter)) if (value instanceof Date) checkDate(name, value);
+    return (await this.#routes.act<{ redelivered: number }>(pathOf("webhooks", "redeliver"), { command: queue, ...filter })).redelivered;
   }
 }
 

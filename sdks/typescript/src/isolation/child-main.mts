@@ -6,7 +6,9 @@ import { CodeqError, InterruptedError, type Interruption, PermanentError } from 
 import type { Handler, Job } from "../handlers.js";
 import { jobCalls } from "../job-calls.js";
 import { stringify } from "../json.js";
+import { lineOf } from "../logs.js";
 import { ChildLink } from "./link.js";
+import { ChildLog } from "./log.js";
 import { type FromChild, type JobData, sendError, type ToChild, wrap } from "./messages.js";
 
 /** The argument of `process.kill` for this process and those that it has started. */
@@ -21,6 +23,7 @@ const WATCH_PARENT = `
 const owners = new AsyncLocalStorage<JobData>();
 let running: JobData | undefined;
 let runningLink: ChildLink | undefined;
+let runningLog: ChildLog | undefined;
 let handler: Handler | undefined;
 let controller = new AbortController();
 let interruption: Interruption | undefined;
@@ -28,6 +31,13 @@ let interruption: Interruption | undefined;
 function send(message: FromChild): void {
   if (parentPort) parentPort.postMessage(wrap(message));
   else process.send?.(wrap(message));
+}
+
+/** Sends the message that ends a task, after the last lines of its log. */
+function sendLast(message: FromChild): void {
+  runningLog?.flush();
+  runningLog = undefined;
+  send(message);
 }
 
 async function load(module: string, name: string): Promise<Handler> {
@@ -68,6 +78,9 @@ async function run({ module, name, payload, job: data, link: linkData }: ToChild
       if (running === data) send({ type: "progress", percent, text });
       return Promise.resolve();
     },
+    log: (...values) => {
+      if (running === data) (runningLog ??= new ChildLog((lines) => { send({ type: "log", lines }); })).add(lineOf(values));
+    },
     attach: (artifact) => {
       if (running === data) send({ type: "attach", artifact });
     },
@@ -75,9 +88,9 @@ async function run({ module, name, payload, job: data, link: linkData }: ToChild
   const memoryBytes = (): number => (parentPort ? process.memoryUsage().heapUsed : process.memoryUsage.rss());
   try {
     handler ??= await load(module, name);
-    send({ type: "returned", json: resultJson(await owners.run(data, handler, payload, job)), memoryBytes: memoryBytes() });
+    sendLast({ type: "returned", json: resultJson(await owners.run(data, handler, payload, job)), memoryBytes: memoryBytes() });
   } catch (error) {
-    send({ type: "threw", error: sendError(error), memoryBytes: memoryBytes() });
+    sendLast({ type: "threw", error: sendError(error), memoryBytes: memoryBytes() });
   }
   running = undefined;
 }
@@ -86,7 +99,7 @@ async function run({ module, name, payload, job: data, link: linkData }: ToChild
 function uncaught(thrown: unknown): void {
   const owner = owners.getStore();
   const error = sendError(thrown);
-  if (running && (owner ?? running) === running) send({ type: "uncaught", error });
+  if (running && (owner ?? running) === running) sendLast({ type: "uncaught", error });
   else send({ type: "stray", error, owner: owner && { id: owner.id, queue: owner.queue } });
 }
 

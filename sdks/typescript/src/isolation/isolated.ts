@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 import { checkNames, checkNumber } from "../checks.js";
 import { CodeqError, InterruptedError, ReleaseError } from "../errors.js";
 import type { Handler } from "../handlers.js";
-import { LINK, type LinkedJob } from "../job-calls.js";
+import { LINK, type LinkedJob, LOG } from "../job-calls.js";
 import { parse } from "../json.js";
 import { withDetails, withType } from "../stacks.js";
 import { TIMER_MAX_MS } from "../time.js";
@@ -148,6 +148,9 @@ class Runner {
           break;
         case "progress":
           job.progress(message.percent, message.text).catch(() => undefined);
+          break;
+        case "log":
+          job[LOG]?.(message.lines);
           break;
         case "attach":
           job.attach(message.artifact);

@@ -13,9 +13,10 @@ import {
 } from "../errors.js";
 import type { Job, JobCalls, NewArtifact } from "../handlers.js";
 import type { LinkData, LinkRequests } from "../job-calls.js";
+import type { Lines } from "../logs.js";
 import { detailsOf, withDetails } from "../stacks.js";
 
-export type JobData = Omit<Job, "signal" | "interruption" | "progress" | "attach" | keyof JobCalls>;
+export type JobData = Omit<Job, "signal" | "interruption" | "progress" | "log" | "attach" | keyof JobCalls>;
 
 /** A call of a method of the job's `Link` in the worker. */
 export interface LinkRequest {
@@ -41,6 +42,7 @@ export type FromChild =
   /** The module is imported, and the first task starts. */
   | { type: "loaded" }
   | { type: "progress"; percent: number; text: string | undefined }
+  | { type: "log"; lines: Lines }
   | { type: "attach"; artifact: NewArtifact }
   /** The running task has failed with an uncaught exception. */
   | { type: "uncaught"; error: SentError }

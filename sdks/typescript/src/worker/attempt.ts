@@ -3,12 +3,14 @@ import { type Calls, post } from "../calls.js";
 import { checkNumber } from "../checks.js";
 import { CodeqError, describe, InterruptedError, type Interruption, PermanentError, ReleaseError, RetryError } from "../errors.js";
 import { type Job, type NewArtifact, storedResult } from "../handlers.js";
-import { jobCalls, type Link, LINK, type LinkedJob } from "../job-calls.js";
+import { jobCalls, type Link, LINK, type LinkedJob, LOG } from "../job-calls.js";
+import { lineOf, type Lines } from "../logs.js";
 import type { Middleware } from "../middleware.js";
 import { detailsOf, withDetails, withType } from "../stacks.js";
 import { dateOf, type TaskRecord, taskPath, traceOf } from "../task.js";
 import { TIMER_MAX_MS } from "../time.js";
 import { ServerLink } from "./link.js";
+import { type Logs, UnsentLog } from "./logs.js";
 import type { Outcome } from "./reports.js";
 
 /** How long a handler may continue after its lease was lost. Then the worker gives its slot to another task. */
@@ -31,12 +33,23 @@ export type Verdict =
 
 export const RELEASE: Verdict = { kind: "release", delayMs: 0 };
 
+/** What the attempts of a worker share. */
+export interface Shared {
+  calls: Calls;
+  middleware: readonly Middleware[];
+  logs: Logs;
+}
+
 export class Attempt {
   readonly task: TaskRecord;
   readonly job: Job;
   readonly #calls: Calls;
   readonly #middleware: readonly Middleware[];
+  readonly #logs: Logs;
   readonly #leaseMs: number;
+  #log: UnsentLog | undefined;
+  /** The time at which the server ends the attempt. */
+  #limitAt = Infinity;
   #link: Link | undefined;
   /** Made on demand, because a signal costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
@@ -46,10 +59,11 @@ export class Attempt {
   /** Set while the handler runs. */
   #resolve: ((verdict: Verdict) => void) | undefined;
 
-  constructor({ calls, middleware }: { calls: Calls; middleware: readonly Middleware[] }, task: TaskRecord, leaseMs: number) {
+  constructor({ calls, middleware, logs }: Shared, task: TaskRecord, leaseMs: number) {
     this.task = task;
     this.#calls = calls;
     this.#middleware = middleware;
+    this.#logs = logs;
     this.#leaseMs = leaseMs;
     this.job = Attempt.#jobOf(this);
   }
@@ -59,7 +73,10 @@ export class Attempt {
     return new Promise((resolve) => {
       this.#resolve = resolve;
       const limitMs = (this.task.attemptTimeoutSeconds ?? Infinity) * 1000 - BEFORE_LIMIT_MS;
-      if (limitMs <= TIMER_MAX_MS) this.#timer = setTimeout(() => { this.interrupt("timeout"); }, limitMs);
+      if (limitMs <= TIMER_MAX_MS) {
+        this.#limitAt = performance.now() + limitMs + BEFORE_LIMIT_MS;
+        this.#timer = setTimeout(() => { this.interrupt("timeout"); }, limitMs);
+      }
       void this.#handle(handler);
     });
   }
@@ -83,6 +100,11 @@ export class Attempt {
     clearTimeout(this.#timer);
     this.#resolve?.(verdict);
     this.#resolve = undefined;
+  }
+
+  /** Sends the last lines of an attempt that has ended. Returns nothing if it has logged none. */
+  finishLog(): Promise<void> | undefined {
+    return this.#log?.finish(this.#limitAt - performance.now());
   }
 
   async #handle(handler: (payload: unknown, job: Job) => unknown): Promise<void> {
@@ -132,6 +154,10 @@ export class Attempt {
     await this.#calls.call(post(`${taskPath(this.task.id)}/heartbeat`, body));
   }
 
+  #addLines(lines: Lines): void {
+    if (this.#resolve) (this.#log ??= new UnsentLog(this.#logs, this.task)).add(lines);
+  }
+
   #attach({ name, contentType, ...source }: NewArtifact): void {
     const content = "url" in source ? { url: source.url } : { contentBase64: Buffer.from(source.content).toString("base64") };
     (this.#artifacts ??= []).push({ name, contentType, ...content });
@@ -161,6 +187,9 @@ export class Attempt {
         recorded.catch(() => undefined);
         return recorded;
       },
+      log: (...values) => {
+        attempt.#addLines(lineOf(values));
+      },
       attach: (artifact) => {
         attempt.#attach(artifact);
       },
@@ -171,6 +200,9 @@ export class Attempt {
       addBatch,
       batchResults,
       [LINK]: link,
+      [LOG]: (lines) => {
+        attempt.#addLines(lines);
+      },
       get signal() {
         return (attempt.#controller ??= new AbortController()).signal;
       },

@@ -38,6 +38,8 @@ export interface Claimant {
   start(task: TaskRecord): void;
   emit(event: WorkerEvent): void;
   refused(error: CodeqError): void;
+  /** An operator drains the process. */
+  drained(): void;
 }
 
 export class Claims {
@@ -119,6 +121,10 @@ export class Claims {
     const { draining: signal, isTokenRenewed, servers } = this.#worker;
     if (signal.aborted) return;
     const { status = 503, code } = error;
+    if (code === "worker_draining") {
+      this.#worker.drained();
+      return;
+    }
     const isRenewing = status === 401 && isTokenRenewed && (this.#wasAccepted || code === "token_expired");
     if (status < 500 && status !== 408 && status !== 429 && !isRenewing) {
       this.#worker.refused(error);

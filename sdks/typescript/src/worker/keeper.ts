@@ -26,7 +26,8 @@ export interface Claim {
 
 export interface KeeperSettings {
   leaseMs: number;
-  userAgent: string;
+  /** The headers of claims. */
+  headers: Record<string, string>;
 }
 
 export interface Keeper {
@@ -47,9 +48,9 @@ export class LocalKeeper implements Keeper {
   readonly #brief = new AbortController();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(calls: Calls, { leaseMs, userAgent }: KeeperSettings, interrupt: Interrupt) {
+  constructor(calls: Calls, { leaseMs, headers }: KeeperSettings, interrupt: Interrupt) {
     this.#calls = calls;
-    this.#headers = { "user-agent": userAgent };
+    this.#headers = headers;
     this.leases = new Leases(calls, leaseMs, interrupt);
     setMaxListeners(0, this.#long.signal, this.#brief.signal);
   }

@@ -3,9 +3,9 @@
  *
  * It stops in phases. First it claims no more tasks, and running handlers have `graceMs` to finish. Then it aborts the signals of the
  * remaining handlers, which have `stopMs` to end. Finally it returns the remaining tasks and ignores what their handlers still do. It extends
- * the leases in all phases.
+ * the leases in all phases. If an operator drains the worker, the first phase has no time limit until the worker is also stopped.
  */
-import { setMaxListeners } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Calls, post } from "../calls.js";
@@ -13,16 +13,17 @@ import { checkNumber } from "../checks.js";
 import { CodeqError } from "../errors.js";
 import type { Handler, Job } from "../handlers.js";
 import { HttpEndpoint } from "../http/server.js";
-import { userAgent } from "../identity.js";
+import { claimHeaders } from "../identity.js";
 import { aroundHandler, type Middleware } from "../middleware.js";
 import { pauseMs } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
 import { within } from "../time.js";
-import { Attempt, RELEASE, type Verdict } from "./attempt.js";
+import { Attempt, RELEASE, type Shared, type Verdict } from "./attempt.js";
 import { Claims } from "./claims.js";
 import { type CompletedEvent, notify, type WorkerEvent } from "./events.js";
 import { type Keeper, LocalKeeper } from "./keeper.js";
 import { type Interrupt, isLeaseLost, leaseKey } from "./leases.js";
+import { Logs } from "./logs.js";
 import { handlersOf, type Settings, settingsOf, type WorkerOptions } from "./options.js";
 import { type Outcome, Reports, type Settled } from "./reports.js";
 import { Slots } from "./slots.js";
@@ -54,6 +55,7 @@ const LAST_REPORTS_MS = 5_000;
 
 export class Worker {
   readonly #owner: Owner;
+  readonly #shared: Shared;
   readonly #handlers: ReadonlyMap<string, Handler>;
   readonly #settings: Settings;
   readonly #keeper: Keeper;
@@ -64,6 +66,8 @@ export class Worker {
   readonly #summary: WorkerSummary = { completed: 0, failed: 0, retried: 0, released: 0, lost: 0 };
   /** Aborted when the worker claims no more tasks. */
   readonly #draining = new AbortController();
+  /** Aborted when the grace period begins. */
+  readonly #stopping = new AbortController();
   readonly #finished: Promise<WorkerSummary>;
   #releasesInARow = 0;
   /** Ends the grace period early. */
@@ -74,6 +78,7 @@ export class Worker {
   /** @internal */
   constructor(owner: Owner, handlers: object, options: WorkerOptions) {
     this.#owner = owner;
+    this.#shared = { calls: owner.calls, middleware: owner.middleware, logs: new Logs(owner.calls) };
     this.#settings = settingsOf(options);
     this.#handlers = handlersOf(handlers, this.#settings.concurrency, options.queues);
     this.#slots = new Slots(this.#settings.concurrency);
@@ -88,8 +93,8 @@ export class Worker {
   }
 
   /**
-   * Settles when the worker has stopped. Rejects if the server refuses its claims. If the program does not use this promise,
-   * a refusal sets the exit status of the process to 1.
+   * Settles when the worker has stopped, also after an operator has drained it. Rejects if the server refuses its claims. If the
+   * program does not use this promise, a refusal sets the exit status of the process to 1.
    */
   get finished(): Promise<WorkerSummary> {
     this.#isAwaited = true;
@@ -104,7 +109,8 @@ export class Worker {
     const { graceMs = this.#settings.graceMs } = options;
     checkNumber("graceMs", graceMs, 0);
     this.#settings.graceMs = graceMs;
-    if (this.#draining.signal.aborted && graceMs === 0) this.#hurry?.();
+    if (this.#stopping.signal.aborted && graceMs === 0) this.#hurry?.();
+    this.#stopping.abort();
     this.#drain();
     return this.#finished.catch(() => this.#summary);
   }
@@ -130,6 +136,11 @@ export class Worker {
       refused: (error) => {
         this.#refusal = error;
         this.#emit({ type: "refused", error });
+        this.#stopping.abort();
+        this.#drain();
+      },
+      drained: () => {
+        console.error("codeq: an operator drains this worker; it claims no more tasks, and ends when its running tasks have");
         this.#drain();
       },
     });
@@ -144,7 +155,7 @@ export class Worker {
   }
 
   readonly #onSignal = (): void => {
-    if (!this.#draining.signal.aborted) {
+    if (!this.#stopping.signal.aborted) {
       void this.stop();
       return;
     }
@@ -166,13 +177,15 @@ export class Worker {
     const { middleware } = this.#owner;
     const { signal } = this.#draining;
     const key = leaseKey(task);
-    const attempt = new Attempt(this.#owner, task, this.#settings.leaseMs);
+    const attempt = new Attempt(this.#shared, task, this.#settings.leaseMs);
     this.#attempts.set(key, attempt);
     // A task that arrives after the stop returns to its queue.
     const handler = signal.aborted ? undefined : this.#handlers.get(task.command);
     const verdict = handler ? await attempt.run((payload, job) => aroundHandler(middleware, handler, { payload, job })) : RELEASE;
     const isCompleted = verdict.kind === "outcome" && verdict.outcome.kind === "completed";
     if (isCompleted) this.#slots.completed();
+    const lastLines = attempt.finishLog();
+    if (lastLines) await lastLines;
     await this.#settle(attempt, verdict);
     this.#keeper.forget(key);
     this.#releasesInARow = verdict.kind === "release" && verdict.delayMs === 0 ? this.#releasesInARow + 1 : 0;
@@ -250,6 +263,7 @@ export class Worker {
     const hurried = new Promise<void>((resolve) => {
       this.#hurry = resolve;
     });
+    if (!this.#stopping.signal.aborted) await Promise.race([idle, once(this.#stopping.signal, "abort")]);
     await within(Promise.race([idle, hurried]), this.#settings.graceMs);
     for (const attempt of this.#attempts.values()) attempt.interrupt("stopping");
     await within(idle, this.#settings.stopMs);
@@ -271,7 +285,7 @@ function withCause(error: unknown, cause: unknown): CodeqError {
 
 /** Returns a keeper in a thread of its own, if such a thread can connect to the servers. */
 function keeperOf(calls: Calls, { leaseMs, blockedMs, instance, concurrency }: Settings, interrupt: Interrupt): Keeper {
-  const settings = { leaseMs, userAgent: userAgent({ instance, slots: concurrency }) };
+  const settings = { leaseMs, headers: claimHeaders(instance, concurrency) };
   const addresses = calls.endpoints.filter((endpoint) => endpoint instanceof HttpEndpoint).map(({ address }) => address);
   if (blockedMs === 0 || addresses.length < calls.endpoints.length) return new LocalKeeper(calls, settings, interrupt);
   const { timeoutMs, token } = calls.settings;

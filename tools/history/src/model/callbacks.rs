@@ -1,15 +1,18 @@
 //! Callbacks: which results of tasks a server must still deliver.
 
-use super::state::{Model, Stage};
+use super::state::{Callback, Model, Stage};
 use crate::record::{Answer, CallbackCall, Digest, Due, Rejection, State};
+
+/// How long a failed callback with a record is kept, in milliseconds.
+const FAILED_KEPT_FOR: u64 = 7 * 24 * 3_600_000;
 
 impl Model {
     /// Returns the callbacks in the order of their tasks. The failed ones remain until their task is deleted.
     pub fn callbacks(&self) -> impl Iterator<Item = Due> {
-        self.callbacks.iter().flatten().map(|((key, ending), tries)| Due {
+        self.callbacks.iter().flatten().map(|((key, ending), callback)| Due {
             task: self.task(*key),
             ending: *ending,
-            tries: *tries,
+            tries: callback.tries,
         })
     }
 
@@ -17,13 +20,17 @@ impl Model {
     pub(super) fn promise(&mut self, key: u64) {
         let item = &self.tasks[&key];
         if let Some(callbacks) = self.callbacks.as_mut().filter(|_| item.webhook != Digest::EMPTY) {
-            callbacks.insert((key, item.endings + 1), Some(0));
+            callbacks.insert((key, item.endings + 1), Callback { tries: Some(0), has_record: false, expires: None });
         }
     }
 
     /// An ended task returns to its queue. Its next end is another one for the receiver of callbacks.
     pub(super) fn count_ending(&mut self, key: u64) {
         let is_counted = self.callbacks.is_some() && self.tasks[&key].webhook != Digest::EMPTY;
+        let id = (key, self.tasks[&key].endings + 1);
+        if let Some(callback) = self.callbacks.as_mut().and_then(|callbacks| callbacks.get_mut(&id)) {
+            callback.has_record |= is_counted && callback.tries.is_some();
+        }
         self.item(key).endings += u32::from(is_counted);
     }
 
@@ -32,37 +39,67 @@ impl Model {
         self.callbacks.iter_mut().for_each(|callbacks| callbacks.retain(|(task, _), _| *task != key));
     }
 
+    /// The retention time of a task is over: only callbacks with a record remain.
+    pub(super) fn outlive(&mut self, key: u64) {
+        if let Some(callbacks) = &mut self.callbacks {
+            callbacks.retain(|(task, _), callback| *task != key || (self.keeps_callbacks && callback.has_record));
+        }
+    }
+
+    /// Whether a waiting callback needs a task in this slice.
+    pub(super) fn is_held(&self, number: u32) -> bool {
+        let needs = |((key, _), callback): (&(u64, u32), &Callback)| {
+            let stage = self.tasks.get(key).map(|item| &item.stage);
+            let is_here = matches!(stage, Some(Stage::Ended { slice, .. }) if *slice == number);
+            is_here && callback.tries.is_some() && !callback.has_record
+        };
+        self.keeps_callbacks && self.callbacks.iter().flatten().any(needs)
+    }
+
+    pub(super) fn expire_callbacks(&mut self) {
+        if let Some(callbacks) = &mut self.callbacks {
+            callbacks.retain(|_, callback| callback.expires.is_none_or(|time| time > self.lease));
+        }
+    }
+
     pub(super) fn callback(&mut self, call: &CallbackCall) -> Result<Answer, Rejection> {
-        let (id, tries) = match call {
-            CallbackCall::Begin => {
+        let id = match call {
+            CallbackCall::Begin | CallbackCall::Adopt => {
                 self.callbacks.get_or_insert_default();
+                self.keeps_callbacks |= *call == CallbackCall::Adopt;
                 return Ok(Answer::Done);
             }
-            CallbackCall::Retry { task, ending, .. } | CallbackCall::End { task, ending, .. } => {
-                let id = (task.key, *ending);
-                let tries = self.callbacks.as_ref().and_then(|callbacks| *callbacks.get(&id)?);
-                (id, tries.ok_or(Rejection::NoCallback)?)
-            }
+            CallbackCall::Retry { task, ending, .. }
+            | CallbackCall::End { task, ending, .. }
+            | CallbackCall::Keep { task, ending }
+            | CallbackCall::Restart { task, ending } => (task.key, *ending),
         };
-        let after = match call {
-            CallbackCall::Retry { tries: known, .. } if *known != tries => return Err(Rejection::RecordChanged),
-            CallbackCall::Retry { .. } => Some(Some(tries + 1)),
-            CallbackCall::End { delivered, ended_at, .. } => {
+        let callbacks = self.callbacks.as_mut().ok_or(Rejection::NoCallback)?;
+        let callback = callbacks.get_mut(&id).ok_or(Rejection::NoCallback)?;
+        match (call, callback.tries) {
+            (CallbackCall::Restart { .. }, _) => (callback.tries, callback.expires) = (Some(0), None),
+            (_, None) => return Err(Rejection::NoCallback),
+            (CallbackCall::Retry { tries: known, .. }, Some(tries)) if *known == tries => {
+                callback.tries = Some(tries + 1);
+            }
+            (CallbackCall::Retry { .. }, _) => return Err(Rejection::RecordChanged),
+            (CallbackCall::Keep { .. }, _) => callback.has_record = true,
+            (CallbackCall::End { delivered, ended_at, .. }, _) => {
                 match self.tasks.get(&id.0).map(|item| &item.stage) {
                     Some(Stage::Ended { state, at, .. }) if *state != State::Completed && at != ended_at => {
                         return Err(Rejection::RecordChanged);
                     }
                     _ => {}
                 }
-                if *delivered { None } else { Some(None) }
+                let has_record = callback.has_record && self.keeps_callbacks;
+                let expires = has_record.then_some(self.lease + FAILED_KEPT_FOR);
+                *callback = Callback { tries: None, has_record, expires };
+                if *delivered {
+                    callbacks.remove(&id);
+                }
             }
-            CallbackCall::Begin => None,
-        };
-        let callbacks = self.callbacks.as_mut().expect("it has a callback");
-        match after {
-            Some(after) => callbacks.insert(id, after),
-            None => callbacks.remove(&id),
-        };
+            (CallbackCall::Begin | CallbackCall::Adopt, _) => {}
+        }
         Ok(Answer::Done)
     }
 }

@@ -70,7 +70,17 @@ fn claim(world: &mut World, by: Requester, style: Style) {
     let commands = commands.iter().map(String::as_str).collect();
     let tenant = &tenant;
     let worker = &worker;
-    let op = Op::Claim(Claim { tenant, worker, instance: "", commands, order, count, lease, bytes_max: None });
+    let op = Op::Claim(Claim {
+        tenant,
+        worker,
+        instance: "",
+        records_instances: false,
+        commands,
+        order,
+        count,
+        lease,
+        bytes_max: None,
+    });
     world.submit(by, shard, &[op], wait, move |world, mut outcomes| {
         if let Some(Outcome::Claimed(grants)) = outcomes.pop() {
             grants.into_iter().for_each(|grant| on_grant(world, by.client, style, begun, grant));
@@ -103,6 +113,9 @@ fn report(world: &mut World, by: Requester, style: Style, action: &Action) {
     if matches!(action.kind, ActionKind::Extend(_)) && by.number.is_multiple_of(3) {
         let name = if by.number.is_multiple_of(2) { "a" } else { "b" };
         ops.push(Op::Save { lease, values: vec![(name, &text)] });
+    }
+    if matches!(action.kind, ActionKind::Extend(_)) && by.number % 3 == 1 {
+        ops.push(Op::Log { lease, offset: by.number.is_multiple_of(2).then_some(3), text: "a line\n" });
     }
     let next = action.clone();
     world.submit(by, action.grant.task.id.shard, &ops, None, move |world, outcomes| {

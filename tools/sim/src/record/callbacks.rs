@@ -19,6 +19,13 @@ impl Translate<judged::CallbackCall> for CallbackOp<'_> {
                 ending: end.id.ending,
                 delivered: end.is_delivered,
             },
+            CallbackOp::Adopt => judged::CallbackCall::Adopt,
+            CallbackOp::Keep { id, .. } => {
+                judged::CallbackCall::Keep { task: id.task.translate(names), ending: id.ending }
+            }
+            CallbackOp::Restart(id) => {
+                judged::CallbackCall::Restart { task: id.task.translate(names), ending: id.ending }
+            }
             CallbackOp::Resend(_) => panic!("no client of the simulator repeats a callback"),
         }
     }

@@ -77,6 +77,9 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             lease: lease.translate(names),
             values: values.iter().map(|(name, value)| (name.translate(names), value.translate(names))).collect(),
         },
+        Op::Log { lease, offset, text } => {
+            Call::Log { lease: lease.translate(names), offset: *offset, bytes: text.len() as u64 }
+        }
         Op::Release { lease } => Call::Release { lease: lease.translate(names), delay: 0 },
         Op::Snooze { lease, delay } => Call::Release { lease: lease.translate(names), delay: delay.0 },
         Op::Redrive(redrive) => Call::Redrive(judged::Redrive {

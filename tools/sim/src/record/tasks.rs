@@ -162,6 +162,7 @@ impl Translate<judged::Options> for TaskMetadata {
         saved.sort();
         judged::Options::of(judged::OptionValues {
             saved,
+            logged: self.logs.as_ref().and_then(|logs| logs.kept.last()).map(|log| (log.claim, log.end())),
             expires_at: self.expires_at.translate(names),
             expires_in: self.expires_in.translate(names),
             attempt_timeout: self.attempt_timeout.translate(names),

@@ -19,6 +19,9 @@ pub struct Me {
     pub cluster_role: Option<&'static str>,
     /// How the request sent the token.
     pub sign_in: SignIn,
+    /// The session, if the token is from single sign-on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sso: Option<SsoSession>,
     /// The name of this node.
     pub node: String,
     /// The id of the cluster, if this node belongs to one.
@@ -32,6 +35,35 @@ pub struct Me {
     pub public_url: String,
     /// What the token permits.
     pub permissions: Permissions,
+}
+
+/// The session of a single sign-on.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(deny_unknown_fields)]
+pub struct SsoSession {
+    /// The user's email address or name, or else the subject.
+    pub name: String,
+    /// Time until the token should be renewed. Absent if the identity provider has issued no refresh token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub renew_in_ms: Option<u64>,
+}
+
+/// Whether a node offers single sign-on.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct SsoOffer {
+    /// The URL of the identity provider. Absent without single sign-on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+}
+
+/// Where a single sign-on continues.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct SsoRedirect {
+    /// The page of the identity provider that the browser must open.
+    pub url: String,
 }
 
 /// What a token permits in the dashboard.

@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::json::Text;
+use crate::json_object;
 use crate::time::Time;
 
 /// The result of a task that its webhook has not accepted.
@@ -41,4 +43,47 @@ pub struct CallbackPage {
     /// Whether the page is short because the search reached a limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+}
+
+json_object! {
+    /// Selects results that their webhooks have not accepted.
+    #[schemars(rename = "Redeliver", deny_unknown_fields)]
+    pub struct RedeliverBody<'a> {
+        /// `FAILED`, the default, or `PENDING` for results that wait for their next try.
+        #[schemars(extend("enum" = ["PENDING", "FAILED", null]))]
+        state: Text<'a> = "state",
+        /// Only this queue.
+        command: Text<'a> = "command",
+        /// Only URLs that begin with this text.
+        url_prefix: Text<'a> = "urlPrefix",
+        /// Only tasks that ended at or after this time.
+        #[schemars(with = "Option<Time>")]
+        finished_after: Text<'a> = "finishedAfter",
+        /// Only tasks that ended before this time.
+        #[schemars(with = "Option<Time>")]
+        finished_before: Text<'a> = "finishedBefore",
+        /// Only count the results.
+        dry_run: bool = "dryRun",
+        ..unknown
+    }
+}
+
+/// The outcome of a redelivery by filter.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Redelivered {
+    /// The number of results that met the conditions.
+    pub matched: u64,
+    /// The number of results whose tries have begun again.
+    pub redelivered: u64,
+}
+
+/// The secret that signs only the calls of one tenant.
+#[derive(Clone, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct WebhookSecret {
+    /// The tenant.
+    pub tenant_id: String,
+    /// The current secret.
+    pub secret: String,
 }

@@ -96,6 +96,9 @@ pub struct Actor {
     /// The worker that acted, or that held the task.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub worker_id: String,
+    /// The process of an attempt that has ended without completing, if it has a name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub instance: String,
 }
 
 /// The data of the events `task.*`.

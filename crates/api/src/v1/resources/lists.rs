@@ -18,6 +18,9 @@ pub struct TaskPage<'a> {
     /// Whether the page is short because the search ran out of time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+    /// The number of tasks that the search has examined for this page. Older servers omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scanned: Option<u64>,
 }
 
 /// An ended task with its result.
@@ -47,6 +50,8 @@ pub struct DeadGroups {
 pub struct DeadGroup {
     /// The value of the filter `fingerprint` that selects the group.
     pub fingerprint: String,
+    /// The tenant.
+    pub tenant_id: String,
     /// The name of the queue.
     pub command: String,
     /// The error of the task that died last.

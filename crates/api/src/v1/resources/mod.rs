@@ -5,6 +5,7 @@ mod bulk;
 mod callbacks;
 mod events;
 mod lists;
+mod logs;
 mod node;
 mod queues;
 mod schedules;
@@ -19,10 +20,11 @@ pub use batches::{
     Batch, BatchCallback, BatchCounts, BatchMember, BatchPage, BatchResult, BatchResultPage, BatchTaskPage,
 };
 pub use bulk::{CancelMany, Lenient, Operation, OperationPage, PurgeDead, PurgeQueue, RedriveMany};
-pub use callbacks::{Callback, CallbackPage};
+pub use callbacks::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
 pub use events::{Actor, Gap, History, HistoryEntry, QueueActor, QueueEvent, TaskEnd, TaskEvent};
 pub use lists::{CleanedUp, DeadGroup, DeadGroups, TaskAndResult, TaskPage};
-pub use node::{Setting, Settings, Whoami};
+pub use logs::{AttemptLog, TaskLogs};
+pub use node::{Setting, Settings, TokenExplanation, TokenPermission, Whoami};
 pub use queues::{
     AllDepths, Depths, NewTopicPolicy, PerSecond, Queue, QueuePage, QueueSeries, ReadyAge, TopicChanges, TopicPage,
 };

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde_json::{Map, Value};
 
 /// The rights of a token.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -22,6 +23,43 @@ pub struct Whoami {
     pub event_types: Vec<String>,
     /// The node that answers.
     pub node: String,
+}
+
+/// Why a token is refused, or what it may do.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TokenExplanation {
+    /// Whether the server accepts the token.
+    pub accepted: bool,
+    /// The error code that requests with a refused token get.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<&'static str>,
+    /// Why the token is refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The claims of a JSON Web Token, as the token states them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<Map<String, Value>>,
+    /// The numbers of the issuer's rules that match the token, from 1.
+    pub rules: Vec<usize>,
+    /// The rights of an accepted token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rights: Option<Whoami>,
+    /// The kinds of requests, each with the decision for an accepted token.
+    pub permissions: Vec<TokenPermission>,
+}
+
+/// Whether a token may send a kind of request.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TokenPermission {
+    /// The kind of request, such as `create tasks`.
+    pub action: &'static str,
+    /// Whether the token may send it.
+    pub allowed: bool,
+    /// Why it may not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// The effective settings of a node.

@@ -54,6 +54,14 @@ pub struct Worker {
 pub struct WorkerInstance {
     /// The `instance` of its claims. The SDKs send `HOST:PID`.
     pub instance: String,
+    /// The name of its machine, if it has sent one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub host: String,
+    /// The number of tasks that it runs at once, if it has sent that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slots: Option<u32>,
+    /// The number of tasks that it holds.
+    pub tasks: u64,
     /// The number of its claims that wait for a task.
     pub waiting: u64,
     /// The queues from which it claims.
@@ -63,4 +71,12 @@ pub struct WorkerInstance {
     pub agent: String,
     /// The time of its last claim.
     pub last_claim_at: Time,
+    /// The last time at which it claimed, waited for a task or extended a lease.
+    pub last_seen_at: Time,
+    /// The nodes to which it has sent claims.
+    pub nodes: BTreeSet<String>,
+    /// Whether an administrator has drained it. It gets no more tasks.
+    pub draining: bool,
+    /// Whether it can be drained: its claims have `run` in the header `Codeq-Worker`.
+    pub can_drain: bool,
 }

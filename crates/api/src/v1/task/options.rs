@@ -54,6 +54,15 @@ pub struct TaskOptions<'a> {
     /// In lists: the task has a `savedState`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub saved_state_omitted: bool,
+    /// An attempt has written a log.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_logs: bool,
+    /// The process that holds the lease, if it has a name. Absent in the response to a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instance: Option<&'a str>,
+    /// The token may not read payloads, so `payload` is null, and results and saved state are absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub redacted: bool,
 }
 
 /// The delays between attempts.

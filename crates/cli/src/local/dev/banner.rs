@@ -97,8 +97,10 @@ pub(super) fn cluster_banner(
     write!(
         text,
         "\n\nDashboard: http://{}/ui/ (every node serves it)\n\n{}\n\n{}\
-         Every node accepts all requests, even if another node fails. To test this, kill the leader:\n\n  \
-         kill -9 $(cat {})\n\n\
+         Every node accepts all requests, even if another node fails. To test this, kill the leader, and look at \
+         the election:\n\n  \
+         kill -9 $(cat {})\n  \
+         codeq cluster timeline --last 1\n\n\
          Ctrl-C stops all nodes.",
         follower.http,
         first_steps(at),

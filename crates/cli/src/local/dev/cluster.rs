@@ -36,7 +36,7 @@ async fn until_stopped(args: &DevArgs, plans: &[NodePlan]) -> Result<ExitCode> {
     let _announced = announce(plans[0].http.port(), &urls(plans));
     let mut running = Vec::new();
     for plan in plans {
-        running.push(start(plan)?);
+        running.push(start(plan, args.log_level == "warn")?);
     }
     let client = |plan: &NodePlan| Client::new(&plan.http.to_string()).expect("an address is one of a server");
     let clients: Vec<Client> = plans.iter().map(client).collect();

@@ -19,25 +19,31 @@ pub(super) struct Node {
     child: Child,
 }
 
-pub(super) fn start(plan: &NodePlan) -> Result<Node> {
+/// Starts a node. With `is_brief`, its log lines about the cluster lose their fields.
+pub(super) fn start(plan: &NodePlan, is_brief: bool) -> Result<Node> {
     let program = std::env::current_exe().context("cannot determine the path of this program")?;
     let mut command = Command::new(program);
     command.args(&plan.args).env_clear().stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // A group of its own keeps Ctrl-C from the node. This process stops the nodes.
     command.process_group(0).kill_on_drop(true);
     let mut child = command.spawn().with_context(|| format!("cannot start {}", plan.name))?;
-    tokio::spawn(forward_output(plan.name.clone(), child.stdout.take().expect("it is piped")));
-    tokio::spawn(forward_output(plan.name.clone(), child.stderr.take().expect("it is piped")));
+    tokio::spawn(forward_output(plan.name.clone(), child.stdout.take().expect("it is piped"), is_brief));
+    tokio::spawn(forward_output(plan.name.clone(), child.stderr.take().expect("it is piped"), is_brief));
     let process = child.id().context("the node ended immediately after its start")?;
     Ok(Node { name: plan.name.clone(), process, child })
 }
 
 /// Prints the output of a node, with its name before each line.
-async fn forward_output(name: String, from: impl AsyncRead + Unpin) {
+async fn forward_output(name: String, from: impl AsyncRead + Unpin, is_brief: bool) {
     let mut lines = BufReader::new(from).lines();
     while let Ok(Some(line)) = lines.next_line().await {
-        output::note(&format!("{name} | {line}"));
+        output::note(&format!("{name} | {}", if is_brief { without_fields(&line) } else { &line }));
     }
+}
+
+/// Removes the fields from a log line about the cluster, whose message says the same. Its event is the first field.
+fn without_fields(line: &str) -> &str {
+    line.split_once(" event=\"raft.").map_or(line, |(message, _)| message)
 }
 
 /// Waits until a node ends. Returns its index and exit status.
@@ -84,5 +90,18 @@ pub(super) fn describe_end(status: Option<ExitStatus>) -> String {
     match status {
         Some(status) => format!("ended: {status}"),
         None => "ended".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_about_the_cluster_keeps_its_message() {
+        let line = r#"WARN raft: peer node-1 down event="raft.peer.down" node="node-3" seq=12"#;
+        assert_eq!(without_fields(line), "WARN raft: peer node-1 down");
+        let other = r#"WARN delivery failed event="webhook.failed" task=7"#;
+        assert_eq!(without_fields(other), other);
     }
 }

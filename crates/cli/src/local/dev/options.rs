@@ -20,7 +20,7 @@ pub(crate) struct DevArgs {
     /// Data directory, with a subdirectory for each node.
     #[arg(long, value_name = "PATH", default_value = "./codeq-dev")]
     pub(super) data_dir: PathBuf,
-    /// Log level.
+    /// Log level. At the level warn, a cluster prints its messages about members and elections without their fields.
     #[arg(long, value_name = "LEVEL", default_value = "warn")]
     pub(super) log_level: String,
 }

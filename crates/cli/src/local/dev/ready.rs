@@ -25,7 +25,7 @@ pub(super) async fn all_ready(clients: &[Client]) {
         while voters(client).await < Some(clients.len() as u64) {
             if begun.elapsed() >= VOTERS_TIMEOUT {
                 return output::note(
-                    "warning: not all nodes are voters, so one failure can stop the cluster; run codeq members",
+                    "warning: not all nodes are voters, so one failure can stop the cluster; run codeq member list",
                 );
             }
             tokio::time::sleep(POLL_INTERVAL).await;

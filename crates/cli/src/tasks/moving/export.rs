@@ -8,8 +8,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use client::Client;
+use client::{AnyRequest, Client, Error};
+use serde_json::Value;
 
+use crate::interrupt::Notice;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call};
@@ -37,7 +39,9 @@ pub(crate) struct ExportArgs {
 
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
+        check_reads_payloads(&client).await?;
         let file = Writer::create(&args.file)?;
+        let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
         let written = Export { client: &client, args }.write(file).await;
         if written.is_err() {
             // If this fails too, the import refuses the file because it has no end.
@@ -45,6 +49,19 @@ pub(crate) fn export(args: &ExportArgs) -> ExitCode {
         }
         written
     })
+}
+
+/// An observer would export `null` for each payload. Older servers have no such role, and some not this route.
+async fn check_reads_payloads(client: &Client) -> Result<(), CommandError> {
+    let rights: Value = match client.send(AnyRequest::get("/v1/codeq/whoami")).await {
+        Err(Error::Refused(_)) => return Ok(()),
+        answer => answer?.json()?,
+    };
+    if rights["roles"][0] == "observer" {
+        let why = anyhow::anyhow!("a token with the role observer cannot export, because it cannot read payloads");
+        return Err(why.into());
+    }
+    Ok(())
 }
 
 struct Export<'a> {

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
+use crate::interrupt::Notice;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call, print_warnings};
@@ -36,6 +37,7 @@ pub(crate) struct ImportArgs {
 pub(crate) fn import(args: &ImportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
         file::check(&args.file)?;
+        let _notice = Notice::new("the import is incomplete; repeat the command, it creates no duplicates".into());
         let mut import = Import { client: &client, pending: Vec::new(), counts: Counts::default() };
         let ended = import.run(file::read(&args.file)?).await;
         let Counts { created, known, expired, policies, schedules } = import.counts;

@@ -103,6 +103,7 @@ impl<'a> QueueExport<'a> {
 
     fn write(&mut self, task: &SourceTask) -> anyhow::Result<()> {
         let name = format!("task {} of {}", task.id(), self.queue);
+        anyhow::ensure!(task.0.get("redacted") != Some(true), "the token cannot read the payload of {name}");
         if task.0.get("cancelRequested") == Some(true) {
             output::note(&format!("warning: {name} does not move, because it is being cancelled"));
             return Ok(());

@@ -1,17 +1,20 @@
 //! `codeq task edit|cancel|cancel-many`.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::anyhow;
+use anyhow::{Result, bail};
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
 use serde_json::{Map, Value};
 
 use crate::duration::seconds;
+use crate::exit::failed;
+use crate::remote::tokens::Side;
 use crate::tasks::call::CommandError;
-use crate::tasks::filter::{FilterArgs, StateArgs};
+use crate::tasks::filter::{SelectionArgs, StateArgs};
 use crate::tasks::input::read_json;
-use crate::tasks::operation::BulkArgs;
+use crate::tasks::operation::{BulkArgs, run_bulk};
 use crate::tasks::task::target::TaskArgs;
 
 #[derive(Args)]
@@ -35,7 +38,7 @@ pub(crate) struct EditArgs {
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
     #[command(flatten)]
-    pub(super) task: TaskArgs,
+    task: TaskArgs,
 }
 
 #[derive(Args)]
@@ -49,7 +52,7 @@ pub(crate) struct CancelManyArgs {
     #[command(flatten)]
     pub(super) states: StateArgs,
     #[command(flatten)]
-    pub(super) filter: FilterArgs,
+    pub(super) filter: SelectionArgs,
     #[command(flatten)]
     pub(super) bulk: BulkArgs,
 }
@@ -66,7 +69,26 @@ pub(crate) struct CancelArgs {
     pub(super) task: TaskArgs,
 }
 
-pub(super) async fn edit(client: Client, args: &EditArgs) -> Result<(), CommandError> {
+pub(super) async fn cancel_many(client: Client, args: &CancelManyArgs) -> Result<(), CommandError> {
+    let mut filter = args.filter.conditions(&client).await?;
+    filter.extend(args.states.pairs());
+    let options = [("reason", args.reason.as_str().into()), ("force", args.force.into())];
+    run_bulk(&client, "/v1/codeq/tasks/cancel", &args.bulk, &filter, &options).await
+}
+
+pub(super) fn edit(args: &EditArgs) -> ExitCode {
+    let body = match changes(args) {
+        Ok(body) => body,
+        Err(error) => return failed(&format!("{error:#}")),
+    };
+    args.task.run(Side::Producer, async |client, task| {
+        args.task.call.print(&client.send(AnyRequest::patch(&task.path(""), body.clone(), Repeat::Always)).await?);
+        Ok(())
+    })
+}
+
+/// The body of an edit.
+fn changes(args: &EditArgs) -> Result<String> {
     let options = [
         ("priority", args.priority.map(Value::from)),
         ("delaySeconds", args.delay.map(|delay| seconds(delay).into())),
@@ -77,7 +99,7 @@ pub(super) async fn edit(client: Client, args: &EditArgs) -> Result<(), CommandE
     let options: Map<String, Value> =
         options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     if options.is_empty() && args.payload.is_none() {
-        return Err(anyhow!("no changes given: set at least one option, see codeq task edit --help").into());
+        bail!("no changes given: set at least one option, see codeq task edit --help");
     }
     let mut body = Value::Object(options).to_string();
     if let Some(payload) = &args.payload {
@@ -85,6 +107,5 @@ pub(super) async fn edit(client: Client, args: &EditArgs) -> Result<(), CommandE
         // The payload is sent unchanged, so that large numbers keep their precision.
         body = format!("{}{comma}\"payload\":{}}}", body.trim_end_matches('}'), read_json(payload)?);
     }
-    args.task.call.print(&client.send(AnyRequest::patch(&args.task.path(""), body, Repeat::Always)).await?);
-    Ok(())
+    Ok(body)
 }

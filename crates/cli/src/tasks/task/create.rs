@@ -1,5 +1,6 @@
 //! `codeq task create` for a single task.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use clap::Args;
@@ -12,6 +13,9 @@ use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, print_warnings};
 use crate::tasks::input::read_json;
 use crate::tasks::options::TaskOptionArgs;
+use crate::tasks::spelling::warn_if_similar;
+use crate::tasks::task::lines;
+use crate::tasks::task::target::Target;
 use crate::tasks::task::watch::wait_for_result;
 
 #[derive(Args)]
@@ -24,7 +28,7 @@ pub(crate) struct CreateArgs {
     /// Create one task per line of standard input and print the task IDs. Rejected lines are reported on standard error
     /// and do not affect the others. The order in which the tasks are created is not defined.
     #[arg(long, conflicts_with_all = ["payload", "idempotency_key"])]
-    pub(super) lines: bool,
+    lines: bool,
     #[command(flatten)]
     options: TaskOptionArgs,
     /// Delay before the task becomes ready, for example 90s, 10m or 2h.
@@ -58,7 +62,11 @@ pub(crate) struct CreateArgs {
     pub(super) call: CallArgs,
 }
 
-pub(super) async fn create(client: Client, args: &CreateArgs, completed: &mut bool) -> Result<(), CommandError> {
+pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<bool>) -> Result<(), CommandError> {
+    warn_if_similar(&client, &args.command).await;
+    if args.lines {
+        return lines::create(client, args.call.format(), |payload| args.task(payload)).await;
+    }
     let payload = read_json(args.payload.as_deref().unwrap_or("-"))?;
     let key = args.idempotency_key.clone().unwrap_or_else(client::idempotency_key);
     let body = serde_json::to_string(&args.task(&payload)?.idempotency_key(&key)).map_err(anyhow::Error::from)?;
@@ -74,7 +82,8 @@ pub(super) async fn create(client: Client, args: &CreateArgs, completed: &mut bo
     match args.wait {
         None => Ok(()),
         Some(longest) => {
-            wait_for_result(client, &cell(&answer.json()?, "id"), longest, args.call.format(), completed).await
+            let task = Target::new(&cell(&answer.json()?, "id"));
+            wait_for_result(&client, &task, longest, args.call.format(), completed).await
         }
     }
 }
@@ -91,7 +100,7 @@ fn replay_note(key: &str, task: &Value) -> String {
 }
 
 impl CreateArgs {
-    pub(super) fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
+    fn task(&self, payload: &RawValue) -> Result<NewTask, client::Error> {
         let mut task = self.options.add_to(NewTask::new(&self.command, payload)?);
         if let Some(delay) = self.delay {
             task = task.delay(delay);

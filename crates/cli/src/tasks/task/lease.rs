@@ -16,6 +16,7 @@ use crate::output::record::{Format, render};
 use crate::remote::tokens::Side;
 use crate::tasks::call::{CallArgs, CommandError, print_warnings};
 use crate::tasks::input::read_json;
+use crate::tasks::spelling::warn_if_unknown;
 use crate::tasks::task::target::{TaskArgs, post};
 
 #[derive(Args)]
@@ -131,6 +132,9 @@ pub(super) async fn claim(client: Client, args: &ClaimArgs) -> Result<(), Comman
     let request = AnyRequest::post("/v1/codeq/tasks/claim/batch", body.to_string(), Repeat::IfDefinite);
     let answer = client.send(request.waiting(args.wait)).await?;
     if answer.status == 204 {
+        for queue in &args.commands {
+            warn_if_unknown(&client, queue).await;
+        }
         return Err(CommandError::NotFound("no task is ready to claim".into()));
     }
     print_warnings(&answer);

@@ -15,6 +15,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
+use crate::interrupt::Notice;
 use crate::output;
 use crate::output::record::Format;
 use crate::remote::wording;
@@ -43,6 +44,7 @@ pub(crate) async fn create(
     if let Format::Fields(fields) = format {
         fields.warn_about_absent(&[r#"{"id":""}"#]);
     }
+    let _notice = Notice::new("the printed tasks exist; those of later lines may exist too".into());
     let producer = client.producer();
     let (sender, mut lines) = mpsc::channel(READ_AHEAD_MAX);
     // Reading from a pipe can block indefinitely, so it has its own thread, which ends with the process.

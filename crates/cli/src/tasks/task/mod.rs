@@ -1,14 +1,18 @@
 //! `codeq task`: creates, inspects, claims and finishes tasks.
 
+mod attempts;
 mod change;
 mod create;
+mod get;
 mod lease;
 mod lines;
+mod logs;
 mod read;
 mod resume;
-mod target;
+pub(super) mod target;
 mod watch;
 
+use std::cell::Cell;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -16,18 +20,27 @@ use client::Repeat;
 use serde_json::json;
 
 use crate::duration::seconds;
+use crate::exit::usage_error;
+use crate::headings::Headings;
 use crate::remote::tokens::Side;
 use crate::tasks::call::{call, call_as};
-use crate::tasks::operation::run_bulk;
-use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, edit};
+use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, cancel_many, edit};
 use crate::tasks::task::create::{CreateArgs, create};
+use crate::tasks::task::get::get;
 use crate::tasks::task::lease::{
     AbandonArgs, ClaimArgs, CompleteArgs, FailArgs, HeartbeatArgs, NackArgs, claim, complete,
 };
-use crate::tasks::task::read::{HistoryArgs, ListArgs, get, history, list};
+use crate::tasks::task::logs::{LogsArgs, logs};
+use crate::tasks::task::read::{HistoryArgs, ListArgs, history, list};
 use crate::tasks::task::resume::{SaveArgs, SpawnArgs, StepArgs};
 use crate::tasks::task::target::{TaskArgs, post};
 use crate::tasks::task::watch::{WatchArgs, fail_unless, watch};
+
+pub(crate) const HEADINGS: Headings = &[
+    ("Create and inspect", &["create", "list", "get", "logs", "history", "watch"]),
+    ("Change", &["edit", "cancel", "cancel-many", "redrive"]),
+    ("Act as a worker", &["claim", "heartbeat", "complete", "fail", "nack", "abandon", "save", "step", "spawn"]),
+];
 
 #[derive(Subcommand)]
 pub(crate) enum TaskCommand {
@@ -41,22 +54,31 @@ pub(crate) enum TaskCommand {
         codeq task create mail --wait < payload.json\n  \
         codeq task create thumbnail --lines < payloads.ndjson")]
     Create(CreateArgs),
-    /// Show a task.
-    #[command(after_help = "Example:\n  codeq task get 0198c4a2-… --field state")]
+    /// Show a task with its result, and its attempts with their errors and logs.
+    ///
+    /// JSON output and --field have only the task.
+    #[command(
+        alias = "show",
+        after_help = "Examples:\n  codeq task get 70001\n  codeq task get 0198c4a2-… --field state"
+    )]
     Get(TaskArgs),
+    /// Print the logs of the attempts of a task, oldest first.
+    #[command(after_help = "Example:\n  codeq task logs 0198c4a2-… --follow")]
+    Logs(LogsArgs),
     /// Show the history of a task.
     #[command(after_help = "Example:\n  codeq task history 0198c4a2-…\n  codeq task history 0198c4a2-… --field type")]
     History(HistoryArgs),
     /// List tasks, newest first.
     #[command(after_help = "Examples:\n  \
-        codeq task list --queue mail --state LEASED\n  \
+        codeq task list mail --state LEASED\n  \
+        codeq task list --payload-field order.id:100015 --created-after 1d\n  \
         codeq task list --error-contains timeout --field id")]
     List(ListArgs),
     /// Change a task that is not leased. Options that you omit keep their values.
     #[command(after_help = "Example:\n  codeq task edit 0198c4a2-… --priority 9 --delay 0s")]
     Edit(EditArgs),
     /// Cancel all tasks that match a filter.
-    #[command(after_help = "Example:\n  codeq task cancel-many --queue mail --state READY --reason 'wrong template'")]
+    #[command(after_help = "Example:\n  codeq task cancel-many mail --state READY --reason 'wrong template'")]
     CancelMany(CancelManyArgs),
     /// Wait for a task to finish and print its result. Exit status 1 if the task did not complete, 10 on timeout.
     #[command(after_help = "Example:\n  codeq task watch 0198c4a2-… --for 10m")]
@@ -65,8 +87,11 @@ pub(crate) enum TaskCommand {
     #[command(after_help = "Example:\n  codeq task cancel 0198c4a2-… --reason 'ordered twice'")]
     Cancel(CancelArgs),
     /// Run a failed, dead or cancelled task again.
-    #[command(after_help = "Example:\n  codeq task redrive 0198c4a2-…")]
+    #[command(alias = "retry", after_help = "Example:\n  codeq task redrive 0198c4a2-…")]
     Redrive(TaskArgs),
+    /// Explains how to delete tasks. Without it, clap would suggest `complete`.
+    #[command(hide = true)]
+    Delete(TaskArgs),
     /// Claim tasks and print them with their lease tokens. Exit status 10 if no task is ready.
     #[command(after_help = "Examples:\n  \
         codeq task claim mail --wait 20s\n  \
@@ -101,28 +126,29 @@ pub(crate) enum TaskCommand {
 
 pub(crate) fn run(command: TaskCommand) -> ExitCode {
     match command {
-        TaskCommand::Create(args) if args.lines => {
-            call(&args.call.endpoint, |client| lines::create(client, args.call.format(), |payload| args.task(payload)))
-        }
         TaskCommand::Create(args) => {
-            let mut completed = args.wait.is_none();
-            let created = call(&args.call.endpoint, |client| create(client, &args, &mut completed));
-            fail_unless(completed, created)
+            let completed = Cell::new(args.wait.is_none());
+            let created = call(&args.call.endpoint, |client| create(client, &args, &completed));
+            fail_unless(completed.get(), created)
         }
-        TaskCommand::Get(args) => call(&args.call.endpoint, |client| get(client, &args)),
-        TaskCommand::History(args) => call(&args.task.call.endpoint, |client| history(client, &args)),
+        TaskCommand::Get(args) => args.run(Side::Producer, async |client, task| get(client, task, &args.call).await),
+        TaskCommand::Logs(args) => args.task.run(Side::Producer, async |client, task| logs(client, task, &args).await),
+        TaskCommand::History(args) => {
+            args.task.run(Side::Producer, async |client, task| history(client, task, &args).await)
+        }
         TaskCommand::List(args) => call(&args.call.endpoint, |client| list(client, &args)),
-        TaskCommand::Edit(args) => call(&args.task.call.endpoint, |client| edit(client, &args)),
-        TaskCommand::CancelMany(CancelManyArgs { reason, force, states, filter, bulk }) => {
-            let pairs: Vec<(&'static str, String)> = filter.pairs().into_iter().chain(states.pairs()).collect();
-            run_bulk("/v1/codeq/tasks/cancel", &bulk, &pairs, &[("reason", reason.into()), ("force", force.into())])
-        }
+        TaskCommand::Edit(args) => edit(&args),
+        TaskCommand::CancelMany(args) => call(&args.bulk.call.endpoint, |client| cancel_many(client, &args)),
         TaskCommand::Watch(args) => watch(&args),
         TaskCommand::Cancel(CancelArgs { reason, force, task }) => {
             let body = json!({"reason": reason, "force": force});
             post(Side::Producer, &task, "/cancel", &body, Repeat::Always)
         }
         TaskCommand::Redrive(task) => post(Side::Producer, &task, "/redrive", &json!({}), Repeat::IfDefinite),
+        TaskCommand::Delete(_) => usage_error(
+            "to stop a task, run codeq task cancel ID; to delete it permanently, run codeq queue purge QUEUE --id ID \
+             --yes, or for a dead letter codeq dlq purge --id ID --yes",
+        ),
         TaskCommand::Claim(args) => call_as(Side::Worker, &args.call.endpoint, |client| claim(client, &args)),
         TaskCommand::Heartbeat(HeartbeatArgs { extend, progress, progress_text, lease }) => {
             let extend = extend.map(seconds);

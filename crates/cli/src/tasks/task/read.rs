@@ -1,14 +1,14 @@
-//! `codeq task get|history|list`.
+//! `codeq task history|list`.
 
 use clap::Args;
-use client::{AnyRequest, Client};
+use client::Client;
 use serde_json::Value;
 
 use crate::output::table::{cell, error_cell};
 use crate::tasks::call::{CallArgs, CommandError};
-use crate::tasks::filter::{FilterArgs, StateArgs};
-use crate::tasks::list::{List, PageArgs};
-use crate::tasks::task::target::TaskArgs;
+use crate::tasks::filter::{SelectionArgs, StateArgs};
+use crate::tasks::list::{List, PageArgs, included};
+use crate::tasks::task::target::{Target, TaskArgs};
 
 #[derive(Args)]
 pub(crate) struct HistoryArgs {
@@ -24,19 +24,14 @@ pub(crate) struct ListArgs {
     #[command(flatten)]
     states: StateArgs,
     #[command(flatten)]
-    filter: FilterArgs,
+    filter: SelectionArgs,
     #[command(flatten)]
     page: PageArgs,
     #[command(flatten)]
     pub(super) call: CallArgs,
 }
 
-pub(super) async fn get(client: Client, args: &TaskArgs) -> Result<(), CommandError> {
-    args.call.print(&client.send(AnyRequest::get(&args.path(""))).await?);
-    Ok(())
-}
-
-pub(super) async fn history(client: Client, args: &HistoryArgs) -> Result<(), CommandError> {
+pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) -> Result<(), CommandError> {
     let header = ["AT", "TYPE", "WHO", "ATTEMPT", "STATE", "DETAILS"];
     let row = |entry: &Value| {
         let named = |name: &str, unit: &str| entry[name].as_u64().map(|number| format!("{unit}{number}"));
@@ -49,7 +44,7 @@ pub(super) async fn history(client: Client, args: &HistoryArgs) -> Result<(), Co
         ];
         let details: Vec<String> = details.into_iter().flatten().collect();
         let actor = &entry["actor"];
-        let who = [cell(actor, "kind"), cell(actor, "workerId")].into_iter().filter(|part| part != "-");
+        let who = ["kind", "workerId", "instance"].map(|name| cell(actor, name)).into_iter().filter(|part| part != "-");
         let who: Vec<String> = who.collect();
         vec![
             cell(entry, "at"),
@@ -60,14 +55,9 @@ pub(super) async fn history(client: Client, args: &HistoryArgs) -> Result<(), Co
             details.join(" "),
         ]
     };
-    let list = List {
-        path: &args.task.path("/history"),
-        query: Vec::new(),
-        member: "entries",
-        header: &header,
-        limit: args.limit,
-    };
-    list.print(&client, args.task.call.format(), row).await
+    let list =
+        List { path: &task.path("/history"), query: Vec::new(), member: "entries", header: &header, limit: args.limit };
+    list.print(client, args.task.call.format(), row).await
 }
 
 pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
@@ -83,7 +73,9 @@ pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandE
         }
         cells
     };
-    let pairs: Vec<(&'static str, String)> = args.filter.pairs().into_iter().chain(args.states.pairs()).collect();
+    let mut pairs = args.filter.conditions(&client).await?;
+    pairs.extend(args.states.pairs());
+    pairs.extend(included(args.call.format()));
     let list = List { path: "/v1/codeq/tasks", query: pairs, member: "tasks", header: &header, limit: args.page.limit };
     list.print(&client, args.call.format(), row).await
 }

@@ -1,5 +1,6 @@
 //! What a running task leaves for others: children in its batch, and saved state for its later attempts.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Write;
@@ -14,9 +15,10 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::exit::usage_error;
 use crate::remote::tokens::Side;
-use crate::tasks::call::{CommandError, call_as};
+use crate::tasks::call::CommandError;
 use crate::tasks::input::read_json;
 use crate::tasks::task::lease::LeaseArgs;
+use crate::tasks::task::target::Target;
 
 /// The members of a body. They are sent unchanged, so that large numbers keep their precision.
 type Members = BTreeMap<String, Box<RawValue>>;
@@ -70,17 +72,18 @@ fn send(lease: &LeaseArgs, rest: &str, members: anyhow::Result<Members>) -> Exit
         Ok(members) => members,
         Err(error) => return usage_error(&format!("{error:#}")),
     };
-    call_as(Side::Worker, &lease.task.call.endpoint, |client| async move {
-        let answer = client.send(request(lease, rest, members)).await.map_err(CommandError::JsonRequest)?;
+    lease.task.run(Side::Worker, async |client, task| {
+        let answer =
+            client.send(request(lease, task, rest, members.clone())).await.map_err(CommandError::JsonRequest)?;
         lease.task.call.print(&answer);
         Ok(())
     })
 }
 
 /// Returns a request with the lease token. Its repetition has no further effect.
-fn request(lease: &LeaseArgs, rest: &str, mut members: Members) -> AnyRequest {
+fn request(lease: &LeaseArgs, task: &Target, rest: &str, mut members: Members) -> AnyRequest {
     members.extend(lease.lease_token.as_ref().map(|token| ("leaseToken".into(), json(token))));
-    AnyRequest::post(&lease.task.path(rest), json(&members).get().to_owned(), Repeat::Always)
+    AnyRequest::post(&task.path(rest), json(&members).get().to_owned(), Repeat::Always)
 }
 
 fn json(value: &impl serde::Serialize) -> Box<RawValue> {
@@ -89,16 +92,17 @@ fn json(value: &impl serde::Serialize) -> Box<RawValue> {
 
 /// Runs a step. The exit status is that of its program if that fails.
 pub(super) fn step(args: &StepArgs) -> ExitCode {
-    let mut failure = None;
-    let status = call_as(Side::Worker, &args.lease.task.call.endpoint, |client| async {
-        failure = run_step(client, args).await?;
+    let failure = Cell::new(None);
+    let status = args.lease.task.run(Side::Worker, async |client, task| {
+        failure.set(run_step(client, task, args).await?);
         Ok(())
     });
-    failure.unwrap_or(status)
+    failure.get().unwrap_or(status)
 }
 
 async fn run_step(
-    client: Client,
+    client: &Client,
+    task: &Target,
     StepArgs { lease, name, program }: &StepArgs,
 ) -> Result<Option<ExitCode>, CommandError> {
     #[derive(Deserialize)]
@@ -106,12 +110,14 @@ async fn run_step(
         #[serde(default, rename = "savedState")]
         saved: Members,
     }
-    let Task { saved } = client.send(AnyRequest::get(&lease.task.path(""))).await?.json()?;
+    let Task { saved } = client.send(AnyRequest::get(&task.path(""))).await?.json()?;
     let printed = match saved.get(name) {
         Some(value) => serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()),
         None => {
             // A save without values checks the lease, so that the step does not run if its output would be lost.
-            client.send(request(lease, "/save", Members::from([("state".into(), json(&Members::new()))]))).await?;
+            client
+                .send(request(lease, task, "/save", Members::from([("state".into(), json(&Members::new()))])))
+                .await?;
             let mut command = Command::new(&program[0]);
             command.args(&program[1..]).stdin(Stdio::inherit()).stderr(Stdio::inherit());
             let output = command.output().with_context(|| format!("cannot run {}", program[0].display()))?;
@@ -122,7 +128,7 @@ async fn run_step(
             let text =
                 String::from_utf8(output.stdout).map_err(|_| anyhow!("the output of step {name} is not UTF-8"))?;
             let members = Members::from([("state".into(), json(&BTreeMap::from([(name, &text)])))]);
-            client.send(request(lease, "/save", members)).await?;
+            client.send(request(lease, task, "/save", members)).await?;
             text
         }
     };

@@ -3,32 +3,76 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use client::{AnyRequest, Repeat, path_segment};
+use client::{AnyRequest, Client, Code, Repeat, path_segment};
 use serde::Serialize;
 
 use crate::remote::tokens::Side;
-use crate::tasks::call::{CallArgs, call_as};
+use crate::tasks::call::{CallArgs, CommandError, call_as};
+use crate::tasks::pages::path_with;
+use crate::tasks::short_id::{self, Found};
 
 #[derive(Args)]
 pub(crate) struct TaskArgs {
-    /// Task ID.
+    /// Task ID or short ID.
     #[arg(env = "CODEQ_TASK_ID")]
-    pub(super) id: String,
+    id: String,
     #[command(flatten)]
     pub(super) call: CallArgs,
 }
 
 impl TaskArgs {
-    pub(super) fn path(&self, rest: &str) -> String {
-        format!("/v1/codeq/tasks/{}{rest}", path_segment(&self.id))
+    /// Runs `work` for the task, as [`with_task`] does, and returns the exit status.
+    pub(super) fn run(&self, side: Side, work: impl AsyncFn(&Client, &Target) -> Result<(), CommandError>) -> ExitCode {
+        call_as(side, &self.call.endpoint, |client| async move {
+            with_task(&client, &self.id, async |task| work(&client, task).await).await
+        })
     }
 }
 
-pub(super) fn post(side: Side, task: &TaskArgs, rest: &str, body: &impl Serialize, repeat: Repeat) -> ExitCode {
+/// A task by its full ID.
+pub(crate) struct Target {
+    pub(super) id: String,
+    /// Its tenant, if that may differ from the one of the client.
+    tenant: Option<String>,
+}
+
+impl Target {
+    /// A task in the tenant of the client.
+    pub(super) fn new(id: &str) -> Target {
+        Target { id: id.into(), tenant: None }
+    }
+
+    pub(crate) fn path(&self, rest: &str) -> String {
+        let tenant = self.tenant.clone().map(|tenant| ("tenant", tenant));
+        path_with(&format!("/v1/codeq/tasks/{}{rest}", path_segment(&self.id)), tenant.as_slice())
+    }
+}
+
+/// Runs `work` for the task with a full or a short ID. If the server refuses it because an operator has named no single
+/// tenant, runs it again in the tenant of the task.
+pub(crate) async fn with_task<T>(
+    client: &Client,
+    id: &str,
+    work: impl AsyncFn(&Target) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    if !short_id::is_short(id) {
+        match work(&Target::new(id)).await {
+            Err(CommandError::Request(error) | CommandError::JsonRequest(error)) if lacks_tenant(&error) => {}
+            done => return done,
+        }
+    }
+    let Found { id, tenant } = short_id::find(client, id).await?;
+    work(&Target { id, tenant: Some(tenant) }).await
+}
+
+fn lacks_tenant(error: &client::Error) -> bool {
+    error.is(Code::TenantInvalid) || error.problem().is_some_and(|problem| problem.field.as_deref() == Some("tenant"))
+}
+
+pub(super) fn post(side: Side, args: &TaskArgs, rest: &str, body: &impl Serialize, repeat: Repeat) -> ExitCode {
     let body = serde_json::to_string(body).expect("request bodies have string keys");
-    call_as(side, &task.call.endpoint, |client| async move {
-        let request = AnyRequest::post(&task.path(rest), body, repeat);
-        task.call.print(&client.send(request).await?);
+    args.run(side, async |client, task| {
+        args.call.print(&client.send(AnyRequest::post(&task.path(rest), body.clone(), repeat)).await?);
         Ok(())
     })
 }

@@ -1,17 +1,30 @@
 //! `codeq task watch` and `codeq task create --wait`: wait for the result of a task.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use client::{AnyRequest, Client, Code, ResultRecord, path_segment};
+use client::{Answer, AnyRequest, Client, Code};
 use serde::Deserialize;
-use serde_json::value::RawValue;
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
+use crate::interrupt::Notice;
 use crate::output;
-use crate::output::record::{Format, render};
-use crate::tasks::call::{CommandError, call};
-use crate::tasks::task::target::TaskArgs;
+use crate::output::fields::plain_members;
+use crate::output::progress::Progress;
+use crate::output::record::{Format, Record, render};
+use crate::output::table::cell;
+use crate::remote::tokens::Side;
+use crate::tasks::call::CommandError;
+use crate::tasks::pages::path_with;
+use crate::tasks::task::target::{Target, TaskArgs};
+
+/// Interval between two queries of a task that has not ended.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub(crate) struct WatchArgs {
@@ -23,11 +36,11 @@ pub(crate) struct WatchArgs {
 }
 
 pub(super) fn watch(args: &WatchArgs) -> ExitCode {
-    let mut completed = false;
-    let TaskArgs { id, call: given } = &args.task;
-    let watched =
-        call(&given.endpoint, |client| wait_for_result(client, id, args.longest, given.format(), &mut completed));
-    fail_unless(completed, watched)
+    let completed = Cell::new(false);
+    let watched = args.task.run(Side::Producer, async |client, task| {
+        wait_for_result(client, task, args.longest, args.task.call.format(), &completed).await
+    });
+    fail_unless(completed.get(), watched)
 }
 
 /// The exit status of a command that waits for a task: a failure unless the task completed.
@@ -35,36 +48,96 @@ pub(super) fn fail_unless(completed: bool, status: ExitCode) -> ExitCode {
     if status == ExitCode::SUCCESS && !completed { ExitCode::FAILURE } else { status }
 }
 
-/// Waits up to `longest` for the end of the task `id`, and prints its result.
+/// Waits up to `longest` for the end of a task, and prints its result.
 pub(super) async fn wait_for_result(
-    client: Client,
-    id: &str,
+    client: &Client,
+    task: &Target,
     longest: Duration,
     format: Format<'_>,
-    completed: &mut bool,
+    completed: &Cell<bool>,
 ) -> Result<(), CommandError> {
     #[derive(Deserialize)]
     struct ResultResponse {
+        task: TaskState,
         result: Box<RawValue>,
     }
+    #[derive(Deserialize)]
+    struct TaskState {
+        state: String,
+    }
+    let id = &task.id;
+    let notice = Notice::new(format!(
+        "the task continues; to wait again, run codeq task watch {id}; to cancel it, run codeq task cancel {id}"
+    ));
+    let answer = tokio::select! {
+        answer = await_result(client, task, longest) => answer?,
+        never = show_progress(client, task) => match never {},
+    };
+    drop(notice);
+    let ResultResponse { task: TaskState { state }, result } = answer.json()?;
+    completed.set(state == "COMPLETED");
+    let body = result.get().as_bytes();
+    match Record::parse(body).filter(|_| format == Format::Table) {
+        Some(mut record) => {
+            // A result calls dead and cancelled tasks failed.
+            record.field("state").into_iter().for_each(|(_, text)| text.clone_from(&state));
+            output::data(&record.to_text());
+        }
+        None if matches!(format, Format::Fields(_)) => {
+            let mut members: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(body).unwrap_or_default();
+            members.extend(to_raw_value(&state).map(|state| ("state".to_owned(), state)));
+            output::data(&render(&serde_json::to_vec(&members).expect("it was JSON"), format));
+        }
+        None => output::data(&render(body, format)),
+    }
+    Ok(())
+}
+
+async fn await_result(client: &Client, task: &Target, longest: Duration) -> Result<Answer, CommandError> {
     let begun = std::time::Instant::now();
     loop {
         let left = longest.saturating_sub(begun.elapsed());
         let wait = left.min(Duration::from_secs(60));
-        let path = format!("/v1/codeq/tasks/{}/result?waitSeconds={}", path_segment(id), wait.as_secs_f64().ceil());
+        let path = path_with(&task.path("/result"), &[("waitSeconds", wait.as_secs_f64().ceil().to_string())]);
         match client.send(AnyRequest::get(&path).waiting(wait)).await {
-            Ok(answer) => {
-                let ResultResponse { result } = answer.json()?;
-                let record: ResultRecord = serde_json::from_str(result.get()).map_err(anyhow::Error::from)?;
-                *completed = record.is_completed();
-                output::data(&render(result.get().as_bytes(), format));
-                return Ok(());
-            }
             Err(error) if error.is(Code::ResultNotFound) && left > wait => {}
             Err(error) if error.is(Code::ResultNotFound) => {
-                return Err(CommandError::NotFound(format!("the task did not finish within {longest:?}")));
+                return Err(CommandError::NotFound(format!(
+                    "the task did not finish within {longest:?}; to wait again, run codeq task watch {}",
+                    task.id
+                )));
             }
-            Err(error) => return Err(error.into()),
+            answer => return Ok(answer?),
         }
     }
+}
+
+async fn show_progress(client: &Client, task: &Target) -> Infallible {
+    let mut progress = Progress::new();
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // The request for the result reports errors.
+        if let Ok(answer) = client.send(AnyRequest::get(&task.path(""))).await {
+            progress.show(&activity(&plain_members(&answer.body)));
+        }
+    }
+}
+
+/// What a task does or waits for, in one line.
+pub(super) fn activity(task: &Value) -> String {
+    let text = |name: &str| cell(task, name);
+    let attempt = format!("attempt {} of {}", text("attempts"), text("maxAttempts"));
+    let activity = match text("state").as_str() {
+        "READY" => format!("waits for a worker of queue {}", text("command")),
+        "DELAYED" if task["lastError"].is_string() => format!("{attempt} failed; the next is at {}", text("runAt")),
+        "DELAYED" => format!("delayed until {}", text("runAt")),
+        "LEASED" => {
+            let place = task["instance"].as_str().map(|instance| format!(" on {instance}"));
+            let percent = task["progress"].as_u64().map(|percent| format!(": {percent} %"));
+            let remark = task["progressText"].as_str().map(|remark| format!(" {remark}"));
+            [Some(attempt), place, percent, remark].into_iter().flatten().collect()
+        }
+        other => other.to_lowercase(),
+    };
+    format!("task {}: {activity}", text("id"))
 }

@@ -6,7 +6,7 @@ use client::{AnyRequest, Client};
 use serde_json::Value;
 
 use crate::output::escape::escaped_line;
-use crate::output::table::{cell, columns};
+use crate::output::table::{cell, columns, shortened};
 use crate::tasks::top::order::Order;
 
 /// Number of seconds from which the rates are derived.
@@ -14,6 +14,12 @@ const RATE_SECONDS: usize = 10;
 
 /// Width of the curves, in characters. Each one stands for a second.
 const CURVE_WIDTH: usize = 60;
+
+/// Width that the names of queues keep in a narrow terminal, before [`OPTIONAL_COLUMNS`] are omitted.
+const NAME_WIDTH_MIN: usize = 24;
+
+/// The columns that a narrow terminal omits, in this order.
+const OPTIONAL_COLUMNS: [&str; 2] = ["RETRYING", "WORKERS"];
 
 /// A line of the overview.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,7 +53,7 @@ pub(super) async fn read_page(client: &Client, order: Order, queues: usize, sinc
 }
 
 impl Page {
-    /// The overview, with curves if there is a `width`.
+    /// The overview. With a `width`, it has curves and fits into a terminal.
     pub(super) fn lines(&self, width: usize) -> Vec<Line> {
         let (overview, health) = (&self.overview, &self.overview["health"]);
         let mut lines = Vec::new();
@@ -112,7 +118,7 @@ impl Page {
         ];
         let rows: Vec<Vec<String>> =
             rows.iter().map(|row| row.iter().map(|cell| (*cell).to_owned()).collect()).collect();
-        columns(&rows).into_iter().for_each(|line| push(Tone::Plain, line));
+        summary_lines(&rows, width).into_iter().for_each(|line| push(Tone::Plain, line));
         if width > 0 {
             for name in ["created", "completed"] {
                 push(
@@ -136,7 +142,7 @@ impl Page {
             cells.push(if queue["paused"] == true { "paused".into() } else { String::new() });
             cells
         }));
-        for (place, line) in columns(&rows).into_iter().enumerate() {
+        for (place, line) in queue_lines(rows, width).into_iter().enumerate() {
             push(if place == 0 { Tone::Strong } else { Tone::Plain }, line);
         }
         if queues.is_empty() {
@@ -155,6 +161,45 @@ impl Page {
         let rows = self.overview["rows"].as_array().map(Vec::as_slice).unwrap_or_default();
         rows.iter().map(|row| row[place].as_u64()).collect()
     }
+}
+
+/// The number of characters by which the longest line exceeds `width`. A width of 0 has no limit.
+fn excess(lines: &[String], width: usize) -> usize {
+    let longest = lines.iter().map(|line| line.chars().count()).max().unwrap_or_default();
+    if width == 0 { 0 } else { longest.saturating_sub(width) }
+}
+
+/// Formats rows of a title and pairs of a name and a value. In a narrow terminal, a row continues after three pairs.
+fn summary_lines(rows: &[Vec<String>], width: usize) -> Vec<String> {
+    const CELLS: usize = 6;
+    let lines = columns(rows);
+    if excess(&lines, width) == 0 {
+        return lines;
+    }
+    let mut wrapped = Vec::new();
+    for row in rows {
+        for (index, cells) in row[1..].chunks(CELLS).enumerate().filter(|(_, cells)| !cells[0].is_empty()) {
+            let mut part = [&[if index == 0 { row[0].clone() } else { String::new() }], cells].concat();
+            part.resize(1 + CELLS, String::new());
+            wrapped.push(part);
+        }
+    }
+    columns(&wrapped)
+}
+
+/// Formats the table of the queues. Long names lose their middle, so that the numbers stay visible.
+fn queue_lines(mut rows: Vec<Vec<String>>, width: usize) -> Vec<String> {
+    let longest = rows.iter().map(|row| row[0].chars().count()).max().unwrap_or_default();
+    let room = |rows: &[Vec<String>]| longest.saturating_sub(excess(&columns(rows), width));
+    for heading in OPTIONAL_COLUMNS {
+        let index = rows[0].iter().position(|known| known == heading).expect("the table has the column");
+        if room(&rows) < longest.min(NAME_WIDTH_MIN) {
+            rows.iter_mut().for_each(|row| drop(row.remove(index)));
+        }
+    }
+    let room = room(&rows).max(NAME_WIDTH_MIN / 2);
+    rows.iter_mut().for_each(|row| row[0] = shortened(&row[0], room));
+    columns(&rows)
 }
 
 /// The last `width` values as bars, relative to the largest one.
@@ -211,7 +256,7 @@ mod tests {
                 {"command": "mail", "ready": 7, "inPerSecond": 2.5, "oldestReadyAgeMs": 10_000, "paused": true},
             ]}),
         };
-        let lines = page.lines(80);
+        let lines = page.lines(120);
         assert_eq!(
             lines[0],
             Line { text: "node-a  degraded: 2 of 3 voters reachable  leader node-b".into(), tone: Tone::Alarm }
@@ -228,6 +273,21 @@ mod tests {
         assert_eq!(row("waiting"), "waiting p50 12 ms p95 - p99 -");
         assert_eq!(row("created"), "created █▆");
         assert_eq!(row("mail"), "mail 7 - - - - 2.5 - 10 s - paused");
+    }
+
+    /// Goal: 80 columns show the numbers of a queue with the longest name, and all rates.
+    #[test]
+    fn a_narrow_terminal_keeps_the_numbers() {
+        let name = format!("first{}last", "x".repeat(119));
+        let page = Page {
+            overview: json!({"columns": ["created", "claimed", "completed", "dead"], "rows": [[9000, 9000, 9000, 77]]}),
+            queues: json!({"queues": [{"command": name, "ready": 1_000_000, "dlq": 42, "paused": true}]}),
+        };
+        let lines: Vec<String> = page.lines(80).into_iter().map(|line| line.text).collect();
+        assert_eq!(excess(&lines, 80), 0, "{lines:#?}");
+        let has = |parts: &[&str]| lines.iter().any(|line| parts.iter().all(|part| line.contains(part)));
+        assert!(has(&["first", "…", "last", "1000000", "42", "paused"]) && has(&["dead", "77.0"]), "{lines:#?}");
+        assert!(page.lines(0).iter().any(|line| line.text.starts_with(&name)));
     }
 
     #[test]

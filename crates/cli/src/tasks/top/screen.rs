@@ -46,7 +46,11 @@ impl Screen {
     ) -> std::io::Result<()> {
         let mut out = std::io::stdout().lock();
         let mut lines = page.lines(usize::from(width));
-        lines.truncate(usize::from(height).saturating_sub(1));
+        let foot = match problem {
+            Some(problem) => vec![format!("not updated: {}", escaped_line(problem))],
+            None => key_hints(order, is_paused, usize::from(width)),
+        };
+        lines.truncate(usize::from(height).saturating_sub(foot.len()));
         queue!(out, cursor::MoveTo(0, 0))?;
         for line in &lines {
             let text: String = line.text.chars().take(usize::from(width)).collect();
@@ -58,20 +62,22 @@ impl Screen {
             queue!(out, Clear(ClearType::UntilNewLine))?;
             write!(out, "\r\n")?;
         }
-        queue!(out, Clear(ClearType::FromCursorDown), cursor::MoveTo(0, height.saturating_sub(1)))?;
-        let sorted = order.column().heading;
-        let keys: Vec<String> =
-            Order::ALL.iter().map(|column| format!("{} {}", column.key, column.heading.to_lowercase())).collect();
-        let pause = if is_paused { "PAUSED, p continue" } else { "p pause" };
-        let foot = match problem {
-            Some(problem) => format!("not updated: {}", escaped_line(problem)),
-            None => format!("sorted by {}: {}  {pause}  q quit", sorted.to_lowercase(), keys.join("  ")),
-        };
-        let foot: String = foot.chars().take(usize::from(width)).collect();
-        write!(out, "{}", foot.reverse())?;
-        queue!(out, Clear(ClearType::UntilNewLine))?;
+        queue!(out, Clear(ClearType::FromCursorDown))?;
+        for (row, line) in (height.saturating_sub(foot.len() as u16)..).zip(&foot) {
+            queue!(out, cursor::MoveTo(0, row))?;
+            write!(out, "{}", line.chars().take(usize::from(width)).collect::<String>().reverse())?;
+        }
         out.flush()
     }
+}
+
+/// The keys and their effects, in two lines if one is wider than `width`.
+fn key_hints(order: Order, is_paused: bool, width: usize) -> Vec<String> {
+    let sorted = format!("sorted by {}", order.column().heading.to_lowercase());
+    let keys = Order::ALL.map(|column| format!("{} {}", column.key, column.heading.to_lowercase())).join("  ");
+    let pause = if is_paused { "PAUSED, p continue" } else { "p pause" };
+    let line = format!("{sorted}: {keys}  {pause}  q quit");
+    if line.len() <= width { vec![line] } else { vec![format!("{sorted}  {pause}  q quit"), keys] }
 }
 
 impl Drop for Screen {
@@ -79,5 +85,17 @@ impl Drop for Screen {
         // The command ends, so there is no other place to report an error.
         let _ = execute!(std::io::stdout(), cursor::Show, LeaveAlternateScreen);
         let _ = terminal::disable_raw_mode();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_keys_fit_into_80_columns() {
+        let hints = key_hints(Order::Delayed, true, 80);
+        assert!(hints.iter().all(|line| line.len() <= 80), "{hints:?}");
+        assert!(hints.concat().contains("q quit") && hints.concat().contains("n queue"), "{hints:?}");
     }
 }

@@ -1,13 +1,17 @@
 //! What a program learns about its task besides the payload.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use client::Task;
+use anyhow::Result;
+use client::Job;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tempfile::NamedTempFile;
+
+use crate::output;
 
 /// The environment of one attempt. Dropping it deletes its file.
 pub(super) struct TaskEnvironment {
@@ -19,18 +23,21 @@ pub(super) struct TaskEnvironment {
 /// An element of `dependsOn`, as the API shows it.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Dependency<'a> {
+pub(super) struct Dependency<'a> {
     name: &'a str,
     task_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<&'a RawValue>,
 }
 
 impl TaskEnvironment {
-    /// Fails if the file with the results of the task's dependencies cannot be written.
-    pub(super) fn of(task: &Task) -> io::Result<TaskEnvironment> {
+    /// Fails if the task's dependencies cannot be read, or their file cannot be written.
+    pub(super) async fn of(job: &Job) -> Result<TaskEnvironment> {
+        let (task, dependencies) = (job.task(), dependencies(job).await?);
         // Results can be larger than a variable may be.
-        let dependencies = (!task.depends_on.is_empty()).then(|| write_dependencies(task)).transpose()?;
+        let dependencies = (!dependencies.is_empty()).then(|| write(&dependencies)).transpose()?;
         // No program can be started with a zero byte in its environment.
         let text = |text: &str| (!text.is_empty()).then(|| OsString::from(text.replace('\0', " ")));
         let time = |time: Option<SystemTime>| time.map(rfc3339).map(OsString::from);
@@ -60,18 +67,35 @@ impl TaskEnvironment {
     }
 }
 
-fn rfc3339(time: SystemTime) -> String {
+pub(super) fn rfc3339(time: SystemTime) -> String {
     let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     String::from_utf8_lossy(&api::time::format(u64::try_from(ms).unwrap_or(u64::MAX))).into_owned()
 }
 
-fn write_dependencies(task: &Task) -> io::Result<NamedTempFile> {
+/// A claimed [`client::Task`] lacks the states, so they are read if a dependency has no result.
+pub(super) async fn dependencies(job: &Job) -> Result<Vec<Dependency<'_>>, client::Error> {
+    let task = job.task();
+    let mut failed = BTreeMap::new();
+    if task.depends_on.iter().any(|dependency| dependency.result.is_none()) {
+        match job.client().task_details(&task.id).await {
+            // Another attempt would be refused too.
+            Err(why @ client::Error::Refused(_)) => {
+                output::note(&format!("warning: task {}: cannot read the states of its dependencies: {why}", task.id));
+            }
+            read => failed = read?.map(|task| task.failed_dependencies).unwrap_or_default(),
+        }
+    }
     let dependencies = task.depends_on.iter().map(|dependency| Dependency {
         name: &dependency.name,
         task_id: &dependency.task_id,
+        state: failed.get(&dependency.name).map(|state| format!("{state:?}").to_uppercase()),
         result: dependency.result.as_deref(),
     });
+    Ok(dependencies.collect())
+}
+
+fn write(dependencies: &[Dependency<'_>]) -> io::Result<NamedTempFile> {
     let mut file = NamedTempFile::with_prefix("codeq-depends-on-")?;
-    file.write_all(&serde_json::to_vec(&dependencies.collect::<Vec<_>>())?)?;
+    file.write_all(&serde_json::to_vec(dependencies)?)?;
     Ok(file)
 }

@@ -56,6 +56,10 @@ fn line(event: &WorkerEvent) -> Option<String> {
         }
         WorkerEvent::CannotClaim { error } => format!("cannot claim tasks: {error}; retrying"),
         WorkerEvent::ClaimsAgain => "claiming tasks again".into(),
+        WorkerEvent::LogNotSent { task, why } => {
+            format!("{}: cannot store the log: {}; this is reported once", attempt(task), one_line(why))
+        }
+        WorkerEvent::Draining => "drained by an administrator: claiming no more tasks, waiting for programs".into(),
         // Event types added later are ignored.
         _ => return None,
     })

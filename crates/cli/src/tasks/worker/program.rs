@@ -16,11 +16,10 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use client::{Code, Failure, Job, RESULT_BYTES_MAX, Stop};
+use client::{Failure, Job, Stop};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use serde_json::json;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
@@ -28,6 +27,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::tasks::worker::environment::TaskEnvironment;
 use crate::tasks::worker::guard::Guard;
+use crate::tasks::worker::result::Output;
 use crate::tasks::worker::stderr::Stderr;
 
 /// Exit status for a task that can never succeed (from sysexits.h).
@@ -72,15 +72,16 @@ impl Program {
 
     /// Runs the program for a task.
     pub(super) async fn run(&self, payload: &RawValue, job: &Job) -> Result<Box<RawValue>, Failure> {
-        let environment = TaskEnvironment::of(job.task())
-            .map_err(|why| Failure::retry(format!("cannot write the results of the task's dependencies: {why}")))?;
+        let environment = TaskEnvironment::of(job)
+            .await
+            .map_err(|why| Failure::retry(format!("cannot pass on the results of the task's dependencies: {why}")))?;
         let Some(mut child) = self.start(&environment).await else { return Err(Failure::release()) };
         let mut group = Group::watch(&self.guard, child.id());
         let piped = "the command pipes all three";
         let mut stdin = child.stdin.take().expect(piped);
         let mut stdout = child.stdout.take().expect(piped);
         let mut stderr = child.stderr.take().expect(piped);
-        let mut printed = Stdout::default();
+        let mut printed = Output::default();
         let mut errors = Stderr::default();
         let streams = async {
             let feed = async {
@@ -91,7 +92,7 @@ impl Program {
             tokio::join!(
                 feed,
                 read(&mut stdout, |piece| printed.add(piece)),
-                read(&mut stderr, |piece| errors.add(piece))
+                read(&mut stderr, |piece| errors.add(piece, job))
             );
             std::future::pending::<Infallible>().await
         };
@@ -100,14 +101,14 @@ impl Program {
             never = streams => match never {},
         };
         read_rest(&stdout, |piece| printed.add(piece));
-        read_rest(&stderr, |piece| errors.add(piece));
-        errors.end();
+        read_rest(&stderr, |piece| errors.add(piece, job));
+        errors.end(job);
         let status = status.map_err(|why| Failure::retry(format!("cannot wait for the program: {why}")))?;
         if status.success() {
             group.leave();
         }
         match (status.code(), stopped) {
-            (Some(0), _) => printed.result(),
+            (Some(0), _) => printed.result("the output of the program"),
             (_, Some(Stop::WorkerEnds)) | (Some(EX_TEMPFAIL), _) => Err(Failure::release()),
             (Some(EX_DATAERR), _) => Err(failure(status, &errors).without_retry()),
             _ => Err(failure(status, &errors)),
@@ -246,40 +247,6 @@ fn read_rest(from: &impl AsFd, mut add: impl FnMut(&[u8])) {
     }
 }
 
-/// The standard output of the program, up to the maximum size of a result.
-#[derive(Default)]
-struct Stdout {
-    bytes: Vec<u8>,
-    is_too_large: bool,
-}
-
-impl Stdout {
-    fn add(&mut self, piece: &[u8]) {
-        self.is_too_large |= self.bytes.len() + piece.len() > RESULT_BYTES_MAX;
-        if !self.is_too_large {
-            self.bytes.extend_from_slice(piece);
-        }
-    }
-
-    /// A JSON object unchanged; other output as text in `output`. `invalidUtf8` marks a text with replaced bytes.
-    fn result(&self) -> Result<Box<RawValue>, Failure> {
-        if self.is_too_large {
-            let code = Code::ResultTooLarge.name();
-            return Err(Failure::permanent(format!(
-                "{code}: the output of the program exceeds {RESULT_BYTES_MAX} bytes"
-            )));
-        }
-        let text = String::from_utf8_lossy(&self.bytes);
-        match serde_json::from_str::<Box<RawValue>>(text.trim()) {
-            _ if str::from_utf8(&self.bytes).is_err() => {
-                Ok(to_raw_value(&json!({"output": text.trim_end(), "invalidUtf8": true}))?)
-            }
-            Ok(object) if object.get().starts_with('{') => Ok(object),
-            _ => Ok(to_raw_value(&json!({"output": text.trim_end()}))?),
-        }
-    }
-}
-
 /// The failure of a program that has ended with `status`. That status is its type.
 fn failure(status: ExitStatus, errors: &Stderr) -> Failure {
     let how = match (status.code(), status.signal()) {
@@ -297,28 +264,6 @@ fn failure(status: ExitStatus, errors: &Stderr) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn what_a_program_prints_becomes_an_object() {
-        let check = |output: &str, expected: &str| {
-            let mut printed = Stdout::default();
-            printed.add(output.as_bytes());
-            assert_eq!(printed.result().expect("it becomes one").get(), expected);
-        };
-        check("{\"a\": 12345678901234567890123}\n", "{\"a\": 12345678901234567890123}");
-        check("", "{\"output\":\"\"}");
-        check("two\nlines\n", "{\"output\":\"two\\nlines\"}");
-        check("[1]", "{\"output\":\"[1]\"}");
-        check("{\"a\"", "{\"output\":\"{\\\"a\\\"\"}");
-    }
-
-    #[test]
-    fn output_that_is_no_text_is_marked() {
-        let mut printed = Stdout::default();
-        printed.add(b"a\xff");
-        let result: serde_json::Value = serde_json::from_str(printed.result().expect("a result").get()).expect("JSON");
-        assert_eq!(result, json!({"output": "a\u{fffd}", "invalidUtf8": true}));
-    }
 
     /// Goal: the search in PATH skips directories and files that are not executable, and reports them if it finds
     /// nothing else.

@@ -1,5 +1,7 @@
-//! The standard error of a program: each line is passed on when it is complete, and its beginning and its end are kept
-//! to describe a failure.
+//! The standard error of a program: each line is passed on and added to the attempt's log when it is complete. The
+//! beginning and the end of the output are kept to describe a failure.
+
+use client::Job;
 
 use crate::output;
 
@@ -23,16 +25,23 @@ pub(super) struct Stderr {
 }
 
 impl Stderr {
-    pub(super) fn add(&mut self, piece: &[u8]) {
+    pub(super) fn add(&mut self, piece: &[u8], job: &Job) {
         self.keep(piece);
+        pass(&self.complete_lines(piece), job);
+    }
+
+    /// Returns the lines that `piece` completes, or a piece of a long line.
+    fn complete_lines(&mut self, piece: &[u8]) -> Vec<u8> {
         self.line.extend_from_slice(piece);
         let complete = match self.line.iter().rposition(|byte| *byte == b'\n') {
             Some(end) => end + 1,
-            None if self.line.len() > LINE_BYTES_MAX => self.line.len(),
-            None => return,
+            // The last character may be incomplete.
+            None if self.line.len() > LINE_BYTES_MAX => {
+                self.line.len() - self.line.utf8_chunks().last().map_or(0, |chunk| chunk.invalid().len())
+            }
+            None => 0,
         };
-        output::pass(&self.line[..complete]);
-        self.line.drain(..complete);
+        self.line.drain(..complete).collect()
     }
 
     fn keep(&mut self, piece: &[u8]) {
@@ -45,10 +54,10 @@ impl Stderr {
     }
 
     /// Passes on the rest.
-    pub(super) fn end(&mut self) {
+    pub(super) fn end(&mut self, job: &Job) {
         if !self.line.is_empty() {
             self.line.push(b'\n');
-            output::pass(&std::mem::take(&mut self.line));
+            pass(&std::mem::take(&mut self.line), job);
         }
     }
 
@@ -73,9 +82,22 @@ impl Stderr {
     }
 }
 
+fn pass(lines: &[u8], job: &Job) {
+    output::pass(lines);
+    String::from_utf8_lossy(lines).lines().for_each(|line| job.log(line));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_line_is_cut_between_characters() {
+        let (mut errors, line) = (Stderr::default(), "€".repeat(LINE_BYTES_MAX) + "\n");
+        let (first, rest) = line.as_bytes().split_at(LINE_BYTES_MAX + 2);
+        let pieces = [first, rest].map(|piece| String::from_utf8(errors.complete_lines(piece)).expect("it is text"));
+        assert_eq!((pieces[0].len(), pieces.concat()), (LINE_BYTES_MAX + 1, line));
+    }
 
     #[test]
     fn an_omitted_beginning_is_marked() {

@@ -44,13 +44,23 @@ class Routes:
         member: str,
         read: Callable[[Any], T],
         query: Mapping[str, object] | None = None,
+        *,
         first_page: Mapping[str, object] | None = None,
+        on_progress: Callable[[int], object] | None = None,
     ) -> Listing[T]:
-        """Returns a list. All its pages are read with `query`, and the first one also with `first_page`."""
+        """Returns a list. All its pages are read with `query`, and the first one also with `first_page`.
+
+        After each page, `on_progress` gets the number of items that the server has examined since the first page.
+        """
+        scanned = 0
 
         def page(cursor: str | None) -> Flow[tuple[list[T], str | None]]:
+            nonlocal scanned
             own = {"cursor": cursor} if cursor else first_page or {}
             found = yield from self._send("GET", with_query(route, {**(query or {}), **own}))
+            if on_progress:
+                scanned = (scanned if cursor else 0) + found.get("scanned", len(found[member]))
+                on_progress(scanned)
             return [read(each) for each in found[member]], found.get("nextCursor")
 
         return Listing(self._app, page)

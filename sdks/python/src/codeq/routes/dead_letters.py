@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
@@ -46,10 +46,12 @@ class DeadGroups:
 class DeadLetters(Routes):
     """`app.dead_letters`. `app.redrive` redrives a single task."""
 
-    def list(self, *, with_data: bool = False, **conditions: Unpack[Filter]) -> Listing[Task]:
-        """Lists dead letters, the latest first. They have their payloads only `with_data`."""
+    def list(
+        self, *, with_data: bool = False, on_progress: Callable[[int], object] | None = None, **conditions: Unpack[Filter]
+    ) -> Listing[Task]:
+        """Lists dead letters, the latest first. They have their payloads only `with_data`. `on_progress` is that of `find`."""
         query = parameters(conditions) | {"include": "payload" if with_data else None}
-        return self._list(path("dlq"), "tasks", Task.parse, query, first_page=CURRENT)
+        return self._list(path("dlq"), "tasks", Task.parse, query, first_page=CURRENT, on_progress=on_progress)
 
     def _groups(self, *, limit: int | None = None, **conditions: Unpack[Filter]) -> Flow[DeadGroups]:
         """Returns the `limit` largest groups of dead letters."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, TypedDict
@@ -22,6 +23,14 @@ class Filter(TypedDict, total=False):
     batch_id: str
     """A batch, with the batches that its tasks have added."""
     worker_id: str | Sequence[str]
+    instance: str
+    """The process that holds the task, such as `web-1:4711`."""
+    short_id: str
+    """The short id that the dashboard and the command line show."""
+    payload_contains: str
+    """2 to 200 characters of the payload, in any case."""
+    payload_fields: Mapping[str, str | float | bool | None]
+    """Values in the payload by their paths: `{"order.id": 100015}`. A path through an array matches any item."""
     priority: int | str
     """A priority, or a range such as `5-9`."""
     attempts: int | str
@@ -39,7 +48,13 @@ class Filter(TypedDict, total=False):
     run_before: datetime
 
 
-RENAMED = {"queue": "command", "key": "idempotencyKey", "schedule": "scheduleId", "labels": "label"}
+RENAMED = {
+    "queue": "command",
+    "key": "idempotencyKey",
+    "schedule": "scheduleId",
+    "labels": "label",
+    "payload_fields": "payloadField",
+}
 
 CURRENT = {"consistency": "linearizable", "wait": "10s"}
 """The parameters with which a list of tasks includes all earlier changes. Otherwise it can omit the last half second.
@@ -57,6 +72,14 @@ def parameters(conditions: Mapping[str, Any]) -> dict[str, object]:
         if value is None or (hasattr(value, "__len__") and not value):
             # Without its parameter, the request would select all tasks.
             raise ValueError(f"the condition {name!r} is empty; leave it out to select all tasks")
-        written = [f"{label}:{text}" for label, text in value.items()] if name == "labels" else write(value)
+        written = _pairs(name, value) if name in ("labels", "payload_fields") else write(value)
         found[RENAMED.get(name) or camel_case(name)] = str(written) if isinstance(written, int) else written
     return found
+
+
+def _pairs(condition: str, values: Mapping[str, object]) -> list[str]:
+    """Returns `NAME:VALUE` for each value. In payloads, truth values and `None` are written as JSON."""
+    is_json = condition == "payload_fields"
+    return [
+        f"{name}:{json.dumps(value) if is_json and isinstance(value, bool | None) else value}" for name, value in values.items()
+    ]

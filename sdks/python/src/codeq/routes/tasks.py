@@ -5,9 +5,10 @@ from __future__ import annotations
 import functools
 import math
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote, urlsplit
 
 from ..calls import Attempt, Flow, Missed, Pause, Request, pause
@@ -17,6 +18,7 @@ from ..task import Task
 from . import operations
 from .base import Listing, Routes, both, named, path, read, write
 from .filter import CURRENT, Filter, parameters
+from .logs import TaskLogs
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -43,6 +45,8 @@ class HistoryEntry:
     """The stack trace of a failed attempt, shortened."""
     count: int = 1
     """The number of changes for which the entry stands."""
+    instance: str | None = None
+    """The process of an attempt that ended without completing the task, by default `HOST:PID`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,6 +59,14 @@ class WorkerInstance:
     waiting: int
     last_claim_at: datetime
     agent: str | None = None
+    host: str | None = None
+    slots: int | None = None
+    tasks: int | None = None
+    """The number of tasks that it holds."""
+    last_seen_at: datetime | None = None
+    draining: bool = False
+    can_drain: bool = False
+    """Whether its SDK follows `Codeq.drain_worker`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -175,6 +187,14 @@ class Tasks(Routes):
             raise problem.as_error() if problem else Unavailable(f"{url}: status {reply.status}")
         return reply.body
 
+    def _logs(self, task: str) -> Flow[TaskLogs]:
+        """Reads the lines that the handlers of a task have logged."""
+        return read(TaskLogs, (yield from self._send("GET", path("tasks", task, "logs"))))
+
+    def _drain_worker(self, instance: str) -> Flow[WorkerInstance]:
+        """Tells the process `instance` to claim no more tasks, and to end when its running tasks have."""
+        return read(WorkerInstance, (yield from self._send("POST", path("workers", instance, "drain"), {})))
+
     get, aget = both(_get)
     wait, await_task = both(_wait)
     cancel, acancel = both(_cancel)
@@ -182,22 +202,33 @@ class Tasks(Routes):
     edit, aedit = both(_edit)
     redrive, aredrive = both(_redrive)
     artifact, aartifact = both(_artifact)
+    logs, alogs = both(_logs)
+    drain_worker, adrain_worker = both(_drain_worker)
 
     def find(
         self,
         *,
         order: Literal["-created", "created", "-finished", "queue"] | None = None,
         with_data: bool = False,
+        on_progress: Callable[[int], object] | None = None,
         **conditions: Unpack[Filter],
     ) -> Listing[Task]:
-        """Lists the tasks that meet the conditions. They have their payloads and results only `with_data`."""
+        """Lists the tasks that meet the conditions. They have their payloads and results only `with_data`.
+
+        A search in payloads can take long. After each page, `on_progress` gets the number of tasks that the server has
+        examined so far. An exception that it raises ends the search.
+        """
         query = parameters(conditions) | {"order": order, "include": "payload,result" if with_data else None}
-        return self._list(path("tasks"), "tasks", Task.parse, query, first_page=CURRENT)
+        return self._list(path("tasks"), "tasks", Task.parse, query, first_page=CURRENT, on_progress=on_progress)
 
     def history(self, task: str) -> Listing[HistoryEntry]:
         """Lists the changes of a task, the oldest first."""
-        return self._list(path("tasks", task, "history"), "entries", functools.partial(read, HistoryEntry))
+        return self._list(path("tasks", task, "history"), "entries", _history_entry)
 
     def workers(self, queue: str | None = None) -> Listing[WorkerInfo]:
         """Lists the workers of the tenant, or those of one queue."""
         return self._list(path("workers"), "workers", functools.partial(read, WorkerInfo), {"command": queue})
+
+
+def _history_entry(members: dict[str, Any]) -> HistoryEntry:
+    return read(HistoryEntry, members | {"instance": members.get("actor", {}).get("instance")})

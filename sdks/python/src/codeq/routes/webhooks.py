@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Literal
 
 from ..calls import Flow
-from .base import Listing, Routes, both, named, path, read
+from .base import Listing, Routes, both, named, path, read, write
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,3 +37,20 @@ class Webhooks(Routes):
         return read(Delivery, (yield from self._send("POST", path("tasks", task, "redeliver"), is_idempotent=False)))
 
     redeliver, aredeliver = both(_redeliver)
+
+    def _redeliver_many(
+        self,
+        queue: str | None = None,
+        *,
+        state: Literal["PENDING", "FAILED"] = "FAILED",
+        url_prefix: str | None = None,
+        finished_after: datetime | None = None,
+        finished_before: datetime | None = None,
+    ) -> Flow[int]:
+        """Sends the results that meet all conditions again, and returns their number."""
+        times = {"finishedAfter": write(finished_after), "finishedBefore": write(finished_before)}
+        body = {"command": queue, "state": state, "urlPrefix": url_prefix, **times}
+        answer = yield from self._send("POST", path("webhooks", "redeliver"), body, is_idempotent=False)
+        return int(answer["redelivered"])
+
+    redeliver_many, aredeliver_many = both(_redeliver_many)

@@ -1,7 +1,7 @@
 """A worker: claims tasks, runs their functions, extends their leases, reports their outcomes, and stops without losing tasks.
 
-Reading order: `worker` (start and stop), `attempt` (one task), `claims`, `leases`, `reports`. A `runner` calls the functions:
-`threads` in this process, or `processes` in processes that run `child`.
+Reading order: `worker` (start and stop), `attempt` (one task), `claims`, `leases`, `logs`, `reports`. A `runner` calls the
+functions: `threads` in this process, or `processes` in processes that run `child`.
 """
 
 from .attempt import Summary

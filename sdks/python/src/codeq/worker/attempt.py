@@ -21,6 +21,7 @@ from ..http.waiting import resolve
 from ..job import Interruption, Job
 from ..task import Task
 from .leases import Held, Leases
+from .logs import FINISH_MAX, Logs
 from .reports import Reports
 from .runner import Call, Runner
 from .settings import Settings
@@ -88,6 +89,7 @@ class Attempts:
         self.last_claims: asyncio.Task[None] | None = None
         """From the stop on: waits for the answers to the open claims. Their tasks are returned without a call."""
         self._leases = Leases(app, settings.lease)
+        self._logs = Logs(app)
         self._reports = Reports(app)
         self._held: dict[int, Held] = {}
         """By the identity of the claimed task: a task whose lease was lost can be claimed again."""
@@ -97,7 +99,7 @@ class Attempts:
     def hold(self, tasks: list[Task]) -> None:
         """Keeps the leases of claimed tasks."""
         now = time.monotonic()
-        claimed = {id(task): Held(Job(task, self._app), now, now, task.lease, Job.interrupt) for task in tasks}
+        claimed = {id(task): Held(Job(task, self._app, self._logs.add), now, now, task.lease, Job.interrupt) for task in tasks}
         self._held.update(claimed)
         self._leases.add(list(claimed.values()))
 
@@ -127,6 +129,7 @@ class Attempts:
         self.release_all()
         for running in self.open:
             running.cancel()
+        self._logs.close()
         self._reports.close()
         self._leases.close()
         for held in self._held.values():
@@ -213,6 +216,10 @@ class Attempts:
         task = held.job.task
         kind: EventKind = "lost"
         error = outcome.error if outcome else None
+        if last_lines := self._logs.finish(held.job):
+            # The outcome must still reach the server within the `attempt_timeout`.
+            left = held.received + (task.attempt_timeout or math.inf) - time.monotonic()
+            await asyncio.wait([last_lines], timeout=min(FINISH_MAX, left / 2))
         try:
             if outcome is None:
                 log.error("task %s: the function was given up, because its lease is lost", task.id)

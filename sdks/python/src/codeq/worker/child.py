@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import importlib
 import logging
 import os
@@ -21,8 +22,9 @@ from typing import TYPE_CHECKING, Any
 from ..causes import stack_of
 from ..execution import Execution, Outcome
 from ..job import Job, context_of
+from ..log_handler import LogHandler
 from . import django, signals
-from .messages import LENGTH, Ended, Failure, Interrupt, Ready, Start, encode
+from .messages import LENGTH, Ended, Failure, Interrupt, Logged, Ready, Start, encode
 
 if TYPE_CHECKING:
     from ..app import Codeq
@@ -34,8 +36,8 @@ LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 class Recipe:
     """How a new process finds the application."""
 
-    module: str
-    attribute: str
+    origin: tuple[str, str] | Callable[[], Codeq]
+    """The module and the name of its global variable, or a function that builds it."""
     further_modules: list[str]
     """The modules that register the functions."""
     queues: list[str]
@@ -57,13 +59,17 @@ def main(recipe: Recipe, channel: socket.socket) -> None:
 
 def _load(recipe: Recipe) -> Codeq:
     django.set_up()
-    app: Codeq = getattr(importlib.import_module(recipe.module), recipe.attribute)
+    origin = recipe.origin
+    app: Codeq = origin() if callable(origin) else getattr(importlib.import_module(origin[0]), origin[1])
     for module in recipe.further_modules:
         importlib.import_module(module)
     if missing := [name for name in recipe.queues if name not in app.tasks]:
-        raise LookupError(f"importing {recipe.module} does not register the function of the queue {missing[0]!r}")
-    if recipe.log_level is not None:
-        logging.basicConfig(level=recipe.log_level, format=LOG_FORMAT)
+        source = repr(origin) if callable(origin) else f"importing {origin[0]}"
+        raise LookupError(f"{source} does not register the function of the queue {missing[0]!r}")
+    handlers = logging.getLogger().handlers
+    # A `LogHandler` alone does not show that the application has configured the log of the process.
+    if recipe.log_level is not None and all(isinstance(handler, LogHandler) for handler in handlers):
+        logging.basicConfig(level=recipe.log_level, format=LOG_FORMAT, handlers=[logging.StreamHandler(), *handlers], force=True)
     return app
 
 
@@ -78,6 +84,9 @@ class Child:
         self._calls: queue.SimpleQueue[list[Job] | None] = queue.SimpleQueue()
         self._jobs: list[Job] = []
         """The jobs of the running call."""
+        self._process = os.getpid()
+        self._sending = threading.RLock()
+        """Keeps the lines of a function's threads apart, and before the end of their call."""
 
     def serve(self) -> None:
         """Runs calls until the supervisor closes the channel."""
@@ -85,8 +94,16 @@ class Child:
         self._channel.sendall(encode(Ready()))
         while jobs := self._calls.get():
             outcomes = context_of(jobs[0]).run(self._run, jobs)
-            self._jobs = []
+            with self._sending:
+                self._jobs = []
             self._channel.sendall(encode(Ended([(each.report, _failure(each.error), each.delay) for each in outcomes], _memory())))
+
+    def _log(self, job: Job, line: bytes) -> None:
+        if os.getpid() != self._process:
+            return  # A process that the function has forked has no channel.
+        with self._sending, contextlib.suppress(OSError):  # The supervisor has died, and `_listen` ends this process.
+            if job in self._jobs:
+                self._channel.sendall(encode(Logged(self._jobs.index(job), line)))
 
     def _run(self, jobs: list[Job]) -> list[Outcome]:
         function, middleware = self._app.tasks[jobs[0].task.queue], self._app.middleware
@@ -106,7 +123,7 @@ class Child:
                 break
             message = pickle.loads(text)
             if isinstance(message, Start):
-                self._jobs = [Job(task, self._app) for task in message.tasks]
+                self._jobs = [Job(task, self._app, self._log) for task in message.tasks]
                 self._calls.put(self._jobs)
             elif isinstance(message, Interrupt):
                 for job in self._jobs:

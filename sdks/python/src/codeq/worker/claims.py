@@ -77,7 +77,7 @@ class Claims:
         """The open claims with their waits."""
 
     def start(self) -> list[asyncio.Task[None]]:
-        """Starts the loops that claim. One fails with `Refused` if the server refuses a claim."""
+        """Starts the loops that claim. They end if an operator drains the worker. One fails if a claim is `Refused`."""
         count = min(-(-self._claimant.slots // CLAIM_MAX), CLAIMERS_MAX)
         return [asyncio.create_task(self._run()) for _ in range(count)]
 
@@ -106,8 +106,12 @@ class Claims:
                     calls = [[task] for task in await self._claim(group, count, wait)]
                 failures = 0
                 self._note_outage(None)
-            except Refused:
-                raise
+            except Refused as refusal:
+                if refusal.code != attempts.DRAINING:
+                    raise
+                if not self._ended.is_set():
+                    log.info("an operator drains this worker; it claims no more tasks, and ends when its running tasks have")
+                    self.end()
             except Error as error:
                 failures += 1
                 rest = pause(failures) if error.definite else pause_after_loss(failures, len(self._app._calls.endpoints))

@@ -34,6 +34,15 @@ class Ready:
 
 
 @dataclass(frozen=True)
+class Logged:
+    """From the process: a line of a task's log. Each line is sent at once, so a crash loses none."""
+
+    place: int
+    """The place of the task in `Start`."""
+    line: bytes
+
+
+@dataclass(frozen=True)
 class Failure:
     """An exception of a function."""
 
@@ -53,7 +62,7 @@ class Ended:
     """The highest resident memory of the process so far."""
 
 
-def encode(message: Start | Interrupt | Ready | Ended) -> bytes:
+def encode(message: Start | Interrupt | Ready | Logged | Ended) -> bytes:
     """Returns the bytes of a message."""
     text = pickle.dumps(message)
     return LENGTH.pack(len(text)) + text

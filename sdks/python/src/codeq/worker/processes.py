@@ -25,7 +25,7 @@ from ..function import TaskFunction
 from ..http.waiting import resolve
 from ..job import Interruption, Job
 from . import child
-from .messages import LENGTH, Ended, Failure, Interrupt, Ready, Start, encode
+from .messages import LENGTH, Ended, Failure, Interrupt, Logged, Ready, Start, encode
 from .runner import Call
 from .settings import Settings
 
@@ -47,13 +47,17 @@ class RemoteError(Exception):
 
 
 def recipe_for(app: Codeq, functions: Mapping[str, TaskFunction[..., Any, Any]]) -> child.Recipe:
-    """Finds the global variable that holds `app`. Raises `ValueError` if there is none."""
+    """Says how a process gets `app`. Raises `ValueError` if it has no factory and is no global variable."""
     modules = list(dict.fromkeys(function.function.__module__ for function in functions.values()))
+    root = logging.getLogger()
+    return child.Recipe(app._factory or _variable_of(app, modules), modules, list(functions), root.level if root.handlers else None)
+
+
+def _variable_of(app: Codeq, modules: list[str]) -> tuple[str, str]:
     for module in (*modules, *sys.modules):
         for attribute, value in list(getattr(sys.modules.get(module), "__dict__", {}).items()):
             if value is app:
-                root = logging.getLogger()
-                return child.Recipe(module, attribute, modules, list(functions), root.level if root.handlers else None)
+                return module, attribute
     raise ValueError("worker processes import the application, so it must be a global variable of a module")
 
 
@@ -79,11 +83,17 @@ class Process:
         self._streams[1].write(encode(message))
 
     async def receive(self) -> Ready | Ended | None:
-        """Waits for the next message. Returns `None` when the process has ended."""
+        """Passes log lines to their jobs until another message arrives. Returns `None` when the process has ended."""
+        while isinstance(message := await self._read(), Logged):
+            if self.call:
+                self.call.jobs[message.place]._add_line(message.line)
+        return message
+
+    async def _read(self) -> Ready | Logged | Ended | None:
         self._streams = self._streams or await asyncio.open_connection(sock=self._socket)
         try:
             header = await self._streams[0].readexactly(LENGTH.size)
-            message: Ready | Ended = pickle.loads(await self._streams[0].readexactly(*LENGTH.unpack(header)))
+            message: Ready | Logged | Ended = pickle.loads(await self._streams[0].readexactly(*LENGTH.unpack(header)))
         except (asyncio.IncompleteReadError, OSError):
             return None
         return message

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import os
 import re
-import socket
 from dataclasses import dataclass
 
-INSTANCE_MAX = 64
+from .identity import INSTANCE_MAX, default_instance
 
 
 @dataclass(frozen=True)
@@ -45,9 +44,4 @@ class Settings:
 
     def instance_name(self) -> str:
         """Returns `instance`, or a name for this process."""
-        if self.instance is not None:
-            return self.instance
-        process = f":{os.getpid()}"
-        host = re.sub("[^A-Za-z0-9._-]", "-", socket.gethostname())
-        # The end of a long name tells the pods of a deployment apart.
-        return host.partition(".")[0][len(process) - INSTANCE_MAX :] + process
+        return default_instance() if self.instance is None else self.instance

@@ -2,6 +2,7 @@
 
 **Stopping** has three phases. First the worker claims no more tasks, and running functions can finish. Then it asks the
 remaining functions to stop. Finally it aborts them and returns their tasks. The worker extends leases during all phases.
+If an operator **drains** the worker, the first phase has no time limit until the worker is also stopped.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from ..function import TaskFunction
 from . import signals
 from .attempt import Attempts, Summary
 from .claims import Claims
+from .identity import worker_header
 from .processes import Processes, recipe_for
 from .runner import Runner
 from .settings import Settings
@@ -65,7 +67,7 @@ class Worker:
         """Why the worker in the background thread ended by itself."""
 
     def run(self) -> Summary:
-        """Processes tasks until `stop` is called, or until the process receives SIGINT or SIGTERM.
+        """Processes tasks until `stop` is called, the process receives SIGINT or SIGTERM, or an operator drains the worker.
 
         After the first signal, the worker finishes running tasks. After the second one, it returns them. Signals are handled only
         in the main thread. Raises `Refused` if the server refuses the worker, for example because of its token.
@@ -138,7 +140,7 @@ class Worker:
             self._background.join()
 
     async def arun(self) -> Summary:
-        """Processes tasks until `stop` is called. If this coroutine is cancelled, the worker returns the running tasks."""
+        """Processes tasks until `stop` is called or the worker is drained. A cancellation returns the running tasks."""
         app, settings = self._app, self._settings
         with self._lock:
             if self._stops:
@@ -146,16 +148,17 @@ class Worker:
             self._loop, self._draining, self._hurrying = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
         runner: Runner = Processes(self._recipe, settings) if self._recipe else Threads(settings.slots, app.middleware)
         attempts = self._attempts = Attempts(app, self._functions, settings, runner, self.summary)
-        claimant = Claimant(settings.instance_name(), settings.concurrency, settings.lease)
+        claimant = Claimant(settings.instance_name(), settings.concurrency, settings.lease, worker_header(settings.concurrency))
         claims = Claims(app, self._functions, claimant, attempts.slots, hold=attempts.hold, start=attempts.start)
         unit = "processes" if settings.processes else "slots"
         log.info("%s processes tasks of %s with %d %s", claimant.instance, ", ".join(self._functions), claimant.slots, unit)
         claimers = claims.start()
         helpers = [asyncio.create_task(runner.open(attempts.slots.give)), asyncio.create_task(self._set_schedules())]
         stopped = asyncio.create_task(self._draining.wait())
+        drained = asyncio.create_task(_drained(claimers, attempts))
         try:
-            watched: set[asyncio.Task[Any]] = {*claimers, *helpers, stopped}
-            while not stopped.done():
+            watched: set[asyncio.Task[Any]] = {*claimers, *helpers, stopped, drained}
+            while not (stopped.done() or drained.done()):
                 done, watched = await asyncio.wait(watched, return_when=asyncio.FIRST_COMPLETED)
                 if any(task.cancelled() or task.exception() for task in done):
                     break
@@ -164,7 +167,7 @@ class Worker:
             await self._shut_down(attempts, claims, claimers, 0, 0)
             raise
         finally:
-            for task in (*claimers, *helpers, stopped):
+            for task in (*claimers, *helpers, stopped, drained):
                 task.cancel()
             attempts.close()
             await runner.close()
@@ -211,6 +214,13 @@ class Worker:
         finally:
             hurry.cancel()
             answered.cancel()
+
+
+async def _drained(claimers: Collection[asyncio.Task[None]], attempts: Attempts) -> None:
+    """Waits until the claims have ended and all outcomes are reported."""
+    await asyncio.wait(claimers)
+    while attempts.open:
+        await asyncio.wait(attempts.open)
 
 
 async def _all_done(running: Collection[asyncio.Task[None]], timeout: float, hurry: asyncio.Task[Any] | None = None) -> None:

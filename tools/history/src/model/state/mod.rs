@@ -64,9 +64,10 @@ pub struct Model {
     pub(crate) next_slice: u32,
     /// Bulk operations in the order in which they began.
     pub(crate) operations: Vec<Operation>,
-    /// Callbacks by task and number of its end, with the number of tries. `None` in it: all tries failed. `None`: none
-    /// are recorded yet.
-    pub(crate) callbacks: Option<BTreeMap<(u64, u32), Option<u32>>>,
+    /// Callbacks by task and number of its end. `None`: none are recorded yet.
+    pub(crate) callbacks: Option<BTreeMap<(u64, u32), Callback>>,
+    /// Whether callbacks outlive the retention time of their tasks.
+    pub(crate) keeps_callbacks: bool,
     pub(crate) schedules: BTreeMap<ScheduleKey, ScheduleState>,
     pub(crate) batches: BTreeMap<u64, Batch>,
     pub(crate) batch_limits: BatchLimits,
@@ -165,6 +166,17 @@ pub(crate) struct QueueState {
     pub(crate) totals: Totals,
 }
 
+/// The result of a task that its webhook has not accepted.
+#[derive(Clone, Copy)]
+pub(crate) struct Callback {
+    /// `None`: all tries failed.
+    pub(crate) tries: Option<u32>,
+    /// Whether it has the result itself, and so does not need its task.
+    pub(crate) has_record: bool,
+    /// Time on the lease clock when a failed callback with a record is deleted.
+    pub(crate) expires: Option<u64>,
+}
+
 /// Tasks that ended in the same way within a time slice: one sixteenth of their retention time, but at least one
 /// second. They are deleted together.
 #[derive(Clone)]
@@ -225,6 +237,7 @@ impl Model {
             next_slice: 0,
             operations: Vec::new(),
             callbacks: None,
+            keeps_callbacks: false,
             schedules: BTreeMap::new(),
             batches: BTreeMap::new(),
             batch_limits: run.batch_limits,

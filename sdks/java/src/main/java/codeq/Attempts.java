@@ -22,6 +22,7 @@ final class Attempts {
     private final Slots slots;
     private final Leases leases;
     private final Reports reports;
+    private final LogSender logSender;
     /** The number of tasks that were released one after the other. */
     private final AtomicInteger releases = new AtomicInteger();
     private final AtomicLongArray counts = new AtomicLongArray(Outcome.values().length);
@@ -30,18 +31,19 @@ final class Attempts {
     record Handlers(
             Map<String, Function<Job, Callable<Object>>> byQueue, List<JobMiddleware> middleware, List<Consumer<JobAttempt>> hooks) {}
 
-    Attempts(Client client, Handlers handlers, Executor executor, Slots slots, Leases leases, Reports reports) {
+    Attempts(Client client, Handlers handlers, Executor executor, Slots slots, Leases leases, Reports reports, LogSender logSender) {
         this.client = client;
         this.handlers = handlers;
         this.executor = executor;
         this.slots = slots;
         this.leases = leases;
         this.reports = reports;
+        this.logSender = logSender;
     }
 
     /** Hands a claimed task to the executor. */
     void begin(Task task) {
-        var held = leases.hold(new Job(task, slots), this::giveUp);
+        var held = leases.hold(new Job(task, slots, logSender), this::giveUp);
         try {
             executor.execute(() -> finish(held, run(held.job)));
         } catch (RuntimeException | Error refusal) {
@@ -142,12 +144,13 @@ final class Attempts {
     }
 
     /**
-     * Reports a verdict. If the server refuses it, for example because the result is too large, reports the refusal
-     * instead. Otherwise the task would be repeated and refused again.
+     * Sends the last lines of the log and reports a verdict. If the server refuses it, for example because the result is
+     * too large, reports the refusal instead. Otherwise the task would be repeated and refused again.
      */
     private JobAttempt report(Job job, Verdict verdict) {
         var task = job.task();
         var duration = job.age();
+        job.closeLog();
         if (verdict.outcome() == null) {
             return release(task, verdict.delay(), duration);
         }

@@ -20,7 +20,7 @@ record Cause(String type, String stack) {
             return NONE;
         }
         var name = failure.getClass().getName().getBytes(StandardCharsets.UTF_8);
-        return new Cause(new String(name, 0, letterAt(name, TYPE_BYTES), StandardCharsets.UTF_8), stackOf(failure));
+        return new Cause(new String(name, 0, Utf8.letterAt(name, TYPE_BYTES), StandardCharsets.UTF_8), stackOf(failure));
     }
 
     /** Returns only the stack of an exception that the worker has made to show where a handler is. */
@@ -40,18 +40,9 @@ record Cause(String type, String stack) {
         if (bytes.length <= STACK_BYTES) {
             return new String(bytes, StandardCharsets.UTF_8);
         }
-        int from = letterAt(bytes, KEPT_BYTES);
-        int to = letterAt(bytes, bytes.length - KEPT_BYTES);
-        return new String(bytes, 0, from, StandardCharsets.UTF_8) + "\n... " + (to - from) + " bytes are missing ...\n"
+        int from = Utf8.letterAt(bytes, KEPT_BYTES);
+        int to = Utf8.letterAt(bytes, bytes.length - KEPT_BYTES);
+        return new String(bytes, 0, from, StandardCharsets.UTF_8) + Utf8.gapLine(to - from)
                 + new String(bytes, to, bytes.length - to, StandardCharsets.UTF_8);
-    }
-
-    /** Returns where the letter begins to which a byte of UTF-8 belongs, at most the length of the text. */
-    private static int letterAt(byte[] text, int place) {
-        int begin = Math.min(place, text.length);
-        while (begin < text.length && (text[begin] & 0xC0) == 0x80) {
-            begin--;
-        }
-        return begin;
     }
 }

@@ -33,6 +33,8 @@ final class Claims {
     private final Slots slots;
     private final Duration lease;
     private final String instance;
+    /** The value of the header {@code Codeq-Worker}. */
+    private final String process;
     /** The names of the queues, as many in a group as one claim can name. Claims use the groups in turn. */
     private final List<List<String>> groups = new ArrayList<>();
     private final AtomicInteger turn = new AtomicInteger();
@@ -50,6 +52,7 @@ final class Claims {
         this.slots = slots;
         this.lease = lease;
         this.instance = instance;
+        process = Identity.worker(slots.count);
         var names = queues.stream().sorted().toList();
         for (int from = 0; from < names.size(); from += QUEUES) {
             groups.add(names.subList(from, Math.min(from + QUEUES, names.size())));
@@ -154,6 +157,7 @@ final class Claims {
                 "commands", queues, "count", count, "leaseSeconds", NewTask.seconds(lease), "waitSeconds", waitMs / 1000.0,
                 "order", queues.size() > 1 ? "priority" : null, "instance", instance));
         call.once().ofWorker(hasWorked ? RETRY.toNanos() : 0).header("User-Agent", Identity.AGENT + " (" + slots.count + " slots)");
+        call.header("Codeq-Worker", process);
         call.wait = TimeUnit.MILLISECONDS.toNanos(waitMs);
         call.isGivenUp = slots::isStopping;
         var answer = client.send(call, Wire.Tasks.class).value();

@@ -68,9 +68,9 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     /**
      * Returns a client for tests, which needs no server. Its tasks exist only in memory. Creating, reading, awaiting,
      * cancelling and processing tasks behave as with a server, with two differences: tasks are ready at once, whatever
-     * their delay or backoff, and leases do not expire. Handlers can save state and add to their batches. Batches can
-     * be created, extended and read with their results, without limits on their size. Other calls, such as those for
-     * schedules and lists, fail with the code {@code route_not_found}.
+     * their delay or backoff, and leases do not expire. Handlers can log, save state and add to their batches. Batches
+     * can be created, extended and read with their results. Neither batches nor logs have limits on their size. Other
+     * calls, such as those for schedules and lists, fail with the code {@code route_not_found}.
      */
     public static TestCodeq inMemory() {
         return new Builder().inMemory();

@@ -134,7 +134,7 @@ public class CodeqException extends RuntimeException {
     }
 
     /** Returns whether the server would refuse the same request again, regardless of its current state. */
-    boolean isFinal() {
+    public boolean isFinal() {
         return isDefinite && !isLocal && status != 0 && status != 408 && status != 429 && status != 503 && status != 507;
     }
 

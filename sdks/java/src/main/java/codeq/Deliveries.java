@@ -2,6 +2,7 @@ package codeq;
 
 import java.time.Instant;
 import java.util.List;
+import java.util.Objects;
 
 /** The results that their webhooks have not accepted; see {@link Codeq#deliveries}. */
 public final class Deliveries {
@@ -25,6 +26,8 @@ public final class Deliveries {
     public record Delivery(
             String taskId, @WireName("command") String queue, String webhook, State state, int tries, String error, Instant endedAt) {}
 
+    private record Counts(long redelivered) {}
+
     private record Found(List<Delivery> webhooks) {}
 
     Deliveries(Codeq codeq) {
@@ -39,5 +42,16 @@ public final class Deliveries {
     /** Sends the result of an ended task to its webhook again. */
     public Delivery redeliver(String taskId) {
         return codeq.send(Call.post(Call.task(taskId, "/redeliver"), null).once(), Delivery.class);
+    }
+
+    /**
+     * Sends the results that meet all conditions again, and returns their number. A condition of null selects all,
+     * except that a state of null selects the failed ones.
+     */
+    public long redeliverMany(String queue, State state, String urlPrefix, Instant finishedAfter, Instant finishedBefore) {
+        var body = Wire.object(
+                "command", queue, "state", Objects.toString(state, null), "urlPrefix", urlPrefix,
+                "finishedAfter", Objects.toString(finishedAfter, null), "finishedBefore", Objects.toString(finishedBefore, null));
+        return codeq.send(Call.post("/v1/codeq/webhooks/redeliver", body).once(), Counts.class).redelivered();
     }
 }

@@ -78,10 +78,12 @@ final class Gatherer<P> implements Worker.JobHandler<P> {
         try {
             gather(group, first);
             group.runOn(Thread.currentThread());
+            Job.OF_THREAD.set(group.items.stream().map(JobItem::job).toList());
             handler.handle(List.copyOf(group.items));
         } catch (Throwable failure) {
             thrown = failure;
         }
+        Job.OF_THREAD.set(List.of(first));
         group.runOn(null);
         group.done.complete(thrown);
     }

@@ -34,22 +34,30 @@ public final class Job {
         void run() throws Exception;
     }
 
+    /** The jobs whose handler the current thread runs, or null. */
+    static final ThreadLocal<List<Job>> OF_THREAD = new ThreadLocal<>();
+
     private final Task task;
     private volatile CancelReason reason;
     private volatile boolean isTimedOut;
     private final Slots slots;
+    private final LogSender logSender;
     private final long received = System.nanoTime();
     private final List<Map<String, Object>> artifacts = new ArrayList<>();
     /** Null until the handler uses it. */
     private SavedState savedState;
+    /** Null until the first line. */
+    private LogSender.Log log;
+    private boolean isLogClosed;
     /** Replaces the interruption of the thread, or is null. */
     private Runnable onCancel;
     /** The thread that runs the handler, or null. */
     private Thread thread;
 
-    Job(Task task, Slots slots) {
+    Job(Task task, Slots slots, LogSender logSender) {
         this.task = task;
         this.slots = slots;
+        this.logSender = logSender;
     }
 
     /** Returns the task. */
@@ -75,6 +83,29 @@ public final class Job {
      */
     public void progress(int percent, String text) {
         task.codeq.progress(task, percent, text);
+    }
+
+    /**
+     * Adds a line with the UTC time to the log of this attempt. It never waits for the server and never fails. The server
+     * keeps the first 4 KiB and the last 12 KiB, and no lines after the attempt has ended. See also {@link TaskLogHandler}.
+     */
+    public synchronized void log(String text) {
+        if (isLogClosed) {
+            return;
+        } else if (log == null) {
+            log = logSender.open(this);
+        }
+        log.add(String.valueOf(text));
+    }
+
+    /** Sends the last lines of the log. */
+    void closeLog() {
+        synchronized (this) {
+            isLogClosed = true;
+        }
+        if (log != null) {
+            log.close();
+        }
     }
 
     /**
@@ -237,6 +268,7 @@ public final class Job {
     /** Records that this thread runs the handler. */
     synchronized void begin() {
         thread = Thread.currentThread();
+        OF_THREAD.set(List.of(this));
         if (reason != null) {
             thread.interrupt();
         }
@@ -245,6 +277,7 @@ public final class Job {
     /** Records that the handler has returned, and clears an interruption that was meant for it. */
     synchronized void end() {
         thread = null;
+        OF_THREAD.set(null);
         Thread.interrupted();
     }
 

@@ -9,14 +9,14 @@ import java.util.stream.Stream;
 /** A part of a list. Pages before the last one can be short or empty. */
 public final class ListPage<T> {
     private final List<T> items;
-    private final String cursor;
+    private final Progress progress;
     private final Function<String, ListPage<T>> reader;
 
-    private record Next(String nextCursor) {}
+    private record Progress(String nextCursor, boolean partial, long scanned) {}
 
-    private ListPage(List<T> items, String cursor, Function<String, ListPage<T>> reader) {
+    private ListPage(List<T> items, Progress progress, Function<String, ListPage<T>> reader) {
         this.items = items;
-        this.cursor = cursor;
+        this.progress = progress;
         this.reader = reader;
     }
 
@@ -34,7 +34,7 @@ public final class ListPage<T> {
                 var call = Call.get(path).query(query).query(cursor == null ? firstPage : Map.of("cursor", cursor));
                 var text = codeq.send(call, Json.Raw.class).text();
                 var found = items.apply(StandardJson.INSTANCE.read(text, type));
-                return new ListPage<>(List.copyOf(found), StandardJson.INSTANCE.read(text, Next.class).nextCursor(), this);
+                return new ListPage<>(List.copyOf(found), StandardJson.INSTANCE.read(text, Progress.class), this);
             }
         }.apply(null);
     }
@@ -44,9 +44,19 @@ public final class ListPage<T> {
         return items;
     }
 
+    /** Returns whether the time for this page was over before it was full. {@link #next} continues the search. */
+    public boolean isPartial() {
+        return progress.partial();
+    }
+
+    /** Returns the number of tasks that the server has examined for a page of tasks. */
+    public long scanned() {
+        return progress.scanned();
+    }
+
     /** Reads the next page. Returns null after the last one. */
     public ListPage<T> next() {
-        return cursor == null ? null : reader.apply(cursor);
+        return progress.nextCursor() == null ? null : reader.apply(progress.nextCursor());
     }
 
     /** Returns the items of this page and all later ones, which it reads as they are needed. */

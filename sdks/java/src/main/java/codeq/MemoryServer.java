@@ -35,13 +35,15 @@ final class MemoryServer implements Transport {
 
     private record NewTasksBody(List<MemoryTask.Body> tasks) {}
 
-    private record ClaimBody(List<String> commands, int count, double leaseSeconds, double waitSeconds) {}
+    private record ClaimBody(List<String> commands, int count, double leaseSeconds, double waitSeconds, String instance) {}
 
     private record LeaseBody(String taskId, String leaseToken) {}
 
     private record ProgressBody(String leaseToken, int progress, String progressText) {}
 
     private record SaveBody(String leaseToken, Map<String, Json.Raw> state) {}
+
+    private record LogBody(String leaseToken, String text, long offset) {}
 
     private record CancelBody(String reason, boolean force) {}
 
@@ -116,6 +118,8 @@ final class MemoryServer implements Transport {
             case "" -> new MemoryReply(200, task.answer());
             case "/heartbeat" -> progress(task, read(request, ProgressBody.class));
             case "/save" -> save(task, read(request, SaveBody.class));
+            case "/logs" -> request.method().equals("GET")
+                    ? new MemoryReply(200, Map.of("logs", task.writtenLogs())) : log(task, read(request, LogBody.class));
             case "/children" -> addChildren(task, read(request, MemoryBatches.ChildrenBody.class));
             case "/abandon" -> release(task, read(request, LeaseBody.class).leaseToken());
             case "/cancel" -> cancel(task, read(request, CancelBody.class));
@@ -198,6 +202,7 @@ final class MemoryServer implements Transport {
                 ready.remove(task);
                 task.state = TaskState.LEASED;
                 task.attempts++;
+                task.logs.add(new MemoryLog(task.attempts, body.instance()));
                 task.leaseToken = task.id + "/" + task.attempts + "/" + System.nanoTime();
                 task.leaseMs = (long) (body.leaseSeconds() * 1000);
             }
@@ -231,6 +236,14 @@ final class MemoryServer implements Transport {
 
     private static MemoryReply save(MemoryTask task, SaveBody body) {
         return isHeld(task, body.leaseToken()) ? task.save(body.state()) : leaseLost();
+    }
+
+    private static MemoryReply log(MemoryTask task, LogBody body) {
+        if (!isHeld(task, body.leaseToken())) {
+            return leaseLost();
+        }
+        task.logs.get(task.logs.size() - 1).add(body.text(), body.offset());
+        return new MemoryReply(200, Map.of());
     }
 
     private MemoryReply addChildren(MemoryTask task, MemoryBatches.ChildrenBody body) {

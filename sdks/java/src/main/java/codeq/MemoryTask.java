@@ -2,6 +2,7 @@ package codeq;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -47,6 +48,8 @@ final class MemoryTask {
     String batchId;
     boolean isCallback;
     List<Map<String, Object>> dependsOn;
+    /** One for each claim. */
+    final List<MemoryLog> logs = new ArrayList<>();
     private Map<String, Json.Raw> savedState;
     private Instant finishedAt;
 
@@ -64,7 +67,11 @@ final class MemoryTask {
                 "createdAt", createdAt, "finishedAt", finishedAt, "labels", body.labels(), "progress", progress,
                 "progressText", progressText, "attemptTimeoutSeconds", body.attemptTimeoutSeconds(),
                 "traceParent", headers.get("traceparent"), "traceState", headers.get("tracestate"),
-                "batchId", batchId, "dependsOn", dependsOn, "savedState", savedState);
+                "batchId", batchId, "dependsOn", dependsOn, "savedState", savedState, "hasLogs", !writtenLogs().isEmpty());
+    }
+
+    List<Task.Log> writtenLogs() {
+        return logs.stream().filter(log -> !log.isEmpty()).map(MemoryLog::answer).toList();
     }
 
     Map<String, Object> withResult() {

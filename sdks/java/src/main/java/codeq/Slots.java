@@ -8,6 +8,8 @@ import java.util.concurrent.TimeUnit;
 final class Slots {
     final int count;
     private final CountDownLatch stopping = new CountDownLatch(1);
+    /** Whether the program has stopped the worker. One that an operator drains is stopping before that. */
+    private boolean isClosed;
     private int free;
     /** The number of results that wait for the server without a slot, and its limit. */
     private int reporting;
@@ -62,6 +64,14 @@ final class Slots {
         return isFirst;
     }
 
+    /** Like {@link #stop}, and ends {@link #awaitIdleOrClosed}. Returns false after the first call. */
+    synchronized boolean close() {
+        boolean isFirst = !isClosed;
+        isClosed = true;
+        stop();
+        return isFirst;
+    }
+
     boolean isStopping() {
         return stopping.getCount() == 0;
     }
@@ -86,6 +96,17 @@ final class Slots {
             Thread.currentThread().interrupt();
         }
         return isIdle();
+    }
+
+    /** Waits without a time limit until a stopping worker has no task, or until {@link #close}. */
+    synchronized void awaitIdleOrClosed() {
+        try {
+            while (!isIdle() && !isClosed) {
+                wait();
+            }
+        } catch (InterruptedException interruption) {
+            Thread.currentThread().interrupt();
+        }
     }
 
     private boolean isIdle() {

@@ -22,7 +22,29 @@ public final class Task {
     /**
      * An entry in the history of a task. {@code type} is for example {@code created}, {@code claimed} or {@code retry}.
      */
-    public record Change(String type, Instant at, int attempt, String reason) {}
+    public record Change(String type, Instant at, int attempt, String reason, Actor actor) {
+        /** Replaces an absent actor with one without an instance. */
+        public Change {
+            actor = actor == null ? new Actor(null) : actor;
+        }
+
+        /** Creates an entry without an actor. */
+        public Change(String type, Instant at, int attempt, String reason) {
+            this(type, at, attempt, reason, null);
+        }
+    }
+
+    /** The cause of a change. {@code instance} is the process whose attempt has ended without completing the task, or null. */
+    public record Actor(String instance) {}
+
+    /**
+     * What a handler has logged in one attempt. {@code instance} is the process that ran it. {@code text} has a line that
+     * says so where {@code omittedBytes} are missing.
+     */
+    public record Log(int attempt, String instance, Instant startedAt, String text, long omittedBytes) {}
+
+    /** Logs, the oldest first. {@code omittedLogs} is the number of older ones that the server no longer keeps. */
+    public record Logs(List<Log> logs, int omittedLogs) {}
 
     /** An ended task on which another task of its batch depends. */
     public static final class Dependency {
@@ -154,6 +176,21 @@ public final class Task {
     /** Returns the stack trace behind {@link #error}, or null. */
     public String errorStack() {
         return data.errorStack();
+    }
+
+    /** Returns the process that holds a leased task, or null. */
+    public String instance() {
+        return data.instance();
+    }
+
+    /** Returns whether {@link #logs} has a log. */
+    public boolean hasLogs() {
+        return data.hasLogs();
+    }
+
+    /** Returns whether the token may not read the payload, the result, the saved state and the logs. */
+    public boolean isRedacted() {
+        return data.redacted();
     }
 
     /** Returns the time of the creation. */
@@ -381,6 +418,11 @@ public final class Task {
     /** Lists the changes of the task, the oldest first. */
     public ListPage<Change> history() {
         return ListPage.read(codeq, Call.task(id(), "/history"), Map.of(), Wire.History.class, Wire.History::entries);
+    }
+
+    /** Reads the logs of the attempts; see {@link Job#log}. */
+    public Logs logs() {
+        return codeq.send(Call.get(Call.task(id(), "/logs")), Logs.class);
     }
 
     String attemptName() {

@@ -30,6 +30,29 @@ public final class TaskFilter {
         return add("ids", List.of(ids));
     }
 
+    /** Selects by an id as the dashboard and the command line abbreviate it. It can match one task per shard. */
+    public TaskFilter shortId(String id) {
+        return add("shortId", List.of(id));
+    }
+
+    /** Selects the tasks whose payload contains a text of 2 to 200 characters, in any case. */
+    public TaskFilter payloadContains(String text) {
+        return add("payloadContains", List.of(text));
+    }
+
+    /**
+     * Selects the tasks whose payload has a value at a dotted path, such as {@code order.id}. The value equals a string,
+     * or the JSON text of a number, a boolean or null. A path through an array matches any item.
+     */
+    public TaskFilter payloadField(String path, String value) {
+        return add("payloadField", List.of(path + ":" + value));
+    }
+
+    /** Selects the tasks that a process holds now. */
+    public TaskFilter instance(String name) {
+        return add("instance", List.of(name));
+    }
+
     /** Selects the tasks with a label. */
     public TaskFilter label(String name, String value) {
         return add("label", List.of(name + ":" + value));

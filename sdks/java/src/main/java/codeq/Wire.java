@@ -18,7 +18,7 @@ final class Wire {
             long leaseMs, String orderingKey, String fairnessKey, String webhook, double attemptTimeoutSeconds, String batchId,
             List<DependencyData> dependsOn, String scheduleId, Instant scheduledFor, String traceParent, String traceState,
             Json.Raw result, List<ServerWarning> warnings, String errorType, String errorStack, Map<String, Json.Raw> savedState,
-            boolean savedStateOmitted) {}
+            boolean savedStateOmitted, String instance, boolean hasLogs, boolean redacted) {}
 
     record DependencyData(String name, String state, String taskId, Json.Raw result, boolean resultOmitted) {}
 

@@ -23,6 +23,8 @@ import java.util.function.Function;
  * <p>A running worker keeps the program alive. {@link #close} stops it: it claims no more tasks, finishes the running ones and reports
  * their outcomes. The worker also stops in this way if the program ends, for example after SIGTERM.
  *
+ * <p>If an operator drains the worker, it claims no more tasks, waits for running handlers without a time limit, and stops.
+ *
  * <p>If the server refuses its claims, the worker stops and {@link #join} throws. If the program has nothing else to do
  * then, it ends with status 1.
  *
@@ -46,6 +48,7 @@ public final class Worker implements AutoCloseable {
     private final Claims claims;
     private final Leases leases;
     private final Reports reports;
+    private final LogSender logSender;
     private final Attempts attempts;
     private final CountDownLatch stopped = new CountDownLatch(1);
     private final Thread exitHook = new Thread(this::closeAtExit, "codeq-exit");
@@ -295,7 +298,7 @@ public final class Worker implements AutoCloseable {
     private Worker(Builder options, int count) {
         codeq = options.codeq;
         grace = options.grace;
-        ownExecutor = options.executor == null ? handlerThreads(count) : null;
+        ownExecutor = options.executor == null ? threads(count, "codeq-handler") : null;
         // A thread waits for each result, and the executor of the program may have no more threads than slots.
         slots = new Slots(count, ownExecutor == null ? 0 : count);
         var instance = options.instance == null ? Identity.instance() : options.instance;
@@ -303,11 +306,13 @@ public final class Worker implements AutoCloseable {
         int maxOverdue = Objects.requireNonNullElse(options.maxOverdue, ownExecutor == null ? 0 : DEFAULT_MAX_OVERDUE);
         leases = new Leases(options.client, options.lease, new Overdue(slots, maxOverdue));
         reports = new Reports(options.client);
+        logSender = new LogSender(options.client, threads(count, "codeq-log"));
         var handlers = new Attempts.Handlers(Map.copyOf(options.handlers), List.copyOf(options.middleware), List.copyOf(options.hooks));
-        attempts = new Attempts(options.client, handlers, ownExecutor == null ? options.executor : ownExecutor, slots, leases, reports);
+        var executor = ownExecutor == null ? options.executor : ownExecutor;
+        attempts = new Attempts(options.client, handlers, executor, slots, leases, reports, logSender);
     }
 
-    private static ExecutorService handlerThreads(int slots) {
+    private static ExecutorService threads(int slots, String name) {
         try {
             if (slots > PLATFORM_THREADS) {
                 // The SDK is compiled for Java 17, so it finds the method by its name.
@@ -316,7 +321,7 @@ public final class Worker implements AutoCloseable {
         } catch (ReflectiveOperationException olderRuntime) {
             LOG.log(Level.DEBUG, "this runtime has no virtual threads");
         }
-        return Executors.newCachedThreadPool(task -> daemon(task, "codeq-handler"));
+        return Executors.newCachedThreadPool(task -> daemon(task, name));
     }
 
     static Thread daemon(Runnable task, String name) {
@@ -347,27 +352,46 @@ public final class Worker implements AutoCloseable {
         var error = cause instanceof CodeqException refusal
                 ? refusal
                 : new CodeqException(CodeqException.UNAVAILABLE, "the claims have ended: " + cause, true, cause);
-        if (!failure.compareAndSet(null, error)) {
+        if (error.code().equals("worker_draining")) {
+            drain();
+            return;
+        } else if (!failure.compareAndSet(null, error)) {
             return;
         }
         LOG.log(Level.ERROR, "the worker stops, because it cannot claim tasks", error);
-        // This thread inherits that it keeps the program alive.
-        var closing = new Thread(() -> {
+        startClosing(() -> {
             close();
             if (!isObserved && ProgramEnd.isNear()) {
                 // The program would end with status 0, and its supervisor would not restart it.
                 System.exit(1);
             }
-        }, "codeq-close");
+        });
+    }
+
+    /** Stops the worker when its running tasks have finished, or when the program stops it before. */
+    private void drain() {
+        if (!slots.stop()) {
+            return;
+        }
+        LOG.log(Level.INFO, "an operator drains the worker; it stops when its running tasks have finished");
+        leases.overdue.freeKeptSlots();
+        startClosing(() -> {
+            slots.awaitIdleOrClosed();
+            close();
+        });
+    }
+
+    /** Runs {@code closing} in a thread that inherits from a claim's thread that it keeps the program alive. */
+    private void startClosing(Runnable closing) {
         try {
-            closing.start();
+            new Thread(closing, "codeq-close").start();
         } catch (OutOfMemoryError noThread) {
             close();
         }
     }
 
     /**
-     * Waits until the worker has stopped.
+     * Waits until the worker has stopped, also after an operator has drained it.
      *
      * @throws CodeqException if the worker stopped because the server refused its claims
      */
@@ -404,11 +428,11 @@ public final class Worker implements AutoCloseable {
 
     /** {@code whenStopping} runs as soon as the worker starts no more handlers. */
     private boolean stop(Duration grace, Runnable whenStopping) {
-        boolean isFirst = slots.stop();
+        boolean isFirst = slots.close();
         whenStopping.run();
         if (isFirst) {
             try {
-                haveHandlersReturned = drain(grace);
+                haveHandlersReturned = finish(grace);
             } finally {
                 end();
             }
@@ -428,7 +452,7 @@ public final class Worker implements AutoCloseable {
     }
 
     /** Waits for the handlers, claims and reports. Returns whether all handlers have returned. */
-    private boolean drain(Duration grace) {
+    private boolean finish(Duration grace) {
         long begun = System.nanoTime();
         claims.hurry();
         leases.overdue.freeKeptSlots();
@@ -453,6 +477,7 @@ public final class Worker implements AutoCloseable {
 
     private void end() {
         reports.close();
+        logSender.close();
         leases.close();
         if (ownExecutor != null) {
             ownExecutor.shutdown();
@@ -464,6 +489,16 @@ public final class Worker implements AutoCloseable {
             LOG.log(Level.DEBUG, "the program is ending");
         }
         stopped.countDown();
+    }
+
+    /** Returns whether the worker has stopped: it was closed or drained, or has a {@link #failure}. */
+    public boolean isStopped() {
+        return stopped.getCount() == 0;
+    }
+
+    /** Returns why the worker stops by itself, as {@link #join} throws it, or null. */
+    public CodeqException failure() {
+        return failure.get();
     }
 
     /** Returns the number of overdue handlers, for example for a liveness probe; see {@link Builder#maxOverdue}. */

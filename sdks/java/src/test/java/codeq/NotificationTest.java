@@ -56,7 +56,8 @@ class NotificationTest {
                  "error": "status 500", "endedAt": "1970-01-01T00:00:00Z"}""";
         var answers = Map.of(
                 "GET /v1/codeq/webhooks?command=mail&state=FAILED", "{\"webhooks\": [" + delivery + "]}",
-                "POST /v1/codeq/tasks/t1/redeliver?redirect=false", delivery);
+                "POST /v1/codeq/tasks/t1/redeliver?redirect=false", delivery,
+                "POST /v1/codeq/webhooks/redeliver?redirect=false", "{\"matched\": 3, \"redelivered\": 2}");
         try (var server = new MemoryHttp() {
             @Override
             Transport.Response treat(Transport.Request request, Transport.Response answer) {
@@ -68,6 +69,7 @@ class NotificationTest {
             var expected = new Deliveries.Delivery("t1", "mail", "https://example.org", failed, 5, "status 500", Instant.EPOCH);
             assertEquals(List.of(expected), codeq.deliveries().list("mail", failed).items());
             assertEquals(expected, codeq.deliveries().redeliver("t1"));
+            assertEquals(2, codeq.deliveries().redeliverMany("mail", failed, null, Instant.EPOCH, null));
         }
     }
 }

@@ -1,15 +1,18 @@
 package codeq;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertLinesMatch;
 
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.logging.Logger;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -17,11 +20,13 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A server that refuses claims and reports. */
+/** A server that refuses claims, logs and reports. */
 @Timeout(120)
 class RefusalTest {
     private static final String NO_SPACE = """
             {"code": "no_space", "status": 507, "detail": "the disk is full", "definite": true, "retryAfterMs": 200}""";
+    private static final Transport.Response DRAINING = new Transport.Response(409, """
+            {"code": "worker_draining", "definite": true}""", false);
 
     private final Logger log = Logger.getLogger("codeq");
     private final BlockingQueue<String> logged = new LinkedBlockingQueue<>();
@@ -38,7 +43,7 @@ class RefusalTest {
     }
 
     /** Returns a client whose server gets only the requests for which {@code refuse} returns null. */
-    private static Codeq refusing(Function<Transport.Request, Transport.Response> refuse) {
+    static Codeq refusing(Function<Transport.Request, Transport.Response> refuse) {
         var memory = new MemoryServer();
         Transport transport = request -> {
             var refusal = refuse.apply(request);
@@ -80,6 +85,78 @@ class RefusalTest {
             awaitText(logged, "no server accepts claims: the disk is full");
             hasSpace.set(true);
             assertEquals(7, task.await(int.class));
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {404, 507, 0})
+    void completesTasksWhoseLogsAreRefusedOrUnanswered(int status) {
+        var refusal = new Transport.Response(status, "{\"code\": \"refused\", \"definite\": true, \"retryAfterMs\": 600000}", false);
+        try (var codeq = refusing(request -> {
+            boolean isLog = request.path().contains("/logs");
+            if (isLog && status == 0) {
+                Client.sleep(Client.FOREVER);
+            }
+            return isLog ? refusal : null;
+        })) {
+            codeq.worker().consume("a", String.class, (text, job) -> job.log(text)).start();
+            var tasks = List.of(codeq.create("a", "one"), codeq.create("a", "two"));
+            tasks.forEach(task -> assertEquals(TaskState.COMPLETED, task.await().state()));
+        }
+        assertEquals(1, logged.stream().filter(text -> text.contains("cannot send the log")).count());
+    }
+
+    /** Drains a worker without a grace period while its handler runs. Only the program can interrupt the handler. */
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void finishesItsTasksWhenItIsDrained(boolean isClosed) throws Exception {
+        var isDraining = new AtomicBoolean();
+        var proceed = new CountDownLatch(1);
+        var headers = new LinkedBlockingQueue<String>();
+        try (var codeq = refusing(request -> {
+            if (!request.path().contains("claim")) {
+                return null;
+            }
+            headers.add(request.headers().get("Codeq-Worker"));
+            return isDraining.get() ? DRAINING : null;
+        })) {
+            codeq.create("a", 1);
+            var worker = codeq.worker().slots(2).grace(Duration.ZERO).consume("a", int.class, number -> {
+                isDraining.set(true);
+                proceed.await();
+            }).start();
+            awaitText(logged, "an operator drains the worker");
+            var later = codeq.create("a", 2);
+            if (isClosed) {
+                worker.close();
+            }
+            proceed.countDown();
+            worker.join();
+            assertEquals(isClosed ? new Worker.Summary(0, 0, 0, 1, 0) : new Worker.Summary(1, 0, 0, 0, 0), worker.summary());
+            assertEquals(0, later.refresh().attempts());
+            assertLinesMatch(Stream.of("host=[\\w.-]+, slots=2, run=[0-9a-f]{16}"), headers.stream().distinct());
+        }
+    }
+
+    @Test
+    void endsTheProgramWithoutAnErrorAfterADrain() throws Exception {
+        var isDraining = new AtomicBoolean();
+        try (var server = new MemoryHttp() {
+            @Override
+            Transport.Response treat(Transport.Request request, Transport.Response answer) {
+                return isDraining.get() && request.path().contains("claim") ? DRAINING : answer;
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            var task = codeq.create("slow", 4000);
+            var program = WorkerTest.program("SlowWorker", server);
+            try {
+                assertEquals("started", program.inputReader().readLine());
+                isDraining.set(true);
+                assertEquals(0, program.waitFor());
+                assertEquals(TaskState.COMPLETED, task.refresh().state());
+            } finally {
+                program.destroyForcibly();
+            }
         }
     }
 

@@ -5,8 +5,10 @@ import codeq.Job;
 import codeq.NewBatch;
 import codeq.NewTask;
 import codeq.Schedules;
+import codeq.TaskLogHandler;
 import codeq.Worker;
 import java.time.ZoneId;
+import java.util.logging.Logger;
 
 /** The snippets of the README that need a server. {@code ReadmeTest} checks that they are here. */
 final class FeatureExamples {
@@ -34,6 +36,10 @@ final class FeatureExamples {
 
     private static void dispatch(String order, String receipt) {
         System.out.println(order + ": " + receipt);
+    }
+
+    static void logs() {
+        Logger.getLogger("").addHandler(new TaskLogHandler());
     }
 
     static Worker.Builder hooks(Codeq codeq) {

@@ -23,8 +23,9 @@ class ReadmeTest {
     @Test
     void compilesEachSnippet() throws IOException {
         String compiled;
-        try (var tests = Files.walk(Path.of("src/test")); var examples = Files.walk(Path.of("examples"))) {
-            compiled = java.util.stream.Stream.concat(tests, examples)
+        try (var tests = Files.walk(Path.of("src/test")); var examples = Files.walk(Path.of("examples"));
+                var starter = Files.walk(Path.of("../spring-boot"))) {
+            compiled = java.util.stream.Stream.of(tests, examples, starter).flatMap(files -> files)
                     .filter(file -> !file.toString().contains("target") && file.toString().matches(".*\\.(java|xml)"))
                     .map(ReadmeTest::withoutIndent)
                     .collect(Collectors.joining());

@@ -104,6 +104,7 @@ public final class Tracing implements JobMiddleware {
                 .setSpanKind(kind)
                 .setAttribute("messaging.system", "codeq")
                 .setAttribute("messaging.operation.name", operation)
+                .setAttribute("messaging.operation.name", operation)
                 .setAttribute("messaging.operation.type", operation);
         return queue == null ? builder : builder.setAttribute("messaging.destination.name", queue);
     }

@@ -21,7 +21,9 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 
@@ -29,6 +31,8 @@ import java.util.concurrent.TimeUnit;
 public final class Conformance {
     private final Codeq codeq = Codeq.connect();
     private final PrintStream output = new PrintStream(System.out, true, StandardCharsets.UTF_8);
+    /** The workers that the runner has stopped. */
+    private final Set<Worker> stopped = ConcurrentHashMap.newKeySet();
     private Worker worker;
 
     /** One line of the runner. */
@@ -38,7 +42,13 @@ public final class Conformance {
             String traceParent, String name, int intervalMs, int many) {}
 
     /** The payload of a task. */
-    private record Act(String act, Json.Raw value, String error, Integer afterMs, int ms, int bytes, boolean inResult) {}
+    private record Act(String act, Json.Raw value, String error, Integer afterMs, int ms, int bytes, boolean inResult, List<String> log) {
+        void logTo(Job job) {
+            if (log != null) {
+                log.forEach(job::log);
+            }
+        }
+    }
 
     /** Runs commands until the standard input ends. */
     public static void main(String[] arguments) throws Exception {
@@ -108,6 +118,7 @@ public final class Conformance {
                 worker = work(command);
                 return Map.of("ok", true);
             case "stop":
+                stopped.add(worker);
                 worker.stop(Duration.ofMillis(command.graceMs()));
                 return Map.of("ok", true);
             default:
@@ -128,6 +139,9 @@ public final class Conformance {
         new Thread(() -> {
             try {
                 started.join();
+                if (!stopped.remove(started)) {
+                    write(Map.of("event", "drained"));
+                }
             } catch (CodeqException failure) {
                 write(Map.of("event", "ended", "code", failure.code()));
             } catch (InterruptedException interruption) {
@@ -167,6 +181,7 @@ public final class Conformance {
     }
 
     private void handleMany(List<JobItem<Act>> items) {
+        items.forEach(item -> item.payload().logTo(item.job()));
         write(Map.of("event", "called", "tasks", items.stream().map(item -> item.job().id()).toList()));
         for (var item : items) {
             item.result(item.payload().value());
@@ -191,6 +206,8 @@ public final class Conformance {
         var name = act == null ? "describe" : act.act();
         if (name.equals("nothing")) {
             return null;
+        } else if (act != null) {
+            act.logTo(job);
         }
         write(Map.of("event", "started", "task", job.id(), "attempt", job.attempt()));
         try {

@@ -1,0 +1,160 @@
+//! Joins the history of a task with its logs and its latest error: why each attempt failed, and where it ran.
+
+use serde_json::Value;
+
+use crate::output::escape::escaped_line;
+use crate::output::record::indented;
+use crate::tasks::task::logs::{Log, Logs};
+
+/// The types of history entries that set the error of a task.
+const FAILURES: [&str; 5] = ["retry", "expired", "failed", "dead", "cancelled"];
+
+/// The attempts that have failed or have a log, oldest first.
+pub(super) struct Attempts {
+    attempts: Vec<Attempt>,
+    /// Whether one of them shows the error of the task.
+    pub(super) have_latest_error: bool,
+    /// What the server no longer has.
+    gaps: Vec<String>,
+}
+
+#[derive(Default)]
+struct Attempt {
+    /// The history entry that ended it. `Null` while it runs, or if the history has lost the entry.
+    end: Value,
+    log: Option<Log>,
+}
+
+impl Attempts {
+    pub(super) fn new(task: &Value, history: &[Value], logs: Logs) -> Attempts {
+        let mut gaps: Vec<String> = logs.gap().into_iter().collect();
+        let mut logs = logs.logs;
+        let mut attempts = Vec::new();
+        let mut claim = &Value::Null;
+        let latest = history.iter().rposition(is_failure);
+        let mut have_latest_error = false;
+        for (index, entry) in history.iter().enumerate() {
+            if entry["type"] == "claimed" {
+                claim = entry;
+            } else if entry["type"] == "truncated" {
+                claim = &Value::Null;
+                gaps.push(format!("The history omits {} entries in its middle.", entry["count"]));
+            } else if entry["from"] == "LEASED" && entry["to"] != "LEASED" {
+                let own = logs.iter().position(|log| claim["position"] == log.position);
+                // Earlier logs belong to attempts that the history omits.
+                let mut taken: Vec<Log> = logs.drain(..own.map_or(0, |own| own + 1)).collect();
+                let mut attempt = Attempt { end: entry.clone(), log: taken.pop() };
+                attempts.extend(taken.into_iter().map(Attempt::of_log));
+                if Some(index) == latest {
+                    have_latest_error = attempt.take_error_of(task);
+                }
+                if is_failure(entry) || attempt.log.is_some() {
+                    attempts.push(attempt);
+                }
+            }
+        }
+        attempts.extend(logs.into_iter().map(Attempt::of_log));
+        Attempts { attempts, have_latest_error, gaps }
+    }
+
+    pub(super) fn paragraphs(self) -> Vec<String> {
+        self.attempts.iter().map(Attempt::to_text).chain(self.gaps).collect()
+    }
+}
+
+fn is_failure(entry: &Value) -> bool {
+    FAILURES.iter().any(|kind| entry["type"] == *kind)
+}
+
+impl Attempt {
+    fn of_log(log: Log) -> Attempt {
+        Attempt { end: Value::Null, log: Some(log) }
+    }
+
+    /// Replaces the shortened error of the history with that of the task. Returns whether the task has one.
+    fn take_error_of(&mut self, task: &Value) -> bool {
+        let Some(message) = task.get("error").or_else(|| task.get("lastError")) else { return false };
+        self.end["reason"] = message.clone();
+        if let Some(stack) = task.get("errorStack") {
+            self.end["errorStack"] = stack.clone();
+        }
+        true
+    }
+
+    fn to_text(&self) -> String {
+        let text = |name: &str| self.end[name].as_str().filter(|text| !text.is_empty());
+        let mut lines = vec![escaped_line(&self.heading()).into_owned()];
+        let error: Vec<&str> = [text("errorType"), text("reason")].into_iter().flatten().collect();
+        let error = match error[..] {
+            [kind, message] if message.starts_with(kind) => message.into(),
+            _ => error.join(": "),
+        };
+        lines.extend((!error.is_empty()).then(|| indented(&error, 2)));
+        let log = self.log.as_ref().map(|log| log.text.as_str());
+        for (name, text) in [("Stack trace", text("errorStack")), ("Log", log)] {
+            lines.extend(text.map(|text| format!("  {name}:\n{}", indented(text, 4))));
+        }
+        lines.join("\n")
+    }
+
+    fn heading(&self) -> String {
+        let (end, actor) = (&self.end, &self.end["actor"]);
+        let Some(kind) = end["type"].as_str() else { return self.log.as_ref().map(Log::heading).unwrap_or_default() };
+        let outcome = match kind {
+            "retry" | "dead" => "failed",
+            "expired" => "lost its lease",
+            "cancelled" => "was cancelled",
+            "released" => "was returned",
+            other => other,
+        };
+        let of_log = self.log.as_ref().map(|log| log.instance.as_str()).filter(|instance| !instance.is_empty());
+        let instance = actor["instance"].as_str().or(of_log).map(|instance| format!(" on {instance}"));
+        let worker = actor["workerId"].as_str().map(|worker| format!(" (worker {worker})"));
+        let at = end["at"].as_str().map(|at| format!(" at {at}"));
+        let details: String = [at, instance, worker].into_iter().flatten().collect();
+        format!("Attempt {} {outcome}{details}", end["attempt"])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Goal: a log belongs to its claim, also if a redrive repeats the number of the attempt. The latest failure has
+    /// the whole error, and gaps are named.
+    #[test]
+    fn attempts_have_their_errors_and_logs() {
+        let claim = |position: &str| json!({"type": "claimed", "position": position, "to": "LEASED"});
+        let end = |kind: &str, reason: &str| {
+            json!({"type": kind, "from": "LEASED", "to": "DEAD", "attempt": 1, "reason": reason,
+                "actor": {"instance": "web\n1"}})
+        };
+        let history = [
+            claim("0:1:2"),
+            end("dead", "first"),
+            json!({"type": "truncated", "count": 9}),
+            claim("0:1:7"),
+            end("released", ""),
+            claim("0:1:8"),
+            end("dead", "sho...rt"),
+            claim("0:1:9"),
+        ];
+        let log = |position: &str| json!({"attempt": 1, "position": position, "startedAt": "T", "text": position});
+        let logs = json!({"logs": [log("0:1:5"), log("0:1:8"), log("0:1:9")], "omittedLogs": 1});
+        let task = json!({"lastError": "whole", "errorStack": "a\n\u{1b}[2J"});
+        let attempts = Attempts::new(&task, &history, serde_json::from_value(logs).unwrap());
+        assert!(attempts.have_latest_error);
+        assert_eq!(
+            attempts.paragraphs(),
+            [
+                "Attempt 1 failed on web\\n1\n  first",
+                "Attempt 1, logged since T\n  Log:\n    0:1:5",
+                "Attempt 1 failed on web\\n1\n  whole\n  Stack trace:\n    a\n    \\u{1b}[2J\n  Log:\n    0:1:8",
+                "Attempt 1, logged since T\n  Log:\n    0:1:9",
+                "Logs of earlier attempts that the server no longer has: 1.",
+                "The history omits 9 entries in its middle.",
+            ]
+        );
+    }
+}

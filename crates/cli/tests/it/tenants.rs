@@ -1,0 +1,74 @@
+//! An operator of the cluster works in all tenants.
+
+use crate::process::{Codeq, Signal, codeq, eventually, free_ports, ready, run};
+use crate::task::MemoryServer;
+use crate::vocabulary::words;
+
+/// The SHA-256 of the token `operator`, which has no tenant.
+const TOKENS: &str = "operator olga 06e55b633481f7bb072957eabcf110c972e86691c3cfedabe088024bffe42f23\n";
+
+/// Goal: lists show all tenants or the named one, a command about one task finds its tenant, and other commands ask for
+/// `--tenant`.
+#[test]
+fn an_operator_sees_all_tenants_and_names_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let tokens = folder.path().join("tokens");
+    std::fs::write(&tokens, TOKENS).unwrap();
+    let server = MemoryServer::start(&["--tokens-file", tokens.to_str().unwrap()]);
+    let environment =
+        |tenant| [("CODEQ_ENDPOINTS", server.url()), ("CODEQ_TOKEN", "operator"), ("CODEQ_TENANT", tenant)];
+    let output = |tenant, line: &str| {
+        let end = run(&words(line), &environment(tenant));
+        assert_eq!(end.status, Some(0), "{line}: {end:?}");
+        end.output
+    };
+    let id = output("", "--tenant acme task create mail 1 --field id");
+    output("globex", "task create mail 2");
+    for (tenant, command) in [("", "task list"), ("*", "task list"), ("", "queue list")] {
+        let listed = output(tenant, command);
+        let mut column: Vec<&str> = listed.lines().map(|line| words(line)[1]).collect();
+        column.sort_unstable();
+        assert_eq!(column, ["TENANT", "acme", "globex"], "{listed}");
+    }
+    let listed = output("globex", "task list --tenant acme");
+    assert!(listed.contains(id.trim()) && listed.lines().count() == 2 && !listed.contains("TENANT"), "{listed}");
+    for tenant in ["", "*"] {
+        assert_eq!(output(tenant, &format!("task get {id} --field tenantId")), "acme\n");
+        let refused = run(&["queue", "pause", "mail"], &environment(tenant));
+        assert!(refused.status != Some(0) && refused.output.contains("--tenant"), "{refused:?}");
+        output(tenant, "member list");
+    }
+    assert_eq!(run(&["task", "get", id.trim()], &environment("globex")).status, Some(10));
+
+    // Further lines use a stream.
+    std::fs::write(folder.path().join("lines"), "1\n2\n3\n").unwrap();
+    let lines = std::fs::File::open(folder.path().join("lines")).unwrap();
+    let created = codeq(&words("task create sms --lines"), &environment("acme")).stdin(lines).output().unwrap();
+    assert!(created.status.success(), "{created:?}");
+    assert_eq!(output("acme", "queue get sms --field ready"), "3\n");
+    let mut events = Codeq::start(&words("events sms --field data.tenantId"), &environment("acme"));
+    eventually("an event arrives", || {
+        output("acme", "task create sms 4");
+        events.skip();
+        events.output.contains("acme").then_some(())
+    });
+    events.stop(Signal::SIGTERM);
+    server.stop();
+}
+
+/// Goal: a role that is not known gets a warning, and an export without payloads is refused.
+#[test]
+fn an_observer_cannot_export() {
+    let token = |role: &str| format!(r#"{{"token":"{role}","subject":"acme","raw":{{"role":["{role}"]}}}}"#);
+    let tokens = format!(r#"{{"tokens":[{},{}]}}"#, token("observer"), token("readonly"));
+    let environment = [("PRODUCER_AUTH_PROVIDER", "static"), ("PRODUCER_AUTH_CONFIG", &tokens)];
+    let ([port], folder) = (free_ports(), tempfile::tempdir().unwrap());
+    let (addr, file) = (format!("127.0.0.1:{port}"), folder.path().join("export"));
+    let flags = ["serve", "--http-addr", &addr, "--storage", "memory", "--auth-allow-producer-as-worker"];
+    let mut server = Codeq::start(&flags, &environment);
+    server.wait_for("raw.role (unknown role");
+    ready(&addr);
+    let end = run(&["export", file.to_str().unwrap()], &[("CODEQ_ENDPOINTS", &addr), ("CODEQ_TOKEN", "observer")]);
+    assert!(end.status == Some(1) && end.output.contains("role observer") && !file.exists(), "{end:?}");
+    server.stop(Signal::SIGTERM);
+}
