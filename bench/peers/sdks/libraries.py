@@ -28,6 +28,7 @@ class Library:
 
 
 BULLMQ_COUNTS = ("LLEN bull:bench:wait", "LLEN bull:bench:active")
+CELERY_COUNTS = ("LLEN celery", "HLEN unacked")
 
 LIBRARIES = [
     Library(
@@ -53,7 +54,21 @@ LIBRARIES = [
         # A busy machine can slow Celery to 4 tasks a second, and the warm-up must still end in time.
         warm_up=200,
         backlog=2_000,
-        redis_counts=("LLEN celery", "HLEN unacked"),
+        redis_counts=CELERY_COUNTS,
+    ),
+    *(
+        Library(
+            name=f"Celery on {broker}{title}",
+            language="celery",
+            command=f"venv/bin/python with_celery.py {argument}",
+            # The measurement of the producer creates the whole backlog, in Celery's format.
+            warm_up=200,
+            backlog=1_800,
+            redis_counts=CELERY_COUNTS if broker == "Redis" else (),
+            rivals=() if broker == "Redis" else (f"Celery on Redis{title}",),
+        )
+        for title, argument in (("", ""), (", results", "results"))
+        for broker in ("codeq", "Redis")
     ),
     Library(
         name="codeq TypeScript",
@@ -105,6 +120,12 @@ BUILDS = {
         test -d venv || python3 -m venv venv
         venv/bin/pip install --quiet --disable-pip-version-check --requirement "$PROGRAMS/requirements.txt"
         cp "$PROGRAMS"/*.py .
+    """,
+    "celery": """
+        programs=$CHECKOUT/bench/peers/sdks/python
+        test -d venv || python3 -m venv venv
+        venv/bin/pip install --quiet --disable-pip-version-check --requirement "$programs/requirements.txt" "$CHECKOUT/sdks/python"
+        cp "$programs"/with_celery.py .
     """,
     "typescript": """
         cp "$PROGRAMS"/*.js* .

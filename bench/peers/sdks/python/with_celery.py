@@ -1,11 +1,21 @@
-"""The producer and the worker with Celery. ../libraries.py describes the modes."""
+"""The producer and the worker with Celery. ../libraries.py describes the modes.
+
+With the argument `results` before the mode, the worker stores each result and acknowledges the task after that.
+"""
 
 import os
 import sys
 
 from celery import Celery
 
-app = Celery(broker=f"redis://127.0.0.1:{os.environ['REDIS_PORT']}")
+if "REDIS_PORT" in os.environ:
+    url = f"redis://127.0.0.1:{os.environ['REDIS_PORT']}"
+    app = Celery(broker=url)
+else:
+    url = os.environ["CODEQ_ENDPOINTS"].replace("http", "codeq")
+    app = Celery(broker=url, broker_transport="codeq.celery:Transport", task_default_queue="bench")
+if "results" in sys.argv:
+    app.conf.update(result_backend=url, task_acks_late=True)
 
 
 @app.task(name="bench")
@@ -14,7 +24,7 @@ def nothing(text: str) -> None:
 
 
 if __name__ == "__main__":
-    if sys.argv[1] == "work":
+    if sys.argv[-1] == "work":
         app.worker_main(["--quiet", "worker", "--concurrency=1"])
     else:
         for line in sys.stdin:

@@ -16,12 +16,16 @@
   <dependencies>
     <dependency>
       <groupId>codeq</groupId>
-      <artifactId>codeq</artifactId>
+      <artifactId>codeq-spring-boot-starter</artifactId>
       <version>0.4.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-starter-webmvc</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-actuator</artifactId>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

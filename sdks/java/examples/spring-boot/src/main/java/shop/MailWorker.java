@@ -1,28 +1,29 @@
 package shop;
 
-import codeq.Codeq;
 import codeq.JobException;
-import codeq.Worker;
+import codeq.spring.CodeqHandler;
+import codeq.spring.CodeqSchedule;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
-import org.springframework.context.annotation.Bean;
-import org.springframework.context.annotation.Configuration;
+import org.springframework.stereotype.Component;
 
 /** Sends mail. */
-@Configuration
+@Component
 class MailWorker {
     private static final Logger LOG = LoggerFactory.getLogger(MailWorker.class);
 
-    /** Spring closes the worker when the application stops. The worker then finishes its running tasks. */
-    @Bean
-    Worker worker(Codeq codeq) {
-        return codeq.worker().consume("mail", Mail.class, MailWorker::send).start();
-    }
-
-    private static void send(Mail mail) {
+    @CodeqHandler("mail")
+    String send(Mail mail) {
         if (!mail.to().contains("@")) {
             throw JobException.fail("invalid address " + mail.to()); // no retry
         }
         LOG.info("to {}: {}", mail.to(), mail.text());
+        return "sent to " + mail.to();
+    }
+
+    @CodeqHandler("digest")
+    @CodeqSchedule(name = "daily", cron = "0 8 * * *", zone = "Europe/Berlin")
+    String digest() {
+        return send(new Mail("team@example.org", "The orders of yesterday"));
     }
 }

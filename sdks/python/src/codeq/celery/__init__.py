@@ -1,0 +1,22 @@
+"""codeq as the broker and the result backend of Celery. docs/use/celery.md is the manual.
+
+    broker_transport = "codeq.celery:Transport"
+    broker_url = result_backend = "codeq://localhost:8080"
+
+Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `inbox`,
+`outcomes` (how a Celery task has ended), `backend`, `entries` (values by key), `chords`.
+"""
+
+from celery.signals import task_received
+from kombu.transport import TRANSPORT_ALIASES
+
+from .backend import Backend
+from .outcomes import watch
+from .settings import SCHEMES
+from .transport import Transport
+
+__all__ = ["Backend", "Transport"]
+
+# When kombu turns to the next of several URLs, it finds the transport by the scheme.
+TRANSPORT_ALIASES.update(dict.fromkeys(SCHEMES, "codeq.celery:Transport"))
+task_received.connect(watch)

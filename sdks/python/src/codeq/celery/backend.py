@@ -1,0 +1,176 @@
+"""The result backend: Celery's key-value backend on `entries`, with waits at the server and chords without polling."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+from celery import states
+from celery.backends.base import KeyValueStoreBackend
+from celery.canvas import maybe_signature
+from celery.exceptions import ChordError
+from celery.exceptions import TimeoutError as ResultTimeout
+from celery.result import GroupResult, allow_join_result
+from kombu.utils.url import maybe_sanitize_url
+
+from ..errors import OutcomeUnknown, Unavailable
+from .chords import Chord, Part
+from .entries import Entries, Value
+from .settings import Settings
+
+log = logging.getLogger("codeq")
+
+Meta = dict[str, Any]
+"""The state of a task with its result, as Celery stores it."""
+
+
+class Backend(KeyValueStoreBackend):
+    """The backend of the URLs `codeq://` and `codeqs://` in Celery's setting `result_backend`."""
+
+    supports_autoexpire = True
+    supports_native_join = True
+    supports_result_compression = True
+
+    def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:
+        """The options of the broker apply too, unless the backend's own replace them. Raises `ImproperlyConfigured`."""
+        super().__init__(app=app, url=url, **options)
+        own = app.conf.result_backend_transport_options or {}
+        settings = Settings.read((url or "").split(";"), {**app.conf.broker_transport_options, **own})
+        self._entries = Entries(settings.producer(), settings.results_queue)
+
+    def __reduce__(self, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
+        return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
+
+    def as_uri(self, include_password: bool = False) -> str:
+        """Returns the URLs, by default without their tokens."""
+        return ";".join(url if include_password else maybe_sanitize_url(url) for url in self.url.split(";"))
+
+    def exception_safe_to_retry(self, exc: Exception) -> bool:
+        """Whether `result_backend_always_retry` applies to an error."""
+        return isinstance(exc, Unavailable | OutcomeUnknown)
+
+    # Values
+
+    def get(self, key: bytes) -> Value | None:
+        """Returns the value of a key."""
+        return self.mget([key])[0]
+
+    def mget(self, keys: Sequence[bytes]) -> list[Value | None]:
+        """Returns the value of each key."""
+        return [entry.value for entry in self._entries.read([key.decode() for key in keys])]
+
+    def set(self, key: bytes, value: Value) -> None:
+        """Stores a value for the time of `result_expires`."""
+        self._entries.write(key.decode(), value, self.expires)
+
+    def delete(self, key: bytes) -> None:
+        """Deletes a value."""
+        self._entries.write(key.decode(), None, None)
+
+    def _store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any) -> Any:
+        # The inherited method reads first, because a success is final. An offer does both in one request if the key is new.
+        meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        key, value = self.get_key_for_task(task_id), self.encode(meta | {"task_id": task_id})
+        found = self._entries.offer(key.decode(), value, self.expires).value
+        if found != value and (found is None or self.decode(found)["status"] != states.SUCCESS):
+            self.set(key, value)
+        return result
+
+    # Waits
+
+    def wait_for_pending(self, result: Any, *, callback: Any = None, propagate: bool = True, **options: Any) -> Any:
+        """Waits for one task, for `AsyncResult.get`."""
+        self._ensure_not_eager()
+        for _, meta in self.get_many([result.id], **options):
+            result._maybe_set_cache(meta)
+            if meta["status"] in states.PROPAGATE_STATES and options.get("on_interval"):
+                options["on_interval"]()  # Raises the error of a failed parent, as `get` does if the parent fails earlier.
+        return result.maybe_throw(propagate=propagate, callback=callback)
+
+    def get_many(
+        self,
+        task_ids: Iterable[str],
+        *,
+        timeout: float | None = None,
+        interval: float | None = 0.5,
+        on_message: Callable[[Meta], object] | None = None,
+        on_interval: Callable[[], object] | None = None,
+        max_iterations: int | None = None,
+        READY_STATES: frozenset[str] = states.READY_STATES,
+        **_: Any,
+    ) -> Iterator[tuple[str, Meta]]:
+        """Yields tasks as they end. Waits at the server for one of them, and reads the others every `interval` seconds."""
+        until, rounds = time.monotonic() + (math.inf if timeout is None else timeout), 0
+        pending: dict[str, Value | None] = dict.fromkeys(task_ids)
+        while pending:
+            entries = self._entries.read([self.get_key_for_task(task_id).decode() for task_id in pending])
+            for task_id, entry in zip(list(pending), entries, strict=True):
+                if entry.value is not None and entry.value != pending[task_id]:
+                    pending[task_id], meta = entry.value, self.decode_result(entry.value)
+                    if on_message:
+                        on_message(meta)
+                    if meta["status"] in READY_STATES:
+                        del pending[task_id]
+                        yield task_id, meta
+                        continue
+                awaited = entry
+            rounds += 1
+            if not pending or rounds == max_iterations:
+                return
+            if on_interval:
+                on_interval()
+            if (left := until - time.monotonic()) <= 0:
+                raise ResultTimeout("The operation timed out.")
+            self._entries.wait(awaited, min(left, interval or 0.5))
+
+    # Chords
+
+    def apply_chord(self, header_result_args: Sequence[Any], body: Any, **_: Any) -> None:
+        """Saves the shape of a header that contains groups, because the body gets their results as nested lists."""
+        group_id, results = header_result_args[:2]
+        # A header from a generator must not be consumed before its tasks are sent.
+        if type(results) in (list, tuple) and any(isinstance(each, GroupResult) for each in results):
+            self.save_group(group_id, self.app.GroupResult(*header_result_args))
+
+    def set_chord_size(self, group_id: str, chord_size: int) -> None:
+        """Stores the number of tasks in the header."""
+        self._chord(group_id).open(chord_size)
+
+    def add_to_chord(self, chord_id: str, result: Any) -> None:
+        """Makes the chord wait for one more task."""
+        self._chord(chord_id).append(Part(result.id))
+
+    def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
+        """Records the end of a task of the header. After the last one, starts the body or fails it."""
+        if not request.group or not request.id:
+            return
+        chord = self._chord(request.group)
+        chord.append(Part(request.id, state, request.group_index, self.encode_result(result, state)))
+        try:
+            if (parts := chord.parts()) is None:
+                return
+            maybe_signature(request.chord, app=self.app).delay(self._join(request.group, parts))
+        except Exception as error:
+            log.exception("the chord %s has failed", request.group)
+            failure = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
+            self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), failure)
+        chord.close()
+
+    def _join(self, group_id: str, parts: list[Part]) -> Any:
+        """Returns the argument of the body. Raises if a task has failed."""
+        if header := self.restore_group(group_id, cache=False):
+            with allow_join_result():
+                return header.join_native(timeout=self.app.conf.result_chord_join_timeout)
+        results = [
+            self.exception_to_python(part.result) if part.state in states.EXCEPTION_STATES else part.result for part in parts
+        ]
+        for part, result in zip(parts, results, strict=True):
+            if part.state in states.PROPAGATE_STATES:
+                raise ChordError(f"Dependency {part.task_id} raised {result!r}") from result
+        return results
+
+    def _chord(self, group_id: str) -> Chord:
+        return Chord(self._entries, self.get_key_for_chord(group_id).decode(), self.chord_expires, self)

@@ -1,0 +1,333 @@
+"""Claims the messages of a channel, and holds their leases until they end.
+
+A thread with an event loop does this, because the solo pool runs tasks in the thread that drains the connection. All state belongs
+to that loop; the public methods of `Holder` can be called from any thread.
+
+By default Celery acknowledges a task when it starts, so that it never runs twice. The holder keeps the lease nevertheless, to
+report the outcome. It saves a mark in the task instead, and a holder that claims a marked task fails it without a delivery.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import logging
+import os
+import selectors
+import threading
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from celery.platforms import EX_OK
+from celery.worker import state as worker_state
+
+from .. import attempts
+from ..app import Codeq
+from ..attempts import Claimant, Report
+from ..calls import Hangup, pause
+from ..convert import dump
+from ..errors import Error, Refused
+from ..job import Job
+from ..task import Task
+from ..worker.claims import CLAIM_MAX
+from ..worker.identity import default_instance, worker_header
+from ..worker.leases import Held, Leases
+from ..worker.reports import Reports
+from ..worker.worker import CLAIM_END
+from .inbox import Inbox
+from .messages import Raw, queue_of, to_message
+
+T = TypeVar("T")
+
+log = logging.getLogger("codeq")
+
+CLAIM_WAIT = 5.0
+"""Time in seconds that a claim waits at the server."""
+MARK_AFTER = 0.02
+"""Time in seconds between an early acknowledgement and the mark. A shorter task needs no mark: its outcome arrives as soon."""
+CLOSE_MAX = 10.0
+"""Time in seconds for which the holder waits for its last reports. Leases that it could not end then expire."""
+STARTED = "celery.started"
+RETURNED = "celery.returned"
+"""Names in the saved state of a task: the attempt that was acknowledged early, and whether a consumer has returned the task."""
+
+
+@dataclass(eq=False)
+class Delivery:
+    """A claimed message."""
+
+    holder: Holder
+    queue: str
+    message: Raw
+    held: Held
+    is_watched: bool = False
+    """Whether `Holder.note` will get its outcome. Otherwise the acknowledgement completes it."""
+    is_acknowledged: bool = False
+    failure: Report | None = None
+    """The outcome while Celery decides whether to acknowledge or to return the message."""
+    mark: asyncio.TimerHandle | None = None
+
+    @property
+    def task(self) -> Task:
+        """The task of the message."""
+        return self.held.job.task
+
+
+class Holder:
+    """The claims and leases of one channel."""
+
+    def __init__(self, client: Codeq, lease: float, inbox: Inbox[Delivery | Exception]) -> None:
+        """Starts the thread. `inbox` gets the messages, and the error if claims are refused."""
+        self._client, self._lease, self._inbox = client, lease, inbox
+        self._process = os.getpid()
+        self._leases, self._reports = Leases(client, lease), Reports(client)
+        self._open: dict[Delivery, None] = {}
+        """The deliveries that have not ended, in the order of their claims."""
+        self._prefetched: set[Delivery] = set()
+        """The open deliveries that count against `_prefetch`."""
+        self._prefetch = 0
+        self._changed = asyncio.Event()
+        self._releasing = asyncio.Lock()
+        """Messages return one after the other, so that they keep their order."""
+        self._claiming: tuple[asyncio.Task[None], Hangup] | None = None
+        self._calls: set[asyncio.Task[None]] = set()
+        # A forked process would share an epoll instance, and its cleanup would remove the sockets of this process from it.
+        self._loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        self._thread = threading.Thread(target=self._loop.run_forever, name="codeq-celery", daemon=True)
+        self._thread.start()
+        atexit.register(self.close)
+
+    def consume(self, queues: Sequence[str]) -> None:
+        """Claims from `queues` from now on, and returns the messages of other queues that wait in the inbox."""
+        self._wait_for(self._consume(queues))
+
+    def get(self, queue: str) -> Delivery | None:
+        """Claims one message without waiting."""
+        return self._wait_for(self._get(queue))
+
+    def set_prefetch(self, count: int) -> None:
+        """Limits the messages that are not acknowledged. With 0, only the inbox is limited, to `CLAIM_MAX` messages."""
+        self._soon(self._set_prefetch, count)
+
+    def note_taken(self, delivery: Delivery) -> None:
+        """Notes that a message has left the inbox."""
+        if not self._prefetch:
+            self._soon(self._make_room, delivery)
+
+    def acknowledge(self, delivery: Delivery) -> None:
+        """Ensures that a message is not delivered again."""
+        self._soon(self._acknowledge, delivery)
+
+    def note(self, delivery: Delivery, outcome: Report) -> None:
+        """Records how the task of a message has ended."""
+        self._soon(self._note, delivery, outcome)
+
+    def reject(self, delivery: Delivery, *, requeue: bool) -> None:
+        """Returns a message to its queue, or fails it."""
+        self._soon(self._reject, delivery, requeue)
+
+    def close(self) -> None:
+        """Ends all leases and the thread. Does nothing in a forked process, where the leases still belong to the parent."""
+        atexit.unregister(self.close)
+        if self._is_running:
+            self._wait_for(self._close())
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            self._thread.join()
+            self._loop.close()
+            self._client.close()
+
+    @property
+    def _is_running(self) -> bool:
+        return self._process == os.getpid() and self._thread.is_alive()
+
+    def _soon(self, action: Callable[..., None], *arguments: object) -> None:
+        if self._is_running:
+            with suppress(RuntimeError):  # Another thread has just closed the holder, which ended the delivery.
+                self._loop.call_soon_threadsafe(action, *arguments)
+
+    def _wait_for(self, work: Coroutine[Any, Any, T]) -> T | None:
+        if not self._is_running:
+            work.close()
+            return None
+        return asyncio.run_coroutine_threadsafe(work, self._loop).result()
+
+    # Claims
+
+    def _set_prefetch(self, count: int) -> None:
+        self._prefetch = count
+        self._changed.set()
+
+    def _make_room(self, delivery: Delivery) -> None:
+        self._prefetched.discard(delivery)
+        self._changed.set()
+
+    async def _consume(self, queues: Sequence[str]) -> None:
+        if self._claiming:
+            (claims, hangup), self._claiming = self._claiming, None
+            hangup.set(at_once=True)
+            self._changed.set()
+            await asyncio.wait([claims], timeout=CLAIM_END)
+            claims.cancel()
+        for item in self._inbox.remove(
+            lambda item: isinstance(item, Delivery) and item.holder is self and item.queue not in queues
+        ):
+            assert isinstance(item, Delivery)
+            self._end(item, lambda task: self._release(task, was_delivered=False))
+        if queues:
+            hangup = Hangup()
+            self._claiming = asyncio.create_task(self._keep_claiming(queues, hangup)), hangup
+
+    async def _get(self, queue: str) -> Delivery | None:
+        await self._finish_calls()  # A message that was just returned must be in its queue again.
+        return next(iter(await self._claim([queue], 1, 0, Hangup())), None)
+
+    async def _keep_claiming(self, queues: Sequence[str], hangup: Hangup) -> None:
+        async with self._releasing:  # Messages that were just returned come first.
+            failures = 0
+        while not hangup.is_set:
+            self._changed.clear()
+            room = min((self._prefetch or CLAIM_MAX) - len(self._prefetched), CLAIM_MAX)
+            if room <= 0:
+                await self._changed.wait()
+                continue
+            try:
+                self._inbox.put([*await self._claim(queues, room, 0 if failures else CLAIM_WAIT, hangup)])
+                if failures > 1:
+                    log.info("a server accepts claims again")
+                failures = 0
+            except Exception as error:
+                if isinstance(error, Refused) or not isinstance(error, Error):
+                    self._give_up(error)
+                    return
+                # The connection stays open in an outage: Celery would drop its prefetched tasks, whose leases can still be valid.
+                failures += 1
+                if not hangup.is_set:
+                    if failures == 2:
+                        log.warning("no server accepts claims: %s", error)
+                    await asyncio.sleep(pause(failures))
+
+    def _give_up(self, error: Exception) -> None:
+        if isinstance(error, Refused) and error.code == attempts.DRAINING:
+            log.warning("an operator drains this worker; it claims no more tasks, and ends when its running tasks have")
+            worker_state.should_stop = EX_OK
+        else:
+            self._inbox.put([error])
+
+    async def _claim(self, queues: Sequence[str], count: int, wait: float, hangup: Hangup) -> list[Delivery]:
+        names, slots = {queue_of(queue): queue for queue in queues}, self._prefetch or CLAIM_MAX
+        claimant = Claimant(default_instance(), slots, self._lease, worker_header(slots))
+        flow = attempts.claim(self._client._calls, claimant, list(names), count=count, wait=wait, hangup=hangup)
+        tasks = await self._client._transport.adrive(flow)
+        return [delivery for task in tasks if (delivery := self._hold(task, names[task.queue]))]
+
+    def _hold(self, task: Task, queue: str) -> Delivery | None:
+        saved = task.saved_state or {}
+        try:
+            # After a redrive, the error is another one.
+            if STARTED in saved and task.attempts > saved[STARTED] and task.error == "LEASE_EXPIRED":
+                raise ValueError("the worker was lost while the task ran; set acks_late to repeat such a task")
+            message = to_message(task, queue, is_redelivered=task.attempts > 1 or RETURNED in saved)
+        except ValueError as error:
+            log.error("task %s fails: %s", task.id, error)
+            self._begin(task, self._report(Report(task, error=str(error))))
+            return None
+        now = time.monotonic()
+        delivery = Delivery(self, queue, message, Held(Job(task, self._client), now, now, task.lease, Job.interrupt))
+        self._open[delivery] = None
+        self._prefetched.add(delivery)
+        self._leases.add([delivery.held])
+        return delivery
+
+    # Ends
+
+    def _acknowledge(self, delivery: Delivery) -> None:
+        if delivery.is_acknowledged or delivery not in self._open:
+            return
+        delivery.is_acknowledged = True
+        if delivery.failure or not delivery.is_watched:
+            self._finish(delivery, delivery.failure or Report(delivery.task, result=b"{}"))
+        else:
+            self._make_room(delivery)
+            delivery.mark = self._loop.call_later(MARK_AFTER, lambda: self._begin(delivery.task, self._mark(delivery)))
+
+    def _note(self, delivery: Delivery, outcome: Report) -> None:
+        if outcome.error is None or delivery.is_acknowledged:
+            self._finish(delivery, outcome)
+        else:
+            delivery.failure = outcome
+
+    def _reject(self, delivery: Delivery, requeue: bool) -> None:
+        if requeue:
+            self._end(delivery, lambda task: self._release(task, was_delivered=True))
+        else:
+            why = "the worker has rejected the message, for example because it does not know the task; see its log"
+            self._finish(delivery, delivery.failure or Report(delivery.task, error=why))
+
+    async def _close(self) -> None:
+        await self._consume([])
+        for delivery in list(self._open):
+            if delivery.is_acknowledged:
+                self._finish(delivery, Report(delivery.task, error="the worker has stopped while the task ran"))
+            else:
+                self._reject(delivery, requeue=True)
+        await self._finish_calls()
+        if self._calls:
+            log.error("the server has not confirmed the end of all tasks; their leases expire")
+        self._leases.close()
+        self._reports.close()
+        left = asyncio.all_tasks() - {asyncio.current_task()}
+        for call in left:
+            call.cancel()
+        await asyncio.gather(*left, return_exceptions=True)
+
+    def _finish(self, delivery: Delivery, outcome: Report) -> None:
+        self._end(delivery, lambda _: self._report(outcome))
+
+    def _end(self, delivery: Delivery, call: Callable[[Task], Coroutine[Any, Any, None]]) -> None:
+        """Ends a delivery with `call`, unless it has ended. The lease is extended until the server has answered."""
+        if delivery in self._open:
+            del self._open[delivery]
+            self._make_room(delivery)
+            if delivery.mark:
+                delivery.mark.cancel()
+            delivery.held.interrupt = None
+            self._begin(delivery.task, call(delivery.task)).add_done_callback(lambda _: self._leases.remove(delivery.held))
+
+    def _begin(self, task: Task, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        def on_done(call: asyncio.Task[None]) -> None:
+            self._calls.discard(call)
+            if not call.cancelled() and (error := call.exception()):
+                log.error("task %s: the server has not recorded its state: %s", task.id, error)
+
+        call = self._loop.create_task(work)
+        self._calls.add(call)
+        call.add_done_callback(on_done)
+        return call
+
+    async def _finish_calls(self) -> None:
+        if self._calls:
+            await asyncio.wait(self._calls, timeout=CLOSE_MAX)
+
+    async def _report(self, outcome: Report) -> None:
+        if isinstance(answer := await self._reports.send(outcome), Error):
+            raise answer
+
+    async def _mark(self, delivery: Delivery) -> None:
+        try:
+            await self._save(delivery.task, STARTED, delivery.task.attempts)
+        except Refused:
+            if delivery in self._open:  # Otherwise the outcome has overtaken the mark.
+                raise
+
+    async def _release(self, task: Task, *, was_delivered: bool) -> None:
+        saved = self._begin(task, self._save(task, RETURNED, True)) if was_delivered else None
+        async with self._releasing:
+            if saved:
+                await asyncio.wait([saved])
+            await self._client._transport.adrive(attempts.release(self._client._calls, task, 0))
+
+    async def _save(self, task: Task, name: str, value: object) -> None:
+        await self._client._transport.adrive(attempts.save(self._client._calls, task, name, dump(value)))

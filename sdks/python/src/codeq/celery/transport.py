@@ -1,0 +1,253 @@
+"""The transport and its channels. kombu's virtual transport supplies the exchanges, whose bindings exist only in this process."""
+
+from __future__ import annotations
+
+import functools
+import time
+from collections.abc import Callable
+from datetime import datetime, timezone
+from typing import Any
+
+from celery import current_app
+from celery.exceptions import ImproperlyConfigured
+from kombu.exceptions import ChannelError
+from kombu.transport import virtual
+
+from ..attempts import Report
+from ..calls import Request, pause
+from ..errors import OutcomeUnknown, Refused, Unavailable
+from ..version import VERSION
+from .holder import Delivery, Holder
+from .inbox import Inbox
+from .messages import Raw, header_time, queue_of, to_task
+from .settings import Settings
+
+
+class Message(virtual.Message):
+    """A message with its lease."""
+
+    delivery: Delivery
+
+
+class Channel(virtual.Channel):
+    """Publishes messages as tasks, and consumes tasks as messages."""
+
+    connection: Transport
+    Message = Message
+    body_encoding = "utf-8"  # Leaves bodies as they are, for `messages`.
+    from_transport_options = ("deadletter_queue",)
+
+    def __init__(self, connection: Transport, **options: Any) -> None:
+        """The thread that holds leases starts with the first use, so a producer has none."""
+        super().__init__(connection, **options)
+        self._holder: Holder | None = None
+        self._receivers: dict[str, tuple[str, bool, Callable[[Any], object]]] = {}
+        """The queue, `no_ack` and the callback of each consumer, by its tag."""
+        self._unsettled: dict[int, Delivery] = {}
+        """By delivery tag, from the oldest one."""
+
+    @property
+    def holder(self) -> Holder:
+        """The claims and leases of the channel."""
+        if self._holder is None:
+            transport = self.connection
+            self._holder = Holder(transport.settings.worker(), transport.settings.lease, transport.inbox)
+        return self._holder
+
+    def close(self) -> None:
+        """Returns the messages that are not acknowledged."""
+        if self._holder:
+            self._holder.close()
+        super().close()
+
+    # Publishing
+
+    def exchange_declare(self, exchange: str | None = None, type: str = "direct", *args: Any, **options: Any) -> None:
+        """Raises `NotImplementedError` for the type `fanout`, whose messages no other process would get."""
+        if type == "fanout":
+            raise NotImplementedError(
+                f"codeq has no fanout exchanges such as {exchange!r}; broadcasts and remote control (inspect, revoke) do not work"
+            )
+        super().exchange_declare(exchange, type, *args, **options)
+
+    def basic_publish(self, message: Raw, exchange: str, routing_key: str, **options: Any) -> None:
+        """Creates a task in each queue of the message. Raises `LookupError` for a Celery task that reaches no queue."""
+        if exchange and "task" in message["headers"]:
+            self._declare_celery_queues(exchange)
+            if not self._lookup(exchange, routing_key):
+                raise LookupError(f"no queue of task_queues is bound to the exchange {exchange!r} with the key {routing_key!r}")
+        super().basic_publish(message, exchange, routing_key, **options)
+
+    def _declare_celery_queues(self, exchange: str) -> None:
+        """Adds the bindings of the application. With other brokers, a producer can rely on those that workers have declared."""
+        for queue in list(current_app.amqp.queues.values()):
+            for binding in queue.bindings or [queue]:
+                if binding.exchange and binding.exchange.name == exchange:
+                    if exchange not in self.state.exchanges:
+                        binding.exchange(self).declare()
+                    self.queue_bind(queue.name, exchange, binding.routing_key)
+
+    def _put(self, queue: str, message: Raw, **_: Any) -> None:
+        client = self.connection.producer
+        priority = self._get_message_priority(message, reverse=self.connection.settings.reverse_priorities)
+        client._transport.drive(client._create(to_task(queue, message, priority)))
+
+    def _next_delivery_tag(self) -> int:
+        return int(next(self._delivery_tags))
+
+    # Queues
+
+    def _size(self, queue: str) -> int:
+        return self._waiting(queue)[0]
+
+    def _waiting(self, queue: str) -> tuple[int, int]:
+        """Returns the numbers of ready and of delayed tasks."""
+        try:
+            found = self.connection.producer.queues.get(queue_of(queue))
+        except Refused as refusal:
+            if refusal.problem.status != 404:
+                raise
+            return 0, 0
+        return found.ready, found.delayed + found.retrying
+
+    def _purge(self, queue: str) -> int:
+        if not any(self._waiting(queue)):
+            return 0
+        client = self.connection.producer
+        operation, polls = client.queues.purge(queue_of(queue)), 0
+        while operation.state == "RUNNING":
+            polls += 1
+            time.sleep(pause(polls))
+            operation = client.operations.get(operation.id)
+        if operation.state != "SUCCEEDED":
+            raise ChannelError(f"the purge of {queue!r} has ended after {operation.changed} tasks: {operation.error or 'stopped'}")
+        return operation.changed
+
+    # Consuming
+
+    def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
+        """Limits the messages of the channel that are not acknowledged."""
+        self.holder.set_prefetch(prefetch_count)
+
+    def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str, **_: Any) -> None:
+        """Starts to claim from a queue."""
+        self._receivers[consumer_tag] = queue, no_ack, callback
+        self._consume()
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        """Stops claiming for a consumer. The messages that it has received keep their leases."""
+        if self._receivers.pop(consumer_tag, None):
+            self._consume()
+
+    def _consume(self) -> None:
+        self.holder.consume(list(dict.fromkeys(queue for queue, _, _ in self._receivers.values())))
+
+    def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
+        """Returns a message, or `None` if the queue is empty."""
+        delivery = self.holder.get(queue)
+        return self._open(delivery, no_ack) if delivery else None
+
+    def deliver(self, delivery: Delivery) -> None:
+        """Passes a message from the inbox to its consumer."""
+        for queue, no_ack, callback in self._receivers.values():
+            if queue == delivery.queue:
+                callback(self._open(delivery, no_ack))
+                return
+        self.holder.reject(delivery, requeue=True)
+
+    def _open(self, delivery: Delivery, no_ack: bool) -> Any:
+        tag = delivery.message["properties"]["delivery_tag"] = self._next_delivery_tag()
+        message = Message(delivery.message, channel=self)
+        message.delivery = delivery
+        self.holder.note_taken(delivery)
+        if no_ack:
+            self.holder.acknowledge(delivery)
+        else:
+            self._unsettled[tag] = delivery
+        return message
+
+    def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
+        """Acknowledges a message, or with `multiple` all up to it."""
+        for tag in [each for each in list(self._unsettled) if each <= delivery_tag] if multiple else [delivery_tag]:
+            if not (delivery := self._unsettled.pop(tag, None)):
+                continue
+            # Celery discards an expired task before it announces the task to `outcomes`.
+            expires = None if delivery.is_watched else header_time(delivery.message["headers"], "expires")
+            if expires and expires < datetime.now(timezone.utc):
+                self.holder.note(delivery, Report(delivery.task, error="the task has expired"))
+            self.holder.acknowledge(delivery)
+
+    def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
+        """Returns a message to its queue, or fails its task."""
+        if delivery := self._unsettled.pop(delivery_tag, None):
+            self.holder.reject(delivery, requeue=requeue)
+
+    def basic_recover(self, requeue: bool = False) -> None:
+        """Returns all messages that are not acknowledged to their queues."""
+        for tag in list(self._unsettled):
+            self.basic_reject(tag, requeue=True)
+
+
+class Transport(virtual.Transport):
+    """The value of Celery's setting `broker_transport` is `codeq.celery:Transport`."""
+
+    Channel = Channel
+    driver_type = driver_name = "codeq"
+    can_parse_url = True
+    connection_errors = (*virtual.Transport.connection_errors, Unavailable, OutcomeUnknown)
+    # Without `fanout`, a worker starts without remote control.
+    implements = virtual.Transport.implements.extend(asynchronous=True, exchange_type=frozenset(["direct", "topic"]))
+
+    def __init__(self, client: Any, **options: Any) -> None:
+        """Reads the settings of the kombu connection `client`. Raises `ImproperlyConfigured`."""
+        super().__init__(client, **options)
+        if client.ssl:
+            raise ImproperlyConfigured("broker_use_ssl does not apply to codeq; use codeqs:// and the transport option ssl_context")
+        self.settings = Settings.read(client.alt or [client.hostname or ""], client.transport_options)
+        self.producer = self.settings.producer()
+        self._hub: Any = None
+
+    @functools.cached_property
+    def inbox(self) -> Inbox[Delivery | Exception]:
+        """The claimed messages of all channels."""
+        return Inbox()
+
+    def driver_version(self) -> str:
+        """Returns the version of the SDK."""
+        return VERSION
+
+    def establish_connection(self) -> Any:
+        """Checks that a server answers and accepts the token. kombu repeats this as its settings say."""
+        request = Request("GET", "/v1/codeq/whoami")
+        limit = (self.client.connect_timeout or self.settings.retry_for) * len(self.settings.endpoints)
+        self.producer._transport.drive(self.producer._calls.call(request, 0, limit))
+        return super().establish_connection()
+
+    def close_connection(self, connection: Any) -> None:
+        """Closes the channels."""
+        super().close_connection(connection)
+        self.producer.close()
+        if inbox := self.__dict__.pop("inbox", None):
+            if self._hub:
+                self._hub.remove(inbox.socket)
+            inbox.close()
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        """Delivers one message in each turn of the loop, so that the solo pool notices signals between tasks."""
+        self._hub = loop
+        loop.add_reader(self.inbox.socket, self._deliver_next, 0)
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+        """Delivers one message. Raises `TimeoutError` after `timeout` seconds, and `Refused` if the server refuses claims."""
+        if not self._deliver_next(timeout):
+            raise TimeoutError("timed out")
+
+    def _deliver_next(self, timeout: float | None) -> bool:
+        item = self.inbox.take(timeout)
+        if isinstance(item, Exception):
+            raise item
+        for channel in self.channels:
+            if item and channel._holder is item.holder:
+                channel.deliver(item)
+                break
+        return item is not None

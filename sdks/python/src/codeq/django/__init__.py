@@ -1,0 +1,14 @@
+"""A backend for `django.tasks`. It needs Django 6, and so Python 3.12.
+
+    INSTALLED_APPS += ["codeq.django"]
+    TASKS = {"default": {"BACKEND": "codeq.django.CodeqBackend"}}
+
+Reading order: `backend`, `options`, `payloads` (a call as a task of the server), `results`, `discovery`, `handler` (what workers
+run), `commit`, `checks`.
+"""
+
+from .backend import CodeqBackend
+from .commit import on_commit
+from .results import AttemptFailed, TaskCancelled
+
+__all__ = ["AttemptFailed", "CodeqBackend", "TaskCancelled", "on_commit"]

@@ -1,0 +1,106 @@
+"""Runs the tasks of Django in a worker of the SDK, which keeps the leases and looks after the database connections."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Sequence
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import reset_queries
+from django.tasks import TaskContext, TaskResultStatus, task_backends
+from django.tasks.base import TaskError
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+from django.utils.json import normalize_json
+
+from ..app import Codeq
+from ..causes import stack_of
+from ..convert import Mismatch
+from ..job import Fail, Release, current_job
+from .backend import CodeqBackend
+from .discovery import discover
+from .payloads import Call
+from .results import AnyResult, result_of, update
+
+
+def backend_of(alias: str) -> CodeqBackend:
+    """Returns a backend. Raises `ImproperlyConfigured` if there is none with this alias, or if it has another class."""
+    backend = task_backends[alias]
+    if not isinstance(backend, CodeqBackend):
+        raise ImproperlyConfigured(
+            f"the backend {alias!r} is a {type(backend).__name__}; set its BACKEND to codeq.django.CodeqBackend"
+        )
+    return backend
+
+
+def queues_of(alias: str, chosen: Sequence[str] | None) -> list[str]:
+    """Returns the queues of a worker: `chosen`, or `QUEUES`, or those of the discovered tasks. Raises `ValueError` without one."""
+    allowed = backend_of(alias).queues
+    if allowed and (unknown := [name for name in chosen or () if name not in allowed]):
+        raise ValueError(f"the backend {alias!r} has no queue {unknown[0]!r}; its QUEUES are {', '.join(sorted(allowed))}")
+    queues = sorted(set(chosen or allowed or (task.queue_name for task in discover(alias).tasks)))
+    if not queues:
+        raise ValueError(f"the backend {alias!r} has no QUEUES, and no module `tasks` has a task for it; pass --queues")
+    return queues
+
+
+def application(alias: str, queues: Sequence[str]) -> Codeq:
+    """Returns the client of a backend, with a handler for each queue."""
+    app = backend_of(alias).client
+    app._factory = functools.partial(application, alias, queues)
+    discover(alias)  # The modules may connect receivers of signals.
+
+    def handle(**_payload: Any) -> dict[str, Any]:
+        return _attempt(alias)
+
+    for queue in queues:
+        app.tasks.pop(queue, None)
+        app.task(queue)(handle)
+    return app
+
+
+def _attempt(alias: str) -> dict[str, Any]:
+    """Runs the current job, and returns its stored result.
+
+    An unknown task is retried like any other error, because a worker of a newer deployment may know it.
+    """
+    stored, sender = current_job().task, type(backend_of(alias))
+    try:
+        call = Call.parse(stored, alias)
+    except Mismatch as mismatch:
+        raise Fail(f"invalid payload: {mismatch}") from mismatch
+    result, now = result_of(call, stored), timezone.now()
+    update(result, started_at=now, last_attempted_at=now)
+    reset_queries()
+    task_started.send(sender, task_result=result)
+    try:
+        value = _value_of(result)
+    except BaseException as error:
+        _note_failure(result, error, is_last=stored.attempts >= stored.max_attempts)
+        # Receivers read the exception from `sys.exc_info`. Their own errors must not change the outcome.
+        task_finished.send_robust(sender, task_result=result)
+        raise
+    update(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
+    task_finished.send_robust(sender, task_result=result)
+    return {"value": value, "worker": result.worker_ids[-1]}
+
+
+def _value_of(result: AnyResult) -> Any:
+    context = [TaskContext(task_result=result)] if result.task.takes_context else []
+    value = result.task.call(*context, *result.args, **result.kwargs)
+    try:
+        return normalize_json(value)
+    except (TypeError, ValueError) as error:
+        # A retry would repeat the work and fail in the same way.
+        raise Fail(f"cannot convert the result to JSON: {error}") from error
+
+
+def _note_failure(result: AnyResult, error: BaseException, *, is_last: bool) -> None:
+    update(result, status=TaskResultStatus.READY)
+    if isinstance(error, Release):
+        return
+    kind = type(error.__cause__ or error) if isinstance(error, Fail) else type(error)
+    result.errors.append(TaskError(exception_class_path=f"{kind.__module__}.{kind.__qualname__}", traceback=stack_of(error)))
+    if is_last or isinstance(error, Fail):
+        update(result, status=TaskResultStatus.FAILED, finished_at=timezone.now())

@@ -1,0 +1,247 @@
+"""Real Celery workers on codeq."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import datetime, timedelta, timezone
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import pytest
+from celery import Celery, chord, group
+from celery.exceptions import ChordError, NotRegistered, TaskRevokedError
+from harness import LONGEST, Run, Server, until
+
+from codeq import Codeq, Task
+
+TESTS = Path(__file__).parent
+
+
+class Site:
+    """The application `celery_probes` with a queue and a folder of its own."""
+
+    def __init__(self, servers: list[Server], folder: Path, **settings: object) -> None:
+        """`settings` are further settings of Celery."""
+        url = ";".join(server.url.replace("http", "codeq") for server in servers)
+        self.queue, self.folder = f"celery.{uuid4().hex}", folder
+        self.settings = {"broker_transport": "codeq.celery:Transport", "broker_url": url, "result_backend": url}
+        self.settings |= {"task_default_queue": self.queue, "worker_proc_alive_timeout": LONGEST, **settings}  # type: ignore[dict-item]
+        self.celery = Celery(set_as_current=False)
+        self.celery.conf.update(self.settings)
+        self.codeq = Codeq([server.url for server in servers])
+
+    def call(self, name: str, *arguments: object, **options: object) -> Any:
+        return self.celery.signature(name, arguments, **options)
+
+    @contextmanager
+    def worker(self, *flags: str) -> Iterator[subprocess.Popen[bytes]]:
+        environment = {"PROBE_SETTINGS": json.dumps(self.settings), "PYTHONPATH": str(TESTS), "C_FORCE_ROOT": "1"}
+        with program(["-m", "celery", "-A", "celery_probes", "worker", *flags], self.folder, environment) as process:
+            yield process
+
+    def runs(self) -> list[str]:
+        path = self.folder / "runs"
+        return sorted(path.read_text().split()) if path.exists() else []
+
+    def release(self) -> None:
+        (self.folder / "released").touch()
+
+    def tasks(self, result: Any) -> list[Task]:
+        """Returns the tasks of a call, one for each retry."""
+        found = self.codeq.find(queue=self.queue, labels={"celery.id": result.id}, order="created")
+        return [self.codeq.get(task.id) for task in found]
+
+    def ended(self, result: Any) -> Task:
+        return self.codeq.wait(self.tasks(result)[0].id, LONGEST)
+
+    def outlast_lease(self, lease: float) -> None:
+        """Waits until the lease of a task that is claimed now and never extended has expired."""
+        queue = f"{self.queue}.clock"
+        task = self.codeq.create(queue, {}, max_attempts=1)
+        self.codeq.request("POST", "/v1/codeq/tasks/claim", {"commands": [queue], "leaseSeconds": lease})
+        assert self.codeq.wait(task.id, LONGEST).state == "DEAD"
+
+
+@contextmanager
+def program(arguments: list[str], folder: Path, environment: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs Python with its output in the file `log`, and kills it with its children after the block."""
+    command = [sys.executable, *arguments]
+    with (
+        (folder / "log").open("ab") as log,
+        subprocess.Popen(command, cwd=folder, env=environment, stdout=log, stderr=log, start_new_session=True) as process,
+    ):
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            sys.stdout.write((folder / "log").read_text())
+
+
+@pytest.fixture(scope="module")
+def site(server: Server, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """Has a worker that replaces its processes often, so that it forks while it holds leases, and that runs beat."""
+    schedule = {"tick": {"task": "note", "schedule": 1, "args": ["tick"]}}
+    site = Site([server], tmp_path_factory.mktemp("celery"), accept_content=["json", "pickle"], beat_schedule=schedule)
+    with site.worker("--concurrency=2", "--max-tasks-per-child=10", "--beat"):
+        yield site
+
+
+def test_the_example_with_default_options(server: Server, tmp_path: Path) -> None:
+    url, examples = server.url.replace("http", "codeq"), TESTS.parent / "examples"
+    environment = {"CELERY_BROKER_URL": url, "CELERY_RESULT_BACKEND": url, "PYTHONPATH": str(examples)}
+    with program(["-m", "celery", "-A", "celery_orders", "worker"], tmp_path, environment) as worker:
+        output = subprocess.check_output([sys.executable, examples / "celery_orders.py"], env=environment, text=True)
+        assert output == "ada@example.com pays 21.00\n"
+        worker.terminate()
+        assert worker.wait(LONGEST) == 0
+    assert not [line for line in (tmp_path / "log").read_text().splitlines() if "/MainProcess]" in line or "Traceback" in line]
+
+
+def test_calls_and_failures_are_readable(site: Site) -> None:
+    good, bad = (site.celery.send_task("divide", [6], {"by": by}) for by in (3, 0))
+    assert good.get(LONGEST) == 2
+    with pytest.raises(ZeroDivisionError):
+        bad.get(LONGEST)
+    assert site.ended(good).result == {"returned": "2.0"}
+    task = site.ended(bad)
+    assert list(task.payload.items())[:3] == [("task", "divide"), ("args", [6]), ("kwargs", {"by": 0})]
+    assert task.labels == {"celery.task": "divide", "celery.id": bad.id}
+    assert (task.state, task.error, task.error_type) == ("FAILED", "ZeroDivisionError: division by zero", "ZeroDivisionError")
+    assert "return dividend / by" in (task.error_stack or "")
+
+
+@pytest.mark.parametrize("options", [{}, {"serializer": "pickle"}, {"compression": "zlib"}])
+@pytest.mark.parametrize("value", [[Decimal("1.50"), datetime(2026, 1, 2), 2**70, b"\xff", "é"], float("inf"), "\udc80"])
+def test_values_arrive_unchanged(site: Site, options: dict[str, str], value: object) -> None:
+    assert site.call("echo", value, **options).delay().get(LONGEST) == value
+
+
+def test_a_retry_is_a_new_task(site: Site) -> None:
+    result = site.call("flaky").delay()
+    assert result.get(LONGEST) == 1
+    first = site.ended(result)
+    assert (first.state, first.error_type, len(site.tasks(result))) == ("FAILED", "ConnectionError", 2)
+    assert site.call("bounce").delay().get(LONGEST) == "again"
+
+
+def test_tasks_that_do_not_run_fail(site: Site) -> None:
+    expired, unknown = site.call("echo", 1, countdown=0.2, expires=0.1).delay(), site.call("missing").delay()
+    for result, error, text in ((expired, TaskRevokedError, "expired"), (unknown, NotRegistered, "rejected")):
+        with pytest.raises(error):
+            result.get(LONGEST)
+        assert text in (site.ended(result).error or "")
+    payloads: list[object] = [7, {"task": "echo", "headers": 1}, {"task": []}]
+    for payload in payloads:
+        assert site.codeq.wait(site.codeq.create(site.queue, payload).id, LONGEST).state == "FAILED"
+
+
+def test_other_producers_call_tasks(site: Site) -> None:
+    task = site.codeq.create(site.queue, {"task": "divide", "args": [1, 2]})
+    assert site.celery.AsyncResult(task.id).get(LONGEST) == 0.5
+
+
+def test_an_eta_waits_in_the_server(site: Site) -> None:
+    eta = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=2)
+    result = site.call("echo", 1, eta=eta).delay()
+    [task] = site.tasks(result)
+    assert (task.state, task.run_at, result.state) == ("DELAYED", eta, "PENDING")
+
+
+def test_workflows(site: Site) -> None:
+    def echoes(count: int) -> Any:
+        return group([site.call("echo", number) for number in range(count)], app=site.celery)
+
+    def joined(*header: Any) -> Any:
+        return chord(header, site.call("echo"), app=site.celery).delay().get(LONGEST)
+
+    assert echoes(3).delay().get(LONGEST) == [0, 1, 2]
+    assert joined(*echoes(20).tasks) == list(range(20))
+    assert joined(site.call("echo", 9), site.call("echo", 8) | group([site.call("echo")] * 2, app=site.celery)) == [9, [8, 8]]
+    assert joined(site.call("grow")) == ["grown", "added"]
+    failed = chord([site.call("echo", 1), site.call("divide", 1, 0)], site.call("echo"), app=site.celery).delay()
+    with pytest.raises(ChordError, match="ZeroDivisionError"):
+        site.celery.AsyncResult(failed.id).get(LONGEST)
+
+
+def test_beat(site: Site) -> None:
+    until(lambda: site.runs().count("tick") > 1, "two runs")
+
+
+@pytest.mark.parametrize("pool", ["solo", "threads"])
+def test_running_and_prefetched_tasks_keep_their_leases(server: Server, tmp_path: Path, pool: str) -> None:
+    site = Site([server], tmp_path, broker_transport_options={"lease": 3})
+    results = [site.call("hold", "running").delay(), site.call("note", "prefetched").delay()]
+    # The threads pool takes all prefetched tasks at once, and cannot give one up.
+    cancelled = site.call("note", "cancelled", countdown=3600 if pool == "threads" else None).delay()
+    with site.worker(f"--pool={pool}", "--concurrency=1"):
+        until(site.runs, "the first task runs")
+        site.codeq.cancel(site.tasks(cancelled)[0].id)
+        site.outlast_lease(3)
+        site.release()
+        assert [(task.state, task.attempts) for task in map(site.ended, results)] == [("COMPLETED", 1)] * 2
+        assert site.ended(cancelled).state == "CANCELLED"
+    assert site.runs() == ["prefetched", "running"]
+
+
+def test_a_lost_worker_repeats_only_late_acknowledgements(server: Server, tmp_path: Path) -> None:
+    site = Site([server], tmp_path, broker_transport_options={"lease": 2})
+    early, late, prefetched = (site.call(name, name).delay() for name in ("hold", "hold_late", "note"))
+    with site.worker("--pool=threads", "--concurrency=2"):
+        until(lambda: len(site.runs()) == 2 and site.tasks(early)[0].saved_state, "two tasks run")
+    site.release()
+    with site.worker("--pool=threads") as worker:
+        assert [late.get(LONGEST), prefetched.get(LONGEST)] == ["hold_late", "note"]
+        lost = site.ended(early)
+        assert "the worker was lost" in (lost.error or "")
+        assert site.runs() == ["hold", "hold_late", "hold_late", "note"]
+        site.codeq.redrive(lost.id)
+        assert early.get(LONGEST) == "hold"
+        [name] = [each.name for info in site.codeq.workers() for each in info.instances if each.name.endswith(f":{worker.pid}")]
+        site.codeq.drain_worker(name)
+        assert worker.wait(LONGEST) == 0
+
+
+def test_a_warm_shutdown_finishes_running_tasks_and_returns_the_others(server: Server, tmp_path: Path) -> None:
+    site = Site([server], tmp_path)
+    running, prefetched = site.call("hold_late", "running").delay(), site.call("note", "prefetched").delay()
+    with site.worker("--concurrency=1") as worker:
+        until(site.runs, "the first task runs")
+        worker.terminate()
+        until(lambda: "Warm shutdown" in (tmp_path / "log").read_text(), "the worker stops")
+        site.release()
+        assert worker.wait(LONGEST) == 0
+    assert site.tasks(running)[0].state == "COMPLETED"
+    assert [(task.state, task.attempts) for task in site.tasks(prefetched)] == [("READY", 0)]
+
+
+def test_each_task_runs_once_while_the_leader_is_killed(servers: Run, tmp_path: Path) -> None:
+    lease = 8
+    with servers.scene("celery"), ExitStack() as stack:
+        cluster = servers.cluster()
+        leader = cluster.leader()
+        # The clients begin at the leader.
+        site = Site(sorted(cluster.nodes, key=lambda node: node is not leader), tmp_path, broker_transport_options={"lease": lease})
+        stack.enter_context(site.worker("--concurrency=4"))
+        results = {name: site.call(name, name).delay() for name in ("hold", "hold_late")}
+        until(lambda: len(site.runs()) == 2, "the long tasks run")
+        for number in range(20):
+            if number == 10:
+                leader.kill()
+            results[f"delayed{number}"] = site.call("note", f"delayed{number}", countdown=number / 10).delay()
+            chain = site.call("note", f"chain{number}") | site.call("extend", "a") | site.call("extend", "b")
+            results[f"chain{number}ab"] = chain.delay()
+        site.outlast_lease(lease)
+        site.release()
+        assert [result.get(LONGEST) for result in results.values()] == list(results)
+        until(lambda: site.codeq.queues.get(site.queue).completed_total == 82, "all tasks are completed")
+        assert site.codeq.queues.get(site.queue).enqueued_total == 82
+        assert site.runs() == sorted([*results, *(f"chain{number}{suffix}" for number in range(20) for suffix in ("", "a"))])

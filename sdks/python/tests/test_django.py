@@ -1,0 +1,288 @@
+"""The backend for `django.tasks` with a real server, and a worker in this process."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+import threading
+import uuid
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import django
+import pytest
+from django.conf import settings
+from django.core.management import CommandError, call_command
+from django.db import transaction
+from django.tasks import TaskResultStatus, task_backends
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued, task_finished, task_started
+from django.test import override_settings
+from django.utils import timezone
+from harness import Server, free_ports, until
+
+from codeq import Backoff, Codeq, Unavailable
+from codeq.django import AttemptFailed, TaskCancelled, on_commit
+from codeq.django.discovery import AnyTask, find
+from codeq.django.handler import application, backend_of, queues_of
+from codeq.django.payloads import level
+from codeq.django.results import AnyResult
+from codeq.worker import Worker
+
+BACKEND = "codeq.django.CodeqBackend"
+FOLDER = tempfile.TemporaryDirectory()
+settings.configure(
+    INSTALLED_APPS=["codeq.django", "chores"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": f"{FOLDER.name}/chores.sqlite"}},
+    TASKS={"default": {"BACKEND": BACKEND, "QUEUES": []}},
+)
+django.setup()
+
+from chores import tasks  # noqa: E402 - `@task` reads the settings
+
+
+def configured(queues: list[str] | None = None, **options: Any) -> override_settings:
+    return override_settings(TASKS={"default": {"BACKEND": BACKEND, "QUEUES": queues or [], "OPTIONS": options}})
+
+
+class Queue:
+    """A queue of one test."""
+
+    def __init__(self) -> None:
+        """Chooses the name."""
+        self.name = f"django.{uuid.uuid4().hex}"
+
+    def enqueue(self, task: AnyTask, /, *args: Any, **kwargs: Any) -> AnyResult:
+        return task.using(queue_name=self.name).enqueue(*args, **kwargs)
+
+    def worker(self) -> Worker:
+        return application("default", [self.name]).worker([self.name], slots=1)
+
+    def finish(self, *results: AnyResult) -> None:
+        with self.worker():
+            for result in results:
+                backend_of("default").client.wait(result.id, 60)
+                result.refresh()
+
+
+@pytest.fixture
+def queue(server: Server) -> Iterator[Queue]:
+    of_tasks = {"*": {"max_attempts": 2, "backoff": Backoff("fixed", base=0.01)}, "chores.tasks.flaky": {"max_attempts": 3}}
+    tasks.ORDER.clear()
+    with configured(ENDPOINTS=[server.url], TASK_OPTIONS=of_tasks):
+        yield Queue()
+
+
+def test_a_result_follows_its_task(queue: Queue) -> None:
+    result = queue.enqueue(tasks.echo, 1, (2, 3), task="a name of the payload")
+    assert (result.status, result.attempts, result.started_at, result.args) == ("READY", 0, None, [1, [2, 3]])
+    assert tasks.echo.get_result(result.id) == result
+    queue.finish(result)
+    assert result.return_value == [[1, [2, 3]], {"task": "a name of the payload"}]
+    assert (result.attempts, result.errors) == (1, [])
+    assert result.worker_ids != ["unknown"]
+    assert result.enqueued_at and result.started_at and result.last_attempted_at and result.finished_at
+    assert result.enqueued_at <= result.started_at == result.last_attempted_at <= result.finished_at
+
+
+def test_return_values_arrive_unchanged(queue: Queue) -> None:
+    values: list[Any] = [None, {}, {"value": 1}, "text", False, [1.5]]
+    results = [queue.enqueue(tasks.echo, value) for value in values]
+    queue.finish(*results)
+    assert [result.return_value for result in results] == values
+
+
+def test_coroutines_enqueue_run_and_read(queue: Queue) -> None:
+    result = asyncio.run(tasks.own_id.using(queue_name=queue.name).aenqueue())
+    queue.finish(result)
+    read: AnyResult = asyncio.run(tasks.own_id.aget_result(result.id))
+    assert read.return_value == result.id
+
+
+def test_each_failed_attempt_has_its_error(queue: Queue) -> None:
+    recovered, dead = queue.enqueue(tasks.flaky, 2), queue.enqueue(tasks.flaky, 3)
+    queue.finish(recovered, dead)
+    assert recovered.return_value == [recovered.id, 3, 2]
+    assert (dead.status, dead.attempts, len(recovered.errors)) == ("FAILED", 3, 2)
+    assert [error.exception_class for error in dead.errors] == [ValueError] * 3
+    assert [error.traceback.splitlines()[-1] for error in dead.errors] == [f"ValueError: attempt {n}" for n in (1, 2, 3)]
+    backend_of("default").client.redrive(dead.id)
+    dead.refresh()
+    assert (dead.is_finished, dead.attempts, dead.errors, dead.started_at) == (False, 0, [], None)
+
+
+def test_outcomes_without_a_retry(queue: Queue) -> None:
+    given_up, no_json, released = (queue.enqueue(each) for each in (tasks.give_up, tasks.no_json, tasks.release_once))
+    queue.finish(given_up, no_json, released)
+    assert [(error.exception_class, error.traceback) for error in given_up.errors] == [(AttemptFailed, "no such order")]
+    assert [error.exception_class for error in no_json.errors] == [TypeError]
+    assert (released.status, released.attempts, released.errors) == ("SUCCESSFUL", 1, [])
+
+
+def test_an_expired_lease_and_a_cancellation_are_errors(queue: Queue, app: Codeq) -> None:
+    result = queue.enqueue(tasks.echo)
+    app.request("POST", "/v1/codeq/tasks/claim", {"commands": [queue.name], "leaseSeconds": 0.5})
+    until(lambda: app.get(result.id).state != "LEASED", "the lease has expired")
+    app.cancel(result.id, "ordered twice")
+    result.refresh()
+    assert result.status == "FAILED"
+    assert [error.exception_class for error in result.errors] == [AttemptFailed, TaskCancelled]
+    assert result.errors[1].traceback == "ordered twice"
+
+
+def test_a_running_task(queue: Queue) -> None:
+    result = queue.enqueue(tasks.wait_at_gate)
+    with queue.worker():
+        try:
+            until(lambda: tasks.wait_at_gate.get_result(result.id).status == TaskResultStatus.RUNNING, "the task runs")
+            result.refresh()
+        finally:
+            tasks.GATE.set()
+    assert (result.attempts, result.finished_at, result.errors) == (1, None, [])
+    assert result.started_at
+
+
+def test_priorities_order_the_tasks(queue: Queue) -> None:
+    priorities = [-100, -10, -2, -1, 0, 1, 2, 10, 50, 100]
+    assert [level(priority) for priority in priorities] == list(range(10))
+    results = [queue.enqueue(tasks.echo.using(priority=priority), priority) for priority in priorities]
+    queue.finish(*results)
+    assert [(priority,) for priority in reversed(priorities)] == tasks.ORDER
+    assert tasks.echo.get_result(results[1].id).task.priority == -10
+
+
+@pytest.mark.parametrize("use_tz", [True, False])
+def test_run_after_delays_the_task(queue: Queue, app: Codeq, use_tz: bool) -> None:
+    with override_settings(USE_TZ=use_tz, TIME_ZONE="Asia/Tokyo"):
+        later = timezone.now().replace(microsecond=0) + timedelta(hours=1)
+        result = tasks.echo.get_result(queue.enqueue(tasks.echo.using(run_after=later)).id)
+        assert (app.get(result.id).state, app.get(result.id).run_at) == ("DELAYED", later.astimezone())
+        assert (result.status, result.task.run_after) == ("READY", later)
+        assert result.enqueued_at and timedelta(0) < later - result.enqueued_at < timedelta(hours=2)
+
+
+def test_signals_report_each_attempt(queue: Queue) -> None:
+    seen = []
+
+    def note(signal: object, task_result: AnyResult, **_: object) -> None:
+        seen.append((signal, task_result.status))
+        if signal is task_finished:
+            raise RuntimeError("a broken receiver")
+
+    for signal in (task_enqueued, task_started, task_finished):
+        signal.connect(note)
+    try:
+        recovered = queue.enqueue(tasks.flaky, 1)
+        queue.finish(recovered)
+        queue.finish(queue.enqueue(tasks.give_up))
+    finally:
+        for signal in (task_enqueued, task_started, task_finished):
+            signal.disconnect(note)
+    enqueued, started = (task_enqueued, "READY"), (task_started, "RUNNING")
+    assert seen[:5] == [enqueued, started, (task_finished, "READY"), started, (task_finished, "SUCCESSFUL")]
+    assert seen[5:] == [enqueued, started, (task_finished, "FAILED")]
+    assert recovered.status == "SUCCESSFUL"
+
+
+def test_a_lost_database_connection_fails_one_attempt(queue: Queue) -> None:
+    result = queue.enqueue(tasks.lose_connection)
+    queue.finish(result)
+    assert result.return_value == 2
+    assert result.errors[0].exception_class_path == "django.db.utils.ProgrammingError"
+
+
+def test_on_commit_waits_for_the_commit(queue: Queue, app: Codeq) -> None:
+    echo, items = on_commit(tasks.echo.using(queue_name=queue.name)), ["committed"]
+
+    def created() -> list[Any]:
+        return [task.payload["args"] for task in app.find(queue=queue.name, with_data=True, order="created")]
+
+    with transaction.atomic():
+        echo.enqueue(items)
+        items.append("changed later")
+        with pytest.raises(TypeError, match="Unsupported type"), transaction.atomic():
+            echo.enqueue("rolled back")
+            echo.enqueue(object())
+        assert created() == []
+    echo.enqueue("outside")
+    assert created() == [[["committed"]], ["outside"]]
+
+
+def test_payloads_of_other_producers(queue: Queue, app: Codeq) -> None:
+    payloads = [{"task": "chores.tasks.renamed"}, {"task": "chores.tasks.plain"}, {"task": "chores.tasks.echo", "args": 1}, 7]
+    created = [app.create(queue.name, payload, max_attempts=2) for payload in payloads]
+    with queue.worker():
+        ended = [app.wait(each.id, 60) for each in created]
+    assert [task.state for task in ended] == ["COMPLETED", "DEAD", "FAILED", "FAILED"]
+    assert "has no task 'plain'" in str(ended[1].error)
+    assert tasks.ORDER == []
+    assert tasks.other_name.get_result(created[0].id).return_value == "found"
+    for unknown in (created[3].id, "", "123"):
+        with pytest.raises(TaskResultDoesNotExist):
+            tasks.echo.get_result(unknown)
+
+
+@pytest.mark.parametrize("path", ["echo", ".tasks.echo", "chores.__main__.echo", "chores.missing.echo", "chores.tasks.GATE"])
+def test_invalid_paths(path: str) -> None:
+    with pytest.raises(InvalidTask):
+        find(path)
+
+
+def test_enqueue_raises_without_a_server() -> None:
+    with configured(ENDPOINTS=f"http://127.0.0.1:{free_ports(1)[0]}", RETRY_FOR=0), pytest.raises(Unavailable):
+        tasks.echo.enqueue()
+
+
+def test_threads_share_the_client(queue: Queue) -> None:
+    clients = []
+    thread = threading.Thread(target=lambda: clients.append(backend_of("default").client))
+    thread.start()
+    thread.join()
+    assert clients == [backend_of("default").client]
+
+
+def test_the_queues_of_a_worker() -> None:
+    assert queues_of("default", None) == ["chores.slow", "default"]
+    with configured(["mail", "video"]):
+        assert (queues_of("default", None), queues_of("default", ["video"])) == (["mail", "video"], ["video"])
+
+
+@pytest.mark.parametrize(
+    ("flag", "text"),
+    [("--queues=other", "no queue 'other'"), ("--backend=other", "'other' doesn't exist"), ("--slots=0", "at least one slot")],
+)
+def test_the_command_refuses_invalid_flags(flag: str, text: str) -> None:
+    with configured(["mail"]), pytest.raises(CommandError, match=text) as raised:
+        call_command("codeq_worker", flag, verbosity=0)
+    assert raised.value.returncode == 2
+
+
+def messages() -> dict[str | None, str]:
+    return {message.id: message.msg for message in task_backends["default"].check()}
+
+
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [
+        ({"ENDPOINT": "x"}, "unknown option 'ENDPOINT'"),
+        ({"ENDPOINTS": "ftp://x"}, "ftp://x"),
+        ({"TIMEOUT": "5"}, "invalid TIMEOUT"),
+        ({"TASK_OPTIONS": {"max_attempts": 3}}, "must map patterns"),
+        ({"TASK_OPTIONS": {"*": {"key": "a"}}}, "unknown option 'key'"),
+        ({"TASK_OPTIONS": {"*": {"backoff": 5}}}, "invalid options for '*'"),
+    ],
+)
+def test_checks_of_the_options(options: dict[str, Any], text: str) -> None:
+    with configured(**options):
+        assert text in messages()["codeq.E001"]
+
+
+def test_checks_of_the_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert messages() == {"codeq.W003": "the priorities 10, 20 are the same priority at the server"}
+    (tmp_path / "broken").mkdir()
+    (tmp_path / "broken/tasks.py").write_text("import not_installed")
+    monkeypatch.syspath_prepend(tmp_path)
+    with configured(["two words"]), override_settings(INSTALLED_APPS=["broken"]):
+        assert list(messages()) == ["codeq.E002", "codeq.W001", "codeq.W002"]

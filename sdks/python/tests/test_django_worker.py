@@ -1,0 +1,95 @@
+"""Follows docs/use/django.md in a new project, and runs `manage.py codeq_worker` there."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from harness import Server, until
+
+from codeq import Codeq
+
+PAGE = Path(os.environ.get("CHECKOUT", Path(__file__).parents[3])) / "docs/use/django.md"
+BLOCKS = re.findall(r"^```(\w+)(?: file=(\S+))?\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+_INSTALL, START, WORKER, ENQUEUE, SCHEDULE = (text for language, _, text in BLOCKS if language == "sh")
+LONG_TASKS = """
+import os, time
+from pathlib import Path
+from django.tasks import task
+
+@task
+def wait_for(path):
+    Path(path + ".started").touch()
+    while not Path(path).exists():
+        time.sleep(0.02)
+
+@task(takes_context=True)
+def crash_once(context):
+    if context.attempt == 1:
+        os._exit(3)
+"""
+
+
+class Project:
+    """The project of the page."""
+
+    def __init__(self, folder: Path, server: Server) -> None:
+        """Creates it in `folder`."""
+        self.folder = folder
+        programs = [Path(sys.executable).parent, Path(os.environ.get("CODEQ_PROGRAM", "codeq")).parent, os.environ["PATH"]]
+        self._environment = {"PATH": ":".join(map(str, programs)), "CODEQ_ENDPOINTS": server.url}
+        self.run(START)
+        for _, file, text in BLOCKS:
+            if file:
+                with (folder / file).open("a") as opened:
+                    opened.write(text)
+        (folder / "shop/long.py").write_text(LONG_TASKS)
+
+    def run(self, script: str) -> str:
+        return subprocess.check_output(["sh", "-ec", script], cwd=self.folder, env=self._environment, text=True, timeout=120)
+
+    @contextmanager
+    def worker(self, *flags: str) -> Iterator[subprocess.Popen[str]]:
+        command = [*shlex.split(WORKER), *flags]
+        with subprocess.Popen(command, cwd=self.folder, env=self._environment, stderr=subprocess.PIPE, text=True) as process:
+            try:
+                yield process
+                assert process.wait(120) == 0
+            finally:
+                process.kill()
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory: pytest.TempPathFactory, server: Server) -> Project:
+    return Project(tmp_path_factory.mktemp("django"), server)
+
+
+def test_the_page_and_a_graceful_stop(project: Project, app: Codeq) -> None:
+    [printed] = [text for language, _, text in BLOCKS if language == "text"]
+    gate = project.folder / "gate"
+    with project.worker() as worker:
+        assert project.run(ENQUEUE) == printed
+        project.run(SCHEDULE)
+        assert app.wait(app.schedules.run("default", "digest").id, 120).result["value"] == "sent to team@example.com"
+        app.schedules.delete("default", "digest")
+        running = app.create("default", {"task": "shop.long.wait_for", "args": [str(gate)]})
+        until(gate.with_suffix(".started").exists, "the task runs")
+        worker.terminate()
+        assert worker.stderr and any("stopping; 1 running" in line for line in worker.stderr)
+        gate.touch()
+    assert (app.get(running.id).state, app.get(running.id).attempts) == ("COMPLETED", 1)
+
+
+def test_a_crash_of_a_process_fails_one_attempt(project: Project, app: Codeq) -> None:
+    created = app.create("default", {"task": "shop.long.crash_once"})
+    with project.worker("--processes=1") as worker:
+        ended = app.wait(created.id, 120)
+        worker.terminate()
+    assert (ended.state, ended.attempts) == ("COMPLETED", 2)

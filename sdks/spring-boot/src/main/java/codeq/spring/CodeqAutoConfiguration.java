@@ -1,0 +1,125 @@
+package codeq.spring;
+
+import codeq.Codeq;
+import codeq.Json;
+import codeq.TestCodeq;
+import codeq.Worker;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import io.micrometer.core.instrument.Gauge;
+import io.micrometer.core.instrument.binder.MeterBinder;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.PropertyMapper;
+import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
+import org.springframework.util.StringUtils;
+import tools.jackson.databind.json.JsonMapper;
+
+/** Defines the beans of the starter. A {@link Codeq} or {@link Json} bean of the application replaces the one here. */
+@AutoConfiguration(afterName = {
+    "org.springframework.boot.jackson.autoconfigure.JacksonAutoConfiguration",
+    "org.springframework.boot.jackson2.autoconfigure.Jackson2AutoConfiguration"})
+@EnableConfigurationProperties(CodeqProperties.class)
+public final class CodeqAutoConfiguration {
+    CodeqAutoConfiguration() {}
+
+    @Bean
+    @ConditionalOnMissingBean
+    @ConditionalOnBooleanProperty(name = "codeq.in-memory", havingValue = false, matchIfMissing = true)
+    Codeq codeq(CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
+        return builder(properties, json, customizers).connect();
+    }
+
+    @Bean
+    @ConditionalOnMissingBean(Codeq.class)
+    @ConditionalOnBooleanProperty("codeq.in-memory")
+    TestCodeq codeqInMemory(CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
+        return builder(properties, json, customizers).inMemory();
+    }
+
+    private static Codeq.Builder builder(
+            CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
+        var builder = Codeq.builder();
+        var given = PropertyMapper.get();
+        given.from(properties.endpoints()).to(urls -> builder.endpoints(urls.toArray(String[]::new)));
+        given.from(properties.tokenFile()).to(builder::tokenFile);
+        given.from(properties.token()).when(StringUtils::hasText).to(builder::token);
+        given.from(properties.retryFor()).to(builder::retryFor);
+        json.ifAvailable(builder::json);
+        customizers.orderedStream().forEach(customizer -> customizer.client(builder));
+        return builder;
+    }
+
+    @Bean
+    Declarations codeqDeclarations(ConfigurableListableBeanFactory beans, Environment environment) {
+        return new Declarations(beans, environment::resolveRequiredPlaceholders);
+    }
+
+    @Bean
+    CodeqWorker codeqWorker(
+            Codeq codeq, CodeqProperties properties, Declarations declarations, ObjectProvider<CodeqCustomizer> customizers) {
+        return new CodeqWorker(codeq, properties.worker(), declarations, customizers.orderedStream().toList());
+    }
+
+    @Bean
+    ScheduleSetter codeqScheduleSetter(Codeq codeq, CodeqProperties properties, Declarations declarations) {
+        return new ScheduleSetter(codeq, declarations, properties.schedules());
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(JsonMapper.class)
+    static class Jackson3 {
+        @Bean
+        @ConditionalOnMissingBean
+        @ConditionalOnBean(JsonMapper.class)
+        Json codeqJson(JsonMapper mapper) {
+            return Json.ofGeneric(mapper::writeValueAsString, (text, type) -> mapper.readValue(text, mapper.constructType(type)));
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(ObjectMapper.class)
+    static class Jackson2 {
+        @Bean
+        @ConditionalOnMissingBean(value = Json.class, type = "tools.jackson.databind.json.JsonMapper")
+        @ConditionalOnBean(ObjectMapper.class)
+        Json codeqJackson2Json(ObjectMapper mapper) {
+            return Json.ofGeneric(mapper::writeValueAsString, (text, type) -> mapper.readValue(text, mapper.constructType(type)));
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HealthIndicator.class)
+    static class Health {
+        @Bean
+        @ConditionalOnEnabledHealthIndicator("codeq")
+        @ConditionalOnMissingBean(name = "codeqHealthIndicator")
+        HealthIndicator codeqHealthIndicator(Codeq codeq, CodeqProperties properties, CodeqWorker worker, ScheduleSetter schedules) {
+            return new CodeqHealthIndicator(codeq, properties.healthTimeout(), worker, schedules);
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(MeterBinder.class)
+    static class Metrics {
+        @Bean
+        CodeqMetrics codeqMetrics() {
+            return new CodeqMetrics();
+        }
+
+        @Bean
+        MeterBinder codeqOverdueMetric(CodeqWorker worker) {
+            return registry -> Gauge.builder("codeq.handlers.overdue", () -> worker.current().map(Worker::overdue).orElse(0))
+                    .description("Handlers that still run after their time limit").register(registry);
+        }
+    }
+}
