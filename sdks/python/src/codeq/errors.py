@@ -13,7 +13,18 @@ if TYPE_CHECKING:
     from .task import Task
 
 
-class Error(Exception):
+class _Picklable(Exception):
+    """An exception whose constructor takes something other than its message. Process pools pickle exceptions."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _restore, (type(self), self.args), self.__dict__
+
+
+def _restore(kind: type[Exception], arguments: tuple[object, ...]) -> Exception:
+    return kind.__new__(kind, *arguments)
+
+
+class Error(_Picklable):
     """A call failed. Catch this class to handle all failed calls."""
 
     code: str = "unavailable"
@@ -57,7 +68,7 @@ class OutcomeUnknown(Error):
         super().__init__(f"the outcome is unknown, the request may have taken effect: {message}")
 
 
-class TaskFailed(Exception):
+class TaskFailed(_Picklable):
     """A task ended without a result: it failed, used up its attempts, or was cancelled."""
 
     def __init__(self, task: Task) -> None:
