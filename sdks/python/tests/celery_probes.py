@@ -71,3 +71,8 @@ def bounce(self: Any) -> str:
 def grow(self: Any) -> str:
     self.add_to_chord(echo.s("added"))
     return "grown"
+
+
+@app.task(name="send_too_much")
+def send_too_much() -> None:
+    echo.delay("x" * (1 << 20))

@@ -144,6 +144,19 @@ def test_tasks_that_do_not_run_fail(site: Site) -> None:
         assert site.codeq.wait(site.codeq.create(site.queue, payload).id, LONGEST).state == "FAILED"
 
 
+def test_an_error_of_codeq_crosses_processes(site: Site) -> None:
+    result = site.call("send_too_much").delay()
+    assert "Refused" in (site.ended(result).error_type or "")
+    with pytest.raises(Exception, match="payload_too_large"):
+        result.get(LONGEST)
+
+
+def test_an_id_can_be_a_uuid(site: Site) -> None:
+    task_id = uuid4()
+    assert site.celery.send_task("echo", [1], task_id=task_id).get(LONGEST) == 1
+    assert site.ended(site.celery.AsyncResult(str(task_id))).state == "COMPLETED"
+
+
 def test_other_producers_call_tasks(site: Site) -> None:
     task = site.codeq.create(site.queue, {"task": "divide", "args": [1, 2]})
     assert site.celery.AsyncResult(task.id).get(LONGEST) == 0.5
@@ -220,7 +233,8 @@ def test_a_warm_shutdown_finishes_running_tasks_and_returns_the_others(server: S
         site.release()
         assert worker.wait(LONGEST) == 0
     assert site.tasks(running)[0].state == "COMPLETED"
-    assert [(task.state, task.attempts) for task in site.tasks(prefetched)] == [("READY", 0)]
+    # The server may still lease the task to the ended claim. It then returns the task at once, without an attempt.
+    until(lambda: [(task.state, task.attempts) for task in site.tasks(prefetched)] == [("READY", 0)], "the task is ready")
 
 
 def test_each_task_runs_once_while_the_leader_is_killed(servers: Run, tmp_path: Path) -> None:

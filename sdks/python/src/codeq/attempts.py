@@ -119,6 +119,8 @@ class Claimant:
     lease: float
     header: str
     """The value of the header `Codeq-Worker`."""
+    order: str = "priority"
+    """How the server chooses between queues: by the priority and the age of their tasks, or with `request` as listed."""
 
 
 def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int, wait: float, hangup: Hangup) -> Flow[list[Task]]:
@@ -126,8 +128,7 @@ def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int
     members: dict[str, object] = {"commands": queues, "count": count, "waitSeconds": wait}
     members |= {"leaseSeconds": claimant.lease, "instance": claimant.instance}
     if len(queues) > 1:
-        # By priority, so that no queue starves another one of the same priority.
-        members["order"] = "priority"
+        members["order"] = claimant.order
     headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}", "Codeq-Worker": claimant.header}
     request = post(
         "tasks/claim/batch", dump(members), is_idempotent=False, wait=wait, headers=headers, is_urgent=True, hangup=hangup

@@ -3,8 +3,8 @@
     broker_transport = "codeq.celery:Transport"
     broker_url = result_backend = "codeq://localhost:8080"
 
-Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `inbox`,
-`outcomes` (how a Celery task has ended), `backend`, `entries` (values by key), `chords`.
+Reading order: `settings`, `messages` (a message as a task), `transport` (what kombu calls), `holder` (claims and leases), `order`,
+`inbox`, `outcomes` (how a Celery task has ended), `backend`, `entries` (values by key), `chords`.
 """
 
 from celery.signals import task_received

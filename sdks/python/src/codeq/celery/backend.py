@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import math
 import time
@@ -23,6 +24,11 @@ from .settings import Settings
 
 log = logging.getLogger("codeq")
 
+OUTAGE_MAX = 900.0
+"""Time in seconds for which a worker tries to store the outcome of a task. It is long because finished work would be lost."""
+CHORD_LIFETIME_MIN = 86400.0
+"""Time in seconds that a header may take if `result_expires` is shorter and `result_chord_expires` is not set."""
+
 Meta = dict[str, Any]
 """The state of a task with its result, as Celery stores it."""
 
@@ -40,6 +46,9 @@ class Backend(KeyValueStoreBackend):
         own = app.conf.result_backend_transport_options or {}
         settings = Settings.read((url or "").split(";"), {**app.conf.broker_transport_options, **own})
         self._entries = Entries(settings.producer(), settings.results_queue)
+        patient = dataclasses.replace(settings, retry_for=max(settings.retry_for, OUTAGE_MAX))
+        self._outcomes = Entries(patient.producer(), settings.results_queue)
+        """The same entries, for a worker that has run a task."""
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
@@ -74,9 +83,10 @@ class Backend(KeyValueStoreBackend):
         # The inherited method reads first, because a success is final. An offer does both in one request if the key is new.
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         key, value = self.get_key_for_task(task_id), self.encode(meta | {"task_id": task_id})
-        found = self._entries.offer(key.decode(), value, self.expires).value
+        entries = self._entries if request is None else self._outcomes
+        found = entries.offer(key.decode(), value, self.expires).value
         if found != value and (found is None or self.decode(found)["status"] != states.SUCCESS):
-            self.set(key, value)
+            entries.write(key.decode(), value, self.expires)
         return result
 
     # Waits
@@ -133,21 +143,23 @@ class Backend(KeyValueStoreBackend):
         group_id, results = header_result_args[:2]
         # A header from a generator must not be consumed before its tasks are sent.
         if type(results) in (list, tuple) and any(isinstance(each, GroupResult) for each in results):
-            self.save_group(group_id, self.app.GroupResult(*header_result_args))
+            shape = self.encode({"result": self.app.GroupResult(*header_result_args).as_tuple()})
+            lifetime = self.expires and self._chord_lifetime and max(self.expires, self._chord_lifetime)
+            self._entries.write(self.get_key_for_group(group_id).decode(), shape, lifetime)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Stores the number of tasks in the header."""
-        self._chord(group_id).open(chord_size)
+        self._chord(group_id, self._entries).open(chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         """Makes the chord wait for one more task."""
-        self._chord(chord_id).append(Part(result.id))
+        self._chord(chord_id, self._outcomes).append(Part(result.id))
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         """Records the end of a task of the header. After the last one, starts the body or fails it."""
         if not request.group or not request.id:
             return
-        chord = self._chord(request.group)
+        chord = self._chord(request.group, self._outcomes)
         chord.append(Part(request.id, state, request.group_index, self.encode_result(result, state)))
         try:
             if (parts := chord.parts()) is None:
@@ -172,5 +184,10 @@ class Backend(KeyValueStoreBackend):
                 raise ChordError(f"Dependency {part.task_id} raised {result!r}") from result
         return results
 
-    def _chord(self, group_id: str) -> Chord:
-        return Chord(self._entries, self.get_key_for_chord(group_id).decode(), self.chord_expires, self)
+    def _chord(self, group_id: str, entries: Entries) -> Chord:
+        return Chord(entries, self.get_key_for_chord(group_id).decode(), self._chord_lifetime, self)
+
+    @property
+    def _chord_lifetime(self) -> float | None:
+        lifetime: float | None = self.chord_expires
+        return lifetime and (max(lifetime, CHORD_LIFETIME_MIN) if self.app.conf.result_chord_expires is None else lifetime)

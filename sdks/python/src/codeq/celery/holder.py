@@ -25,7 +25,6 @@ from celery.platforms import EX_OK
 from celery.worker import state as worker_state
 
 from .. import attempts
-from ..app import Codeq
 from ..attempts import Claimant, Report
 from ..calls import Hangup, pause
 from ..convert import dump
@@ -39,6 +38,8 @@ from ..worker.reports import Reports
 from ..worker.worker import CLAIM_END
 from .inbox import Inbox
 from .messages import Raw, queue_of, to_message
+from .order import QueueOrder
+from .settings import Settings, with_advice
 
 T = TypeVar("T")
 
@@ -46,6 +47,8 @@ log = logging.getLogger("codeq")
 
 CLAIM_WAIT = 5.0
 """Time in seconds that a claim waits at the server."""
+SPLIT_WAIT = 0.5
+"""The same for the last claim of a round, if the queues are too many for one claim. The other claims do not wait."""
 MARK_AFTER = 0.02
 """Time in seconds between an early acknowledgement and the mark. A shorter task needs no mark: its outcome arrives as soon."""
 CLOSE_MAX = 10.0
@@ -79,11 +82,11 @@ class Delivery:
 class Holder:
     """The claims and leases of one channel."""
 
-    def __init__(self, client: Codeq, lease: float, inbox: Inbox[Delivery | Exception]) -> None:
+    def __init__(self, settings: Settings, inbox: Inbox[Delivery | Exception]) -> None:
         """Starts the thread. `inbox` gets the messages, and the error if claims are refused."""
-        self._client, self._lease, self._inbox = client, lease, inbox
+        self._client, self._settings, self._inbox = settings.worker(), settings, inbox
         self._process = os.getpid()
-        self._leases, self._reports = Leases(client, lease), Reports(client)
+        self._leases, self._reports = Leases(self._client, settings.lease), Reports(self._client)
         self._open: dict[Delivery, None] = {}
         """The deliveries that have not ended, in the order of their claims."""
         self._prefetched: set[Delivery] = set()
@@ -185,6 +188,7 @@ class Holder:
         return next(iter(await self._claim([queue], 1, 0, Hangup())), None)
 
     async def _keep_claiming(self, queues: Sequence[str], hangup: Hangup) -> None:
+        order = QueueOrder(queues, self._settings.queue_order_strategy)
         async with self._releasing:  # Messages that were just returned come first.
             failures = 0
         while not hangup.is_set:
@@ -194,7 +198,10 @@ class Holder:
                 await self._changed.wait()
                 continue
             try:
-                self._inbox.put([*await self._claim(queues, room, 0 if failures else CLAIM_WAIT, hangup)])
+                wait = 0 if failures or not order.is_last else SPLIT_WAIT if order.is_split else CLAIM_WAIT
+                deliveries = await self._claim(order.next, room, wait, hangup)
+                self._inbox.put([*deliveries])
+                order.note({delivery.queue for delivery in deliveries})
                 if failures > 1:
                     log.info("a server accepts claims again")
                 failures = 0
@@ -214,11 +221,11 @@ class Holder:
             log.warning("an operator drains this worker; it claims no more tasks, and ends when its running tasks have")
             worker_state.should_stop = EX_OK
         else:
-            self._inbox.put([error])
+            self._inbox.put([with_advice(error, "worker_token")])
 
     async def _claim(self, queues: Sequence[str], count: int, wait: float, hangup: Hangup) -> list[Delivery]:
         names, slots = {queue_of(queue): queue for queue in queues}, self._prefetch or CLAIM_MAX
-        claimant = Claimant(default_instance(), slots, self._lease, worker_header(slots))
+        claimant = Claimant(default_instance(), slots, self._settings.lease, worker_header(slots), order="request")
         flow = attempts.claim(self._client._calls, claimant, list(names), count=count, wait=wait, hangup=hangup)
         tasks = await self._client._transport.adrive(flow)
         return [delivery for task in tasks if (delivery := self._hold(task, names[task.queue]))]

@@ -12,6 +12,7 @@ import re
 from contextlib import suppress
 from datetime import datetime
 from typing import Any
+from uuid import UUID
 
 from kombu.utils import json as kombu_json
 
@@ -43,7 +44,7 @@ def to_task(queue: str, message: Raw, priority: int) -> NewTask:
         payload["task"] = headers.pop("task")
         for name in headers.keys() & {"argsrepr", "kwargsrepr"}:
             headers[name] = headers[name] and printable(headers[name])
-        names = {"celery.task": payload["task"], "celery.id": headers.get("id")}
+        names = {"celery.task": payload["task"], "celery.id": message["headers"].get("id")}
         options["labels"] = {name: str(text).encode()[:LABEL_MAX].decode(errors="ignore") for name, text in names.items() if text}
         if eta := header_time(headers, "eta"):
             options["run_at"] = eta
@@ -106,7 +107,7 @@ def to_message(task: Task, queue: str, *, is_redelivered: bool) -> Raw:
     if (
         not isinstance(headers, dict)
         or not isinstance(headers.get("task", ""), str)
-        or not isinstance(headers.get("id", ""), str | int)
+        or not isinstance(headers.get("id", ""), str | int | UUID)
     ):
         raise ValueError("headers must be an object, and task and headers.id must be strings")
     content = {"content-type": payload.get("contentType", JSON), "content-encoding": payload.get("contentEncoding", "utf-8")}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,6 +13,8 @@ from urllib.parse import unquote, urlsplit
 from celery.exceptions import ImproperlyConfigured
 
 from ..app import Codeq
+from ..errors import Refused
+from .order import STRATEGIES
 
 SCHEMES = {"codeq": "http", "codeqs": "https"}
 
@@ -29,6 +32,7 @@ class Settings:
     retry_for: float = 30
     lease: float = 30
     reverse_priorities: bool = False
+    queue_order_strategy: str = "round_robin"
     results_queue: str = "celery.results"
 
     @staticmethod
@@ -48,9 +52,18 @@ class Settings:
                 known.setdefault("token", unquote(url.password))
         known["endpoints"] = endpoints
         settings = Settings(**known)
-        if not isinstance(settings.lease, int | float) or settings.lease <= 0:
-            raise ImproperlyConfigured(f"the transport option lease must be a number of seconds above zero, not {settings.lease!r}")
+        settings._check()
         return settings
+
+    def _check(self) -> None:
+        def expect(name: str, is_valid: bool, what: str) -> None:
+            if not is_valid:
+                raise ImproperlyConfigured(f"the transport option {name} must be {what}, not {getattr(self, name)!r}")
+
+        expect("lease", isinstance(self.lease, int | float) and self.lease > 0, "a number of seconds above zero")
+        expect("retry_for", isinstance(self.retry_for, int | float) and self.retry_for >= 0, "a number of seconds")
+        expect("queue_order_strategy", self.queue_order_strategy in STRATEGIES, " or ".join(STRATEGIES))
+        expect("token_file", not self.token_file or os.access(self.token_file, os.R_OK), "a readable file")
 
     def producer(self) -> Codeq:
         """Returns a client that creates tasks."""
@@ -58,11 +71,19 @@ class Settings:
 
     def worker(self) -> Codeq:
         """Returns a client that claims tasks."""
-        return (
-            self._client(self.worker_token, self.worker_token_file)
-            if self.worker_token or self.worker_token_file
-            else self.producer()
-        )
+        # Producers have the same settings, and need not have the file.
+        if self.worker_token_file and not os.access(self.worker_token_file, os.R_OK):
+            raise ImproperlyConfigured(f"the transport option worker_token_file names no readable file: {self.worker_token_file}")
+        if self.worker_token or self.worker_token_file:
+            return self._client(self.worker_token, self.worker_token_file)
+        return self.producer()
 
     def _client(self, token: str | Callable[[], str] | None, file: str | None) -> Codeq:
         return Codeq(self.endpoints, token, token_file=file, retry_for=self.retry_for, ssl_context=self.ssl_context)
+
+
+def with_advice(error: Exception, option: str) -> Exception:
+    """Returns `error`. If the server has refused a token, its text names the `option` that sets the token."""
+    if isinstance(error, Refused) and error.problem.status in (401, 403):
+        return Refused(dataclasses.replace(error.problem, text=f"{error.problem.text}; check the transport option {option}"))
+    return error

@@ -20,7 +20,7 @@ from ..version import VERSION
 from .holder import Delivery, Holder
 from .inbox import Inbox
 from .messages import Raw, header_time, queue_of, to_task
-from .settings import Settings
+from .settings import Settings, with_advice
 
 
 class Message(virtual.Message):
@@ -50,8 +50,7 @@ class Channel(virtual.Channel):
     def holder(self) -> Holder:
         """The claims and leases of the channel."""
         if self._holder is None:
-            transport = self.connection
-            self._holder = Holder(transport.settings.worker(), transport.settings.lease, transport.inbox)
+            self._holder = Holder(self.connection.settings, self.connection.inbox)
         return self._holder
 
     def close(self) -> None:
@@ -220,7 +219,10 @@ class Transport(virtual.Transport):
         """Checks that a server answers and accepts the token. kombu repeats this as its settings say."""
         request = Request("GET", "/v1/codeq/whoami")
         limit = (self.client.connect_timeout or self.settings.retry_for) * len(self.settings.endpoints)
-        self.producer._transport.drive(self.producer._calls.call(request, 0, limit))
+        try:
+            self.producer._transport.drive(self.producer._calls.call(request, 0, limit))
+        except Refused as refusal:
+            raise with_advice(refusal, "token") from None
         return super().establish_connection()
 
     def close_connection(self, connection: Any) -> None:
