@@ -269,14 +269,71 @@ def messages() -> dict[str | None, str]:
         ({"ENDPOINT": "x"}, "unknown option 'ENDPOINT'"),
         ({"ENDPOINTS": "ftp://x"}, "ftp://x"),
         ({"TIMEOUT": "5"}, "invalid TIMEOUT"),
-        ({"TASK_OPTIONS": {"max_attempts": 3}}, "must map patterns"),
+        ({"TASK_OPTIONS": {"max_attempts": 3}}, "invalid TASK_OPTIONS"),
         ({"TASK_OPTIONS": {"*": {"key": "a"}}}, "unknown option 'key'"),
-        ({"TASK_OPTIONS": {"*": {"backoff": 5}}}, "invalid options for '*'"),
+        ({"TASK_OPTIONS": {7: {}}}, "invalid TASK_OPTIONS"),
+        ({"ENDPOINTS": [8080]}, "invalid ENDPOINTS"),
+        ({"TOKEN": b"secret"}, "invalid TOKEN; use a string"),
+        ({"TOKEN": "secret", "TOKEN_FILE": "token"}, "set either TOKEN or TOKEN_FILE"),
+        ({"TOKEN_FILE": 7}, "invalid TOKEN_FILE"),
+        ({"TIMEOUT": 0}, "invalid TIMEOUT 0"),
+        ({"TIMEOUT": True}, "invalid TIMEOUT True"),
+        ({"RETRY_FOR": -1}, "invalid RETRY_FOR -1"),
+        ({"SSL_CONTEXT": "ca.pem"}, "invalid SSL_CONTEXT"),
+        ({"PROXY": {"http": "secret"}}, "invalid PROXY"),
     ],
 )
 def test_checks_of_the_options(options: dict[str, Any], text: str) -> None:
     with configured(**options):
-        assert text in messages()["codeq.E001"]
+        message = messages()["codeq.E001"]
+    assert text in message
+    assert "secret" not in message
+
+
+def test_the_options_must_be_a_mapping() -> None:
+    with override_settings(TASKS={"default": {"BACKEND": BACKEND, "QUEUES": [], "OPTIONS": None}}):
+        assert "OPTIONS must be a dictionary" in messages()["codeq.E001"]
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("max_attempts", "3"),
+        ("max_attempts", 0),
+        ("backoff", 5),
+        ("backoff", Backoff("quadratic")),  # type: ignore[arg-type]
+        ("backoff", Backoff(base=-1)),
+        ("backoff", Backoff(max=timedelta(days=8))),
+        ("attempt_timeout", "30s"),
+        ("attempt_timeout", 0.5),
+        ("expires_in", timedelta(0)),
+        ("expires_in", float("inf")),
+        ("ordering_key", 7),
+        ("fairness_key", "ä" * 65),
+        ("labels", {"order": 7}),
+        ("labels", {"two words": "a"}),
+        ("labels", dict.fromkeys("abcdefghijklmnopq", "a")),
+        ("webhook", "example.com/done"),
+    ],
+)
+def test_checks_of_the_options_of_tasks(name: str, value: object) -> None:
+    with configured(TASK_OPTIONS={"shop.*": {name: value}}):
+        assert messages()["codeq.E001"].startswith(f"TASK_OPTIONS['shop.*']: invalid {name}")
+
+
+def test_the_check_and_the_server_accept_the_limits(server: Server, queue: Queue) -> None:
+    limits = {
+        "max_attempts": 1,
+        "backoff": Backoff("linear", base=0, max=timedelta(days=7)),
+        "attempt_timeout": timedelta(days=30),
+        "expires_in": 0.5,
+        "ordering_key": "ä" * 64,
+        "labels": dict.fromkeys("abcdefghijklm._/", "a" * 128),
+        "webhook": None,
+    }
+    with configured(ENDPOINTS=(server.url,), RETRY_FOR=0, TOKEN=None, TASK_OPTIONS={"*": limits}):
+        assert "codeq.E001" not in messages()
+        queue.enqueue(tasks.echo)
 
 
 def test_checks_of_the_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,8 +3,8 @@
     INSTALLED_APPS += ["codeq.django"]
     TASKS = {"default": {"BACKEND": "codeq.django.CodeqBackend"}}
 
-Reading order: `backend`, `options`, `payloads` (a call as a task of the server), `results`, `discovery`, `handler` (what workers
-run), `commit`, `checks`.
+Reading order: `backend`, `options`, `rules`, `payloads` (a call as a task of the server), `results`, `discovery`,
+`handler` (what workers run), `commit`, `checks`.
 """
 
 from .backend import CodeqBackend

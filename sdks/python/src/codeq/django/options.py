@@ -10,26 +10,17 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 
 from ..app import Codeq
-from ..options import NewTask, TaskOptions
-
-CONNECTION = ("ENDPOINTS", "TOKEN", "TOKEN_FILE", "TIMEOUT", "RETRY_FOR", "SSL_CONTEXT", "PROXY")
-"""The arguments of `Codeq`, in capitals."""
-TASK_OPTIONS = "TASK_OPTIONS"
-OF_TASKS = ("max_attempts", "backoff", "attempt_timeout", "expires_in", "ordering_key", "fairness_key", "labels", "webhook")
-"""The options that can be the same for all calls of a function, and that Django does not set itself."""
+from ..options import TaskOptions
+from . import rules
 
 
 def client(alias: str, options: Mapping[str, Any]) -> Codeq:
     """Returns the client of a backend. Django builds a backend for each thread and ASGI request, and they share the client."""
-    if unknown := [name for name in options if name not in (*CONNECTION, TASK_OPTIONS)]:
-        raise ImproperlyConfigured(f"unknown option {unknown[0]!r}; the options are {', '.join(CONNECTION)}, {TASK_OPTIONS}")
-    given = {name.lower(): options[name] for name in CONNECTION if options.get(name) is not None}
-    for name in ("TIMEOUT", "RETRY_FOR"):
-        if not isinstance(given.get(name.lower(), 0), (int, float)):
-            raise ImproperlyConfigured(f"invalid {name} {options[name]!r}; use a number of seconds")
+    _validate(options)
+    given = {name.lower(): options[name] for name in rules.OF_CLIENT if options.get(name) is not None}
     try:
         return _client(alias, **{name: tuple(value) if isinstance(value, list) else value for name, value in given.items()})
-    except (TypeError, ValueError, AttributeError, OSError) as error:
+    except (TypeError, ValueError) as error:
         raise ImproperlyConfigured(f"invalid options of the connection: {error}") from error
 
 
@@ -40,16 +31,10 @@ def _client(alias: str, /, **arguments: Any) -> Codeq:
 
 def by_pattern(options: Mapping[str, Any]) -> Mapping[str, TaskOptions]:
     """Returns the options of tasks, by the pattern for their paths."""
-    patterns = options.get(TASK_OPTIONS, {})
-    if not isinstance(patterns, Mapping) or not all(isinstance(each, Mapping) for each in patterns.values()):
-        raise ImproperlyConfigured(f'{TASK_OPTIONS} must map patterns to options, such as {{"*": {{"max_attempts": 3}}}}')
+    _validate(options)
+    patterns: Mapping[str, TaskOptions] = options.get("TASK_OPTIONS") or {}
     for pattern, chosen in patterns.items():
-        if unknown := [name for name in chosen if name not in OF_TASKS]:
-            raise ImproperlyConfigured(f"unknown option {unknown[0]!r} for {pattern!r}; the options are {', '.join(OF_TASKS)}")
-        try:
-            NewTask(pattern, None, **chosen).members()
-        except (TypeError, ValueError, AttributeError) as error:
-            raise ImproperlyConfigured(f"invalid options for {pattern!r}: {error}") from error
+        rules.validate(chosen, rules.OF_TASKS, f"TASK_OPTIONS[{pattern!r}]: ")
     return patterns
 
 
@@ -60,3 +45,11 @@ def of_task(path: str, options: Mapping[str, Any]) -> TaskOptions:
         if fnmatchcase(path, pattern):
             found |= chosen
     return found
+
+
+def _validate(options: Mapping[str, Any]) -> None:
+    if not isinstance(options, Mapping):
+        raise ImproperlyConfigured(f"OPTIONS must be a dictionary, not {type(options).__name__}")
+    rules.validate(options, rules.OF_BACKEND)
+    if options.get("TOKEN") and options.get("TOKEN_FILE"):
+        raise ImproperlyConfigured("set either TOKEN or TOKEN_FILE")
