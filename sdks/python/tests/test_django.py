@@ -21,9 +21,9 @@ from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.test import override_settings
 from django.utils import timezone
-from harness import Server, free_ports, until
+from harness import Run, Server, free_ports, until
 
-from codeq import Backoff, Codeq, Unavailable
+from codeq import Backoff, Codeq, Event, Unavailable
 from codeq.django import AttemptFailed, TaskCancelled, on_commit
 from codeq.django.discovery import AnyTask, find
 from codeq.django.handler import application, backend_of, queues_of
@@ -235,6 +235,28 @@ def test_enqueue_raises_without_a_server() -> None:
         tasks.echo.enqueue()
 
 
+@pytest.mark.parametrize("names", [("TOKEN", "WORKER_TOKEN_FILE"), ("TOKEN_FILE", "WORKER_TOKEN")])
+def test_a_worker_has_its_own_token(servers: Run, names: tuple[str, str]) -> None:
+    rights = {"scopes": ["codeq:claim", "codeq:heartbeat", "codeq:result"], "eventTypes": ["*"]}
+    flags = []
+    tokens: dict[str, Any] = {}
+    for role, name in zip(("producer", "worker"), names, strict=True):
+        token = f"the-token-of-the-{role}"
+        tokens[name] = servers.file(f"django-{role}", token) if name.endswith("_FILE") else token
+        account = {"token": token, "subject": role, "raw": {"tenantId": "shop"}} | (rights if role == "worker" else {})
+        flags += [f"--auth-{role}-provider=static", f"--auth-{role}-config-file={servers.file(role, account)}"]
+    with servers.scene("tokens"), configured(ENDPOINTS=servers.own_server(*flags).url, **tokens):
+        queue = Queue()
+        events: list[Event] = []
+        backend_of("default").client.on_event(events.append)
+        parent = queue.enqueue(tasks.enqueue_echo, "from a task")
+        queue.finish(parent)
+        child: AnyResult = tasks.echo.get_result(parent.return_value)
+        queue.finish(child)
+    assert child.return_value == "from a task"
+    assert [event.kind for event in events] == ["completed", "completed"]
+
+
 def test_threads_share_the_client(queue: Queue) -> None:
     clients = []
     thread = threading.Thread(target=lambda: clients.append(backend_of("default").client))
@@ -275,6 +297,8 @@ def messages() -> dict[str | None, str]:
         ({"ENDPOINTS": [8080]}, "invalid ENDPOINTS"),
         ({"TOKEN": b"secret"}, "invalid TOKEN; use a string"),
         ({"TOKEN": "secret", "TOKEN_FILE": "token"}, "set either TOKEN or TOKEN_FILE"),
+        ({"WORKER_TOKEN": "secret", "WORKER_TOKEN_FILE": "token"}, "set either WORKER_TOKEN or WORKER_TOKEN_FILE"),
+        ({"WORKER_TOKEN": "secret\n"}, "not allowed in a header"),
         ({"TOKEN_FILE": 7}, "invalid TOKEN_FILE"),
         ({"TIMEOUT": 0}, "invalid TIMEOUT 0"),
         ({"TIMEOUT": True}, "invalid TIMEOUT True"),

@@ -20,6 +20,12 @@ def echo(*args: Any, **kwargs: Any) -> Any:
     return args[0] if len(args) == 1 and not kwargs else [args, kwargs]
 
 
+@task
+def enqueue_echo(value: str) -> str:
+    current_job().progress(50)
+    return echo.using(queue_name=current_job().task.queue).enqueue(value).id
+
+
 @task(priority=10)
 async def own_id() -> str:
     return current_job().id

@@ -20,7 +20,7 @@ def of_backend(backend: BaseTaskBackend) -> Iterator[checks.CheckMessage]:
     """Returns what is wrong with the settings and the tasks of a backend."""
     where = f"TASKS[{backend.alias!r}]"
     try:
-        options.client(backend.alias, backend.options)
+        options.worker_client(backend.alias, backend.options)
         options.by_pattern(backend.options)
     except ImproperlyConfigured as error:
         yield checks.Error(str(error), obj=where, id="codeq.E001")

@@ -20,6 +20,7 @@ from ..convert import Mismatch
 from ..job import Fail, Release, current_job
 from .backend import CodeqBackend
 from .discovery import discover
+from .options import worker_client
 from .payloads import Call
 from .results import AnyResult, result_of, update
 
@@ -46,8 +47,8 @@ def queues_of(alias: str, chosen: Sequence[str] | None) -> list[str]:
 
 
 def application(alias: str, queues: Sequence[str]) -> Codeq:
-    """Returns the client of a backend, with a handler for each queue."""
-    app = backend_of(alias).client
+    """Returns the client of a backend's workers, with a handler for each queue."""
+    app = worker_client(alias, backend_of(alias).options)
     app._factory = functools.partial(application, alias, queues)
     discover(alias)  # The modules may connect receivers of signals.
 

@@ -24,6 +24,17 @@ def client(alias: str, options: Mapping[str, Any]) -> Codeq:
         raise ImproperlyConfigured(f"invalid options of the connection: {error}") from error
 
 
+def worker_client(alias: str, options: Mapping[str, Any]) -> Codeq:
+    """Returns the client that claims tasks. It has the middleware and the hooks of `client`."""
+    producer = client(alias, options)
+    token = {"TOKEN": options.get("WORKER_TOKEN"), "TOKEN_FILE": options.get("WORKER_TOKEN_FILE")}
+    if not any(token.values()):
+        return producer
+    worker = client(alias, {**options, **token})
+    worker.middleware, worker.hooks = producer.middleware, producer.hooks
+    return worker
+
+
 @functools.cache
 def _client(alias: str, /, **arguments: Any) -> Codeq:
     return Codeq(**arguments)
@@ -51,5 +62,6 @@ def _validate(options: Mapping[str, Any]) -> None:
     if not isinstance(options, Mapping):
         raise ImproperlyConfigured(f"OPTIONS must be a dictionary, not {type(options).__name__}")
     rules.validate(options, rules.OF_BACKEND)
-    if options.get("TOKEN") and options.get("TOKEN_FILE"):
-        raise ImproperlyConfigured("set either TOKEN or TOKEN_FILE")
+    for name in ("TOKEN", "WORKER_TOKEN"):
+        if options.get(name) and options.get(f"{name}_FILE"):
+            raise ImproperlyConfigured(f"set either {name} or {name}_FILE")

@@ -100,6 +100,8 @@ OF_CLIENT = {
 
 OF_BACKEND = {
     **OF_CLIENT,
+    "WORKER_TOKEN": _TOKEN,
+    "WORKER_TOKEN_FILE": _FILE,
     "TASK_OPTIONS": Rule(_are_patterns, 'options by pattern, such as {"*": {"max_attempts": 3}}', is_secret=True),
 }
 
