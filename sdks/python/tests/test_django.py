@@ -23,7 +23,7 @@ from django.test import override_settings
 from django.utils import timezone
 from harness import Run, Server, free_ports, until
 
-from codeq import Backoff, Codeq, Event, Unavailable
+from codeq import Backoff, Codeq, Event, Refused, Unavailable
 from codeq.django import AttemptFailed, TaskCancelled, on_commit
 from codeq.django.discovery import AnyTask, find
 from codeq.django.handler import application, backend_of, queues_of
@@ -208,6 +208,20 @@ def test_on_commit_waits_for_the_commit(queue: Queue, app: Codeq) -> None:
         assert created() == []
     echo.enqueue("outside")
     assert created() == [[["committed"]], ["outside"]]
+
+
+def test_an_error_after_the_commit_loses_one_task(queue: Queue, app: Codeq, caplog: pytest.LogCaptureFixture) -> None:
+    task, oversized = tasks.echo.using(queue_name=queue.name), "x" * (1 << 20)
+    with transaction.atomic():
+        for value in ("before", oversized, "after"):
+            on_commit(task).enqueue(value)
+        transaction.on_commit(lambda: task.enqueue("another callback"))
+    created = app.find(queue=queue.name, with_data=True, order="created")
+    assert [each.payload["args"] for each in created] == [["before"], ["after"], ["another callback"]]
+    [record] = [each for each in caplog.records if each.levelname == "ERROR"]
+    assert record.name == "codeq" and "chores.tasks.echo" in record.message and "too_large" in record.message
+    with pytest.raises(Refused):  # Outside of a transaction, the caller gets the error.
+        on_commit(task).enqueue(oversized)
 
 
 def test_payloads_of_other_producers(queue: Queue, app: Codeq) -> None:

@@ -87,6 +87,21 @@ def test_the_page_and_a_graceful_stop(project: Project, app: Codeq) -> None:
     assert (app.get(running.id).state, app.get(running.id).attempts) == ("COMPLETED", 1)
 
 
+def test_an_error_after_a_commit_is_visible_without_a_log_configuration(project: Project) -> None:
+    program = """
+from django.conf import settings
+from django.db import transaction
+from codeq.django import on_commit
+from shop.tasks import confirm
+
+settings.DEBUG = False
+with transaction.atomic():
+    on_commit(confirm).enqueue("x" * (1 << 20))
+"""
+    printed = project.run(f"python manage.py shell --command {shlex.quote(program)} 2>&1")
+    assert "cannot enqueue the task shop.tasks.confirm after the commit" in printed
+
+
 def test_a_crash_of_a_process_fails_one_attempt(project: Project, app: Codeq) -> None:
     created = app.create("default", {"task": "shop.long.crash_once"})
     with project.worker("--processes=1") as worker:

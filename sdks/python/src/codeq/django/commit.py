@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,6 +10,8 @@ from django.db import transaction
 
 from .discovery import AnyTask
 from .payloads import Call
+
+log = logging.getLogger("codeq")
 
 
 @dataclass(frozen=True)
@@ -22,11 +25,23 @@ class OnCommit:
         """Enqueues the task after the commit, or at once outside of a transaction. A rollback discards it.
 
         The arguments are checked and copied now, so that an invalid one raises while the transaction can still roll back.
+        An error after the commit is logged: an exception would make Django drop the later callbacks of the transaction.
         """
         call = Call.of(self.task, args, kwargs)
-        transaction.on_commit(lambda: call.task.enqueue(*call.args, **call.kwargs), using=self.using)
+        if transaction.get_autocommit(self.using):
+            call.task.enqueue(*call.args, **call.kwargs)
+        else:
+            transaction.on_commit(lambda: _enqueue_or_log(call), using=self.using)
 
 
 def on_commit(task: AnyTask, *, using: str | None = None) -> OnCommit:
     """Ties a task of any backend to the transaction of the database `using`: `on_commit(send).enqueue(order.id)`."""
     return OnCommit(task, using)
+
+
+def _enqueue_or_log(call: Call) -> None:
+    # `robust=True` would use a logger of Django, which by default prints nothing unless `DEBUG` is set.
+    try:
+        call.task.enqueue(*call.args, **call.kwargs)
+    except Exception as error:
+        log.exception("cannot enqueue the task %s after the commit: %s", call.task.module_path, error)
