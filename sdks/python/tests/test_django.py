@@ -30,6 +30,7 @@ from codeq.django.handler import application, backend_of, queues_of
 from codeq.django.payloads import level
 from codeq.django.results import AnyResult
 from codeq.worker import Worker
+from codeq.worker.identity import default_instance
 
 BACKEND = "codeq.django.CodeqBackend"
 FOLDER = tempfile.TemporaryDirectory()
@@ -82,7 +83,7 @@ def test_a_result_follows_its_task(queue: Queue) -> None:
     queue.finish(result)
     assert result.return_value == [[1, [2, 3]], {"task": "a name of the payload"}]
     assert (result.attempts, result.errors) == (1, [])
-    assert result.worker_ids != ["unknown"]
+    assert result.worker_ids == [default_instance()]
     assert result.enqueued_at and result.started_at and result.last_attempted_at and result.finished_at
     assert result.enqueued_at <= result.started_at == result.last_attempted_at <= result.finished_at
 
@@ -105,6 +106,7 @@ def test_each_failed_attempt_has_its_error(queue: Queue) -> None:
     recovered, dead = queue.enqueue(tasks.flaky, 2), queue.enqueue(tasks.flaky, 3)
     queue.finish(recovered, dead)
     assert recovered.return_value == [recovered.id, 3, 2]
+    assert recovered.worker_ids == dead.worker_ids == [default_instance()] * 3
     assert (dead.status, dead.attempts, len(recovered.errors)) == ("FAILED", 3, 2)
     assert [error.exception_class for error in dead.errors] == [ValueError] * 3
     assert [error.traceback.splitlines()[-1] for error in dead.errors] == [f"ValueError: attempt {n}" for n in (1, 2, 3)]
@@ -130,6 +132,7 @@ def test_an_expired_lease_and_a_cancellation_are_errors(queue: Queue, app: Codeq
     assert result.status == "FAILED"
     assert [error.exception_class for error in result.errors] == [AttemptFailed, TaskCancelled]
     assert result.errors[1].traceback == "ordered twice"
+    assert result.worker_ids == ["unknown"]
 
 
 def test_a_running_task(queue: Queue) -> None:
@@ -142,6 +145,7 @@ def test_a_running_task(queue: Queue) -> None:
             tasks.GATE.set()
     assert (result.attempts, result.finished_at, result.errors) == (1, None, [])
     assert result.started_at
+    assert result.worker_ids == [default_instance()]
 
 
 def test_priorities_order_the_tasks(queue: Queue) -> None:

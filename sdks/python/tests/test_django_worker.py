@@ -34,6 +34,7 @@ def wait_for(path):
 def crash_once(context):
     if context.attempt == 1:
         os._exit(3)
+    return context.task_result.worker_ids[-1]
 """
 
 
@@ -85,6 +86,7 @@ def test_the_page_and_a_graceful_stop(project: Project, app: Codeq) -> None:
         assert worker.stderr and any("stopping; 1 running" in line for line in worker.stderr)
         gate.touch()
     assert (app.get(running.id).state, app.get(running.id).attempts) == ("COMPLETED", 1)
+    assert app.wait(running.id).result["worker"].endswith(f":{worker.pid}")
 
 
 def test_an_error_after_a_commit_is_visible_without_a_log_configuration(project: Project) -> None:
@@ -104,7 +106,8 @@ with transaction.atomic():
 
 def test_a_crash_of_a_process_fails_one_attempt(project: Project, app: Codeq) -> None:
     created = app.create("default", {"task": "shop.long.crash_once"})
-    with project.worker("--processes=1") as worker:
+    with project.worker("--processes=1", "--instance=shop-1") as worker:
         ended = app.wait(created.id, 120)
         worker.terminate()
     assert (ended.state, ended.attempts) == ("COMPLETED", 2)
+    assert ended.result == {"value": "shop-1", "worker": "shop-1"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 from collections.abc import Sequence
 from typing import Any
@@ -18,6 +19,7 @@ from ..app import Codeq
 from ..causes import stack_of
 from ..convert import Mismatch
 from ..job import Fail, Release, current_job
+from ..worker.identity import default_instance
 from .backend import CodeqBackend
 from .discovery import discover
 from .options import worker_client
@@ -46,14 +48,18 @@ def queues_of(alias: str, chosen: Sequence[str] | None) -> list[str]:
     return queues
 
 
-def application(alias: str, queues: Sequence[str]) -> Codeq:
-    """Returns the client of a backend's workers, with a handler for each queue."""
+def application(alias: str, queues: Sequence[str], instance: str | None = None) -> Codeq:
+    """Returns the client of a backend's workers, with a handler for each queue.
+
+    `instance` is the worker's name at the server. Default: `HOST:PID` of this process, also in its worker processes.
+    """
+    instance = instance or default_instance()
     app = worker_client(alias, backend_of(alias).options)
-    app._factory = functools.partial(application, alias, queues)
+    app._factory = functools.partial(application, alias, queues, instance)
     discover(alias)  # The modules may connect receivers of signals.
 
     def handle(**_payload: Any) -> dict[str, Any]:
-        return _attempt(alias)
+        return _attempt(alias, instance)
 
     for queue in queues:
         app.tasks.pop(queue, None)
@@ -61,7 +67,7 @@ def application(alias: str, queues: Sequence[str]) -> Codeq:
     return app
 
 
-def _attempt(alias: str) -> dict[str, Any]:
+def _attempt(alias: str, instance: str) -> dict[str, Any]:
     """Runs the current job, and returns its stored result.
 
     An unknown task is retried like any other error, because a worker of a newer deployment may know it.
@@ -71,7 +77,8 @@ def _attempt(alias: str) -> dict[str, Any]:
         call = Call.parse(stored, alias)
     except Mismatch as mismatch:
         raise Fail(f"invalid payload: {mismatch}") from mismatch
-    result, now = result_of(call, stored), timezone.now()
+    # The answer to a claim does not repeat the instance.
+    result, now = result_of(call, dataclasses.replace(stored, instance=instance)), timezone.now()
     update(result, started_at=now, last_attempted_at=now)
     reset_queries()
     task_started.send(sender, task_result=result)
@@ -84,7 +91,7 @@ def _attempt(alias: str) -> dict[str, Any]:
         raise
     update(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now(), _return_value=value)
     task_finished.send_robust(sender, task_result=result)
-    return {"value": value, "worker": result.worker_ids[-1]}
+    return {"value": value, "worker": instance}
 
 
 def _value_of(result: AnyResult) -> Any:

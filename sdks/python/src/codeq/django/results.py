@@ -61,7 +61,7 @@ def result_of(call: Call, stored: Task, history: Iterable[HistoryEntry] = ()) ->
     outcome = stored.result if isinstance(stored.result, dict) else {}
     workers = [failures[number].instance if number in failures else None for number in range(1, stored.attempts + 1)]
     if workers:
-        workers[-1] = outcome.get("worker") or stored.instance or workers[-1] or stored.worker_id
+        workers[-1] = outcome.get("worker") or stored.instance or workers[-1]
     result: AnyResult = TaskResult(
         task=call.task,
         id=stored.id,

@@ -44,7 +44,8 @@ class Command(BaseCommand):
             log.setLevel(LEVELS[options["verbosity"]])
         try:
             queues = queues_of(options["backend"], options["queues"].split(",") if options["queues"] else None)
-            worker = application(options["backend"], queues).worker(queues, **flags.given(options))
+            app = application(options["backend"], queues, options["instance"])
+            worker = app.worker(queues, **flags.given(options))
         except (ImproperlyConfigured, ValueError) as error:
             raise CommandError(error, returncode=2) from error
         connections.close_all()  # Tasks do not run in this thread, so its connections would stay open unused.
