@@ -21,6 +21,7 @@ import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.Environment;
+import org.springframework.transaction.interceptor.TransactionInterceptor;
 import org.springframework.util.StringUtils;
 import tools.jackson.databind.json.JsonMapper;
 
@@ -94,6 +95,15 @@ public final class CodeqAutoConfiguration {
         @ConditionalOnBean(ObjectMapper.class)
         Json codeqJackson2Json(ObjectMapper mapper) {
             return Json.ofGeneric(mapper::writeValueAsString, (text, type) -> mapper.readValue(text, mapper.constructType(type)));
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(TransactionInterceptor.class)
+    static class Transactions {
+        @Bean
+        static InterruptionRollback codeqInterruptionRollback() {
+            return new InterruptionRollback();
         }
     }
 

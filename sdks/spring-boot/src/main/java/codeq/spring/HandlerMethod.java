@@ -24,6 +24,10 @@ import org.springframework.util.ReflectionUtils;
  * @param owner the class of the bean, without its proxy
  */
 record HandlerMethod(String queue, Class<?> owner, Method method, Supplier<Object> bean) {
+    private static final ThreadLocal<Attempt> RUNNING = new ThreadLocal<>();
+
+    private record Attempt(Method method, Job job) {}
+
     HandlerMethod {
         var returned = method.getReturnType();
         if (Arrays.stream(method.getParameterTypes()).filter(type -> type != Job.class).count() > 1) {
@@ -44,6 +48,12 @@ record HandlerMethod(String queue, Class<?> owner, Method method, Supplier<Objec
         return method.getDeclaringClass().getName() + "." + method.getName();
     }
 
+    /** Returns whether this thread runs an attempt with the handler {@code method} that the worker has interrupted. */
+    static boolean isInterrupted(Method method) {
+        var attempt = RUNNING.get();
+        return attempt != null && attempt.method().equals(method) && attempt.job().isCancelled();
+    }
+
     void addTo(Worker.Builder worker) {
         // A method that the proxy lacks is an error now, not in each attempt.
         var invocable = AopUtils.selectInvocableMethod(method, bean.get().getClass());
@@ -58,11 +68,14 @@ record HandlerMethod(String queue, Class<?> owner, Method method, Supplier<Objec
 
     private Object invoke(Method invocable, Object payload, Job job) throws Exception {
         var arguments = Arrays.stream(method.getParameterTypes()).map(type -> type == Job.class ? job : payload).toArray();
+        RUNNING.set(new Attempt(method, job));
         try {
             return invocable.invoke(bean.get(), arguments);
         } catch (InvocationTargetException wrapper) {
             ReflectionUtils.rethrowException(wrapper.getCause());
             throw wrapper;
+        } finally {
+            RUNNING.remove();
         }
     }
 }

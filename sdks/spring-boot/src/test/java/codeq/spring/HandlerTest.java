@@ -104,11 +104,13 @@ class HandlerTest {
 
     @Test
     void worksWithLazyBeansAndWithoutOptionalLibraries() {
-        var absent = new FilteredClassLoader("tools.jackson", "com.fasterxml", "io.micrometer.core", "org.springframework.boot.health");
+        var absent = new FilteredClassLoader("tools.jackson", "com.fasterxml", "io.micrometer.core",
+                "org.springframework.boot.health", "org.springframework.transaction");
         inMemory(Handlers.class).withClassLoader(absent)
                 .withInitializer(context -> context.addBeanFactoryPostProcessor(new LazyInitializationBeanFactoryPostProcessor()))
                 .run(context -> {
                     assertThat(context).doesNotHaveBean("codeqHealthIndicator").doesNotHaveBean("codeqMetrics");
+                    assertThat(context).doesNotHaveBean("codeqInterruptionRollback");
                     assertThat(total(context.getBean(Codeq.class), "total")).isEqualTo(7);
                 });
     }
