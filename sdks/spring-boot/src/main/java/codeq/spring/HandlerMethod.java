@@ -6,6 +6,7 @@ import codeq.JsonType;
 import codeq.Worker;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.lang.reflect.Type;
 import java.util.Arrays;
 import java.util.concurrent.CompletionStage;
@@ -56,7 +57,12 @@ record HandlerMethod(String queue, Class<?> owner, Method method, Supplier<Objec
 
     void addTo(Worker.Builder worker) {
         // A method that the proxy lacks is an error now, not in each attempt.
-        var invocable = AopUtils.selectInvocableMethod(method, bean.get().getClass());
+        var instance = bean.get();
+        var invocable = AopUtils.selectInvocableMethod(method, instance.getClass());
+        int modifiers = invocable.getModifiers();
+        if (AopUtils.isCglibProxy(instance) && Modifier.isFinal(modifiers) && !Modifier.isStatic(modifiers)) {
+            throw invalid(method, "a final method would run on the bean's proxy, whose fields are null; remove final");
+        }
         ReflectionUtils.makeAccessible(invocable);
         worker.handle(queue, JsonType.of(payloadType()), (payload, job) -> invoke(invocable, payload, job));
     }

@@ -89,6 +89,18 @@ class HandlerTest {
                 .run(context -> assertThat(total(context.getBean(Codeq.class), "total")).isEqualTo(71));
     }
 
+    static class Final {
+        @CodeqHandler("a")
+        final void run() {}
+    }
+
+    @Test
+    void aFinalHandlerIsRefusedOnlyOnAProxy() {
+        inMemory(Final.class).run(context -> assertThat(context).hasNotFailed());
+        inMemory().withBean(Final.class, () -> (Final) new ProxyFactory(new Final()).getProxy()).run(context ->
+                assertThat(context).getFailure().hasStackTraceContaining("Final.run: a final method would run on"));
+    }
+
     @Test
     void theMapperOfTheApplicationConvertsPayloads() {
         var jackson3 = JsonMapper.builder().propertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE).build();
