@@ -10,6 +10,7 @@ import java.util.function.UnaryOperator;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.annotation.AnnotatedBeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotatedElementUtils;
@@ -18,6 +19,8 @@ import org.springframework.util.ReflectionUtils;
 
 /** Finds the handlers and schedules of all beans. An invalid one stops the start of the application, also of one without a worker. */
 final class Declarations implements SmartInitializingSingleton {
+    private static final String SPRING = "org.springframework.";
+
     private final ConfigurableListableBeanFactory beans;
     private final UnaryOperator<String> resolve;
     private final Map<String, HandlerMethod> handlers = new TreeMap<>();
@@ -40,14 +43,34 @@ final class Declarations implements SmartInitializingSingleton {
 
     @Override
     public void afterSingletonsInstantiated() {
+        var unknown = new ArrayList<String>();
         for (var name : beans.getBeanNamesForType(Object.class)) {
             var type = ScopedProxyUtils.isScopedTarget(name) ? null : AutoProxyUtils.determineTargetClass(beans, name);
             // Spring's own beans have no handlers, and some of their methods name classes that are absent.
-            if (type != null && !type.getName().startsWith("org.springframework.")) {
+            if (type != null && !type.getName().startsWith(SPRING)) {
                 var owner = ClassUtils.getUserClass(type);
-                annotatedMethods(owner).forEach(method -> add(name, owner, method));
+                var methods = annotatedMethods(owner);
+                methods.forEach(method -> add(name, owner, method));
+                if (methods.isEmpty() && hasUnknownClass(name, owner)) {
+                    unknown.add(name);
+                }
             }
         }
+        if (!unknown.isEmpty()) {
+            CodeqWorker.LOG.warn("cannot look for handlers in the beans " + unknown + ", which are not created yet;"
+                    + " if one has a handler, declare its class as the return type of its @Bean method");
+        }
+    }
+
+    /** Only creating such a bean would show its class, and the application has asked not to create it at the start. */
+    private boolean hasUnknownClass(String bean, Class<?> declared) {
+        if (!declared.isInterface() || beans.containsSingleton(bean)
+                || !(beans.getBeanDefinition(bean) instanceof AnnotatedBeanDefinition definition)) {
+            return false;
+        }
+        var factory = definition.getFactoryMethodMetadata();
+        return factory != null && !factory.getDeclaringClassName().startsWith(SPRING)
+                && !factory.getDeclaringClassName().startsWith(CodeqAutoConfiguration.class.getName());
     }
 
     private static Set<Method> annotatedMethods(Class<?> owner) {

@@ -25,10 +25,15 @@ import java.util.concurrent.CompletableFuture;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.boot.LazyInitializationBeanFactoryPostProcessor;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.core.io.ClassPathResource;
 import org.springframework.scheduling.annotation.Async;
 import tools.jackson.databind.PropertyNamingStrategies;
@@ -125,6 +130,43 @@ class HandlerTest {
                     assertThat(context).doesNotHaveBean("codeqInterruptionRollback");
                     assertThat(total(context.getBean(Codeq.class), "total")).isEqualTo(7);
                 });
+    }
+
+    static class Task implements Runnable {
+        @Override
+        @CodeqHandler("a")
+        public void run() {}
+    }
+
+    static class LazyBeans {
+        @Bean
+        @Lazy
+        Runnable hidden() {
+            return new Task();
+        }
+
+        @Bean
+        @Lazy
+        Handlers visible() {
+            return new Handlers();
+        }
+
+        @Bean
+        @Lazy(false)
+        Runnable eager() {
+            return () -> {};
+        }
+    }
+
+    @Test
+    @ExtendWith(OutputCaptureExtension.class)
+    void aLazyBeanOfAnInterfaceTypeCausesAWarning(CapturedOutput output) {
+        var lazy = new LazyInitializationBeanFactoryPostProcessor();
+        inMemory(LazyBeans.class).withInitializer(context -> context.addBeanFactoryPostProcessor(lazy)).run(context -> {
+            assertThat(output).contains("cannot look for handlers in the beans [hidden]");
+            assertThat(context.getBeanFactory().containsSingleton("hidden")).isFalse();
+            assertThat(total(context.getBean(Codeq.class), "total")).isEqualTo(7);
+        });
     }
 
     @Test
