@@ -33,11 +33,34 @@ import tools.jackson.databind.json.JsonMapper;
 public final class CodeqAutoConfiguration {
     CodeqAutoConfiguration() {}
 
-    @Bean
-    @ConditionalOnMissingBean
+    /** The client with the worker's token. It is no {@link Codeq} bean, so the application injects the producer's. */
+    record WorkerClient(Codeq codeq) {}
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnMissingBean(Codeq.class)
     @ConditionalOnBooleanProperty(name = "codeq.in-memory", havingValue = false, matchIfMissing = true)
-    Codeq codeq(CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
-        return builder(properties, json, customizers).connect();
+    static class Clients {
+        @Bean
+        Codeq codeq(
+                CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
+            return builder(properties, json, customizers).connect();
+        }
+
+        /** Sets the token after the customizers, because a token that they set is the producer's. */
+        @Bean
+        WorkerClient codeqWorkerClient(
+                Codeq codeq, CodeqProperties properties, ObjectProvider<Json> json,
+                ObjectProvider<CodeqCustomizer> customizers) {
+            boolean hasToken = StringUtils.hasText(properties.workerToken());
+            // A test can replace the bean `codeq` after the conditions are evaluated.
+            if (codeq instanceof TestCodeq || !hasToken && properties.workerTokenFile() == null) {
+                return new WorkerClient(codeq);
+            }
+            var builder = builder(properties, json, customizers);
+            return new WorkerClient(hasToken
+                    ? builder.token(properties.workerToken()).connect()
+                    : builder.tokenFile(properties.workerTokenFile()).connect());
+        }
     }
 
     @Bean
@@ -67,8 +90,10 @@ public final class CodeqAutoConfiguration {
 
     @Bean
     CodeqWorker codeqWorker(
-            Codeq codeq, CodeqProperties properties, Declarations declarations, ObjectProvider<CodeqCustomizer> customizers) {
-        return new CodeqWorker(codeq, properties.worker(), declarations, customizers.orderedStream().toList());
+            Codeq codeq, ObjectProvider<WorkerClient> workerClient, CodeqProperties properties,
+            Declarations declarations, ObjectProvider<CodeqCustomizer> customizers) {
+        var client = workerClient.getIfAvailable(() -> new WorkerClient(codeq)).codeq();
+        return new CodeqWorker(client, properties.worker(), declarations, customizers.orderedStream().toList());
     }
 
     @Bean

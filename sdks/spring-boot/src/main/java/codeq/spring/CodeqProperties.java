@@ -4,6 +4,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -12,6 +13,8 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param endpoints URLs of all nodes of the cluster. Default: http://localhost:8080.
  * @param token Token that authenticates the application.
  * @param tokenFile File that contains the token, if no token is set. The client reads it again when the token is renewed.
+ * @param workerToken Token with which the worker claims tasks. Default: the token of the application.
+ * @param workerTokenFile File that contains the token of the worker, if no worker token is set.
  * @param retryFor Time for which the client repeats a call that no server accepts. Default: 30s.
  * @param healthTimeout Time for which the health indicator waits for a server.
  * @param worker Options of the worker.
@@ -19,8 +22,20 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  */
 @ConfigurationProperties("codeq")
 public record CodeqProperties(
-        List<String> endpoints, String token, Path tokenFile, Duration retryFor, @DefaultValue("2s") Duration healthTimeout,
-        @DefaultValue Worker worker, @DefaultValue Schedules schedules) {
+        List<String> endpoints, String token, Path tokenFile, String workerToken, Path workerTokenFile,
+        Duration retryFor, @DefaultValue("2s") Duration healthTimeout, @DefaultValue Worker worker,
+        @DefaultValue Schedules schedules) {
+
+    /** Takes all properties. */
+    @ConstructorBinding
+    public CodeqProperties {}
+
+    /** Takes the properties of an application whose worker has no token of its own. */
+    public CodeqProperties(
+            List<String> endpoints, String token, Path tokenFile, Duration retryFor, Duration healthTimeout,
+            Worker worker, Schedules schedules) {
+        this(endpoints, token, tokenFile, null, null, retryFor, healthTimeout, worker, schedules);
+    }
 
     /**
      * The properties below {@code codeq.worker}.
@@ -44,7 +59,7 @@ public record CodeqProperties(
      */
     public record Schedules(@DefaultValue("true") boolean enabled) {}
 
-    /** Omits the token. */
+    /** Omits the tokens. */
     @Override
     public String toString() {
         return "CodeqProperties[endpoints=" + endpoints + ", worker=" + worker + ", schedules=" + schedules + "]";

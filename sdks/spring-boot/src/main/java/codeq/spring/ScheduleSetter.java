@@ -66,7 +66,7 @@ final class ScheduleSetter implements SmartLifecycle {
                     throw failure;
                 }
                 var advice = failure.status() == 401 || failure.status() == 403
-                        ? "; use a producer's token, or set codeq.schedules.enabled=false in this process" : "";
+                        ? "; set codeq.token to a producer's token, or set codeq.schedules.enabled=false" : "";
                 throw new IllegalStateException("cannot set " + schedule + ": " + failure.getMessage() + advice, failure);
             }
             pending.remove(schedule);

@@ -273,5 +273,6 @@ class HandlerTest {
     void propertiesHaveMetadata() throws IOException {
         var metadata = new ClassPathResource("META-INF/spring-configuration-metadata.json").getContentAsString(StandardCharsets.UTF_8);
         assertThat(metadata).contains("codeq.worker.max-overdue", "Number of tasks that run at the same time", "codeq.in-memory");
+        assertThat(metadata).contains("codeq.worker-token-file", "Token with which the worker claims tasks");
     }
 }

@@ -5,17 +5,22 @@ import static codeq.spring.Applications.health;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.awaitility.Awaitility.await;
 
+import codeq.Codeq;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
@@ -23,6 +28,8 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 @Timeout(600)
 class OutageTest {
     private final Set<String> accepted = ConcurrentHashMap.newKeySet();
+    /** The last {@code Authorization} header for each path. */
+    private final Map<String, String> tokens = new ConcurrentHashMap<>();
     private volatile int status = 503;
     private HttpServer server;
 
@@ -48,6 +55,7 @@ class OutageTest {
         exchange.getRequestBody().readAllBytes();
         var path = exchange.getRequestURI().getPath();
         int code = status == 403 && path.equals("/cluster/health") ? 200 : status;
+        tokens.put(path, String.valueOf(exchange.getRequestHeaders().getFirst("Authorization")));
         if (code == 200) {
             accepted.add(path + " " + exchange.getRequestHeaders().getFirst("Authorization"));
         }
@@ -84,6 +92,34 @@ class OutageTest {
             await().atMost(LONGEST).until(() -> health(context).getDetails().keySet().containsAll(errors));
             assertThat(health(context).getStatus()).isEqualTo(Status.DOWN);
         });
+    }
+
+    private void assertTokens(ApplicationContextRunner application, String producer, String worker) {
+        tokens.clear();
+        application.run(context -> await().atMost(LONGEST).untilAsserted(() -> {
+            assertThat(tokens).containsEntry("/v1/codeq/schedules/report/daily", "Bearer " + producer);
+            assertThat(tokens).anySatisfy((path, token) -> {
+                assertThat(path).contains("claim");
+                assertThat(token).isEqualTo("Bearer " + worker);
+            });
+        }));
+    }
+
+    @Test
+    void theWorkerCanHaveItsOwnToken(@TempDir Path folder) throws IOException {
+        var file = Files.writeString(folder.resolve("token"), "renewed");
+        var withFile = application().withPropertyValues("codeq.worker-token-file=" + file);
+        var customizer = new CodeqCustomizer() {
+            @Override
+            public void client(Codeq.Builder client) {
+                client.tokenSource(() -> "custom");
+            }
+        };
+        assertTokens(application(), "example", "example");
+        assertTokens(withFile.withPropertyValues("codeq.worker-token=fixed"), "example", "fixed");
+        assertTokens(withFile.withBean(CodeqCustomizer.class, () -> customizer), "custom", "renewed");
+        var own = Codeq.builder().endpoints("127.0.0.1:" + server.getAddress().getPort()).token("own");
+        assertTokens(withFile.withBean(Codeq.class, own::connect), "own", "own");
     }
 
     @Test
