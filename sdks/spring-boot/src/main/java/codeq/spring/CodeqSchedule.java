@@ -20,7 +20,7 @@ public @interface CodeqSchedule {
     /** Identifies the schedule within its queue. After a change of the name, the schedule with the old one remains. */
     String name();
 
-    /** A cron expression with five fields, or with seconds before them. */
+    /** A cron expression with five fields, or with seconds before them. {@code "-"} deletes the schedule. */
     String cron() default "";
 
     /** The time zone of {@link #cron}. */

@@ -1,14 +1,20 @@
 package codeq.spring;
 
 import codeq.Codeq;
+import codeq.CodeqException;
 import codeq.Json;
 import codeq.NewTask;
 import codeq.Schedules.Times;
 import java.time.ZoneId;
 import java.util.function.UnaryOperator;
 import org.springframework.boot.convert.DurationStyle;
+import org.springframework.scheduling.annotation.Scheduled;
 
-/** A {@link CodeqSchedule} whose placeholders are resolved. */
+/**
+ * A {@link CodeqSchedule} whose placeholders are resolved.
+ *
+ * @param times null if the schedule is disabled
+ */
 record DeclaredSchedule(String queue, String name, Times times, Json.Raw payload) {
     /** Throws a {@link RuntimeException} if an attribute is invalid. The server checks the cron expression. */
     static DeclaredSchedule of(String queue, CodeqSchedule declared, UnaryOperator<String> resolve) {
@@ -16,6 +22,8 @@ record DeclaredSchedule(String queue, String name, Times times, Json.Raw payload
         var every = resolve.apply(declared.every());
         if (cron.isEmpty() == every.isEmpty()) {
             throw new IllegalArgumentException("it needs either cron or every");
+        } else if (cron.equals(Scheduled.CRON_DISABLED)) {
+            return new DeclaredSchedule(queue, resolve.apply(declared.name()), null, null);
         }
         var times = cron.isEmpty()
                 ? Times.every(DurationStyle.detectAndParse(every)) : Times.cron(cron, ZoneId.of(resolve.apply(declared.zone())));
@@ -34,8 +42,19 @@ record DeclaredSchedule(String queue, String name, Times times, Json.Raw payload
         }
     }
 
+    /** Sets the schedule. Deletes a disabled one, which would otherwise keep running as an earlier start has set it. */
     void set(Codeq codeq) {
-        codeq.schedules().set(name, times, NewTask.of(queue, payload));
+        if (times != null) {
+            codeq.schedules().set(name, times, NewTask.of(queue, payload));
+            return;
+        }
+        try {
+            codeq.schedules().delete(queue, name);
+        } catch (CodeqException failure) {
+            if (!failure.code().equals("schedule_not_found")) {
+                throw failure;
+            }
+        }
     }
 
     @Override

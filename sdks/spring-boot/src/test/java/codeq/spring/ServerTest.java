@@ -3,12 +3,15 @@ package codeq.spring;
 import static codeq.spring.Applications.LONGEST;
 import static codeq.spring.Applications.health;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
 import codeq.Codeq;
+import codeq.CodeqException;
 import codeq.Job;
 import codeq.Json;
 import codeq.TaskState;
+import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -55,6 +58,28 @@ class ServerTest {
             await().atMost(LONGEST).until(() -> health(context).getDetails().get("worker").equals("stopped"));
             assertThat(health(context).getStatus()).isEqualTo(Status.UP);
         });
+    }
+
+    static class Yearly {
+        @CodeqHandler("${queue}")
+        @CodeqSchedule(name = "yearly", cron = "${cron}")
+        void run() {}
+    }
+
+    @Test
+    void aDashDisablesASchedule() {
+        for (var cron : List.of("-", "@yearly", "-")) {
+            application(Yearly.class).withPropertyValues("cron=" + cron).run(context -> {
+                var schedules = context.getBean(Codeq.class).schedules();
+                await().atMost(LONGEST).until(() -> context.getBean(ScheduleSetter.class).pending() == 0);
+                if (cron.equals("-")) {
+                    assertThatThrownBy(() -> schedules.get(queue, "yearly")).isInstanceOfSatisfying(
+                            CodeqException.class, absent -> assertThat(absent.code()).isEqualTo("schedule_not_found"));
+                } else {
+                    assertThat(schedules.get(queue, "yearly")).isNotNull();
+                }
+            });
+        }
     }
 
     static class Slow implements DisposableBean {
