@@ -42,7 +42,9 @@ public final class CodeqAutoConfiguration {
     static class Clients {
         @Bean
         Codeq codeq(
-                CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers) {
+                CodeqProperties properties, ObjectProvider<Json> json, ObjectProvider<CodeqCustomizer> customizers,
+                Environment environment) {
+            TlsStores.check(environment);
             return builder(properties, json, customizers).connect();
         }
 
