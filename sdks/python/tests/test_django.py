@@ -58,8 +58,8 @@ class Queue:
     def enqueue(self, task: AnyTask, /, *args: Any, **kwargs: Any) -> AnyResult:
         return task.using(queue_name=self.name).enqueue(*args, **kwargs)
 
-    def worker(self) -> Worker:
-        return application("default", [self.name]).worker([self.name], slots=1)
+    def worker(self, **options: Any) -> Worker:
+        return application("default", [self.name]).worker([self.name], slots=1, **options)
 
     def finish(self, *results: AnyResult) -> None:
         with self.worker():
@@ -100,6 +100,39 @@ def test_coroutines_enqueue_run_and_read(queue: Queue) -> None:
     queue.finish(result)
     read: AnyResult = asyncio.run(tasks.own_id.aget_result(result.id))
     assert read.return_value == result.id
+
+
+def test_a_coroutine_stops_at_its_time_limit(queue: Queue, app: Codeq) -> None:
+    created = app.create(queue.name, {"task": "chores.tasks.hang"}, max_attempts=1)
+    with queue.worker(time_limit=0.1):
+        assert "time limit" in str(app.wait(created.id, 60).error)
+        until(lambda: tasks.ORDER == ["started", "cancelled"], "the coroutine is cancelled")
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_a_cancellation_stops_a_coroutine(
+    queue: Queue,
+    app: Codeq,
+    force: bool,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    result = queue.enqueue(tasks.hang)
+    with queue.worker(lease=6, drain=0):
+        until(lambda: tasks.ORDER, "the coroutine runs")
+        app.cancel(result.id, "ordered twice", force=force)
+        until(lambda: "cancelled" in tasks.ORDER, "the coroutine is cancelled")
+        assert app.wait(result.id, 60).state == "CANCELLED"
+    result.refresh()
+    assert (result.errors[-1].exception_class, result.errors[-1].traceback) == (TaskCancelled, "ordered twice")
+    assert force or "state=FAILED" in caplog.text  # Django logs the status of `task_finished`.
+
+
+def test_a_stopping_worker_returns_the_task_of_a_coroutine(queue: Queue) -> None:
+    result = queue.enqueue(tasks.hang)
+    with queue.worker(drain=0, stop=30):
+        until(lambda: tasks.ORDER, "the coroutine runs")
+    result.refresh()
+    assert (tasks.ORDER, result.status, result.attempts) == (["started", "cancelled"], "READY", 0)
 
 
 def test_each_failed_attempt_has_its_error(queue: Queue) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from typing import Any
 
@@ -29,6 +30,16 @@ def enqueue_echo(value: str) -> str:
 @task(priority=10)
 async def own_id() -> str:
     return current_job().id
+
+
+@task
+async def hang() -> None:
+    ORDER.append("started")
+    try:
+        await asyncio.Event().wait()
+    except asyncio.CancelledError:
+        ORDER.append("cancelled")
+        raise
 
 
 @task(takes_context=True, priority=20)

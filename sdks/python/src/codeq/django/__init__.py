@@ -4,7 +4,7 @@
     TASKS = {"default": {"BACKEND": "codeq.django.CodeqBackend"}}
 
 Reading order: `backend`, `options`, `rules`, `payloads` (a call as a task of the server), `results`, `discovery`,
-`handler` (what workers run), `commit`, `checks`.
+`handler` (what workers run), `coroutines`, `commit`, `checks`.
 """
 
 from .backend import CodeqBackend

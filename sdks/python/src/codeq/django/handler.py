@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import inspect
 from collections.abc import Sequence
 from typing import Any
 
+from asgiref.sync import async_to_sync
 from django.core.exceptions import ImproperlyConfigured
 from django.db import reset_queries
 from django.tasks import TaskContext, TaskResultStatus, task_backends
@@ -18,9 +20,10 @@ from django.utils.json import normalize_json
 from ..app import Codeq
 from ..causes import stack_of
 from ..convert import Mismatch
-from ..job import Fail, Release, current_job
+from ..job import Fail, Interruption, Release, current_job
 from ..worker.identity import default_instance
 from .backend import CodeqBackend
+from .coroutines import until_interrupted
 from .discovery import discover
 from .options import worker_client
 from .payloads import Call
@@ -85,7 +88,8 @@ def _attempt(alias: str, instance: str) -> dict[str, Any]:
     try:
         value = _value_of(result)
     except BaseException as error:
-        _note_failure(result, error, is_last=stored.attempts >= stored.max_attempts)
+        is_cancelled = current_job().interruption is Interruption.CANCELLED
+        _note_failure(result, error, is_last=is_cancelled or stored.attempts >= stored.max_attempts)
         # Receivers read the exception from `sys.exc_info`. Their own errors must not change the outcome.
         task_finished.send_robust(sender, task_result=result)
         raise
@@ -96,7 +100,8 @@ def _attempt(alias: str, instance: str) -> dict[str, Any]:
 
 def _value_of(result: AnyResult) -> Any:
     context = [TaskContext(task_result=result)] if result.task.takes_context else []
-    value = result.task.call(*context, *result.args, **result.kwargs)
+    call = functools.partial(result.task.func, *context, *result.args, **result.kwargs)
+    value = async_to_sync(until_interrupted)(call) if inspect.iscoroutinefunction(result.task.func) else call()
     try:
         return normalize_json(value)
     except (TypeError, ValueError) as error:
