@@ -398,7 +398,9 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
 
 /// Decodes an operation if it is a claim. Others cost only a look at their first byte.
 pub(crate) fn decode_claim(bytes: &[u8]) -> Option<Claim<'_>> {
-    let Op::Claim(claim) = decode_kinds(bytes, &[CLAIM, CLAIM_WITH_OPTIONS])? else { return None };
+    let Op::Claim(claim) = decode_kinds(bytes, &[CLAIM, CLAIM_WITH_OPTIONS, CLAIM_RECORDING_INSTANCES])? else {
+        return None;
+    };
     Some(claim)
 }
 

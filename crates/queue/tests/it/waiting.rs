@@ -211,3 +211,16 @@ fn no_claim_waits_beside_a_task_for_it() {
         }
     }
 }
+
+/// Goal: a claim without a task waits in each of its encodings. Otherwise the leader would write it to the log again
+/// and again.
+#[test]
+fn each_form_of_a_claim_waits() {
+    let line = Line { shard: Shard::new(0), waiting: Vec::new(), leases: Vec::new() };
+    let plain = claim("w1", vec!["a"], ClaimOrder::Request);
+    let with_instance = Claim { instance: "web:7", ..plain.clone() };
+    let recorded = Claim { records_instances: true, ..with_instance.clone() };
+    for claim in [plain, with_instance, recorded] {
+        assert!(line.keys(&claim).is_some_and(|keys| !keys.is_empty()), "{claim:?}");
+    }
+}

@@ -28,6 +28,20 @@ async fn a_worker_is_listed_with_its_instances() {
     server.stop().await;
 }
 
+/// Goal: the claim of a process waits outside the log.
+#[tokio::test]
+async fn an_idle_worker_writes_nothing() {
+    let server = Running::open().await;
+    let client = server.client();
+    let written = async || client.get("/v1/codeq/raft/status").await.expect(200)["groups"][0]["commitIndex"].as_u64();
+    let before = written().await.expect("a number");
+    let claim = json!({"commands": ["mail"], "instance": "web:7", "waitSeconds": 1});
+    assert_eq!(client.post("/tasks/claim", claim).await.status, 204);
+    // A new leader writes a few entries of its own.
+    assert!(written().await < Some(before + 10));
+    server.stop().await;
+}
+
 const PROFILE: &str = "host=web.example, slots=8, run=5f3a9c01";
 
 /// Returns the only listed process, as soon as `waiting` of its claims wait.
