@@ -76,7 +76,14 @@ test("export and redrive the dead letters of a search", async ({ dashboard, clus
     await run(`codeq task create test.shops '${payload}' --max-attempts 1 --endpoints ${cluster.url}`);
     await work(cluster, "test.shops", { error: "closed" });
   }
+  // A list can be half a second behind.
+  const dead = async (): Promise<unknown[] | undefined> => {
+    const page = await call<TaskPage>(cluster.url, TOKENS.admin, "v1/codeq/dlq?command=test.shops&include=payload");
+    return page?.tasks.map((task) => task.payload);
+  };
+  await expect.poll(dead).toHaveLength(2);
   await open(dashboard, cluster.url, "dead?command=test.shops", "Dead letters");
+  await expect(dashboard.getByRole("rowheader")).toHaveCount(2);
   await dashboard.getByLabel("Payload contains").fill("north");
   await expect(dashboard.getByRole("rowheader")).toHaveText([/north/]);
   const saved = dashboard.waitForEvent("download");
@@ -88,12 +95,14 @@ test("export and redrive the dead letters of a search", async ({ dashboard, clus
   const dialog = dashboard.getByRole("dialog");
   const command = await (await commandIn(dialog)).innerText();
   expect(command).toContain("--payload-contains north");
+  // The dialog counts with a dry run, and a queue has one at a time.
+  const redrive = dialog.getByRole("button", { name: "Redrive 1 task" });
+  await expect(redrive).toBeEnabled();
   await run(`${command} --dry-run`);
-  await dialog.getByRole("button", { name: "Redrive 1 task" }).click();
+  await redrive.click();
   await dialog.getByRole("button", { name: "Start now" }).click();
   await expect(dialog).toContainText("Finished: 1 task redriven");
-  const left = await call<TaskPage>(cluster.url, TOKENS.admin, "v1/codeq/dlq?command=test.shops&include=payload");
-  expect(left?.tasks.map((task) => task.payload)).toEqual([{ shop: "south" }]);
+  await expect.poll(dead).toEqual([{ shop: "south" }]);
 });
 
 /** Goal: "all that match" means the tasks of the search, not those of its queue. */

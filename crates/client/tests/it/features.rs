@@ -28,7 +28,7 @@ async fn end(client: &Client, command: &str, outcome: Outcome) {
 }
 
 /// Waits for the end of an operation, and returns the number of changed tasks.
-async fn changed(client: &Client, started: Result<Operation, Error>) -> u64 {
+pub(crate) async fn changed(client: &Client, started: Result<Operation, Error>) -> u64 {
     let mut operation = started.expect("it starts");
     while operation.state == OperationState::Running {
         operation = client.operation(&operation.operation_id).await.expect("it is there");

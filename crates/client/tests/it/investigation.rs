@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::sync::{Barrier, Notify};
 use tokio::time::timeout;
 
+use crate::features::changed;
 use crate::worker::{LONG, create, finished};
 
 /// Returns the lines of each attempt without their times.
@@ -73,7 +74,7 @@ async fn tasks_are_found_by_their_payloads() {
     let all = TaskFilter::new;
     for filter in [all().payload_field("order.id", "15"), all().payload_contains("ada &"), all().short_id(&short_id)] {
         assert_eq!(ids(&client, filter.clone()).await, std::slice::from_ref(&id), "{filter:?}");
-        client.cancel_tasks(&Bulk::of(filter).dry_run()).await.unwrap();
+        changed(&client, client.cancel_tasks(&Bulk::of(filter).dry_run()).await).await;
     }
     let page = client.tasks(&all().payload_contains("nobody"), &Paging::default()).await.unwrap();
     assert_eq!((page.items.len(), page.scanned), (0, 2));
