@@ -41,8 +41,8 @@ pub fn cause(error: &reqwest::Error) -> String {
     innermost.map_or_else(|| "the request failed".to_owned(), ToString::to_string)
 }
 
-/// Parses the header `Retry-After`: seconds, or a date.
+/// Parses the header `Retry-After`: seconds, or a date. A date in the past asks for no delay.
 pub fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
-    let until = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
+    let until = || Some(httpdate::parse_http_date(text).ok()?.duration_since(now).unwrap_or_default());
     text.parse().ok().map(Duration::from_secs).or_else(until)
 }

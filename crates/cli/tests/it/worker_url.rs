@@ -93,8 +93,9 @@ fn the_response_determines_the_outcome() {
     drop(Posted::accept(&listener));
     assert_eq!(in_state(&server, &id, "DEAD")["errorType"], "no complete response");
 
-    // Without `Retry-After` the task returns after a few seconds, in its first attempt.
+    // After a date that has passed, and without `Retry-After`, the task soon returns in its first attempt.
     let id = server.create("work", "1", &["--max-attempts", "1"]);
+    Posted::accept(&listener).answer("503 Away\r\nRetry-After: Wed, 21 Oct 2015 07:28:00 GMT", "");
     Posted::accept(&listener).answer("429 Later", "");
     let again = Posted::accept(&listener);
     assert_eq!((&again.task()["id"], &again.task()["attempts"]), (&json!(id), &json!(1)));
@@ -145,6 +146,20 @@ fn the_worker_waits_for_the_application() {
     server.line(&format!("task cancel {id}"));
     assert_eq!(posted.stream.read(&mut [0]).unwrap_or_default(), 0);
     assert_eq!(in_state(&server, &id, "CANCELLED")["attempts"], 1);
+    assert_eq!(worker.stop(Signal::SIGTERM).status, Some(0));
+    server.stop();
+}
+
+/// Goal: the wait for an application that is away ends before the time limit of the attempt, which would use it up.
+#[test]
+fn a_task_with_a_time_limit_is_returned_in_time() {
+    let (server, [port]) = (MemoryServer::start(&[]), free_ports());
+    let id = server.create("work", "1", &["--max-attempts", "1", "--attempt-timeout", "9s"]);
+    let worker = worker(&server, &format!("http://127.0.0.1:{port}"), &[]);
+    let task = || server.json(&["task", "get", &id]);
+    let first = eventually("a claim", || task()["leaseUntil"].as_str().map(str::to_owned));
+    let next = eventually("the lease ends", || Some(task()).filter(|task| task["leaseUntil"] != first));
+    assert_ne!(next["state"], "DEAD");
     assert_eq!(worker.stop(Signal::SIGTERM).status, Some(0));
     server.stop();
 }

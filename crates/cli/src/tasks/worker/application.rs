@@ -12,7 +12,7 @@ use reqwest::header::{CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde_json::value::RawValue;
 use tls::ClientTls;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use crate::output;
 use crate::tasks::worker::environment::dependencies;
@@ -23,7 +23,7 @@ use crate::tasks::worker::result::Output;
 const CONNECT: Duration = Duration::from_secs(5);
 /// How long an idle connection is kept. Some servers close it after 2 s, which would fail an attempt that starts then.
 const IDLE: Duration = Duration::from_secs(1);
-/// How long a task waits for an application that accepts no connections, before other workers can claim it.
+/// Longest time that a task waits for an application that accepts no connections, before other workers can claim it.
 const UNREACHABLE: Duration = Duration::from_secs(10);
 const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The delay after 429 without `Retry-After`, and the range of the delays that an application can ask for.
@@ -71,15 +71,19 @@ impl Application {
     /// A request without a connection has had no effect. It costs no attempt, so that a deployment of the application
     /// makes no dead letters.
     async fn post(&self, task: &Task, body: &Bytes) -> Result<Response, Failure> {
-        let begun = Instant::now();
-        while begun.elapsed() < UNREACHABLE {
+        // The first lease is not longer than the time limit of the attempt, which the wait must not reach.
+        let until = Instant::now() + UNREACHABLE.min(Duration::from_millis(task.lease_ms / 3));
+        loop {
             match self.request(task, body).send().await {
                 Err(error) if error.is_connect() => {
                     if !self.is_unreachable.swap(true, Ordering::Relaxed) {
                         let why = outbound::cause(&error);
                         output::note(&format!("cannot connect to the application: {why}; retrying"));
                     }
-                    sleep(CONNECT_RETRY_DELAY).await;
+                    sleep_until(until.min(Instant::now() + CONNECT_RETRY_DELAY)).await;
+                    if Instant::now() >= until {
+                        return Err(Failure::release());
+                    }
                 }
                 sent => {
                     if self.is_unreachable.swap(false, Ordering::Relaxed) {
@@ -89,7 +93,6 @@ impl Application {
                 }
             }
         }
-        Err(Failure::release())
     }
 
     fn request(&self, task: &Task, body: &Bytes) -> RequestBuilder {

@@ -65,12 +65,14 @@ fn line(event: &WorkerEvent) -> Option<String> {
     })
 }
 
-/// The exit status of the program and the last line that it printed.
+/// The exit status of a program and the last line that it printed, or the first line of a response.
 fn one_line(error: &str) -> String {
     let (first, rest) = error.trim().split_once('\n').unwrap_or((error, ""));
     match rest.lines().next_back() {
-        None => first.into(),
-        Some(last) => format!("{}: {}", first.split(": ").next().unwrap_or_default(), last.trim()),
+        Some(last) if !first.starts_with("HTTP ") => {
+            format!("{}: {}", first.split(": ").next().unwrap_or_default(), last.trim())
+        }
+        _ => first.trim_end().into(),
     }
 }
 
@@ -105,5 +107,6 @@ mod tests {
         check("exit status 7", "exit status 7");
         check("exit status 7: no such address", "exit status 7: no such address");
         check("exit status 1: Traceback:\n  File \"x\"\nValueError: y\n", "exit status 1: ValueError: y");
+        check("HTTP 500: no such order\r\n  at line 7", "HTTP 500: no such order");
     }
 }

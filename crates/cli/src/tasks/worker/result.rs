@@ -34,7 +34,7 @@ impl Output {
             return Err(Failure::permanent(format!("{code}: {name} exceeds {RESULT_BYTES_MAX} bytes")));
         }
         let text = self.text();
-        match serde_json::from_str::<Box<RawValue>>(text.trim()) {
+        match serde_json::from_str::<Box<RawValue>>(text.trim_start_matches('\u{feff}').trim()) {
             _ if str::from_utf8(&self.bytes).is_err() => {
                 Ok(to_raw_value(&json!({"output": text.trim_end(), "invalidUtf8": true}))?)
             }
@@ -56,6 +56,7 @@ mod tests {
             assert_eq!(printed.result("it").expect("it becomes one").get(), expected);
         };
         check("{\"a\": 12345678901234567890123}\n", "{\"a\": 12345678901234567890123}");
+        check("\u{feff}{}", "{}");
         check("", "{\"output\":\"\"}");
         check("two\nlines\n", "{\"output\":\"two\\nlines\"}");
         check("[1]", "{\"output\":\"[1]\"}");
