@@ -28,6 +28,8 @@ OUTAGE_MAX = 900.0
 """Time in seconds for which a worker tries to store the outcome of a task. It is long because finished work would be lost."""
 CHORD_LIFETIME_MIN = 86400.0
 """Time in seconds that a header may take if `result_expires` is shorter and `result_chord_expires` is not set."""
+CALLBACK_PAUSE = 9
+"""How many times its own duration passes before `on_interval` runs again. That of `get` reads each pending task of a header."""
 
 Meta = dict[str, Any]
 """The state of a task with its result, as Celery stores it."""
@@ -115,6 +117,7 @@ class Backend(KeyValueStoreBackend):
         """Yields tasks as they end. Waits at the server for one of them, and reads the others every `interval` seconds."""
         until, rounds = time.monotonic() + (math.inf if timeout is None else timeout), 0
         pending: dict[str, Value | None] = dict.fromkeys(task_ids)
+        callback_due = 0.0
         while pending:
             entries = self._entries.read([self.get_key_for_task(task_id).decode() for task_id in pending])
             for task_id, entry in zip(list(pending), entries, strict=True):
@@ -130,8 +133,9 @@ class Backend(KeyValueStoreBackend):
             rounds += 1
             if not pending or rounds == max_iterations:
                 return
-            if on_interval:
+            if on_interval and (begun := time.monotonic()) >= callback_due:
                 on_interval()
+                callback_due = begun + (time.monotonic() - begun) * (1 + CALLBACK_PAUSE)
             if (left := until - time.monotonic()) <= 0:
                 raise ResultTimeout("The operation timed out.")
             self._entries.wait(awaited, min(left, interval or 0.5))

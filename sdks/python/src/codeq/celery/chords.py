@@ -21,7 +21,7 @@ from celery.exceptions import ChordError
 from .entries import Entries, Value
 
 EXPIRED = "results of the header have expired; raise result_chord_expires"
-HINT_EVERY = 8
+HINT_EVERY = 2
 """Number of records after which a worker stores where the list ends, so that the others need not try the earlier places."""
 ROUND_LIFETIMES = 10
 """How many times longer than the records the entries about a round are kept."""
