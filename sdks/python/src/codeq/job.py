@@ -41,7 +41,7 @@ class Interruption(str, Enum):
     LEASE_LOST = "lease_lost"
     """The lease has expired or was ended. Another worker may already have the task, and the server refuses the result."""
     CANCELLED = "cancelled"
-    """A client asked to cancel the task. The handler may still complete it; with any other outcome, the task is cancelled."""
+    """A client asked to cancel the task. The handler may still complete or fail it; any other outcome cancels it."""
     STOPPING = "stopping"
     """The worker is stopping. It returns the tasks whose handlers do not end in time."""
     TIMED_OUT = "timed_out"
