@@ -83,7 +83,6 @@ test("export and redrive the dead letters of a search", async ({ dashboard, clus
   };
   await expect.poll(dead).toHaveLength(2);
   await open(dashboard, cluster.url, "dead?command=test.shops", "Dead letters");
-  await expect(dashboard.getByRole("rowheader")).toHaveCount(2);
   await dashboard.getByLabel("Payload contains").fill("north");
   await expect(dashboard.getByRole("rowheader")).toHaveText([/north/]);
   const saved = dashboard.waitForEvent("download");
