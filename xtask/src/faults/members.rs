@@ -259,15 +259,15 @@ fn pause(rng: &mut SplitMix) {
     std::thread::sleep(Duration::from_millis(rng.below(40)));
 }
 
-/// A leader that stepped down must not be elected again before its hold time ends, even if its successor is killed.
+/// A leader that stepped down leaves the leadership to the third node, even if its successor is killed. If that node
+/// lacks entries, only the former leader can win the election. It then hands over as soon as the node has caught up.
 fn stays_out(cluster: &mut Cluster) -> Result<()> {
     let former = cluster.leader()?;
     act(cluster, former, "POST", "/cluster/leader/step-down", &json!({ "holdMs": 30_000 }))?;
     let next = cluster.leader_of(&Cluster::others(former))?;
     cluster.kill(next)?;
-    let places: Vec<usize> = (0..NODES).filter(|place| *place != next).collect();
-    let last = cluster.leader_of(&places)?;
-    ensure!(last != former, "{} leads again before its hold time ended", NAMES[former]);
+    let third: Vec<usize> = (0..NODES).filter(|place| ![former, next].contains(place)).collect();
+    let last = cluster.leader_of(&third).with_context(|| format!("{} has stepped down", NAMES[former]))?;
     println!("{} stepped down, killed {}, new leader {}", NAMES[former], NAMES[next], NAMES[last]);
     cluster.spawn(next)
 }
