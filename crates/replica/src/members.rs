@@ -132,9 +132,9 @@ impl Members {
     }
 
     /// Returns whether the member is a learner because it was demoted or admitted as a replica. Making it a learner
-    /// again clears this.
+    /// again clears this. The last voter has the mark if two demotions have raced, but consensus keeps it a voter.
     pub fn is_demoted(&self, id: u64) -> bool {
-        self.demoted.contains(&id)
+        self.demoted.contains(&id) && !self.configuration.voters.contains(&id)
     }
 
     /// Returns the members that this one replaces: the one that it was assigned to replace, and earlier data
@@ -354,6 +354,15 @@ mod tests {
         members.apply(&[MemberChange::AddLearner(2)], vec![], both);
         members.apply(&[MemberChange::Remove(2)], vec![], configuration(&[1], &[]));
         assert!(!members.is_demoted(2));
+    }
+
+    /// Goal: after a demotion that consensus has refused, the last voter goes on leading and changing members.
+    #[test]
+    fn the_last_voter_is_not_demoted() {
+        let mut members = Members::of_voters([member(1, "a"), member(2, "b")]);
+        members.apply(&[MemberChange::AddLearner(2)], vec![], configuration(&[1], &[2]));
+        members.apply(&[MemberChange::AddLearner(1)], vec![], configuration(&[1], &[2]));
+        assert!(members.is_demoted(2) && !members.is_demoted(1));
     }
 
     /// Goal: the assignment to replace a voter survives a restart, and ends when that voter is removed otherwise.
