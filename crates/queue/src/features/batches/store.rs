@@ -270,8 +270,11 @@ impl Feature for Batches {
         Some(Box::new((self.archive.saved(), std::mem::take(&mut self.garbage))))
     }
 
-    fn next_due(&self, _: Stamps) -> NextDue {
-        NextDue { schedule: self.next_page_at(), ..NextDue::default() }
+    /// An entry moves one page, so another one can be due already. A leader proposes no entry for a past time, which
+    /// would also hide the later deadlines of the shard.
+    fn next_due(&self, now: Stamps) -> NextDue {
+        let schedule = self.next_page_at().map(|time| time.max(now.schedule + Millis(1)));
+        NextDue { schedule, ..NextDue::default() }
     }
 
     /// Refuses new tasks while many wait in memory. They can all start at once, and then exist three times.
