@@ -156,20 +156,24 @@ pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
 
 /// Repeats `look` until it returns a value. For state that a process does not report.
 pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+    until_ok(|| ask().with_context(|| format!("it never came to this: {what}")))
+}
+
+/// Repeats `ask` until it succeeds. Panics with its last error at the time limit.
+fn until_ok<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> T {
     let attempt = || {
         let begun = Instant::now();
-        ask().ok_or_else(|| {
-            // A question may start a process. Leave most of the time to the servers and the other tests.
-            std::thread::sleep((begun.elapsed() * 3).min(Duration::from_millis(250)));
-            anyhow::anyhow!("it never came to this: {what}")
-        })
+        // A question may start a process. Leave most of the time to the servers and the other tests.
+        ask().inspect_err(|_| std::thread::sleep((begun.elapsed() * 3).min(Duration::from_millis(250))))
     };
     harness::eventually(LONG, attempt).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// Waits until a server is ready.
 pub(crate) fn ready(addr: &str) {
-    eventually(&format!("{addr} is ready"), || {
-        request(addr, "/readyz", None, None).ok().filter(|answer| answer.status == 200)
+    until_ok(|| {
+        let answer = request(addr, "/readyz?verbose", None, None).with_context(|| format!("{addr} does not answer"))?;
+        anyhow::ensure!(answer.status == 200, "{addr} is not ready: {}", answer.body);
+        Ok(())
     });
 }
