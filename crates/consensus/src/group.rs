@@ -1,6 +1,7 @@
 //! One Raft group.
 
 mod early;
+mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -8,7 +9,7 @@ use base::limits::PRESENT_LOG_BYTES_MAX;
 use base::log::{Entry, HardState};
 use base::{Index, ShardId, Term};
 use raft::eraftpb::MessageType;
-use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
+use raft::{Config, ProgressState, RawNode, ReadOnlyOption, StateRole};
 use slog::{Discard, Logger, o};
 
 use crate::codec::{LEAVE, Message, SnapshotOf, from_log, to_log};
@@ -417,6 +418,7 @@ impl Group {
         if !self.screen(&message.0) {
             return;
         }
+        self.follow_withdrawal(&message.0);
         // The only errors are for messages from unknown members and for local messages. Both are ignored.
         let summary = MessageSummary::of(&message.0, &self.node);
         self.watched(&Trigger::Step(summary), |node| drop(node.step(message.0)));
@@ -546,35 +548,9 @@ impl Group {
         self.tame_timeout();
     }
 
-    /// Requests a snapshot from the leader, although the leader could send entries. Returns false if the request is
-    /// currently impossible.
-    pub fn request_snapshot(&mut self) -> bool {
-        let asked = self.node.request_snapshot().is_ok();
-        self.wants_snapshot &= !asked;
-        self.tame_timeout();
-        asked
-    }
-
-    /// Requests a snapshot like [`Group::request_snapshot`], or withdraws that request. Call it with every tick. This
-    /// member stores no entries until the snapshot arrives or the request is withdrawn.
-    pub fn want_snapshot(&mut self, is_wanted: bool) {
-        if is_wanted && self.request_snapshot() {
-            self.wants_snapshot = true;
-        } else if !is_wanted && std::mem::take(&mut self.wants_snapshot) {
-            self.node.raft.pending_request_snapshot = raft::INVALID_INDEX;
-        }
-    }
-
     /// Handles a failed delivery to a member. The leader probes the end of the member's log before it sends more.
     pub fn on_unreachable(&mut self, member: u64) {
         self.node.report_unreachable(member);
-        self.tame_timeout();
-    }
-
-    /// Handles the end of a snapshot transfer to a member.
-    pub fn on_snapshot_sent(&mut self, member: u64, arrived: bool) {
-        let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
-        self.node.report_snapshot(member, status);
         self.tame_timeout();
     }
 

@@ -30,6 +30,8 @@ struct Cluster {
     full: BTreeSet<u64>,
     /// Whether members receive snapshots but do not install them.
     installs_slowly: bool,
+    /// Whether every transfer of a snapshot fails.
+    loses_snapshots: bool,
 }
 
 fn config(id: u64, seed: u64) -> GroupConfig {
@@ -69,7 +71,7 @@ impl Cluster {
         let wire = VecDeque::new();
         let trace = Vec::new();
         let full = BTreeSet::new();
-        Cluster { members, wire, trace, cut_off: None, full, installs_slowly: false }
+        Cluster { members, wire, trace, cut_off: None, full, installs_slowly: false, loses_snapshots: false }
     }
 
     /// Returns a group with one leading member, and others that no group contains yet.
@@ -152,8 +154,11 @@ impl Cluster {
             let to = message.to() as usize - 1;
             if message.snapshot().is_some() {
                 let from = message.from() as usize - 1;
+                self.members[from].group.on_snapshot_sent(message.to(), !self.loses_snapshots);
+                if self.loses_snapshots {
+                    continue;
+                }
                 self.members[to].saved = self.members[from].saved.clone();
-                self.members[from].group.on_snapshot_sent(message.to(), true);
             }
             self.members[to].group.step(message);
         }
@@ -865,10 +870,25 @@ fn a_withdrawn_request_for_a_snapshot_restores_the_quorum() {
         |cluster: &Cluster| cluster.members[0].group.status().commit == cluster.members[0].group.status().last;
     assert!(!is_committed(&cluster));
     cluster.members[1].group.want_snapshot(false);
-    cluster.tick(2);
-    cluster.save(0, 1 << 20);
     cluster.tick(6);
     assert!(is_committed(&cluster));
+}
+
+/// Goal: after a withdrawn request, a new leader sends entries, although it has never learned where the member's log
+/// ends. Method: no snapshot arrives, and the leader's log does not begin at the first entry.
+#[test]
+fn a_request_that_outlasts_its_leader_can_be_withdrawn() {
+    let mut cluster = with_checkpoint();
+    cluster.save(2, 0);
+    cluster.loses_snapshots = true;
+    cluster.members[1].group.want_snapshot(true);
+    cluster.members[0].group.transfer_to(3);
+    cluster.tick(6);
+    assert_eq!(cluster.leader(), Some(2));
+    assert_ne!(cluster.members[1].applied, cluster.members[2].applied);
+    cluster.members[1].group.want_snapshot(false);
+    cluster.tick(6);
+    assert_eq!(cluster.members[1].applied, cluster.members[2].applied);
 }
 
 /// Goal: a member that has requested a snapshot refuses one that lacks entries that it has acknowledged. Method: the
