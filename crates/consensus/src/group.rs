@@ -671,7 +671,9 @@ impl Group {
         let log = self.node.store();
         let index = log.checkpoint().0;
         let needed_by = |member: &Progress| {
-            let has = member.matched.max(member.snapshot.unwrap_or_default()).0;
+            // After a withdrawn request, the member continues from its own log.
+            let snapshot = member.snapshot.filter(|_| self.requested_end(member.id).is_none());
+            let has = member.matched.max(snapshot.unwrap_or_default()).0;
             has.max(bytes_max(self, member).map_or(0, |bytes| log.start_of_last(bytes, index)))
         };
         let needed = self.progress().iter().map(needed_by).min().unwrap_or(index);

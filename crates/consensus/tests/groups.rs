@@ -891,6 +891,28 @@ fn a_request_that_outlasts_its_leader_can_be_withdrawn() {
     assert_eq!(cluster.members[1].applied, cluster.members[2].applied);
 }
 
+/// Goal: a leader keeps the entries that a member lacks until the snapshot that it has requested has arrived. Method:
+/// the leader saves a checkpoint during a transfer, which then fails.
+#[test]
+fn a_requested_snapshot_does_not_shorten_the_log() {
+    let mut cluster = with_checkpoint();
+    cluster.cut_off = Some(2);
+    cluster.propose(0, "missed");
+    cluster.save(0, 1 << 20);
+    cluster.members[1].group.want_snapshot(true);
+    let work = cluster.members[1].group.work();
+    let requests = [work.messages, work.messages_after_sync].concat();
+    requests.into_iter().for_each(|request| cluster.members[0].group.step(request));
+    cluster.settle();
+    assert!(cluster.members[0].group.progress().iter().any(|member| member.snapshot.is_some()));
+    cluster.save(0, 1 << 20);
+    cluster.members[0].group.on_snapshot_sent(2, false);
+    cluster.members[1].group.want_snapshot(false);
+    (cluster.cut_off, cluster.loses_snapshots) = (None, true);
+    cluster.tick(6);
+    assert_eq!(cluster.members[1].applied, cluster.members[0].applied);
+}
+
 /// Goal: a member that has requested a snapshot refuses one that lacks entries that it has acknowledged. Method: the
 /// answer to an earlier request arrives again.
 #[test]

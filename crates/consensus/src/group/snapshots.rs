@@ -41,17 +41,25 @@ impl Group {
         }
     }
 
+    /// Returns the end of a member's log, within this leader's, while the member is sent a snapshot at its request.
+    pub(super) fn requested_end(&self, member: u64) -> Option<u64> {
+        let progress = self.node.raft.prs().get(member)?;
+        let requested = progress.pending_request_snapshot;
+        let is_sent = progress.state == ProgressState::Snapshot && requested != INVALID_INDEX;
+        is_sent.then(|| requested.min(self.node.raft.raft_log.last_index()))
+    }
+
     /// Handles the end of a snapshot transfer to a member.
     pub fn on_snapshot_sent(&mut self, member: u64, arrived: bool) {
-        let sent = self.node.raft.prs().get(member).filter(|progress| progress.state == ProgressState::Snapshot);
-        // A request names the end of the member's log.
-        let requested = sent.map_or(INVALID_INDEX, |progress| progress.pending_request_snapshot);
-        let end = requested.min(self.node.raft.raft_log.last_index());
+        let end = self.requested_end(member);
         let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.node.report_snapshot(member, status);
         // After a failure, the `raft` crate probes from the last acknowledgement. A new leader may have none, and would
         // conclude that the member needs a snapshot in any case.
-        if !arrived && let Some(progress) = self.node.raft.mut_prs().get_mut(member) {
+        if !arrived
+            && let Some(end) = end
+            && let Some(progress) = self.node.raft.mut_prs().get_mut(member)
+        {
             progress.next_idx = progress.next_idx.max(end + 1);
         }
         self.tame_timeout();
