@@ -85,6 +85,11 @@ impl Leadership {
         self.barred = barred;
     }
 
+    /// Returns the last value of [`Leadership::bar`].
+    pub fn is_barred(&self) -> bool {
+        self.barred
+    }
+
     /// Sets the members to which this node transfers no group unless it must.
     pub fn avoid(&mut self, members: BTreeSet<u64>) {
         self.avoided = members;

@@ -20,7 +20,9 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         let records = self.node.runner.replica.members(RECORDS);
         match () {
             () if self.node.leadership.gives_away() => why::SHUTDOWN,
-            () if self.node.leadership.is_out(now) || self.asked_over.contains(&shard) => why::OPERATOR,
+            () if self.asked_over.contains(&shard) => why::OPERATOR,
+            () if self.node.leadership.is_barred() => why::STORAGE,
+            () if self.node.leadership.is_out(now) => why::OPERATOR,
             () if records.is_demoted(self.state.me) || records.get(self.state.me).is_none() => why::REMOVED,
             () => why::BALANCE,
         }

@@ -31,6 +31,8 @@ pub(crate) mod why {
     pub(crate) const SHUTDOWN: &str = "shutdown";
     /// An operator requested the transfer.
     pub(crate) const OPERATOR: &str = "operator";
+    /// The node's disk is full, or its data is damaged.
+    pub(crate) const STORAGE: &str = "storage";
     /// The node is no longer a voter.
     pub(crate) const REMOVED: &str = "removed";
     /// Leaders are balanced across the nodes.
@@ -40,6 +42,7 @@ pub(crate) mod why {
     pub(crate) fn sentence(reason: &str) -> &'static str {
         match reason {
             SHUTDOWN => "node shutdown",
+            STORAGE => "full disk or damaged data",
             REMOVED => "no longer a voter",
             BALANCE => "leader balancing",
             _ => "operator request",
