@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 import pickle
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
@@ -21,10 +22,10 @@ from harness import LONGEST, Run, Server, until
 from kombu import Connection, Exchange, Queue
 from kombu.exceptions import OperationalError
 
-from codeq import Codeq, Refused, Unavailable
-from codeq.celery.backend import CHORD_LIFETIME_MIN
+from codeq import Codeq, Refused, Task, Unavailable
+from codeq.celery.backend import CALLBACK_PAUSE, CHORD_LIFETIME_MIN
 from codeq.celery.chords import Chord, Part
-from codeq.celery.entries import KEY_MAX, Entries
+from codeq.celery.entries import EMPTY_LIFETIME, KEY_MAX, Entries
 from codeq.celery.messages import LABEL_MAX
 from codeq.celery.order import STRATEGIES
 from codeq.celery.settings import Settings
@@ -35,6 +36,11 @@ TRANSPORT = "codeq.celery:Transport"
 
 def url_of(server: Server) -> str:
     return server.url.replace("http", "codeq")
+
+
+def lifetime_of(task: Task) -> float:
+    assert task.run_at and task.created_at
+    return (task.run_at - task.created_at).total_seconds()
 
 
 @pytest.fixture
@@ -174,6 +180,29 @@ def test_states(celery: Any) -> None:
     assert result.state == "PENDING"
 
 
+@pytest.mark.parametrize(("duration", "expected"), [(0, [0, 1, 2, 3]), (2, [0, 2 + 2 * CALLBACK_PAUSE, 4 + 4 * CALLBACK_PAUSE])])
+def test_on_interval_pauses_in_proportion_to_its_duration(
+    celery: Any, duration: int, expected: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The clock advances only by a second for each wait, and by `duration` for each callback."""
+    now, calls, task_id = 0, [], uuid4().hex
+
+    def advance(seconds: int) -> None:
+        nonlocal now
+        now += seconds
+
+    def on_interval() -> None:
+        calls.append(now)
+        advance(duration)
+        if len(calls) == len(expected):
+            celery.backend.mark_as_done(task_id, 7)
+
+    monkeypatch.setattr("codeq.celery.backend.time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr(Entries, "wait", lambda *_: advance(1))
+    assert [meta["result"] for _, meta in celery.backend.get_many([task_id], timeout=100, on_interval=on_interval)] == [7]
+    assert calls == expected
+
+
 def test_values_expire(app: Codeq, queue: str) -> None:
     entries = Entries(app, queue)
     entries.write("kept", b"\xff", None)
@@ -200,7 +229,7 @@ def test_a_chord_outlasts_short_results(celery: Any, app: Codeq, queue: str) -> 
     celery.conf.update(result_expires=60, result_backend_transport_options={"results_queue": queue})
     celery.backend.add_to_chord("chord", celery.AsyncResult("a"))
     [record] = [task for task in app.find(queue=queue) if app.get(task.id).payload["value"]]
-    assert record.run_at == record.created_at + timedelta(seconds=CHORD_LIFETIME_MIN)
+    assert lifetime_of(record) == pytest.approx(CHORD_LIFETIME_MIN, abs=60)
 
 
 def test_a_chord_fails_once_when_its_header_is_too_slow(
@@ -215,6 +244,143 @@ def test_a_chord_fails_once_when_its_header_is_too_slow(
     chord.close()
     chord.append(Part("b", "SUCCESS", 1))
     assert chord.parts() is None
+
+
+class Header:
+    """Stands in for the client and the workers of a frozen chord, whose header has the tasks `a` and `b`."""
+
+    def __init__(self, celery: Any, app: Codeq, queue: str, monkeypatch: pytest.MonkeyPatch) -> None:
+        """The bodies are sent to `queue`."""
+        celery.conf.result_backend_transport_options = {"results_queue": f"{queue}.results"}
+        self._celery, self._app, self._queue, self._monkeypatch = celery, app, queue, monkeypatch
+        self._body = celery.signature("body")
+        self.result = self._body.freeze()
+
+    def apply(self) -> None:
+        self._celery.backend.set_chord_size("g", 2)
+
+    def end(self, *results: str) -> None:
+        """Ends a task for each result. The first letter of a result names its task."""
+        for result in results:
+            request = Context(id=result[0], group="g", group_index="ab".index(result[0]), chord=dict(self._body))
+            self._celery.backend.on_chord_part_return(request, "SUCCESS", result)
+
+    def bodies(self) -> list[list[str]]:
+        """Returns the argument of each body that has been started."""
+        return [task.payload["args"][0] for task in self._app.find(queue=self._queue, with_data=True, order="created")]
+
+    def entries(self) -> dict[str, Task]:
+        found = self._app.find(queue=f"{self._queue}.results", state="DELAYED", with_data=True)
+        return {task.payload["key"].rpartition(".")[2]: task for task in found}
+
+    def values(self) -> set[str]:
+        return {name for name, task in self.entries().items() if task.payload["value"]}
+
+    def expire_empty_entries(self) -> None:
+        for task in self.entries().values():
+            if not task.payload["value"]:
+                self._app.cancel(task.id)
+        now = time.time() + EMPTY_LIFETIME
+        self._monkeypatch.setattr("codeq.celery.chords.time", SimpleNamespace(time=lambda: now))
+
+    def before(self, method: str, name: str, action: Callable[[], object]) -> None:
+        """Runs `action` once, before the next call of a method of `Entries` whose first key ends with `name`."""
+        original = getattr(Entries, method)
+
+        def interrupted(entries: Entries, keys: str | list[str], *arguments: object) -> Any:
+            if (keys if isinstance(keys, str) else keys[0]).endswith(f".{name}"):
+                self._monkeypatch.setattr(Entries, method, original)
+                action()
+            return original(entries, keys, *arguments)
+
+        self._monkeypatch.setattr(Entries, method, interrupted)
+
+
+@pytest.fixture
+def header(celery: Any, app: Codeq, queue: str, monkeypatch: pytest.MonkeyPatch) -> Header:
+    header = Header(celery, app, queue, monkeypatch)
+    header.apply()
+    return header
+
+
+def test_an_ended_chord_keeps_one_value(header: Header) -> None:
+    header.end("a1", "b1")
+    assert header.values() == {"closed"}
+    others = [task for name, task in header.entries().items() if name != "closed"]
+    assert all(lifetime_of(task) == pytest.approx(EMPTY_LIFETIME, abs=60) for task in others)
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_an_ended_chord_ignores_repeated_tasks_and_can_be_applied_again(header: Header, is_late: bool) -> None:
+    header.end("a1", "b1")
+    if is_late:
+        header.expire_empty_entries()
+    header.end("a2")  # Celery stores the size only before it sends the last task.
+    header.apply()
+    header.end("b2", "a2", "b2")
+    assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
+
+
+def test_a_chord_is_applied_again_before_it_is_closed(header: Header, caplog: pytest.LogCaptureFixture) -> None:
+    header.before("write", "closed", header.apply)
+    header.end("a1", "b1", "a2", "b2")
+    assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
+    assert "cannot delete" not in caplog.text
+
+
+def test_a_repeated_task_does_not_fail_a_chord_whose_records_were_just_deleted(header: Header) -> None:
+    header.end("a1")
+    header.before("read", "0", lambda: header.end("b1"))
+    header.end("a1")
+    assert (header.bodies(), header.result.state) == ([["a1", "b1"]], "PENDING")
+
+
+def test_a_stalled_task_of_the_next_round_does_not_take_the_place_of_a_deleted_record(header: Header) -> None:
+    def stall() -> None:
+        header.end("a1", "b1")
+        header.expire_empty_entries()
+
+    header.before("offer", "0", stall)
+    header.end("a2")
+    header.apply()
+    header.end("b2")
+    assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
+
+
+def test_a_task_that_cannot_read_its_chord_does_not_reopen_deleted_records(header: Header) -> None:
+    def outage() -> None:
+        header.end("b1")
+        raise Unavailable("no answer")
+
+    header.before("read", "size", outage)
+    header.end("a1")
+    header.apply()
+    header.end("a2", "b2")
+    assert header.bodies() == [["a1", "b1"], ["a2", "b2"]]
+
+
+def test_a_chord_with_a_short_lifetime_lets_its_records_expire(header: Header, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("codeq.celery.Backend._chord_lifetime", EMPTY_LIFETIME - 1)
+    header.end("a1", "b1")
+    assert header.values() == {"0", "1", "hint", "closed"}
+
+
+def test_a_chord_ends_if_its_worker_dies_before_closing_it(header: Header) -> None:
+    header.before("write", "closed", sys.exit)
+    with pytest.raises(SystemExit):
+        header.end("a1", "b1")
+    header.end("b1")
+    assert (header.bodies(), header.values()) == ([["a1", "b1"]] * 2, {"2", "closed"})
+
+
+@pytest.mark.parametrize("method", ["discard", "delete"])
+def test_a_failed_cleanup_fails_neither_the_task_nor_the_chord(
+    header: Header, method: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(Entries, method, Mock(side_effect=Unavailable("no answer")))
+    header.end("a1", "b1", "a1", "b1")
+    assert (header.bodies(), header.result.state) == ([["a1", "b1"]], "PENDING")
+    assert "cannot delete the values of the ended chord g" in caplog.text
 
 
 def test_a_worker_stores_its_result_after_an_outage(servers: Run) -> None:

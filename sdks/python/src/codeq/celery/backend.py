@@ -79,7 +79,7 @@ class Backend(KeyValueStoreBackend):
 
     def delete(self, key: bytes) -> None:
         """Deletes a value."""
-        self._entries.write(key.decode(), None, None)
+        self._entries.delete([key.decode()])
 
     def _store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **_: Any) -> Any:
         # The inherited method reads first, because a success is final. An offer does both in one request if the key is new.
@@ -173,7 +173,11 @@ class Backend(KeyValueStoreBackend):
             log.exception("the chord %s has failed", request.group)
             failure = error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), failure)
-        chord.close()
+        if chord.close():
+            try:
+                chord.clean_up()
+            except Exception as error:
+                log.warning("cannot delete the values of the ended chord %s; they expire later: %s", request.group, error)
 
     def _join(self, group_id: str, parts: list[Part]) -> Any:
         """Returns the argument of the body. Raises if a task has failed."""

@@ -54,9 +54,17 @@ class Entries:
         """Stores `value` unless the key has an entry, even an empty one. Returns the entry that the key has afterwards."""
         return self._create([self._task(key, value, lifetime, "untilEnded")])[0]
 
-    def write(self, key: str, value: Value | None, lifetime: float | None) -> None:
-        """Stores `value`. `None` deletes the value of the key."""
-        self._create([self._task(key, value, EMPTY_LIFETIME if value is None else lifetime, "replace")])
+    def write(self, key: str, value: Value, lifetime: float | None) -> None:
+        """Stores `value`."""
+        self._create([self._task(key, value, lifetime, "replace")])
+
+    def delete(self, keys: Sequence[str]) -> None:
+        """Replaces the entry of each key with an empty one."""
+        self._create([self._task(key, None, EMPTY_LIFETIME, "replace") for key in keys])
+
+    def discard(self, entry: Entry) -> None:
+        """Removes `entry`. If another entry has replaced it, that one remains."""
+        self._client.cancel(entry.task_id)
 
     def wait(self, entry: Entry, timeout: float) -> None:
         """Waits until `entry` is replaced or has expired, or for `timeout` seconds."""
