@@ -102,11 +102,15 @@ def test_coroutines_enqueue_run_and_read(queue: Queue) -> None:
     assert read.return_value == result.id
 
 
-def test_a_coroutine_stops_at_its_time_limit(queue: Queue, app: Codeq) -> None:
+def test_a_coroutine_stops_at_its_time_limit(
+    queue: Queue, app: Codeq, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("codeq.worker.threads.CANCEL_WAIT", 600)
     created = app.create(queue.name, {"task": "chores.tasks.hang"}, max_attempts=1)
     with queue.worker(time_limit=0.1):
         assert "time limit" in str(app.wait(created.id, 60).error)
         until(lambda: tasks.ORDER == ["started", "cancelled"], "the coroutine is cancelled")
+    assert "still runs" not in caplog.text
 
 
 @pytest.mark.parametrize("force", [False, True])

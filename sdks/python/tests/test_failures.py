@@ -171,6 +171,7 @@ def test_hung_threads_free_their_slots_up_to_a_limit(
         for _ in range(3):
             assert "time limit of 0.2 s" in str(app.wait(hang.create().id, 20).error)
         assert "keeps its slot, as 2 others hang" in caplog.text
+        until(lambda: caplog.text.count("the worker no longer waits for it") == 2, "a warning for each abandoned thread")
         waiting = hang.create()
         assert app.get(waiting.id).state == "READY"
         end.set()

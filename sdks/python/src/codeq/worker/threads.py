@@ -23,7 +23,7 @@ log = logging.getLogger("codeq")
 ABANDONED_MAX = 32
 """Number of aborted functions that may still run without occupying a slot. Python cannot end a thread."""
 CANCEL_WAIT = 1.0
-"""Time in seconds that a cancelled coroutine has for its cleanup."""
+"""Time in seconds that a cancelled coroutine has for its cleanup, and that a thread has after its time limit before a warning."""
 
 
 class Threads:
@@ -94,9 +94,18 @@ class Threads:
         if len(self._abandoned) >= ABANDONED_MAX:
             log.error("task %s: the function still runs and keeps its slot, as %d others hang; use processes", task, ABANDONED_MAX)
             return
-        log.warning("task %s: the function still runs, and the worker no longer waits for it; only processes can end it", task)
         self._abandoned.add(call)
         call.vacate()
+        if call.timed_out and call not in self._coroutines:
+            # The thread has only just been interrupted. It may be about to return, as it does with a coroutine of a Django task.
+            self._loop.call_later(CANCEL_WAIT, self._warn_if_running, call)
+        else:
+            self._warn_if_running(call)
+
+    def _warn_if_running(self, call: Call) -> None:
+        if call in self._running:
+            task = call.jobs[0].id
+            log.warning("task %s: the function still runs, and the worker no longer waits for it; only processes can end it", task)
 
     async def _await(self, call: Call, execution: Execution) -> None:
         function = call.function.function
