@@ -180,7 +180,8 @@ impl<S: Service> OpenStream<S> {
         state.wake();
     }
 
-    /// Sends a message, and waits up to `longest` for the reply with `key`. `write` appends the message.
+    /// Sends a message, and waits up to `longest` for the reply with `key`. `write` appends the message. Sends
+    /// nothing while another request waits for the same key, such as the report of the task's previous attempt.
     pub(super) async fn ask(
         &self,
         key: S::Key,
@@ -192,7 +193,7 @@ impl<S: Service> OpenStream<S> {
         let (ack, reply) = oneshot::channel();
         {
             let mut state = lock(&self.state);
-            if message.len() > self.bytes_max || state.phase > Phase::Open {
+            if message.len() > self.bytes_max || state.phase > Phase::Open || state.waiting.contains_key(&key) {
                 return Err(NoReply { maybe_done: false });
             }
             state.waiting.insert(key, ack);
@@ -273,5 +274,28 @@ impl<S: Service> Body for Outgoing<S> {
         }
         state.sending = Some(context.waker().clone());
         Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::streams::worker::{Key, Reply, WorkerService};
+
+    /// Goal: a second report of a task does not receive the answer to the first one.
+    #[tokio::test]
+    async fn a_key_has_one_request_at_a_time() {
+        let state = State { out: Vec::new(), sending: None, waiting: BTreeMap::new(), phase: Phase::Open };
+        let state = Arc::new(Mutex::new(state));
+        let stream = OpenStream::<WorkerService> { state, hello: (), bytes_max: 100, last_number: AtomicU64::new(0) };
+        let key = || Key::Reports("task".into());
+        let ask = || stream.ask(key(), Duration::from_secs(5), |out| out.push(1));
+        let second = async {
+            assert_eq!(ask().await.err(), Some(NoReply { maybe_done: false }));
+            let waiter = lock(&stream.state).waiting.remove(&key()).expect("the first request waits");
+            assert!(waiter.send(Reply::Reports(Vec::new())).is_ok());
+        };
+        let (first, ()) = tokio::join!(biased; ask(), second);
+        assert!(first.is_ok());
     }
 }

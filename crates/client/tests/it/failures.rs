@@ -64,8 +64,10 @@ async fn errors_carry_type_and_stack() {
             assert_eq!([&*text.result.error, &text.error_type, &text.error_stack], ["only a text", "", ""]);
             assert_eq!(end("nan").await.result.error, "cannot serialize the result: JSON cannot hold the number NaN");
         };
-        let worker = client.worker().handle("print", fail).on_event(|_| panic!("the function for events"));
-        assert_eq!(worker.run(until).await.expect("it runs").failed, 4);
+        let worker =
+            client.worker().handle("print", fail).on_event(|event| panic!("the function for events: {event:?}"));
+        let summary = worker.run(until).await.expect("it runs");
+        assert_eq!(summary.failed, 4, "streams: {has_streams}, {summary:?}");
         server.stop().await;
     }
 }
