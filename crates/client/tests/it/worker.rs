@@ -106,9 +106,12 @@ async fn leases_are_kept_while_handlers_work() {
         let before = operations(&client).await;
         server.advance(Duration::from_millis(300)).await;
         // The next operation is an extension, after which a whole second remains.
-        while operations(&client).await == before {
-            tokio::task::yield_now().await;
-        }
+        let extended = async {
+            while operations(&client).await == before {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(LONG, extended).await.expect("the worker extends the lease");
         assert_eq!(client.queue("long").await.unwrap().in_progress, 1);
     }
     finish.notify_one();
