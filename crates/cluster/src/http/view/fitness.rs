@@ -12,7 +12,7 @@ impl Inspection {
     pub fn why_behind(&self, id: u64) -> Option<String> {
         let own = behind(self.id, &self.stage, &self.shards, &self.members.observed.shards_behind, &self.progress);
         let reported =
-            self.current_findings().flat_map(|(from, findings)| findings.behind.iter().map(move |one| (from, one)));
+            self.findings_about(id).flat_map(|(from, findings)| findings.behind.iter().map(move |one| (from, one)));
         let known = own.iter().map(|one| (self.id, one)).chain(reported).filter(|(_, (member, _))| *member == id);
         // The leader's reason is the more exact one.
         known.min_by_key(|(from, _)| *from == id).map(|(_, (_, why))| why.clone())
@@ -22,7 +22,7 @@ impl Inspection {
     pub(crate) fn why_unfit(&self, id: u64) -> Option<String> {
         let is_damaged = match id == self.id {
             true => self.own_damage().is_some(),
-            false => self.current_findings().any(|(from, findings)| from == id && findings.damage.is_some()),
+            false => self.findings_about(id).any(|(from, findings)| from == id && findings.damage.is_some()),
         };
         let connecting =
             || self.members.observed.unreported.contains(&id).then(|| "not connected in both directions".into());
@@ -56,7 +56,11 @@ impl Inspection {
         recent.map(|(id, _)| *id).filter(|id| self.is_connected(*id))
     }
 
-    fn current_findings(&self) -> impl Iterator<Item = (u64, &Findings)> {
-        self.current_reporters().filter_map(|id| Some((id, self.members.observed.findings.get(&id)?)))
+    /// The findings that count for the member `id`. Its own count also when they are late: a stalled member has not
+    /// caught up in the meantime.
+    fn findings_about(&self, id: u64) -> impl Iterator<Item = (u64, &Findings)> {
+        let own = (id != self.id && self.is_connected(id)).then_some(id);
+        let reporters = self.current_reporters().filter(move |from| *from != id).chain(own);
+        reporters.filter_map(|from| Some((from, self.members.observed.findings.get(&from)?)))
     }
 }

@@ -122,6 +122,18 @@ fn a_member_that_has_not_caught_up_does_not_count() {
     assert!(!inspection.is_fit(3), "it may have just started");
 }
 
+/// Goal: a member that has reported that it is behind does not begin to count because its next report is late.
+#[test]
+fn a_late_report_does_not_make_a_member_fit() {
+    let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
+    let behind = vec![(3, "not caught up in shard 0".into())];
+    report(&mut inspection, 3, Findings { behind, ..Findings::default() });
+    inspection.reports.insert(3, (Millis(60_000), Report::default()));
+    assert!(!inspection.is_fit(3));
+    report(&mut inspection, 3, Findings::default());
+    assert!(inspection.is_fit(3));
+}
+
 /// Goal: every node knows from the leader that a member needs a snapshot, also if that member is too old to say so.
 #[test]
 fn the_leader_names_the_members_that_need_a_snapshot() {
