@@ -9,7 +9,7 @@ use crate::three_nodes::{NAMES, Three, eventually, free_addrs, read, start, writ
 /// although its own log is older than the replacement. Otherwise it could never receive the change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_was_away_follows_a_leader_that_it_does_not_know() {
-    let mut three = Three::with_shards(2).await;
+    let mut three = Three::patient(2).await;
     let old = three.leader();
     let other = (old + 1) % 3;
     let away = (old + 2) % 3;

@@ -143,7 +143,7 @@ async fn three_become_one_under_load() {
 /// removed from all of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_group_follows() {
-    let mut three = Three::with_shards(4).await;
+    let mut three = Three::patient(4).await;
     let groups: Vec<ShardId> = (0..4).map(ShardId).collect();
     let leads = |node: &Handle<Register>, id: u64| groups.iter().all(|group| node.leader(*group) == id);
     three.node(0).hand_over(None, &Target::named("b"), TRANSFER_MAX).await.expect("it is there");

@@ -77,7 +77,7 @@ fn records(node: &Handle<Register>) -> Vec<Election> {
 /// that was offline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_election_is_told_in_order_and_recorded_once() {
-    let mut three = Three::begin().await;
+    let mut three = Three::patient(1).await;
     write(three.node(0), "first").await.expect("it is written");
     let mut terms = vec![three.term()];
     check_story(&three, three.term()).await;
@@ -91,6 +91,7 @@ async fn every_election_is_told_in_order_and_recorded_once() {
         check_story(&three, three.term()).await;
         three.start(leader);
         three.ready().await;
+        three.connected().await;
     }
     let last = |node: &Handle<Register>| records(node).last().is_some_and(|last| last.ready.is_some());
     for at in 0..3 {
@@ -121,7 +122,7 @@ async fn asked(node: &Handle<Register>, path: &str, query: &str) -> serde_json::
 /// Goal: every node returns the same timeline with every vote, and names the nodes that did not respond.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_tells_the_same_timeline() {
-    let mut three = Three::begin().await;
+    let mut three = Three::patient(1).await;
     let leader = three.leader();
     three.stop(leader).await;
     three.ready().await;
@@ -132,13 +133,7 @@ async fn every_node_tells_the_same_timeline() {
         let both = || records(three.node(place)).len() == 2 && complete(three.node(place));
         eventually("both elections are recorded", three.node(place), both).await;
     }
-    let linked = |place: usize| {
-        let look = three.node(place).inspect();
-        look.contacts.values().filter(|contact| contact.connected).count() == 2
-    };
-    for place in 0..3 {
-        eventually("everybody is connected", three.node(place), || linked(place)).await;
-    }
+    three.connected().await;
     let told = asked(three.node(0), "/cluster/timeline", "last=1").await;
     for place in 1..3 {
         assert_eq!(asked(three.node(place), "/cluster/timeline", "last=1").await, told);
@@ -174,7 +169,7 @@ async fn every_node_tells_the_same_timeline() {
 /// is lost and regained.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hand_overs_and_majorities_are_told() {
-    let mut three = Three::begin().await;
+    let mut three = Three::patient(1).await;
     write(three.node(0), "first").await.expect("it is written");
     let before = three.leader();
     let to = (three.leader() + 1) % 3;

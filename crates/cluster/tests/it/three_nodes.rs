@@ -13,11 +13,13 @@ use crate::register::Register;
 
 pub(crate) const SHARD: ShardId = ShardId(0);
 pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
+const ELECTION_TIMEOUT: Millis = Millis(300);
 
 pub(crate) struct Three {
     folder: tempfile::TempDir,
     addrs: Vec<SocketAddr>,
     shards: u16,
+    election_timeout: Millis,
     pub(crate) nodes: Vec<Option<Node<Register>>>,
 }
 
@@ -52,7 +54,7 @@ pub(crate) fn config(folder: &Path, place: usize, addrs: &[SocketAddr]) -> NodeC
         inbox_depth: 1024,
         leader_wait: Millis(5_000),
         trailing_log_bytes: 1 << 20,
-        election_timeout: Millis(300),
+        election_timeout: ELECTION_TIMEOUT,
         heartbeat: Millis(60),
         // The tests must not depend on the free disk space of this machine.
         disk_low: Room::Bytes(0),
@@ -93,14 +95,29 @@ impl Three {
     pub(crate) fn prepare() -> Three {
         crate::log();
         let folder = tempfile::tempdir().expect("a folder can be made");
-        Three { folder, addrs: free_addrs(3), shards: 1, nodes: vec![None, None, None] }
+        Three {
+            folder,
+            addrs: free_addrs(3),
+            shards: 1,
+            election_timeout: ELECTION_TIMEOUT,
+            nodes: vec![None, None, None],
+        }
     }
 
     pub(crate) async fn with_shards(shards: u16) -> Three {
-        let mut three = Three { shards, ..Three::prepare() };
-        (0..3).for_each(|place| three.start(place));
-        three.ready().await;
-        three
+        Three { shards, ..Three::prepare() }.started().await
+    }
+
+    /// Starts nodes with a long election timeout, for tests that fail if a busy machine causes an election.
+    pub(crate) async fn patient(shards: u16) -> Three {
+        Three { shards, election_timeout: Millis(1_200), ..Three::prepare() }.started().await
+    }
+
+    async fn started(mut self) -> Three {
+        (0..3).for_each(|place| self.start(place));
+        self.ready().await;
+        self.connected().await;
+        self
     }
 
     pub(crate) fn start(&mut self, place: usize) {
@@ -115,6 +132,17 @@ impl Three {
         for node in self.nodes.iter().flatten() {
             let ready = tokio::time::timeout(Duration::from_secs(20), node.handle().ready()).await;
             ready.expect("a cluster of three is ready within seconds");
+        }
+    }
+
+    /// Waits until each of the three nodes reaches the other two. A node is ready once it reaches the leader.
+    pub(crate) async fn connected(&self) {
+        for node in (0..3).map(|place| self.node(place)) {
+            let is_connected = || {
+                let look = node.inspect();
+                look.quorum().reachable == 3 && look.contacts.values().filter(|contact| contact.connected).count() == 2
+            };
+            eventually("all nodes are connected", node, is_connected).await;
         }
     }
 
@@ -144,7 +172,8 @@ impl Three {
 
     /// The settings of a node.
     pub(crate) fn config(&self, place: usize) -> NodeConfig {
-        NodeConfig { shards: self.shards, ..config(self.folder.path(), place, &self.addrs) }
+        let Three { shards, election_timeout, .. } = *self;
+        NodeConfig { shards, election_timeout, ..config(self.folder.path(), place, &self.addrs) }
     }
 
     pub(crate) fn running(&self) -> Vec<usize> {
