@@ -3,6 +3,10 @@
 use base::machine::NextDue;
 use base::{Millis, Mono, Stamps};
 
+/// Time after the last entry at which a deadline is handled that this entry has left in the past. An operation can do
+/// that, for example by shortening a retention time. Such a deadline hides the later ones of its clock.
+const PAST_DEADLINE_DELAY: Millis = Millis(50);
+
 /// A shard's clocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clocks {
@@ -21,13 +25,12 @@ pub(crate) fn next_proposal(due: NextDue, clocks: &Clocks, now: Mono) -> Option<
     if due.overdue && clocks.proposed == clocks.applied {
         return Some(now);
     }
-    let ahead = |time: &u64, proposed: u64| *time > proposed;
-    let lease =
-        due.lease.filter(|time| ahead(&time.0, clocks.proposed.lease.0)).map(|time| time - clocks.present.lease);
-    let schedule = due
-        .schedule
-        .filter(|time| ahead(&time.0, clocks.proposed.schedule.0))
-        .map(|time| time - clocks.present.schedule);
+    let Clocks { proposed, applied, present } = *clocks;
+    let lease = due.lease.map(|time| if time > applied.lease { time } else { applied.lease + PAST_DEADLINE_DELAY });
+    let schedule =
+        due.schedule.map(|time| if time > applied.schedule { time } else { applied.schedule + PAST_DEADLINE_DELAY });
+    let lease = lease.filter(|time| *time > proposed.lease).map(|time| time - present.lease);
+    let schedule = schedule.filter(|time| *time > proposed.schedule).map(|time| time - present.schedule);
     lease.into_iter().chain(schedule).min().map(|wait: Millis| now + wait)
 }
 
@@ -49,6 +52,17 @@ mod tests {
         assert_eq!(next_proposal(NextDue::default(), &clocks, Mono(100)), None);
         let past = NextDue { lease: Some(LeaseTime(20)), ..NextDue::default() };
         assert_eq!(next_proposal(past, &clocks, Mono(100)), Some(Mono(100)));
+    }
+
+    #[test]
+    fn a_deadline_that_an_entry_has_left_in_the_past_gets_another_entry() {
+        let last = stamps(100, 1_000);
+        let clocks = Clocks { proposed: last, applied: last, present: stamps(110, 1_010) };
+        let lease = NextDue { lease: Some(LeaseTime(100)), ..NextDue::default() };
+        let schedule = NextDue { schedule: Some(ScheduleTime(7)), ..NextDue::default() };
+        for due in [lease, schedule] {
+            assert_eq!(next_proposal(due, &clocks, Mono(500)), Some(Mono(490) + PAST_DEADLINE_DELAY));
+        }
     }
 
     #[test]

@@ -7,9 +7,9 @@
 use base::checksum::crc32c;
 use base::codec::Reader;
 use base::log::Entry;
-use base::machine::StateMachine;
+use base::machine::{NextDue, StateMachine};
 use base::rng::mix_all;
-use base::{Position, ShardId};
+use base::{Position, ShardId, Stamps};
 use consensus::codec::MEMBERS;
 use queue::{Answer, Query, QueueMachine};
 use replica::{Role, ShardStatus};
@@ -208,7 +208,15 @@ impl World {
         if status.skipped > 0 {
             return self.blame("I8", n, at, "has skipped an entry");
         }
-        let Some(state) = self.process(n).machine(at.0).map(hash) else { return };
+        let Some(machine) = self.process(n).machine(at.0) else { return };
+        let (state, past) = (hash(machine), past_deadline(machine.next_due(), machine.stamps()));
+        if let Some(time) = past {
+            let entries = self.observed.past_deadlines.entry((at.0, time)).or_default();
+            entries.insert(at.1);
+            if entries.len() > PAST_DEADLINE_ENTRIES_MAX {
+                return self.blame("due", n, at, &format!("never handles its deadline at {time} ms"));
+            }
+        }
         let members = u64::from(crc32c(0, &self.process(n).node.runner.replica.members(at.0).encode()));
         let hash = mix_all(&[state, members]);
         let (known, first) = *self.observed.states.entry(at).or_insert((hash, n));
@@ -259,6 +267,16 @@ impl World {
             self.check_majority(n, (position.shard, position.index.0), "I1");
         }
     }
+}
+
+/// Number of entries that may leave the same deadline in the past. A leader proposes entries for as long as it remains.
+const PAST_DEADLINE_ENTRIES_MAX: usize = 10;
+
+/// Returns a deadline that the last entry has passed, in milliseconds of its clock, unless the shard has work left.
+fn past_deadline(due: NextDue, stamps: Stamps) -> Option<u64> {
+    let lease = due.lease.filter(|time| *time <= stamps.lease).map(|time| time.0);
+    let schedule = due.schedule.filter(|time| *time <= stamps.schedule).map(|time| time.0);
+    lease.or(schedule).filter(|_| !due.overdue)
 }
 
 /// A hash of the clocks, the deadlines, and the statistics of all queues and bulk operations.

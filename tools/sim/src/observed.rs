@@ -28,6 +28,8 @@ pub(crate) struct Observations {
     pub early: BTreeSet<(ShardId, Term)>,
     /// Hashes of the state after each entry, with the first node that had it.
     pub states: BTreeMap<(ShardId, u64), (u64, usize)>,
+    /// The entries that have left a deadline in the past, by that deadline.
+    pub past_deadlines: BTreeMap<(ShardId, u64), BTreeSet<u64>>,
     /// The last entry with a checked reply.
     pub replied: BTreeMap<ShardId, u64>,
     /// By node.
