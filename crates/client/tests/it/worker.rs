@@ -108,7 +108,7 @@ async fn leases_are_kept_while_handlers_work() {
         // The next operation is an extension, after which a whole second remains.
         let extended = async {
             while operations(&client).await == before {
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                tokio::task::yield_now().await;
             }
         };
         tokio::time::timeout(LONG, extended).await.expect("the worker extends the lease");

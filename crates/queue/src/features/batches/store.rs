@@ -270,7 +270,7 @@ impl Feature for Batches {
         Some(Box::new((self.archive.saved(), std::mem::take(&mut self.garbage))))
     }
 
-    /// An entry moves one page, so another one can be due already. For a past time, a leader would pause after each page.
+    /// An entry moves one page, so another one can be due already. A past time would cost a pause after each page.
     fn next_due(&self, now: Stamps) -> NextDue {
         let schedule = self.next_page_at().map(|time| time.max(now.schedule + Millis(1)));
         NextDue { schedule, ..NextDue::default() }
