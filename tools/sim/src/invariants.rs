@@ -42,7 +42,7 @@ impl World {
             let shard = status.shard;
             let applied = status.applied.0;
             let epoch = self.nodes[n].epoch;
-            let now = Progress { epoch, applied, is_installing: status.installing };
+            let now = Progress { epoch, applied, replacing: status.installing.then_some(status.checkpoint.0) };
             let before = self.observed.progress.insert((n, shard), now);
             if before == Some(now) {
                 continue;
@@ -50,7 +50,7 @@ impl World {
             if let Some(before) = before.filter(|before| before.epoch == epoch) {
                 if applied < before.applied {
                     self.blame("R8", n, (shard, before.applied), "does not know any more that it has applied an entry");
-                } else if before.is_installing && status.installing && applied > before.applied {
+                } else if status.installing && before.replacing == now.replacing && applied > before.applied {
                     self.blame("R7", n, (shard, applied), "applies an entry during an installation");
                 }
             }

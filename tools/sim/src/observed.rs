@@ -53,7 +53,8 @@ pub(crate) struct Progress {
     /// The number of the process on its node.
     pub epoch: u32,
     pub applied: u64,
-    pub is_installing: bool,
+    /// During an installation: the checkpoint that it replaces. A turn can end one installation and begin the next.
+    pub replacing: Option<u64>,
 }
 
 impl Observations {
