@@ -30,6 +30,7 @@ mod sim;
 mod soak;
 mod systemd;
 mod tidy;
+mod tools;
 mod upgrade;
 
 use std::process::ExitCode;

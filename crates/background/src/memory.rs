@@ -64,12 +64,13 @@ impl Duty for MemoryWatch {
     async fn run(&mut self) {
         let mut has_warned = false;
         loop {
-            let used = observe::process::memory().map(|memory| memory.used);
+            let used = system::memory().map(|memory| memory.used);
             match used {
                 Some(used) => self.on_measured(used),
                 None if has_warned => {}
                 None => {
-                    let text = "cannot read /proc/self/status; memory.budget has no effect meanwhile";
+                    let text = "cannot measure the memory of the process (on Linux, /proc/self/status); memory.budget \
+                                has no effect meanwhile";
                     tracing::warn!(event = "memory.unmeasured", "{text}");
                     has_warned = true;
                 }

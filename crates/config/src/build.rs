@@ -19,7 +19,7 @@ use crate::settings::{
 use crate::sources::Reading;
 use crate::table::room;
 use crate::values::{Origin, Values};
-use crate::{cluster as cluster_settings, dialect, disk, ineffective, machine, memory, show, sso, traces, webhooks};
+use crate::{cluster as cluster_settings, dialect, disk, ineffective, memory, show, sso, traces, webhooks};
 use auth::rate_limits::{Rate, Rates};
 
 /// Default leader lease, unless the election timeout requires a shorter one.
@@ -77,7 +77,7 @@ impl Reading {
         check_combinations(values, &mut problems);
         webhooks::check(values, &mut notices, &mut problems);
         sso::check(values, &access.auth, &mut problems);
-        memory::check(values, machine::memory_limit(), &mut notices, &mut problems);
+        memory::check(values, memory::limit(), &mut notices, &mut problems);
         if let Some(recorded) = &recorded {
             check_directory(values, recorded, &mut problems);
         }

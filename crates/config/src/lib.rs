@@ -6,7 +6,7 @@
 //! 1. [`Inputs::read`] reads all `sources` and selects the effective [`Values`]. A flag takes precedence over the
 //!    environment, the environment over the `file`, and the file over the default. `codeq` translates codeQ's names,
 //!    and `dialect` infers from them which conventions the clients expect. `memory` and `disk` fit the
-//!    defaults to the limits of the [`machine`].
+//!    defaults to the limits of the machine.
 //! 2. [`Reading::configuration`] validates combinations (`build`, `access`, `cluster`, `webhooks`, `ineffective`) and
 //!    builds the [`settings`], which are plain values.
 //!
@@ -23,7 +23,6 @@ mod file;
 pub mod files;
 mod ineffective;
 pub mod kinds;
-pub mod machine;
 mod memory;
 pub mod names;
 mod notice;

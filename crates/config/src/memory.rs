@@ -13,6 +13,23 @@ const BUDGET_MIN: u64 = 64 * MIB;
 /// The memory that a server without tasks keeps after a load, apart from its caches.
 const BASE_BYTES: u64 = 32 * MIB;
 
+/// The part of `RLIMIT_DATA` that is mapped and hardly used: the stacks of threads, and the ends of the allocator's
+/// pages.
+const UNUSED_BYTES: u64 = 60 * MIB;
+
+/// The stack of the further thread that the server runs for each core.
+const STACK_BYTES: u64 = 2 * MIB;
+
+/// Returns the memory that this process can use, in bytes: the smallest of the limits of its control groups, its
+/// resource limits and the machine's memory. `None`: the operating system reports none of them.
+pub(crate) fn limit() -> Option<u64> {
+    let unused = || UNUSED_BYTES + STACK_BYTES * std::thread::available_parallelism().map_or(1, usize::from) as u64;
+    let data = system::data_limit().map(|limit| limit.saturating_sub(unused()).max(limit / 4));
+    // The allocators reserve much address space that they never use.
+    let address_space = system::address_space_limit().map(|limit| limit / 2);
+    [data, address_space, system::machine_memory()].into_iter().flatten().min()
+}
+
 /// Sets the default of the budget from `limit`, the memory that the process can use. Reduces the defaults of the
 /// settings that hold memory to their share of the budget.
 pub(crate) fn fit_defaults(values: &mut Values, limit: Option<u64>) {

@@ -11,7 +11,7 @@ use crate::file::{self, Data, Node};
 use crate::notice::{Notice, Refused};
 use crate::table::{Setting, by_flag, setting, settings};
 use crate::values::{Given, Origin, Values};
-use crate::{disk, machine, memory, opentelemetry};
+use crate::{disk, memory, opentelemetry};
 
 /// Variables that start with `CODEQ_` but belong to other subcommands or to codeQ's tools.
 const OTHERS: [&str; 17] = [
@@ -77,7 +77,7 @@ impl Inputs {
         gathered.assume_audience();
         let Gathered { given, broken, notices, mut problems, .. } = gathered;
         let mut values = Values::choose(given, &broken, &mut problems);
-        memory::fit_defaults(&mut values, machine::memory_limit());
+        memory::fit_defaults(&mut values, memory::limit());
         disk::fit_defaults(&mut values);
         crate::webhooks::fit_defaults(&mut values);
         Reading { values, inferred_dialect, notices, problems }

@@ -6,7 +6,7 @@
 //! | module | keeps | for |
 //! |---|---|---|
 //! | [`metrics`], [`families`], [`duties`] | counters and histograms since the start | `/metrics` |
-//! | [`process`], [`resources`] | nothing: they ask the operating system | `/metrics` and the memory budget |
+//! | [`resources`] | nothing: it asks the operating system | `/metrics` |
 //! | [`traces`] | spans until they are sent | an OpenTelemetry collector |
 //! | [`activity`] | the events and times of the current second | the next two |
 //! | [`live`] | rates, series and alarms of the last minutes | dashboards |
@@ -28,7 +28,6 @@ pub mod live;
 pub mod log_lines;
 pub mod metrics;
 mod observer;
-pub mod process;
 pub mod resources;
 pub mod traces;
 pub mod workers;

@@ -1,16 +1,15 @@
 //! The metrics of what a server can run out of: memory, file descriptors, connections and disk space.
 
 use cluster::Handle;
-use config::machine::descriptor_limit;
 use config::settings::Settings;
 use queue::QueueMachine;
 
+use crate::families;
 use crate::metrics::{head, line};
-use crate::{families, process};
 
 /// Writes each resource with its limit. `connections`: the number of open connections of clients.
 pub fn render_resources(out: &mut String, node: &Handle<QueueMachine>, settings: &Settings, connections: usize) {
-    let memory = process::memory();
+    let memory = system::memory();
     let disk = node.disk_space();
     let amounts = [
         (&families::MEMORY_USED, memory.map(|memory| memory.used)),
@@ -21,11 +20,11 @@ pub fn render_resources(out: &mut String, node: &Handle<QueueMachine>, settings:
         (&families::CONNECTIONS_MAX, Some(settings.http.connections_max as u64)),
         (&families::RESIDENT_MEMORY, memory.map(|memory| memory.resident)),
         (&families::VIRTUAL_MEMORY, memory.map(|memory| memory.mapped)),
-        (&families::OPEN_FDS, process::open_descriptors()),
-        (&families::MAX_FDS, descriptor_limit()),
+        (&families::OPEN_FDS, system::open_descriptors()),
+        (&families::MAX_FDS, system::descriptor_limit()),
     ];
     let values = amounts.into_iter().map(|(family, amount)| (family, amount.map(|amount| amount as f64)));
-    for (family, value) in values.chain([(&families::CPU, process::cpu_seconds())]) {
+    for (family, value) in values.chain([(&families::CPU, Some(system::processor_time().as_secs_f64()))]) {
         if let Some(value) = value {
             head(out, family);
             line(out, family, &[], value);

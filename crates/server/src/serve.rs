@@ -66,7 +66,7 @@ impl Server {
         if let Some(host) = settings.node.url.strip_suffix(":0") {
             settings.node.url = format!("{host}:{}", addresses.http.port());
         }
-        fit_connections(&mut settings, config::machine::descriptor_limit());
+        fit_connections(&mut settings, system::descriptor_limit());
         if let Some(budget) = settings.limits.memory_budget {
             cluster::limit_page_caches(config::page_cache_bytes(budget, settings.node.shards.into()));
         }

@@ -14,6 +14,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 
 use crate::StorageError;
 use crate::aside::discard;
+use crate::connection::open_for_writing;
 
 /// The name of the file in a data directory.
 pub const FILE: &str = "charts.sqlite";
@@ -81,7 +82,7 @@ impl ChartFile {
         // SQLite would let other users read a new file.
         let created = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path);
         drop(created.map_err(|cause| StorageError::failed("open", &path.display().to_string(), cause))?);
-        let connection = Connection::open(&path).map_err(|cause| error(Some(&path), "open", cause))?;
+        let connection = open_for_writing(&path).map_err(|cause| error(Some(&path), "open", cause))?;
         ChartFile { connection, path: Some(path) }.prepared()
     }
 

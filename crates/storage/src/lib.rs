@@ -16,6 +16,7 @@ pub mod aside;
 pub mod backup;
 pub mod charts;
 pub mod checkpoint;
+mod connection;
 pub mod disk;
 mod error;
 pub mod identity;

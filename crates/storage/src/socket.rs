@@ -1,12 +1,14 @@
 //! The socket in a data directory, for local commands. Only the user that owns it can connect: its mode is 0600 before
-//! it has a name.
+//! it listens.
 
+use std::fs::Permissions;
 use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, fchmod};
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, listen, socket_with};
+use socket2::{Domain, SockAddr, Socket, Type};
 
 /// Maximum number of connections that wait to be accepted.
 const BACKLOG: i32 = 128;
@@ -35,12 +37,12 @@ impl LocalSocket {
             Err(cause) if cause.kind() != io::ErrorKind::NotFound => return Err(cause),
             _ => {}
         }
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-        fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
-        bind(&socket, &SocketAddrUnix::new(&path)?)?;
-        listen(&socket, BACKLOG)?;
-        Ok(LocalSocket { path, listener: UnixListener::from(socket) })
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&SockAddr::unix(&path)?)?;
+        std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+        socket.listen(BACKLOG)?;
+        Ok(LocalSocket { path, listener: UnixListener::from(OwnedFd::from(socket)) })
     }
 
     /// Returns the socket's path.
@@ -66,7 +68,7 @@ impl Drop for LocalSocket {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+    use std::os::unix::fs::FileTypeExt;
     use std::os::unix::net::UnixStream;
 
     use super::*;

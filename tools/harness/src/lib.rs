@@ -7,6 +7,6 @@ mod waiting;
 
 pub use http::{Answer, Client, Unknown, ask};
 pub use nix::sys::signal::Signal;
-pub use process::{End, Process, processor_seconds};
+pub use process::{End, Process, processor_seconds, status_bytes};
 pub use server::Server;
-pub use waiting::{eventually, free_addrs};
+pub use waiting::{PATIENCE, TIMED, check_duration, eventually, eventually_async, free_addrs, is_timed};

@@ -136,11 +136,7 @@ impl Process {
     /// # Errors
     /// Fails if `/proc` has no such value.
     pub fn resident_bytes(&self) -> Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.id()))?;
-        let line =
-            status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS in /proc/PID/status")?;
-        let kilobytes: u64 = line.trim().trim_end_matches("kB").trim().parse().context("VmRSS is not a number")?;
-        Ok(kilobytes << 10)
+        status_bytes(self.id(), "VmRSS")
     }
 
     /// Whether the process has exited.
@@ -210,6 +206,17 @@ impl Printed {
         }
         self.lines.push_back(line);
     }
+}
+
+/// Returns the size `name` in the status of the process `id`, such as `VmRSS`, in bytes.
+///
+/// # Errors
+/// Fails if `/proc` has no such value.
+pub fn status_bytes(id: u32, name: &str) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{id}/status"))?;
+    let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.strip_suffix("kB"));
+    let kibibytes: u64 = value.with_context(|| format!("no {name} in /proc/{id}/status"))?.trim().parse()?;
+    Ok(kibibytes << 10)
 }
 
 /// Returns the processor time that the process `id` has used so far, in seconds.

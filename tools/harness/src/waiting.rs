@@ -1,29 +1,75 @@
-//! Polling, and free addresses.
+//! Waiting for conditions, bounds on durations, and free addresses.
+//!
+//! A slow machine makes a test slower, never wrong: a test waits for up to [`PATIENCE`], and [`check_duration`] fails
+//! only in a timed run.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a test waits for something that must happen. Only a fault takes this long.
+pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Repeats `attempt` until it succeeds. Use it for the state of other processes, which can only be polled.
+/// The shortest and the longest pause between two attempts.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Repeats `attempt`, with pauses, until it succeeds. Use it for state that no event reports.
 ///
 /// # Errors
 /// Returns the last error after `longest`.
 pub fn eventually<T>(longest: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
+        let attempted = Instant::now();
         match attempt() {
             Ok(done) => return Ok(done),
-            Err(failure) if begun.elapsed() >= longest => {
-                return Err(failure.context(format!("timed out after {longest:?}")));
-            }
-            Err(_) => std::thread::sleep(POLL_INTERVAL),
+            Err(failure) => std::thread::sleep(pause(failure, longest, begun, attempted)?),
         }
     }
+}
+
+/// [`eventually`] for asynchronous attempts.
+///
+/// # Errors
+/// Returns the last error after `longest`.
+pub async fn eventually_async<T>(longest: Duration, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let begun = Instant::now();
+    loop {
+        let attempted = Instant::now();
+        match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(failure) => tokio::time::sleep(pause(failure, longest, begun, attempted)?).await,
+        }
+    }
+}
+
+/// Returns the pause after a failed attempt, or the failure if the time is over. An expensive attempt, such as one that
+/// starts a process, gets a longer pause, which leaves the processors to the server.
+fn pause(failure: anyhow::Error, longest: Duration, begun: Instant, attempted: Instant) -> Result<Duration> {
+    if begun.elapsed() >= longest {
+        return Err(failure.context(format!("timed out after {longest:?}")));
+    }
+    Ok((attempted.elapsed() * 3).clamp(PAUSE_MIN, PAUSE_MAX))
+}
+
+/// The variable that marks a timed run: one on an idle machine, which asserts upper bounds on durations.
+pub const TIMED: &str = "CODEQ_TEST_TIMED";
+
+/// Whether this is a timed run. Only such a run may fail because something was slow.
+pub fn is_timed() -> bool {
+    std::env::var_os(TIMED).is_some_and(|value| !value.is_empty())
+}
+
+/// Checks an upper bound on the duration of `what`.
+///
+/// # Errors
+/// Fails if this is a timed run and `took` is `longest` or more.
+pub fn check_duration(what: &str, took: Duration, longest: Duration) -> Result<()> {
+    ensure!(took < longest || !is_timed(), "{what} took {took:?}; the bound is {longest:?}");
+    Ok(())
 }
 
 /// Ports below the range that operating systems use for outgoing connections, so that a restarted server finds its port

@@ -3,22 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::Value;
 
 use crate::chart::objects::parse;
 use crate::docker::printed;
-use crate::programs::{Folder, target};
+use crate::programs::Folder;
 use crate::repository::root;
+use crate::tools::HELM;
 
 /// The chart, relative to the root.
 pub(super) const CHART: &str = "deploy/helm/codeq";
 
 pub(super) const RELEASE: &str = "queue";
 pub(super) const NAMESPACE: &str = "demo";
-
-/// Built with Go if `helm` is not installed.
-const HELM: &str = "helm.sh/helm/v3/cmd/helm@v3.16.4";
 
 /// Kubernetes version passed to `helm template`.
 const KUBERNETES: &str = "1.29.0";
@@ -31,7 +29,7 @@ pub(super) struct Helm {
 
 impl Helm {
     pub(super) fn new() -> Result<Helm> {
-        Ok(Helm { program: find_or_build()?, folder: Folder::new("helm")? })
+        Ok(Helm { program: HELM.path()?, folder: Folder::new("helm")? })
     }
 
     pub(super) fn lint(&self) -> Result<()> {
@@ -51,19 +49,4 @@ impl Helm {
         command.args(["template", RELEASE]).arg(chart).args(["--namespace", NAMESPACE, "--kube-version", KUBERNETES]);
         parse(&printed(command.arg("--values").arg(file))?)
     }
-}
-
-fn find_or_build() -> Result<PathBuf> {
-    let tools = target().join("tools");
-    let own = tools.join("helm");
-    let works =
-        |path: &PathBuf| Command::new(path).args(["version", "--short"]).output().is_ok_and(|it| it.status.success());
-    if let Some(helm) = [PathBuf::from("helm"), own.clone()].into_iter().find(works) {
-        return Ok(helm);
-    }
-    println!("building helm");
-    std::fs::create_dir_all(&tools)?;
-    let go = printed(Command::new("go").args(["install", HELM]).env("GOBIN", &tools).current_dir(&tools));
-    go.context("helm is not installed and cannot be built; install helm or Go")?;
-    Ok(own)
 }

@@ -50,8 +50,7 @@ fn small_tasks(request: u64) -> String {
 
 /// Asserts that the anonymous memory of the server has never exceeded its budget.
 fn assert_within_budget(server: &Codeq, addr: &str) {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.id())).expect("it runs");
-    let field = |name| config::machine::kib_field(&status, name).expect("Linux reports it");
+    let field = |name| harness::status_bytes(server.id(), name).expect("Linux reports it");
     let (peak, budget) = (field("VmHWM") - field("RssFile"), metric(addr, "codeq_memory_budget_bytes"));
     assert!(peak <= budget, "{} MiB at the peak, of {} MiB", peak / MIB, budget / MIB);
 }

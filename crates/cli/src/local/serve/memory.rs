@@ -20,7 +20,7 @@ const MAP_ON_DEMAND: [(&str, &str); 2] =
 /// would abort far below its budget. The allocator reads its options before `main`.
 pub(super) fn respect_data_limit() {
     let is_set = MAP_ON_DEMAND.iter().any(|(name, _)| std::env::var_os(name).is_some());
-    if is_set || config::machine::data_limit().is_none() {
+    if is_set || system::data_limit().is_none() {
         return;
     }
     let mut args = std::env::args_os();

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use base::Millis;
 use config::kinds::show_duration;
-use config::machine::raise_descriptor_limit;
 use config::reload::Reload;
 use config::settings::Settings;
 use config::{Configuration, Inputs, Notice};
@@ -52,11 +51,10 @@ pub(crate) fn run(
     inputs: Option<Inputs>,
     ready: impl FnOnce(&Server),
 ) -> ExitCode {
-    // Huge pages would increase the memory for an idle stream from 30 to 45 KiB. Without the call, the server works
-    // too.
-    let _ = nix::sys::prctl::set_thp_disable(true);
+    // Huge pages would increase the memory for an idle stream from 30 to 45 KiB.
+    system::disable_huge_pages();
     release_memory_regularly();
-    raise_descriptor_limit();
+    system::raise_descriptor_limit();
     for Notice { is_warning, text, .. } in configuration.notices.iter().chain([&configuration.dialect]) {
         if *is_warning {
             tracing::warn!(target: LOG_TARGET, event = "config.notice", "{text}");

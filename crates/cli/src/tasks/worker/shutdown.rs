@@ -31,7 +31,7 @@ impl Signals {
     /// # Errors
     /// A signal handler cannot be installed.
     pub(super) fn listen() -> std::io::Result<Signals> {
-        let hangup = if ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
+        let hangup = if system::ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
         Ok(Signals { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())?, hangup })
     }
 
@@ -71,12 +71,4 @@ impl Signals {
 pub(super) async fn requested(mut requests_rx: watch::Receiver<Shutdown>, what: Shutdown) {
     // The sender lives as long as the process.
     let _ = requests_rx.wait_for(|requested| *requested >= what).await;
-}
-
-/// Whether SIGHUP was ignored when this process started. Detected only on Linux.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // The lowest bit is signal 1.
-    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }

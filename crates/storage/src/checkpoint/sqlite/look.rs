@@ -18,6 +18,7 @@ use crate::StorageError;
 use crate::checkpoint::Meta;
 use crate::checkpoint::sqlite::verify::verify;
 use crate::checkpoint::sqlite::{Rows, check_tables, error, name, open_read_only, read_meta};
+use crate::connection::open_for_writing;
 
 /// Maximum number of rows that [`CheckpointFile::counts`] returns.
 const COUNTED_MAX: usize = 2_000;
@@ -168,7 +169,7 @@ pub(super) fn counts(connection: &Connection, schema: &Schema) -> rusqlite::Resu
 
 /// Copies the view of the transaction of `source` to an empty file. The copy is not synced.
 fn copy(source: &Connection, to: &Path) -> rusqlite::Result<()> {
-    let mut copy = Connection::open(to)?;
+    let mut copy = open_for_writing(to)?;
     copy.pragma_update(None, "locking_mode", "exclusive")?;
     copy.pragma_update(None, "journal_mode", "off")?;
     copy.pragma_update(None, "synchronous", "off")?;

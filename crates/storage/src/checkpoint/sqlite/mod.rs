@@ -52,6 +52,7 @@ use rusqlite::{Connection, OpenFlags, Statement, TransactionBehavior, params};
 use crate::StorageError;
 use crate::checkpoint::snapshot::Content;
 use crate::checkpoint::{BUSY_MAX, Checkpoint, Meta, Reclaimed, RowReader, Snapshots, Staged, StoredRow};
+use crate::connection::open_for_writing;
 use crate::space::space;
 
 pub use caches::{PAGE_CACHE_BYTES_MAX, limit_page_caches};
@@ -174,7 +175,7 @@ impl SqliteCheckpoint {
         let log = install::log_of(path);
         let log_is_found =
             log.try_exists().map_err(|cause| StorageError::failed("check for", &log.display().to_string(), cause))?;
-        let connection = Connection::open(path).map_err(&failed)?;
+        let connection = open_for_writing(path).map_err(&failed)?;
         connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, log_is_found).map_err(&failed)?;
         connection.busy_timeout(BUSY_MAX).map_err(&failed)?;
         // A statement with several rows has a journal, which must not need a temporary file outside the data directory.

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use base::{Millis, Mono};
 use rusqlite::Connection;
-use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::{SqliteCheckpoint, error, install};
@@ -188,7 +187,7 @@ impl FreeList<'_> {
             if let Err(cause) = self.punch_pages(&self.leaves(trunk)?) {
                 usage.returned = usage.idle;
                 let file = self.path.display().to_string();
-                return Ok(Reclaimed::Refused(StorageError::failed("return the free pages of", &file, cause.into())));
+                return Ok(Reclaimed::Refused(StorageError::failed("return the free pages of", &file, cause)));
             }
             usage.returned = top;
             if start.elapsed() >= STEP_MAX {
@@ -201,10 +200,10 @@ impl FreeList<'_> {
     }
 
     /// Punches one hole for each run of consecutive pages.
-    fn punch_pages(&self, sorted: &[u64]) -> rustix::io::Result<()> {
+    fn punch_pages(&self, sorted: &[u64]) -> std::io::Result<()> {
         sorted.chunk_by(|page, next| page + 1 == *next).try_for_each(|run| {
-            let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            fallocate(self.file, flags, self.offset(run[0]), run.len() as u64 * self.page_bytes)
+            let start = self.offset(run[0]);
+            system::punch_hole(self.file, start..start + run.len() as u64 * self.page_bytes)
         })
     }
 

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use base::rows::{Schema, TableId};
-use rusqlite::Connection;
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::verify::{damaged_keys, verify};
 use crate::checkpoint::sqlite::{check_tables, error, index_name, name};
+use crate::connection::open_for_writing;
 
 /// A row that [`drop_damaged_rows`] has removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct DroppedRow {
 /// [`StorageError::Damaged`] if the pages of the file are damaged, not only the values in them; or the disk failed.
 pub fn drop_damaged_rows(path: &Path, schema: Schema) -> Result<Vec<DroppedRow>, StorageError> {
     let failed = error(path, "write");
-    let connection = Connection::open(path).map_err(&failed)?;
+    let connection = open_for_writing(path).map_err(&failed)?;
     let mut dropped = Vec::new();
     for (table, slice) in check_tables(&connection, path, &schema)?.tables {
         let table_name = name(&schema, table, slice);

@@ -1,51 +1,64 @@
-//! The limits that the operating system sets for this process: memory and file descriptors.
+//! Linux, which reports most figures in `/proc` and `/sys`.
 
+use std::fs::File;
+use std::io;
+use std::ops::Range;
 use std::path::Path;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::kinds::{KIB, MIB};
+use crate::Memory;
 
-/// The part of `RLIMIT_DATA` that is mapped and hardly used: the stacks of threads, and the ends of the allocator's
-/// pages.
-const UNUSED_BYTES: u64 = 60 * MIB;
+/// Only the hard limit bounds the soft one.
+pub(crate) const DESCRIPTORS_MAX: Option<u64> = None;
 
-/// The stack of the further thread that the server runs for each core.
-const STACK_BYTES: u64 = 2 * MIB;
+const STATUS: &str = "/proc/self/status";
 
-/// Returns the memory that this process can use, in bytes: the smallest of the limits of its control groups, its
-/// resource limits and the machine's memory. `None`: the operating system reports none of them.
-pub(crate) fn memory_limit() -> Option<u64> {
-    let unused = || UNUSED_BYTES + STACK_BYTES * std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    let data = data_limit().map(|limit| limit.saturating_sub(unused()).max(limit / 4));
-    // The allocators reserve much address space that they never use.
-    let address_space = getrlimit(Resource::As).current.map(|limit| limit / 2);
+pub(crate) fn memory() -> Option<Memory> {
+    let status = read(STATUS);
+    let field = |name| kib_field(&status, name);
+    let resident = field("VmRSS")?;
+    // Some sandboxes report only the total.
+    let used = field("RssAnon").unwrap_or(resident) + field("VmSwap").unwrap_or(0);
+    Some(Memory { used, resident, mapped: field("VmSize")? })
+}
+
+pub(crate) fn machine_memory() -> Option<u64> {
     let machine = kib_field(&read("/proc/meminfo"), "MemTotal");
     let cgroup = cgroup_limit(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup"));
-    [data, address_space, machine, cgroup].into_iter().flatten().min()
+    [machine, cgroup].into_iter().flatten().min()
 }
 
-/// Returns the limit of `ulimit -d`, in bytes. It counts all writable mappings, used or not. `None`: unlimited.
-pub fn data_limit() -> Option<u64> {
-    getrlimit(Resource::Data).current
+pub(crate) fn disable_huge_pages() {
+    // After a failure, the process only uses more memory.
+    let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
-/// Returns the number of file descriptors that this process can open. `None`: unlimited.
-pub fn descriptor_limit() -> Option<u64> {
-    getrlimit(Resource::Nofile).current
+pub(crate) fn open_descriptors() -> Option<u64> {
+    const FOLDER: &str = "/proc/self/fd";
+    // Since Linux 6.2, the size of the folder is the number of its entries.
+    match std::fs::metadata(FOLDER).ok()?.len() {
+        0 => Some(std::fs::read_dir(FOLDER).ok()?.count() as u64),
+        count => Some(count),
+    }
 }
 
-/// Raises the soft limit of open files, which is often 1,024, to the hard limit.
-pub fn raise_descriptor_limit() {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // After a failure, the server fits its connections to the limit that it has.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+pub(crate) fn ignores_hangup() -> bool {
+    let status = read(STATUS);
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // The lowest bit is signal 1.
+    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+}
+
+pub(crate) fn punch_hole(file: &File, bytes: Range<u64>) -> io::Result<()> {
+    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    Ok(fallocate(file, flags, bytes.start, bytes.end - bytes.start)?)
 }
 
 /// Returns the size in a line such as `MemTotal:  1024 kB` of a file in `/proc`, in bytes.
-pub fn kib_field(text: &str, name: &str) -> Option<u64> {
+fn kib_field(text: &str, name: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    value.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(KIB)
+    value.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 
 /// Returns the smallest memory limit of the control groups in `memberships` and of their ancestors. A container may

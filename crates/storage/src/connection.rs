@@ -1,0 +1,30 @@
+//! Opens SQLite files for writing.
+
+use std::path::Path;
+
+use rusqlite::Connection;
+
+/// Opens or creates a database whose syncs reach the medium.
+///
+/// On macOS, `fsync` leaves the data in the drive's cache. `fullfsync` makes SQLite flush that cache in every sync, and
+/// `checkpoint_fullfsync` when it moves its log into the main file. Other systems ignore both.
+pub(crate) fn open_for_writing(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = Connection::open(path)?;
+    connection.pragma_update(None, "fullfsync", true)?;
+    connection.pragma_update(None, "checkpoint_fullfsync", true)?;
+    Ok(connection)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn syncs_are_full_syncs() {
+        let folder = tempfile::tempdir().expect("a folder can be made");
+        let connection = open_for_writing(&folder.path().join("a.sqlite")).expect("it opens");
+        for pragma in ["fullfsync", "checkpoint_fullfsync"] {
+            assert_eq!(connection.pragma_query_value(None, pragma, |row| row.get(0)), Ok(true), "{pragma}");
+        }
+    }
+}

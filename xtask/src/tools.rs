@@ -1,0 +1,91 @@
+//! The pinned programs that checks use. Each is installed into the build folder when a check first needs it.
+//!
+//! `rust-toolchain.toml` pins Rust, and the lock files and constraints of each SDK pin its tools.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::programs::target;
+use crate::repository::as_its_user;
+
+/// A program at one version.
+pub(crate) struct Tool {
+    pub(crate) program: &'static str,
+    pub(crate) version: &'static str,
+    /// The packages of conda-forge that contain it, each of which has the same version.
+    pub(crate) packages: &'static [&'static str],
+    /// The shell command that installs `$VERSION` into `$PREFIX/bin` without them.
+    pub(crate) otherwise: &'static str,
+}
+
+pub(crate) const NEXTEST: Tool = Tool {
+    program: "cargo-nextest",
+    version: "0.9.132",
+    packages: &["cargo-nextest"],
+    otherwise: "cargo install --locked --root \"$PREFIX\" cargo-nextest@$VERSION",
+};
+
+pub(crate) const DENY: Tool = Tool {
+    program: "cargo-deny",
+    version: "0.19.0",
+    packages: &["cargo-deny"],
+    otherwise: "cargo install --locked --root \"$PREFIX\" cargo-deny@$VERSION",
+};
+
+pub(crate) const HELM: Tool = Tool {
+    program: "helm",
+    version: "4.2.0",
+    packages: &["kubernetes-helm"],
+    otherwise: "GOBIN=$PREFIX/bin go install helm.sh/helm/v4/cmd/helm@v$VERSION",
+};
+
+pub(crate) const ACTIONLINT: Tool = Tool {
+    program: "actionlint",
+    version: "1.7.12",
+    packages: &["actionlint"],
+    otherwise: "GOBIN=$PREFIX/bin go install github.com/rhysd/actionlint/cmd/actionlint@v$VERSION",
+};
+
+impl Tool {
+    /// Returns the path of the program, and installs it if the build folder lacks it.
+    ///
+    /// # Errors
+    /// Fails if the program cannot be installed.
+    pub(crate) fn path(&self) -> Result<PathBuf> {
+        let Tool { program, version, .. } = self;
+        let folder = target().join("tools");
+        std::fs::create_dir_all(&folder)?;
+        let prefix = folder.canonicalize()?.join(format!("{program}-{version}"));
+        // Checks that run side by side take turns. The file is empty until an installation has ended.
+        let mark = folder.join(format!("{program}-{version}.installed"));
+        let turn = std::fs::File::options().create(true).append(true).open(&mark)?;
+        turn.lock()?;
+        let path = prefix.join("bin").join(program);
+        if turn.metadata()?.len() == 0 || !path.exists() {
+            self.install(&prefix).with_context(|| format!("cannot install {program} {version}"))?;
+            std::fs::write(mark, version)?;
+        }
+        Ok(path)
+    }
+
+    fn install(&self, prefix: &Path) -> Result<()> {
+        println!("installing {} {}", self.program, self.version);
+        // An interrupted installation has left this folder, if it exists.
+        let _ = std::fs::remove_dir_all(prefix);
+        let has_micromamba = Command::new("micromamba").arg("--version").output().is_ok();
+        let mut command;
+        if has_micromamba && !self.packages.is_empty() {
+            command = Command::new("micromamba");
+            command.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+            command.arg(prefix).args(self.packages.iter().map(|package| format!("{package}=={}", self.version)));
+        } else {
+            command = as_its_user(Command::new("bash"));
+            command.args(["-euc", self.otherwise]).env("PREFIX", prefix).env("VERSION", self.version);
+            command.env_remove("CARGO_TARGET_DIR").current_dir(std::env::temp_dir());
+        }
+        ensure!(command.status()?.success(), "{command:?} failed");
+        Ok(())
+    }
+}
