@@ -1,13 +1,12 @@
 //! Docker on this machine. Uses a running daemon, or installs Docker and starts one. Stops only the daemon that it
 //! started.
 
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{Process, Signal, eventually};
-
-use crate::programs::install;
+use harness::{Process, Signal, eventually, install};
+pub(crate) use harness::{ended, printed};
 
 /// Time limit for the daemon to start, and to stop.
 const DAEMON_MAX: Duration = Duration::from_secs(60);
@@ -86,24 +85,4 @@ pub(crate) fn logs(container: &str, since: Option<&str>) -> Result<Vec<String>> 
     ensure!(status.success(), "{command:?}: {}", String::from_utf8_lossy(&stderr));
     let both = [stdout, stderr].concat();
     Ok(String::from_utf8_lossy(&both).lines().map(str::to_owned).collect())
-}
-
-/// Runs a command until it exits and returns its standard output.
-///
-/// # Errors
-/// Fails if the command fails. The error contains its output.
-pub(crate) fn printed(command: &mut Command) -> Result<String> {
-    let Output { status, stdout, stderr } = ended(command)?;
-    let both = || format!("{}{}", String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-    ensure!(status.success(), "{command:?} exited with {status}:\n{}", both());
-    String::from_utf8(stdout).context("the output is not valid UTF-8")
-}
-
-/// Runs a command until it exits, with any status.
-///
-/// # Errors
-/// Fails if the command cannot be started.
-pub(crate) fn ended(command: &mut Command) -> Result<Output> {
-    command.stdin(Stdio::null());
-    command.output().with_context(|| format!("cannot run {command:?}"))
 }

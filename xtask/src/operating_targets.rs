@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::Value;
+use system_tests::cluster::{Cluster, NODES, wait_until};
+use system_tests::faults::{self, Scenario, Size};
 
 use crate::docker::{Engine, docker, printed};
-use crate::faults::cluster::{Cluster, NODES, wait_until};
-use crate::faults::{self, Scenario, Size};
 use crate::image::{self, IMAGE_BYTES_MAX, TAGS};
 use crate::programs::{self, Folder, Program};
 

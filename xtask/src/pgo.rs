@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use system_tests::cluster::{Cluster, NODES};
 
-use crate::faults::cluster::{Cluster, NODES};
 use crate::programs::{Folder, built_with, target};
 use crate::repository::{output, root};
 

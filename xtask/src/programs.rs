@@ -1,11 +1,11 @@
-//! Builds and starts the binaries of this repository, and creates folders for their data.
+//! Builds the binaries of this repository.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use harness::{Process, Server};
+pub(crate) use harness::{Folder, install, start, target};
 use serde_json::Value;
 
 use crate::repository::{cargo, output, root};
@@ -28,95 +28,8 @@ impl Program {
     }
 }
 
-/// Starts `codeq serve` on a free loopback port and waits until it is ready.
-///
-/// # Errors
-/// Fails if the server exits or does not become ready in time.
-pub(crate) fn start(codeq: &Path, data: &Path, options: &[&str]) -> Result<Server> {
-    Server::ready(spawn(codeq, data, options)?)
-}
-
-/// Starts `codeq serve` without waiting.
-///
-/// # Errors
-/// Fails if the binary cannot be started.
-pub(crate) fn spawn(codeq: &Path, data: &Path, options: &[&str]) -> Result<Process> {
-    let mut command = Command::new(codeq);
-    // The free space of this machine's disk must not affect the test.
-    command.args(["serve", "--disk-low", "0", "--disk-critical", "0", "--http-addr", "127.0.0.1:0"]);
-    command.arg("--data-dir").arg(data).args(options);
-    Process::start(command, None)
-}
-
-/// A folder in the build folder. Dropping it deletes the folder. The system's temporary folder may be in memory, which
-/// would make fsync meaningless.
-pub(crate) struct Folder(pub(crate) PathBuf);
-
-impl Folder {
-    pub(crate) fn new(name: &str) -> Result<Folder> {
-        Folder::below(&target(), name)
-    }
-
-    /// Creates the folder elsewhere than in the build folder.
-    pub(crate) fn below(parent: &Path, name: &str) -> Result<Folder> {
-        let path = parent.join(format!("xtask-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        Ok(Folder(path))
-    }
-
-    /// Returns the path of an entry in the folder.
-    pub(crate) fn within(&self, name: &str) -> PathBuf {
-        self.0.join(name)
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // Ignore errors: files that remain are in the build folder or the temporary one.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
-/// The build folder.
-pub(crate) fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
-}
-
 /// Python with virtual environments, for [`install`].
 pub(crate) const PYTHON: (&str, &str) = ("python3 -c 'import ensurepip, venv'", "python3-venv");
-
-/// Whether the shell command `test`, which looks for a program, fails.
-fn is_missing(test: &str) -> bool {
-    let status = Command::new("bash").args(["-c", test]).stdout(Stdio::null()).stderr(Stdio::null()).status();
-    !status.is_ok_and(|status| status.success())
-}
-
-/// Installs the programs that this machine lacks. `needs`: a command that looks for the program, and the Debian
-/// packages that contain it.
-///
-/// # Errors
-/// Fails if a program is missing and `apt-get` cannot install it, or installs a version that is too old.
-pub(crate) fn install(needs: &[(&str, &str)]) -> Result<()> {
-    // Checks that run side by side take turns.
-    let turn = std::fs::File::create(target().join("install.lock"))?;
-    turn.lock()?;
-    let missing = needs.iter().filter(|(test, _)| is_missing(test)).flat_map(|(_, packages)| packages.split(' '));
-    let missing: Vec<&str> = missing.collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    println!("installing {}", missing.join(" "));
-    for arguments in [&["update"][..], &[&["install", "--yes", "--no-install-recommends"][..], &missing].concat()] {
-        let mut command = Command::new("apt-get");
-        command.arg("--quiet=2").args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdout(Stdio::null());
-        let status = command.status().context("apt-get is not available; install the packages above")?;
-        ensure!(status.success(), "apt-get {} failed", arguments.join(" "));
-    }
-    for (test, packages) in needs {
-        ensure!(!is_missing(test), "`{test}` fails with this system's {packages}; install a newer version");
-    }
-    Ok(())
-}
 
 /// Returns the binary of the server: the one in the variable `CODEQ`, or a new release build.
 pub(crate) fn codeq() -> Result<PathBuf> {

@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use data_encoding::HEXLOWER;
+pub(crate) use harness::root;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use time::Date;
@@ -182,12 +183,6 @@ pub(crate) fn crate_of(path: &str) -> Option<&str> {
     let (folder, rest) = path.split_once('/')?;
     let (name, _) = rest.split_once('/')?;
     CRATE_FOLDERS.contains(&folder).then_some(name)
-}
-
-/// The root folder of the workspace.
-pub(crate) fn root() -> PathBuf {
-    let xtask = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    xtask.parent().map_or(xtask.clone(), PathBuf::from)
 }
 
 /// The cargo that runs this program, with its original environment.

@@ -1,6 +1,8 @@
 //! A process that serves HTTP requests.
 
 use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -77,6 +79,26 @@ impl Server {
         ensure!(ready, "the server has exited:\n{}", self.process.printed());
         Ok(())
     }
+}
+
+/// Starts `codeq serve` on a free loopback port and waits until it is ready.
+///
+/// # Errors
+/// Fails if the server exits or does not become ready in time.
+pub fn start(codeq: &Path, data: &Path, options: &[&str]) -> Result<Server> {
+    Server::ready(spawn(codeq, data, options)?)
+}
+
+/// Starts `codeq serve` without waiting.
+///
+/// # Errors
+/// Fails if the binary cannot be started.
+pub fn spawn(codeq: &Path, data: &Path, options: &[&str]) -> Result<Process> {
+    let mut command = Command::new(codeq);
+    // The free space of this machine's disk must not affect the test.
+    command.args(["serve", "--disk-low", "0", "--disk-critical", "0", "--http-addr", "127.0.0.1:0"]);
+    command.arg("--data-dir").arg(data).args(options);
+    Process::start(command, None)
 }
 
 /// Returns the address in a line of output.

@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use harness::printed;
 use nix::sys::statvfs::statvfs;
-
-use crate::docker::printed;
 
 /// Bytes per write.
 const PIECE: usize = 64 << 10;

@@ -7,12 +7,12 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::Process;
+use harness::{PATIENCE, Process};
+use system_tests::cluster::Cluster;
 
 use crate::bench::load::thousands;
 use crate::bench::probe::{Waits, beside};
 use crate::bench::setup::{Bench, note};
-use crate::faults::cluster::{Cluster, DEADLINE};
 use crate::programs::build_crawl;
 
 /// Subfolders of each folder.
@@ -128,7 +128,7 @@ impl Crawl {
                 (killed_at, kills) = (Some(Instant::now()), kills + 1);
             }
         }
-        let (took, end) = (begun.elapsed(), measure.end(DEADLINE)?);
+        let (took, end) = (begun.elapsed(), measure.end(PATIENCE)?);
         ensure!(end.output.trim() == self.expected, "expected {}, but the crawl printed {}", self.expected, end.output);
         Ok((took, kills))
     }

@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 use anyhow::Result;
 use nix::unistd::{dup, dup2_stdout};
+use system_tests::faults::{self, Scenario, Size};
 
 use crate::bench::load::thousands;
 use crate::bench::setup::Bench;
-use crate::faults::{self, Scenario, Size};
 
 /// Each scenario with its rounds and its name in the table.
 const FAULTS: [(Scenario, u32, &str); 3] = [

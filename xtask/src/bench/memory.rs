@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::Result;
 use harness::Server;
 use serde_json::json;
+use system_tests::load::fill_with;
 
 use crate::bench::load::{Load, thousands};
 use crate::bench::sections::CYCLES;
 use crate::bench::setup::{Bench, WAITING_PAYLOAD_BYTES, note};
-use crate::load::fill_with;
 use crate::programs::start;
 
 /// Time from the end of a load to the second measurement: two checkpoints later.

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::{Client, eventually};
-
-use crate::faults::cluster::DEADLINE;
+use harness::{Client, PATIENCE, eventually};
 
 /// Time between two requests.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -38,7 +36,7 @@ fn probe(servers: &[SocketAddr], is_done: &AtomicBool) -> Result<Waits> {
     while waits.is_empty() || !is_done.load(Ordering::Relaxed) {
         let task = format!(r#"{{"command": "unrelated-{}", "payload": 1}}"#, waits.len() % 4);
         let begun = Instant::now();
-        eventually(DEADLINE, || {
+        eventually(PATIENCE, || {
             let mut client = match connection.take() {
                 Some(client) => client,
                 None => Client::connect(*servers.next().expect("there is a server"))?,

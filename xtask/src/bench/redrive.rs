@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use harness::Client;
 use serde_json::{Value, json};
+use system_tests::load::fill;
 
 use crate::bench::load::Load;
 use crate::bench::sections::CYCLES;
 use crate::bench::setup::Bench;
-use crate::load::fill;
 
 /// Tasks per second of the redrive, which the server's settings allow: 100,000 tasks in 25 seconds.
 const RATE: u64 = 4_000;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use harness::Server;
 use serde_json::{Value, json};
+use system_tests::load::fill;
 
 use crate::bench::load::median;
-use crate::load::fill;
 use crate::programs::{self, Folder};
 
 /// Bytes per payload in sections with many waiting tasks.

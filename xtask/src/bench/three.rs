@@ -3,11 +3,11 @@
 use std::fmt::Write;
 
 use anyhow::Result;
+use system_tests::cluster::{Cluster, NODES};
 
 use crate::bench::load::{Load, median, thousands};
 use crate::bench::sections::CYCLES;
 use crate::bench::setup::{Bench, note};
-use crate::faults::cluster::{Cluster, NODES};
 
 /// Runs of each kind, alternating.
 const ROUNDS: usize = 5;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::faults::names::{NAMES, NODES};
+use crate::cluster::names::{NAMES, NODES};
 
 /// How the proxy treats bytes from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

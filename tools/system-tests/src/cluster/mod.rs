@@ -1,28 +1,29 @@
 //! Three nodes as three processes, and operations on them.
 
+pub(crate) mod links;
+mod names;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use harness::{Answer, Client, End, Process, Server, Signal, eventually, free_addrs};
+use harness::{
+    Answer, Client, End, Folder, PATIENCE, Process, Server, Signal, eventually, free_addrs, printed, target,
+};
 use serde_json::Value;
 
-use crate::docker::printed;
-use crate::faults::links::Links;
-pub(crate) use crate::faults::names::{NAMES, NODES};
-use crate::programs::{Folder, target};
-
-/// Time limit for every expected event. It ends a run that hangs; it does not assert speed.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+use crate::cluster::links::Links;
+pub(crate) use crate::cluster::names::NAMES;
+pub use crate::cluster::names::NODES;
 
 /// Entries that a member may lack and still count as caught up.
 const LAG_MAX: u64 = 500;
 
 /// Small segments and frequent checkpoints, so that faults also hit these. Short retries, so that the final drain is
 /// short.
-pub(super) const OPTIONS: &[&str] = &[
+pub(crate) const OPTIONS: &[&str] = &[
     "--storage-segment-bytes",
     "4MiB",
     "--storage-checkpoint-interval",
@@ -34,7 +35,7 @@ pub(super) const OPTIONS: &[&str] = &[
 ];
 
 /// Three nodes of one cluster.
-pub(crate) struct Cluster {
+pub struct Cluster {
     codeq: PathBuf,
     folder: Folder,
     logs: PathBuf,
@@ -86,7 +87,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the folder cannot be created or no ports are free.
-    pub(crate) fn new(codeq: &Path, scenario: &str, proxied: bool) -> Result<Cluster> {
+    pub fn new(codeq: &Path, scenario: &str, proxied: bool) -> Result<Cluster> {
         let folder = Folder::new(&format!("faults-{scenario}"))?;
         let logs = Cluster::logs(scenario);
         // Delete the logs of the previous run.
@@ -125,7 +126,7 @@ impl Cluster {
     }
 
     /// Keeps the default settings.
-    pub(crate) fn with_defaults(mut self) -> Cluster {
+    pub fn with_defaults(mut self) -> Cluster {
         self.options.clear();
         self
     }
@@ -137,13 +138,13 @@ impl Cluster {
     }
 
     /// Starts the nodes without a list of members, for `codeq join`.
-    pub(crate) fn not_listed(mut self) -> Cluster {
+    pub fn not_listed(mut self) -> Cluster {
         self.is_listed = false;
         self
     }
 
     /// Adds a setting for all nodes that start from now on.
-    pub(crate) fn option(&mut self, flag: &str, value: &str) {
+    pub fn option(&mut self, flag: &str, value: &str) {
         self.options.extend([flag.to_owned(), value.to_owned()]);
     }
 
@@ -153,7 +154,7 @@ impl Cluster {
     }
 
     /// Returns the address on which a node listens for peers, and the address that it announces to them.
-    pub(crate) fn peer_addrs(&self, place: usize) -> (SocketAddr, SocketAddr) {
+    pub fn peer_addrs(&self, place: usize) -> (SocketAddr, SocketAddr) {
         (self.nodes[place].raft, self.nodes[place].reach)
     }
 
@@ -180,7 +181,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if a node does not start.
-    pub(crate) fn start_all(&mut self) -> Result<()> {
+    pub fn start_all(&mut self) -> Result<()> {
         (0..NODES)
             .filter(|place| self.nodes[*place].server.is_none())
             .collect::<Vec<_>>()
@@ -194,7 +195,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the binary cannot be started.
-    pub(crate) fn spawn(&mut self, place: usize) -> Result<()> {
+    pub fn spawn(&mut self, place: usize) -> Result<()> {
         let mut command = Command::new(&self.codeq);
         self.arguments(&mut command, place);
         self.spawn_as(place, command)
@@ -244,7 +245,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node exits or does not become ready in time.
-    pub(crate) fn wait_until_ready(&mut self, place: usize) -> Result<()> {
+    pub fn wait_until_ready(&mut self, place: usize) -> Result<()> {
         self.server(place)?.wait_until_ready()
     }
 
@@ -252,7 +253,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node is not running.
-    pub(crate) fn kill(&mut self, place: usize) -> Result<()> {
+    pub fn kill(&mut self, place: usize) -> Result<()> {
         let server = self.nodes[place].server.take().with_context(|| format!("{} is not running", NAMES[place]))?;
         server.process.kill()
     }
@@ -261,7 +262,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node is not running.
-    pub(crate) fn terminate(&mut self, place: usize) -> Result<()> {
+    pub fn terminate(&mut self, place: usize) -> Result<()> {
         self.server(place)?.process.signal(Signal::SIGTERM)
     }
 
@@ -269,7 +270,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node does not exit, or exits with a status other than 0.
-    pub(crate) fn wait_until_stopped(&mut self, place: usize) -> Result<()> {
+    pub fn wait_until_stopped(&mut self, place: usize) -> Result<()> {
         let (status, printed) = self.wait_until_ended(place)?;
         ensure!(status == Some(0), "{} exited with status {status:?}:\n{printed}", NAMES[place]);
         Ok(())
@@ -280,7 +281,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the node does not exit.
     pub(crate) fn wait_until_ended(&mut self, place: usize) -> Result<(Option<i32>, String)> {
-        let End { status, output } = self.server(place)?.process.end(DEADLINE)?;
+        let End { status, output } = self.server(place)?.process.end(PATIENCE)?;
         self.nodes[place].server = None;
         Ok((status, output))
     }
@@ -329,16 +330,17 @@ impl Cluster {
     }
 
     /// The HTTP addresses of the nodes.
-    pub(crate) fn addrs(&self) -> Vec<SocketAddr> {
+    pub fn addrs(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.http).collect()
     }
 
-    pub(crate) fn addr(&self, place: usize) -> SocketAddr {
+    /// The HTTP address of a node.
+    pub fn addr(&self, place: usize) -> SocketAddr {
         self.nodes[place].http
     }
 
     /// The indexes of the other nodes.
-    pub(crate) fn others(place: usize) -> [usize; NODES - 1] {
+    pub fn others(place: usize) -> [usize; NODES - 1] {
         [(place + 1) % NODES, (place + 2) % NODES]
     }
 
@@ -370,15 +372,15 @@ impl Cluster {
     /// Waits for a leader and returns it.
     ///
     /// # Errors
-    /// Fails if there is no leader within [`DEADLINE`].
-    pub(crate) fn leader(&self) -> Result<usize> {
+    /// Fails if there is no leader within [`PATIENCE`].
+    pub fn leader(&self) -> Result<usize> {
         self.leader_of(&[0, 1, 2])
     }
 
     /// Waits until one of these nodes leads and returns it.
     ///
     /// # Errors
-    /// Fails if none of them leads within [`DEADLINE`].
+    /// Fails if none of them leads within [`PATIENCE`].
     pub(crate) fn leader_of(&self, places: &[usize]) -> Result<usize> {
         let mut leader = None;
         wait_until("a leader", || {
@@ -391,8 +393,8 @@ impl Cluster {
     /// Waits until one node leads and the logs of all others have caught up.
     ///
     /// # Errors
-    /// Fails if this does not happen within [`DEADLINE`].
-    pub(crate) fn wait_until_whole(&self) -> Result<()> {
+    /// Fails if this does not happen within [`PATIENCE`].
+    pub fn wait_until_whole(&self) -> Result<()> {
         wait_until("three members to catch up", || Ok(self.is_whole()))
     }
 
@@ -417,7 +419,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the command fails.
-    pub(crate) fn command(&self, place: usize, arguments: &[&str]) -> Result<String> {
+    pub fn command(&self, place: usize, arguments: &[&str]) -> Result<String> {
         let endpoint = self.nodes[place].http.to_string();
         printed(Command::new(&self.codeq).args(arguments).args(["--endpoints", &endpoint]).env_clear())
     }
@@ -426,7 +428,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node does not respond.
-    pub(crate) fn get(&self, place: usize, path: &str) -> Result<Answer> {
+    pub fn get(&self, place: usize, path: &str) -> Result<Answer> {
         Ok(Client::connect(self.nodes[place].http)?.get(path)?)
     }
 }
@@ -434,9 +436,9 @@ impl Cluster {
 /// Waits until `holds` returns true. `what` completes the sentence "waiting for".
 ///
 /// # Errors
-/// Fails after [`DEADLINE`], or if `holds` fails.
-pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    eventually(DEADLINE, || match holds() {
+/// Fails after [`PATIENCE`], or if `holds` fails.
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    eventually(PATIENCE, || match holds() {
         Ok(false) => Err(anyhow!("waiting for {what}")),
         done => Ok(done.map(drop)),
     })?

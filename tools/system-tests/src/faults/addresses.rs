@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use harness::free_addrs;
 use serde_json::Value;
 
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::faults::run::{Run, calm};
 
 /// Runs each case in turn.

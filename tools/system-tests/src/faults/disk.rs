@@ -10,8 +10,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::disks::Disk;
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::faults::figures::Watch;
 use crate::faults::run::{Run, calm};
 

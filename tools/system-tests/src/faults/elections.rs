@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::faults::cluster::{Cluster, NAMES, NODES};
+use crate::cluster::{Cluster, NAMES, NODES};
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::{Run, calm};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::faults::cluster::wait_until;
+use crate::cluster::wait_until;
 use crate::load::{Shared, Write};
 
 /// The writes that are acknowledged after a start time.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
-use crate::faults::cluster::{Cluster, NAMES, NODES};
+use crate::cluster::{Cluster, NAMES, NODES};
 use crate::faults::run::Run;
 
 /// Time after the start until the nodes are idle.

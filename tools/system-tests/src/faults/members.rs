@@ -9,7 +9,7 @@ use base::rng::SplitMix;
 use harness::Client;
 use serde_json::{Value, json};
 
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::{Run, calm};
 

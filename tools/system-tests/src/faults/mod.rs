@@ -1,19 +1,14 @@
-//! `cargo xtask faults`: runs three real nodes with real fsyncs under load and injects faults: killed, stopped and
-//! paused processes, cut connections, a full disk, a lost disk, power loss.
+//! Runs three real nodes with real fsyncs under load and injects faults: killed, stopped and paused processes, cut
+//! connections, a full disk, a lost disk, power loss.
 //!
-//! `docs/internals/faults.md` lists what each scenario asserts. Measured figures are printed, not asserted; only
-//! generous deadlines are, so that a slow machine does not fail a run. The same seed gives the same plan, not the same
-//! run.
+//! `docs/internals/faults.md` lists what each scenario asserts. The same seed gives the same plan, not the same run.
 
 mod addresses;
-pub(crate) mod cluster;
 mod disk;
 mod elections;
 mod figures;
 mod idle;
-mod links;
 mod members;
-mod names;
 mod netsplits;
 mod newcomer;
 mod pauses;
@@ -27,39 +22,18 @@ mod takeover;
 mod timelines;
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::{Args, ValueEnum};
+use clap::ValueEnum;
 
-use crate::faults::cluster::Cluster;
+use crate::cluster::Cluster;
 use crate::faults::run::Run;
-use crate::programs::Program;
-
-#[derive(Args)]
-pub(crate) struct FaultsArgs {
-    /// Scenario to run; may be repeated. Default: all scenarios.
-    #[arg(long, value_enum)]
-    only: Vec<Scenario>,
-    /// Rounds per scenario. Default: as many as the scenario's figures need.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    rounds: Option<u32>,
-    #[command(flatten)]
-    program: Program,
-    /// Run one or two rounds per scenario with few tasks, as a smoke test.
-    #[arg(long)]
-    quick: bool,
-    /// Seed of the fault times and the load. Default: random.
-    #[arg(long)]
-    seed: Option<u64>,
-    /// Connections that create and process tasks, spread over the nodes.
-    #[arg(long, default_value_t = CONNECTIONS, value_parser = clap::value_parser!(u16).range(1..=1000))]
-    connections: u16,
-}
+use crate::variables::{self, read};
 
 /// A fault scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum Scenario {
+pub enum Scenario {
     /// Kill a single server repeatedly with SIGKILL, also while it starts.
     KillServer,
     /// Start new nodes in random order and kill some of them before they form a cluster.
@@ -104,23 +78,24 @@ pub(crate) enum Scenario {
 }
 
 /// Default number of connections.
-const CONNECTIONS: u16 = 12;
+pub const CONNECTIONS: u16 = 12;
 
-/// Runs the selected scenarios.
+/// Default seed.
+pub const SEED: u64 = 1;
+
+/// Runs a scenario as the [`variables`] configure it.
 ///
 /// # Errors
-/// Fails if an assertion of a scenario fails.
-pub(crate) fn run(args: &FaultsArgs) -> Result<()> {
-    let codeq = args.program.path()?;
-    let seed = args.seed.unwrap_or_else(|| {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        now.map_or(1, |since| base::rng::mix(since.as_nanos() as u64) >> 32)
-    });
-    let run = Run { codeq, seed, connections: args.connections, rounds: args.rounds, quick: args.quick };
-    println!("three nodes, {} connections, seed {seed}", args.connections);
-    let all = Scenario::value_variants();
-    let chosen = all.iter().filter(|scenario| args.only.is_empty() || args.only.contains(scenario));
-    chosen.copied().try_for_each(|scenario| one(scenario, &run).map(drop))
+/// Fails if an assertion of the scenario fails.
+pub fn test(scenario: Scenario) -> Result<()> {
+    let run = Run {
+        codeq: variables::program()?,
+        seed: read(variables::SEED)?.unwrap_or(SEED),
+        connections: read(variables::CONNECTIONS)?.unwrap_or(CONNECTIONS),
+        rounds: read(variables::ROUNDS)?,
+        quick: read(variables::QUICK)?.unwrap_or(false),
+    };
+    one(scenario, &run).map(drop)
 }
 
 /// Runs `rounds` rounds of one scenario, always with the same plan, and returns one duration per round. `KillLeader`,
@@ -130,22 +105,23 @@ pub(crate) fn run(args: &FaultsArgs) -> Result<()> {
 ///
 /// # Errors
 /// Fails if an assertion of the scenario fails.
-pub(crate) fn measure(codeq: &Path, scenario: Scenario, rounds: u32, size: Size) -> Result<Vec<Duration>> {
+pub fn measure(codeq: &Path, scenario: Scenario, rounds: u32, size: Size) -> Result<Vec<Duration>> {
     let quick = size == Size::Small;
-    one(scenario, &Run { codeq: codeq.to_owned(), seed: 1, connections: CONNECTIONS, rounds: Some(rounds), quick })
+    one(scenario, &Run { codeq: codeq.to_owned(), seed: SEED, connections: CONNECTIONS, rounds: Some(rounds), quick })
 }
 
 /// The number of tasks and the duration of scenarios, apart from their rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Size {
+pub enum Size {
+    /// As with `--quick`.
     Small,
+    /// As in a full run.
     Full,
 }
 
 fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
     let name = scenario.name();
-    println!("-- {name}");
-    let begun = Instant::now();
+    println!("-- {name}: {} connections, seed {}", run.connections, run.seed);
     let nothing = |()| Vec::new();
     let done = match scenario {
         Scenario::KillServer => single::kill_server(run).map(nothing),
@@ -169,17 +145,15 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
         Scenario::DiskFrozen => disk::disk_frozen(run).map(nothing),
         Scenario::PowerLoss => power::power_loss(run).map(nothing),
     };
-    let figures = done.with_context(|| {
+    done.with_context(|| {
         let logs = Cluster::logs(&name);
         format!("{name} failed; repeat the plan with --seed {}; the nodes' logs are in {}", run.seed, logs.display())
-    })?;
-    println!("-- {name}: {:.1} s", begun.elapsed().as_secs_f64());
-    Ok(figures)
+    })
 }
 
 impl Scenario {
     /// The value of `--only` that selects this scenario.
-    pub(crate) fn name(self) -> String {
+    fn name(self) -> String {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 }

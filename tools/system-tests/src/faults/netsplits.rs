@@ -6,9 +6,9 @@ use anyhow::{Context, Result, ensure};
 use base::rng::SplitMix;
 use serde_json::json;
 
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::cluster::links::LinkMode;
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::faults::figures::{Figures, Watch};
-use crate::faults::links::LinkMode;
 use crate::faults::run::{Run, calm};
 use crate::load::Shared;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::faults::cluster::{Cluster, NAMES, wait_until};
+use crate::cluster::{Cluster, NAMES, wait_until};
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::Run;
 use crate::load::fill;

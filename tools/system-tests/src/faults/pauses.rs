@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use harness::{Answer, Client};
 use serde_json::{Value, json};
 
-use crate::faults::cluster::{Cluster, NAMES};
+use crate::cluster::{Cluster, NAMES};
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::{Run, calm};
 

@@ -3,14 +3,14 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::install;
 use serde_json::json;
 
+use crate::cluster::{Cluster, NODES};
 use crate::disks::{CUTS_POWER, Disk};
-use crate::faults::cluster::{Cluster, NODES};
 use crate::faults::disk::mounted;
 use crate::faults::figures::{Figures, Watch};
 use crate::faults::run::{Run, calm};
-use crate::programs::install;
 
 /// Size of a node's disk, in bytes. Only the written part takes up space.
 const DISK_BYTES: u64 = 3 << 30;

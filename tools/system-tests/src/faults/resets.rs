@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use base::rng::SplitMix;
 
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::cluster::links::LinkMode;
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::faults::figures::Watch;
-use crate::faults::links::LinkMode;
 use crate::faults::run::Run;
 use crate::faults::samples::Samples;
 use crate::load::Shared;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use base::rng::SplitMix;
 
-use crate::faults::cluster::Cluster;
+use crate::cluster::Cluster;
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
 

@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use harness::Client;
 use serde_json::json;
 
-use crate::faults::cluster::{NAMES, NODES};
+use crate::cluster::{NAMES, NODES};
 
 /// Interval at which each node is asked whether it leads.
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);

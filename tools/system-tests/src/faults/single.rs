@@ -5,13 +5,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use harness::{Folder, spawn, start};
 
-use crate::faults::cluster::OPTIONS;
+use crate::cluster::OPTIONS;
 use crate::faults::figures::Figures;
 use crate::faults::run::{COMMANDS, Run};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
-use crate::programs::{Folder, spawn, start};
 
 /// Milliseconds from ready to the kill: the minimum, and the range of the random part.
 const LIFE_MS: (u64, u64) = (50, 1500);

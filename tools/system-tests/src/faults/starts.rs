@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use base::rng::SplitMix;
 use serde_json::Value;
 
-use crate::faults::cluster::{Cluster, NODES};
+use crate::cluster::{Cluster, NODES};
 use crate::faults::figures::Figures;
 use crate::faults::run::Run;
 

@@ -6,10 +6,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use harness::Client;
+use harness::{Client, PATIENCE};
 use serde_json::json;
 
-use crate::faults::cluster::{Cluster, DEADLINE, NAMES};
+use crate::cluster::{Cluster, NAMES};
 use crate::faults::figures::Figures;
 use crate::faults::run::Run;
 
@@ -132,7 +132,7 @@ fn work(addrs: &[SocketAddr], expected: usize) -> Result<BTreeMap<String, Vec<Gr
                 let count = &count;
                 scope.spawn(move || -> Result<()> {
                     let mut client = Client::connect(*addr)?;
-                    while count() < expected && begun.elapsed() < DEADLINE {
+                    while count() < expected && begun.elapsed() < PATIENCE {
                         let body = json!({ "commands": ["take-over"], "leaseSeconds": 60, "waitSeconds": 1 });
                         let answer = client.post("/v1/codeq/tasks/claim", &body.to_string())?;
                         if answer.status == 204 {

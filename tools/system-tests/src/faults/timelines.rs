@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::faults::cluster::{Cluster, NAMES, wait_until};
+use crate::cluster::{Cluster, NAMES, wait_until};
 use crate::faults::figures::Figures;
 use crate::faults::run::{Run, calm};
 use crate::faults::samples::Samples;

@@ -1,10 +1,9 @@
 //! Batches that begin before an event, such as the upgrade of a node, and end before or after it.
 
 use anyhow::{Context, Result};
-use harness::eventually;
+use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
-use crate::faults::cluster::DEADLINE;
 use crate::features::{Clients, expect};
 
 /// What happens to a batch after its first task has completed.
@@ -92,7 +91,7 @@ impl StartedBatch {
     }
 
     fn wait_for_count(&self, clients: &Clients, state: &str, count: u64) -> Result<()> {
-        eventually(DEADLINE, || expect(&clients.reader.get(&self.path)?, &format!("/counts/{state}"), &json!(count)))
+        eventually(PATIENCE, || expect(&clients.reader.get(&self.path)?, &format!("/counts/{state}"), &json!(count)))
     }
 
     fn task(&self, step: &str) -> Value {

@@ -4,10 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::eventually;
+use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
-
-use crate::faults::cluster::DEADLINE;
 
 /// Time after which a request has failed. A refusal that lasts as long as the versions differ exceeds it.
 const RETRIES_MAX: Duration = Duration::from_secs(20);
@@ -57,7 +55,7 @@ impl Retrying {
 
     /// Waits for a task and claims it.
     pub(crate) fn claim(&self, queue: &str) -> Result<Value> {
-        eventually(DEADLINE, || match self.try_claim(queue) {
+        eventually(PATIENCE, || match self.try_claim(queue) {
             Ok(Value::Null) => bail!("queue {queue} has no task"),
             claimed => Ok(claimed),
         })?

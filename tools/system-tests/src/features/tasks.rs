@@ -5,10 +5,9 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result, ensure};
-use harness::eventually;
+use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
-use crate::faults::cluster::DEADLINE;
 use crate::features::client::path_of;
 use crate::features::{Clients, expect};
 
@@ -68,11 +67,11 @@ fn annotations(clients: &Clients, queue: &str) -> Result<()> {
 fn operations(clients: &Clients, queue: &str) -> Result<()> {
     let task = clients.producer.create(queue, json!({ "command": queue, "payload": 1, "delaySeconds": 600 }))?;
     let list = format!("/v1/codeq/tasks?command={queue}");
-    eventually(DEADLINE, || expect(&clients.reader.get(&list)?, "/tasks/0/id", &task["id"]))?;
+    eventually(PATIENCE, || expect(&clients.reader.get(&list)?, "/tasks/0/id", &task["id"]))?;
     clients.worker.post(&format!("{}/cancel", path_of(&task)?), &json!({}))?;
     expect(&clients.reader.get(&path_of(&task)?)?, "/state", &json!("CANCELLED"))?;
     // A busy member may miss the second that it has for its answer.
-    eventually(DEADLINE, || {
+    eventually(PATIENCE, || {
         ["/cluster/status?all", "/cluster/timeline"].into_iter().try_for_each(|path| {
             let answer = harness::ask(clients.reader.0[0], "GET", path, None, "")?;
             let missing = answer.header("codeq-missing").unwrap_or_default();
@@ -131,7 +130,7 @@ fn webhooks(clients: &Clients, queue: &str) -> Result<()> {
     clients.producer.create(queue, json!({ "command": queue, "payload": 1, "webhook": format!("http://{addr}/") }))?;
     let task = clients.worker.claim(queue)?;
     clients.worker.complete(&task, &json!({ "sent": true }))?;
-    let call = calls.recv_timeout(DEADLINE).context("the webhook was not called")??;
+    let call = calls.recv_timeout(PATIENCE).context("the webhook was not called")??;
     expect(&call, "/taskId", &task["id"])?;
     expect(&call, "/result/sent", &json!(true))
 }

@@ -558,7 +558,7 @@ const BATCH: u64 = 100;
 ///
 /// # Errors
 /// Fails if a creation is not acknowledged.
-pub(crate) fn fill(addr: SocketAddr, task: &Value, count: u64) -> Result<()> {
+pub fn fill(addr: SocketAddr, task: &Value, count: u64) -> Result<()> {
     fill_with(addr, |_| task.clone(), count)
 }
 
@@ -566,7 +566,7 @@ pub(crate) fn fill(addr: SocketAddr, task: &Value, count: u64) -> Result<()> {
 ///
 /// # Errors
 /// Fails if a creation is not acknowledged.
-pub(crate) fn fill_with(addr: SocketAddr, task: impl Fn(u64) -> Value + Sync, count: u64) -> Result<()> {
+pub fn fill_with(addr: SocketAddr, task: impl Fn(u64) -> Value + Sync, count: u64) -> Result<()> {
     let next = AtomicU64::new(0);
     let create = || -> Result<()> {
         let mut client = Client::connect(addr)?;

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
-use harness::eventually;
+use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
-use crate::faults::cluster::DEADLINE;
 use crate::features::client::Retrying;
 
 const QUEUE: &str = "flood";
@@ -32,7 +31,7 @@ impl Flood {
             let tasks: Vec<Value> = (first..first + BATCH).map(|number| task(round, number)).collect();
             let body = json!({ "tasks": tasks }).to_string();
             let server = servers[first / BATCH % servers.len()];
-            if eventually(DEADLINE, || flood.create(server, &body))? {
+            if eventually(PATIENCE, || flood.create(server, &body))? {
                 break;
             }
         }
@@ -67,7 +66,7 @@ impl Flood {
         let claim = json!({ "commands": [QUEUE], "count": BATCH, "leaseSeconds": 20, "waitSeconds": 5 });
         while !self.waiting.is_empty() {
             // The tasks of a claim whose answer was lost return with the end of their leases.
-            let tasks = eventually(DEADLINE, || {
+            let tasks = eventually(PATIENCE, || {
                 let mut claimed = client.post("/v1/codeq/tasks/claim/batch", &claim)?;
                 let tasks = claimed.get_mut("tasks").and_then(Value::as_array_mut).map(std::mem::take);
                 tasks.with_context(|| format!("{} tasks of the flood are lost", self.waiting.len()))
@@ -77,7 +76,7 @@ impl Flood {
         let extra = client.try_claim(QUEUE)?;
         ensure!(extra.is_null(), "the flood has a task that was not acknowledged: {extra}");
         let probe = json!({ "command": QUEUE, "payload": 1, "expiresInSeconds": 0.001 });
-        eventually(DEADLINE * 3, || client.post("/v1/codeq/tasks", &probe))
+        eventually(PATIENCE * 3, || client.post("/v1/codeq/tasks", &probe))
             .context("the drained cluster accepts no task")?;
         Ok(count)
     }

@@ -1,5 +1,5 @@
-//! `cargo xtask soak`: runs three nodes with capped memory and small disks in rounds, and checks that nothing is lost
-//! and that memory, disk, descriptors and latency level off.
+//! Runs three nodes with capped memory and small disks in rounds, and checks that nothing is lost and that memory,
+//! disk, descriptors and latency level off.
 //!
 //! The SDKs produce and work all the time. Each round kills the leader, replaces a node, and floods the cluster until
 //! it refuses tasks. Between these events it uses every feature. One node is never restarted, so that its curves show
@@ -13,62 +13,52 @@ mod flood;
 mod nodes;
 mod traffic;
 
+use std::collections::BTreeMap;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
-use clap::Args;
+use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::faults::cluster::NODES;
+use crate::cluster::NODES;
 use crate::features::batches::{Plan, StartedBatch};
 use crate::features::client::Retrying;
 use crate::features::{Clients, tasks};
-use crate::programs::{Folder, Program};
-use crate::sdks;
 use crate::soak::curves::Curves;
 use crate::soak::flood::Flood;
 use crate::soak::nodes::{CappedCluster, KILLED};
 use crate::soak::traffic::Traffic;
+use crate::variables::{self, read};
 
-#[derive(Args)]
-pub(crate) struct SoakArgs {
-    #[command(flatten)]
-    program: Program,
-    /// Length of the run. The last round ends after it, and there are at least two rounds.
-    #[arg(long, default_value_t = 60)]
-    minutes: u64,
-    /// Time for which the features are used after each event of a round.
-    #[arg(long, default_value_t = 20)]
-    calm_seconds: u64,
-    /// Memory of each node.
-    #[arg(long, default_value_t = 256)]
-    memory_mib: u64,
-    /// Disk of each node.
-    #[arg(long, default_value_t = 1024)]
-    disk_mib: u64,
-    /// SDKs that produce and work, separated by commas. Default: all.
-    #[arg(long, value_delimiter = ',')]
-    languages: Vec<String>,
-}
+/// Default length of the run.
+pub const MINUTES: u64 = 60;
+/// Default time for which the features are used after each event of a round.
+pub const CALM_SECONDS: u64 = 20;
+/// Default memory of each node.
+pub const MEMORY_MIB: u64 = 256;
+/// Default disk of each node.
+pub const DISK_MIB: u64 = 1024;
 
 /// The curves need a first and a last value.
 const ROUNDS_MIN: u32 = 2;
 
-/// Runs the soak test. Mounting the disks requires root.
+/// Runs the soak test as the [`variables`] configure it. Mounting the disks requires root.
 ///
 /// # Errors
 /// Fails if a task is lost or repeated, a feature or a node fails, or a curve does not level off.
-pub(crate) fn run(args: &SoakArgs) -> Result<()> {
-    let program = args.program.path()?;
-    let outside = Folder::below(&std::env::temp_dir(), "soak")?;
-    let subjects = sdks::build_subjects(&args.languages, &outside.0, &program)?;
-    let mut nodes = CappedCluster::start(&program, args.memory_mib << 20, args.disk_mib << 20)?;
+pub fn test() -> Result<()> {
+    let program = variables::program()?;
+    let subjects = subjects()?;
+    let minutes = read(variables::MINUTES)?.unwrap_or(MINUTES);
+    let calm = Duration::from_secs(read(variables::CALM_SECONDS)?.unwrap_or(CALM_SECONDS));
+    let memory_mib = read(variables::MEMORY_MIB)?.unwrap_or(MEMORY_MIB);
+    let disk_mib = read(variables::DISK_MIB)?.unwrap_or(DISK_MIB);
+    let mut nodes = CappedCluster::start(&program, memory_mib << 20, disk_mib << 20)?;
     let traffic = Traffic::start(subjects, &nodes.cluster.addrs())?;
-    let calm = Duration::from_secs(args.calm_seconds);
     let mut curves = Curves::begin();
     let begun = Instant::now();
     let mut round = 0;
-    while round < ROUNDS_MIN || begun.elapsed().as_secs() < args.minutes * 60 {
+    while round < ROUNDS_MIN || begun.elapsed().as_secs() < minutes * 60 {
         round += 1;
         let flooded = play_round(&mut nodes, round, calm).with_context(|| format!("round {round} failed"))?;
         traffic.check_progress()?;
@@ -76,6 +66,21 @@ pub(crate) fn run(args: &SoakArgs) -> Result<()> {
     }
     println!("{}", traffic.finish()?);
     curves.check()
+}
+
+/// Returns each language with the command of its subject.
+fn subjects() -> Result<Vec<(String, Command)>> {
+    let name = variables::SUBJECTS;
+    let text: String = read(name)?.with_context(|| format!("{name} is not set; `cargo xtask soak` builds the SDKs"))?;
+    let subjects: BTreeMap<String, Vec<String>> =
+        serde_json::from_str(&text).with_context(|| format!("cannot parse {name}"))?;
+    let subject = |(language, words): (String, Vec<String>)| {
+        let [folder, program, arguments @ ..] = &words[..] else { bail!("{name} has no program for {language}") };
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(folder);
+        Ok((language, command))
+    };
+    subjects.into_iter().map(subject).collect()
 }
 
 /// Returns the number of tasks that the flood has created.

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::Result;
+use harness::Folder;
 use serde_json::json;
 
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::disks::Disk;
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
-use crate::programs::Folder;
 use crate::soak::cap::MemoryCap;
 
 /// The node that is killed.

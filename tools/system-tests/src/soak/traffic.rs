@@ -14,9 +14,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use harness::PATIENCE;
 use serde_json::{Value, json};
 
-use crate::faults::cluster::{Cluster, DEADLINE};
+use crate::cluster::Cluster;
 
 /// Tasks of one call.
 const BATCH: usize = 20;
@@ -56,18 +57,18 @@ impl Ledger {
 
 impl Traffic {
     /// Starts a worker and a producer in each subject.
-    pub(super) fn start(subjects: Vec<(&'static str, Command)>, servers: &[SocketAddr]) -> Result<Traffic> {
+    pub(super) fn start(subjects: Vec<(String, Command)>, servers: &[SocketAddr]) -> Result<Traffic> {
         let ledger = Arc::new(Ledger::default());
-        let names: Vec<&str> = subjects.iter().map(|(name, _)| *name).collect();
+        let names: Vec<String> = subjects.iter().map(|(name, _)| name.clone()).collect();
         let mut producers = Vec::new();
         for (place, (name, command)) in subjects.into_iter().enumerate() {
-            let mut subject = Subject::start(name, command, servers, ledger.clone())?;
+            let mut subject = Subject::start(&name, command, servers, ledger.clone())?;
             let worker = subject.ask(json!({ "command": "work", "queues": [name], "slots": 8, "leaseMs": 10_000 }))?;
             ensure!(worker["ok"] == true, "the worker in {name} does not start: {worker}");
-            let queue = names[(place + 1) % names.len()];
+            let queue = names[(place + 1) % names.len()].clone();
             let ledger = ledger.clone();
             producers.push(std::thread::spawn(move || {
-                let produced = produce(&mut subject, queue, &ledger).with_context(|| format!("the SDK for {name}"));
+                let produced = produce(&mut subject, &queue, &ledger).with_context(|| format!("the SDK for {name}"));
                 produced.inspect_err(|why| ledger.tasks().failure = Some(format!("{why:#}"))).map(|()| subject)
             }));
         }
@@ -107,7 +108,7 @@ fn produce(subject: &mut Subject, queue: &str, ledger: &Ledger) -> Result<()> {
                 ledger.tasks().failed += 1;
                 continue;
             };
-            let end = subject.ask(json!({ "command": "await", "task": task, "timeoutMs": DEADLINE.as_millis() }))?;
+            let end = subject.ask(json!({ "command": "await", "task": task, "timeoutMs": PATIENCE.as_millis() }))?;
             ensure!(end["state"] == "COMPLETED" && end["result"] == *value, "task {task} for {value} ended as {end}");
             ensure!(ledger.tasks().completed.insert(task.to_owned()), "two creations returned task {task}");
         }
@@ -149,7 +150,7 @@ impl Subject {
     fn ask(&mut self, mut command: Value) -> Result<Value> {
         command["id"] = json!(1);
         self.input.write_all(format!("{command}\n").as_bytes())?;
-        self.replies.recv_timeout(DEADLINE * 2).with_context(|| format!("no reply to {}", command["command"]))
+        self.replies.recv_timeout(PATIENCE * 2).with_context(|| format!("no reply to {}", command["command"]))
     }
 }
 

@@ -1,8 +1,7 @@
-//! `cargo xtask upgrade`: upgrades clusters of the released programs node by node under load, as `docs/upgrade.md`
-//! says.
+//! Upgrades clusters of the released programs node by node under load, as `docs/upgrade.md` says.
 //!
-//! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, that writes
-//! pause for less than [`PAUSE_MAX`], and that the replicas agree at the end.
+//! Each scenario checks that no acknowledged operation is lost, that no request of a retrying client fails, and that
+//! the replicas agree at the end. A timed run also checks that writes pause for less than a second.
 //!
 //! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `requests` (what must keep
 //! working), `pause`.
@@ -17,38 +16,21 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, ValueEnum};
+use clap::ValueEnum;
+use harness::check_duration;
 
-use crate::faults::cluster::{Cluster, NAMES, NODES, wait_until};
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::features::Clients;
 use crate::features::batches::{Plan, StartedBatch};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
-use crate::programs::Program;
 use crate::upgrade::nodes::{Nodes, Programs, Version};
-pub(crate) use crate::upgrade::releases::RELEASES;
-use crate::upgrade::releases::Release;
+pub use crate::upgrade::releases::{RELEASES, Release};
+use crate::variables;
 
-#[derive(Args)]
-pub(crate) struct UpgradeArgs {
-    /// Upgrade only from the latest release. Default: from every release.
-    #[arg(long, conflicts_with = "from")]
-    latest: bool,
-    /// Upgrade only from this version.
-    #[arg(long, value_name = "VERSION", value_parser = RELEASES.map(|release| release.version))]
-    from: Option<String>,
-    /// Scenario to run; may be repeated. Default: all scenarios.
-    #[arg(long, value_enum)]
-    only: Vec<Scenario>,
-    /// Folder with the released programs, each as COMMIT/codeq. Default: build them from git into target/upgrade.
-    #[arg(long, value_name = "DIR")]
-    released: Option<PathBuf>,
-    #[command(flatten)]
-    program: Program,
-}
-
+/// An upgrade scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Scenario {
+pub enum Scenario {
     /// Upgrade the leader last, and use the release's features after each node.
     OldLeader,
     /// Upgrade the leader first, let it lead again, and use the release's features after each node.
@@ -62,47 +44,29 @@ enum Scenario {
 /// The longest time for which a write may wait.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Runs of a scenario until one has no longer pause. A busy machine can stall any process for a second, but a pause
-/// that the upgrade causes occurs in every run. No other failure is repeated.
-const RUNS_MAX: u32 = 3;
-
 /// Connections and queues of the load.
 const CONNECTIONS: u16 = 3;
 const COMMANDS: u64 = 6;
 
-/// Runs the selected scenarios from the selected releases.
+/// Runs a scenario from the release `version` to the program under test.
 ///
 /// # Errors
-/// Fails if a program cannot be built or a check fails.
-pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
-    let new = args.program.path()?;
-    let releases = RELEASES.into_iter().skip(if args.latest { RELEASES.len() - 1 } else { 0 });
-    for release in releases.filter(|release| args.from.as_ref().is_none_or(|from| from == release.version)) {
-        let programs = Programs { release, old: release.program(args.released.as_deref())?, new: new.clone() };
-        let mut chosen =
-            Scenario::value_variants().iter().filter(|one| args.only.is_empty() || args.only.contains(one));
-        chosen.try_for_each(|scenario| until_smooth(&programs, *scenario))?;
-    }
-    Ok(())
-}
-
-fn until_smooth(programs: &Programs, scenario: Scenario) -> Result<()> {
+/// Fails if a program is missing or a check fails.
+pub fn test(version: &str, scenario: Scenario) -> Result<()> {
+    let release =
+        RELEASES.into_iter().find(|release| release.version == version).context("there is no such release")?;
+    let new = variables::program()?;
+    let old = release.program(variables::read::<PathBuf>(variables::RELEASED)?.as_deref());
+    ensure!(old.exists(), "{} is missing; `cargo xtask upgrade --from {version}` builds it", old.display());
     let value = scenario.to_possible_value().context("every scenario has a name")?;
-    let name = format!("upgrade-{}-{}", programs.release.version, value.get_name());
-    let logs = format!("the nodes' logs are in {}", Cluster::logs(&name).display());
-    for _ in 0..RUNS_MAX {
-        println!("-- {name}");
-        let begun = Instant::now();
-        let pause = under_load(programs, scenario, &name).with_context(|| format!("{name} failed; {logs}"))?;
-        println!("-- {name}: longest pause of writes {} ms; {:.1} s", pause.as_millis(), begun.elapsed().as_secs_f64());
-        if pause < PAUSE_MAX {
-            return Ok(());
-        }
-    }
-    bail!("{name} failed: writes paused for {PAUSE_MAX:?} or longer in each of {RUNS_MAX} runs; {logs}")
+    let name = format!("upgrade-{version}-{}", value.get_name());
+    let failed = || format!("{name} failed; the nodes' logs are in {}", Cluster::logs(&name).display());
+    let pause = under_load(&Programs { release, old, new }, scenario, &name).with_context(failed)?;
+    println!("longest pause of writes: {} ms", pause.as_millis());
+    check_duration("the longest pause of writes", pause, PAUSE_MAX).with_context(failed)
 }
 
-/// Runs a scenario once and returns the longest pause of writes.
+/// Runs a scenario and returns the longest pause of writes.
 fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Duration> {
     let mut nodes = Nodes::found(programs, name)?;
     let servers = nodes.cluster.addrs();

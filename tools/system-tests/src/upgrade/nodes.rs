@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::eventually;
+use harness::{PATIENCE, ended, eventually, printed};
 use serde_json::json;
 
-use crate::docker::{ended, printed};
-use crate::faults::cluster::{Cluster, DEADLINE, NAMES, NODES, wait_until};
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::load;
 use crate::upgrade::releases::Release;
 
@@ -83,7 +82,7 @@ impl<'a> Nodes<'a> {
 
     /// Stops a node as soon as the check of the quorum allows it.
     pub(super) fn stop(&mut self, place: usize) -> Result<()> {
-        eventually(DEADLINE, || self.check_quorum(place))?;
+        eventually(PATIENCE, || self.check_quorum(place))?;
         self.cluster.terminate(place)?;
         self.cluster.wait_until_stopped(place)
     }
@@ -108,7 +107,7 @@ impl<'a> Nodes<'a> {
 
     /// Makes a node the leader of all shards.
     pub(super) fn lead(&self, place: usize) -> Result<()> {
-        eventually(DEADLINE, || self.codeq(place, &["leader", "transfer", NAMES[place]])).map(drop)
+        eventually(PATIENCE, || self.codeq(place, &["leader", "transfer", NAMES[place]])).map(drop)
     }
 
     /// Writes until the log of `leader`, which leads all shards, lacks entries that the stopped node `away` needs.
@@ -131,7 +130,7 @@ impl<'a> Nodes<'a> {
     /// Checks that `codeq version --all` fails exactly while the versions differ.
     pub(super) fn check_versions(&self) -> Result<()> {
         let is_mixed = self.versions.iter().any(|version| *version != self.versions[0]);
-        eventually(DEADLINE, || {
+        eventually(PATIENCE, || {
             let status = ended(&mut self.command(0, &["version", "--all"]))?.status;
             ensure!(status.success() != is_mixed, "`codeq version --all` ended with {status} for {:?}", self.versions);
             Ok(())
@@ -149,7 +148,7 @@ impl<'a> Nodes<'a> {
             dump.lines().filter(|line| line.starts_with("-- applied index")).map(str::to_owned).collect()
         };
         // A timer can add an entry between the checkpoints of two nodes.
-        let dumps = eventually(DEADLINE, || {
+        let dumps = eventually(PATIENCE, || {
             self.codeq(0, &["snapshot", "trigger"])?;
             let dumps = (0..NODES).map(dump).collect::<Result<Vec<String>>>()?;
             let first = positions(&dumps[0]);

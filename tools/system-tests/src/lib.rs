@@ -1,0 +1,18 @@
+//! Tests real clusters under load: [`faults`], [`upgrade`] and [`soak`]. `docs/internals/faults.md` describes them.
+//!
+//! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
+//! [`cluster`] and [`load`].
+//!
+//! A slow machine makes these tests slower, never wrong. Only a timed run ([`harness::is_timed`]) asserts an upper
+//! bound on a duration, or anything else that a stalled process can break.
+
+#![expect(clippy::print_stdout, reason = "the scenarios print their figures")]
+
+pub mod cluster;
+mod disks;
+pub mod faults;
+mod features;
+pub mod load;
+pub mod soak;
+pub mod upgrade;
+pub mod variables;
