@@ -9,13 +9,16 @@
 //! policies, options of tasks, schedules, batches, callbacks, subscriptions and artifacts. `answers` in `expected.json`
 //! has the responses about them, by path.
 //!
-//! `testdata/format-3.tar.gz` has the same parts, from 0.4.0 (commit 802e01b). Its checkpoints and its log both have
-//! resident, dormant and closed batches, stored results, and delays above the maximum of the backoff.
+//! `testdata/format-3.tar.gz` has the same parts, from 0.4.0 (commit 9188b32). Its checkpoints and its log both have
+//! named and child batches, saved state, logs, errors with a type and a stack, producer sessions, quotas, slow rates
+//! and schedules with a start and an end.
+//!
+//! `testdata/format-3-first.tar.gz` is from the first commit that wrote format 3, 802e01b. It has resident, dormant and
+//! closed batches, stored results, and delays above the maximum of the backoff.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context;
 use flate2::read::GzDecoder;
@@ -39,12 +42,13 @@ const KEPT: [&str; 10] = [
     "30d",
 ];
 
-const FORMATS: [u32; 3] = [1, 2, 3];
+/// The archives, by the part of their name that follows `format-`.
+const FORMATS: [&str; 4] = ["1", "2", "3-first", "3"];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 
 /// Extracts the archive. Returns the folder and the answers of the earlier program.
-fn unpack(format: u32) -> (tempfile::TempDir, Value) {
+fn unpack(format: &str) -> (tempfile::TempDir, Value) {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let archive = std::fs::read(format!("testdata/format-{format}.tar.gz")).expect("the archive exists");
     let mut bytes = Vec::new();
@@ -131,7 +135,7 @@ fn a_data_directory_of_each_format_is_complete() {
     FORMATS.into_iter().for_each(check_directory);
 }
 
-fn check_directory(format: u32) {
+fn check_directory(format: &str) {
     let (folder, mut expected) = unpack(format);
     without_estimates(&mut expected);
     for _ in 0..2 {
@@ -170,7 +174,7 @@ fn check_directory(format: u32) {
 /// on.
 #[test]
 fn the_batches_of_each_format_continue() {
-    for format in FORMATS.into_iter().filter(|format| *format >= 2) {
+    for format in FORMATS.into_iter().filter(|format| *format != "1") {
         let (folder, expected) = unpack(format);
         let (server, addr) = start(&folder.path().join("data"));
         let paths = expected["answers"].as_object().expect("an object").keys();
@@ -187,7 +191,7 @@ fn the_batches_of_each_format_continue() {
 fn complete_part(addr: &str, path: &str, number: usize) {
     let started =
         || Some(ask(addr, path, None).json()["tasks"][number].clone()).filter(|part| part["taskId"].is_string());
-    let part = harness::eventually(Duration::from_secs(30), || started().context("it waits")).expect("the task starts");
+    let part = harness::eventually(harness::PATIENCE, || started().context("it waits")).expect("the task starts");
     let task = format!("{TASKS}/{}", part["taskId"].as_str().expect("it has an id"));
     match part["state"].as_str() {
         Some("COMPLETED") => return,
@@ -210,7 +214,7 @@ fn a_backup_of_each_format_is_restored() {
     FORMATS.into_iter().for_each(check_backup);
 }
 
-fn check_backup(format: u32) {
+fn check_backup(format: &str) {
     let (folder, expected) = unpack(format);
     let path = |name: &str| folder.path().join(name).display().to_string();
     for args in [
