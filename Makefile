@@ -28,14 +28,11 @@ test-e2e: ## Test a fail-over with three containers (installs Docker on Debian)
 test-rules: build ## Test the alert rules with Prometheus 3 (requires Go)
 	cd deploy/monitoring/test && CODEQ="$(CURDIR)/bin/codeq" go test -count=1 .
 
-lint: ## Check the format, the lints, the repository rules and the dependencies (requires cargo-deny)
-	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings
-	cargo xtask tidy
-	cargo deny --locked check bans licenses sources
+lint: ## Check the format, the lints, the repository rules and the dependencies
+	cargo xtask ci fmt tidy manifests clippy
 
-audit: ## Check the dependencies against the RustSec advisories (requires cargo-deny)
-	cargo deny --locked check advisories
+audit: ## Check the dependencies against the RustSec advisories
+	cargo xtask nightly audit
 
 fmt: ## Format the sources
 	cargo fmt --all

@@ -4,8 +4,10 @@
 
 mod bench;
 mod binary;
+mod changed_sdks;
 mod chart;
 mod ci;
+mod cross;
 mod dashboard;
 mod dist;
 mod docker;
@@ -44,14 +46,24 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Run the quick checks, before a commit. Needs no root.
+    Check(ci::TierArgs),
     /// Run every check that a change must pass. Writes only build products.
-    Ci(ci::CiArgs),
+    Ci(ci::TierArgs),
+    /// Run the long checks, with new seeds and with bounds on durations, on an idle machine.
+    Nightly(ci::NightlyArgs),
     /// Format the code and apply clippy's automatic fixes.
     Fix,
     /// Regenerate the pages of docs/reference/ from the code. A test fails while they differ.
     Reference,
     /// Check the repository's own rules, which no other tool covers.
     Tidy,
+    /// Run a tool at its pinned version, and install it into the build folder if it is missing.
+    Tool(tools::ToolArgs),
+    /// Compile the program for macOS and for Linux on arm64, and run a task on arm64 in an emulator.
+    Cross,
+    /// Run the quick tests of each SDK that differs from the upstream branch.
+    ChangedSdks,
     /// Run real nodes under load and inject faults: killed and paused nodes, network partitions, full and lost disks.
     Faults(faults::FaultsArgs),
     /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
@@ -98,10 +110,15 @@ enum Command {
 
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
-        Command::Ci(args) => ci::run(&args),
+        Command::Check(args) => ci::check(&args),
+        Command::Ci(args) => ci::ci(&args),
+        Command::Nightly(args) => ci::nightly(&args),
         Command::Fix => ci::shell(ci::FIX),
         Command::Reference => ci::shell(ci::REFERENCE),
         Command::Tidy => tidy::run(),
+        Command::Tool(args) => tools::run(&args),
+        Command::Cross => cross::run(),
+        Command::ChangedSdks => changed_sdks::run(),
         Command::Faults(args) => faults::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Soak(args) => soak::run(&args),

@@ -9,9 +9,9 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::programs::target;
+use crate::programs::{built_with, target};
 use crate::repository::{output, root};
-use crate::sim::{self, OPTIMISED};
+use crate::sim;
 
 #[derive(Args)]
 pub(crate) struct PlantedArgs {
@@ -37,20 +37,16 @@ const SEARCH_MAX: &str = "1200s";
 /// Plants each bug in turn and prints after how many seeds the simulator finds it.
 ///
 /// # Errors
-/// A bug is not found, or a seed fails without a bug.
+/// A name is unknown, a bug is not found, or a seed fails without a bug.
 pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
-    let names = std::fs::read_dir(root().join(BUGS))?.map(|entry| Ok(entry?.path()));
-    let mut names: Vec<PathBuf> = names.collect::<Result<_>>()?;
-    names.sort();
-    let is_chosen = |patch: &PathBuf| args.only.is_empty() || args.only.contains(&name(patch));
-    let chosen: Vec<PathBuf> = names.into_iter().filter(is_chosen).collect();
+    let chosen = choose(&args.only)?;
     let copy = Worktree::new()?;
     println!("| bug | seeds | found by |\n|---|---|---|");
     // The next bug is built while the simulator searches for this one.
     let searches = std::thread::scope(|scope| {
         let mut searches = Vec::new();
         for patch in &chosen {
-            let sim = copy.build(patch, if args.unoptimised { &[] } else { OPTIMISED })?;
+            let sim = copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?;
             let search = scope.spawn(move || {
                 let found = first_red(&sim, args.seeds)?;
                 let (seeds, id) = found.clone().unwrap_or((args.seeds, "nothing".into()));
@@ -62,12 +58,24 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
         searches.into_iter().map(|search| search.join().expect("a search does not panic")).collect::<Result<Vec<_>>>()
     })?;
     let most = searches.iter().flat_map(|(_, found)| found).map(|(seeds, _)| *seeds).max().unwrap_or(1);
-    let red = first_red(&sim::build(&root(), OPTIMISED)?, most)?;
+    let red = first_red(&sim::build()?, most)?;
     ensure!(red.is_none(), "red without any bug: {red:?}");
     println!("{most} seeds without a bug are green");
     let missed: Vec<String> = searches.into_iter().filter(|(_, found)| found.is_none()).map(|(name, _)| name).collect();
     ensure!(missed.is_empty(), "not found: {}", missed.join(", "));
     Ok(())
+}
+
+/// Returns the patches with these names, or all.
+fn choose(only: &[String]) -> Result<Vec<PathBuf>> {
+    let patches = std::fs::read_dir(root().join(BUGS))?.map(|entry| Ok(entry?.path()));
+    let mut patches: Vec<PathBuf> = patches.collect::<Result<_>>()?;
+    patches.sort();
+    for wanted in only {
+        ensure!(patches.iter().any(|patch| name(patch) == *wanted), "unknown bug {wanted}; {BUGS} has their patches");
+    }
+    patches.retain(|patch| only.is_empty() || only.contains(&name(patch)));
+    Ok(patches)
 }
 
 /// The name of a bug.
@@ -94,7 +102,7 @@ struct Worktree(PathBuf);
 impl Worktree {
     /// Copies the repository with its uncommitted changes; untracked files are left out.
     fn new() -> Result<Worktree> {
-        let path = root().join("target/planted/source");
+        let path = target().join("planted/source");
         let changed = output(Command::new("git").args(["stash", "create"]))?;
         let commit = if changed.trim().is_empty() { "HEAD" } else { changed.trim() };
         if !path.exists() {
@@ -113,12 +121,28 @@ impl Worktree {
     }
 
     /// Builds the simulator with a bug and returns its path.
-    fn build(&self, patch: &Path, options: &[&str]) -> Result<PathBuf> {
+    fn build(&self, patch: &Path, profile: &str) -> Result<PathBuf> {
         self.git(&["apply", &patch.display().to_string()])?;
-        let built = sim::build(&self.0, options);
+        // In a folder of its own, no file with a bug can take the place of one without.
+        let folder = target().join("planted/target").display().to_string();
+        let arguments = ["build", "--package", "sim", "--profile", profile, "--target-dir", &folder];
+        let variables = [("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_CHECKED_CODEGEN_UNITS", "256")];
+        let built = built_with(&self.0, &arguments, "sim", &variables);
         self.git(&["checkout", "--quiet", "--", "."])?;
         let own = target().join("planted").join(name(patch));
         std::fs::copy(built?, &own)?;
         Ok(own)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: a mistyped name is an error, not a run without bugs.
+    #[test]
+    fn an_unknown_bug_is_refused() {
+        assert_eq!(choose(&["votes-are-not-synced".into()]).unwrap().len(), 1);
+        assert!(choose(&["votes-are-not-synced".into(), "no-such-bug".into()]).is_err());
     }
 }

@@ -69,11 +69,6 @@ pub(crate) fn built_with(
     let mut command = cargo();
     command.envs(variables.iter().copied());
     command.env("CARGO_TARGET_DIR", self::target());
-    // A copy with planted bugs is built many times. These settings also keep its files apart from those of the
-    // repository.
-    if source != root() {
-        command.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "256");
-    }
     command.args(arguments).args(["--locked", "--message-format", "json-render-diagnostics"]);
     // The metric codeq_build_info names the commit. Other builds than releases would be repeated after each commit, and
     // sources without a repository have none.

@@ -1,6 +1,6 @@
 //! `cargo xtask sim`: runs simulated clusters, one per seed. docs/internals/simulation.md explains the output.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -16,13 +16,9 @@ pub(crate) struct SimArgs {
     arguments: Vec<String>,
 }
 
-/// Options of cargo that make the simulator several times faster.
-pub(crate) const OPTIMISED: &[&str] = &["--config", "tools/sim/optimised.toml"];
-
-/// Builds the simulator from these sources and returns its path. It shares most dependencies with
-/// `cargo test --workspace`.
-pub(crate) fn build(source: &Path, options: &[&str]) -> Result<PathBuf> {
-    built(source, &[&["test", "--workspace", "--test", "scenarios", "--no-run"], options].concat(), "sim")
+/// Builds the simulator and returns its path. It shares its crates with the program that CI tests.
+pub(crate) fn build() -> Result<PathBuf> {
+    built(&root(), &["test", "--profile", "checked", "--workspace", "--test", "scenarios", "--no-run"], "sim")
 }
 
 /// Runs the simulator.
@@ -30,7 +26,7 @@ pub(crate) fn build(source: &Path, options: &[&str]) -> Result<PathBuf> {
 /// # Errors
 /// The simulator cannot be built, or a seed fails.
 pub(crate) fn run(args: &SimArgs) -> Result<()> {
-    let status = Command::new(build(&root(), OPTIMISED)?).args(&args.arguments).status()?;
+    let status = Command::new(build()?).args(&args.arguments).status()?;
     ensure!(status.success(), "a simulated cluster failed; see the output above");
     Ok(())
 }
@@ -43,7 +39,7 @@ const TWICE: &str = "10";
 /// # Errors
 /// The digests differ, or the simulator cannot be built.
 pub(crate) fn compare() -> Result<()> {
-    let sim = build(&root(), OPTIMISED)?;
+    let sim = build()?;
     let digest = |threads: &str| -> Result<Option<String>> {
         let mut command = Command::new(&sim);
         command.args(["--seeds", TWICE, "--go-on", "--threads", threads]);

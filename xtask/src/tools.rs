@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use clap::Args;
 
 use crate::programs::target;
-use crate::repository::as_its_user;
+use crate::repository::{as_its_user, root};
 
 /// A program at one version.
 pub(crate) struct Tool {
@@ -47,6 +48,48 @@ pub(crate) const ACTIONLINT: Tool = Tool {
     packages: &["actionlint"],
     otherwise: "GOBIN=$PREFIX/bin go install github.com/rhysd/actionlint/cmd/actionlint@v$VERSION",
 };
+
+/// A compiler with the standard libraries of other systems. conda-forge lacks them for the version of the checks.
+pub(crate) const CROSS_RUST: Tool = Tool {
+    program: "cargo",
+    version: "1.94.0",
+    packages: &["rust", "rust-std-aarch64-apple-darwin", "rust-std-aarch64-unknown-linux-gnu"],
+    otherwise: "rustup toolchain install $VERSION --profile minimal --component clippy \
+                    --target aarch64-apple-darwin,aarch64-unknown-linux-gnu
+                ln -s \"$(rustup run $VERSION rustc --print sysroot)\" \"$PREFIX\"",
+};
+
+pub(crate) const ZIGBUILD: Tool = Tool {
+    program: "cargo-zigbuild",
+    version: "0.24.1",
+    packages: &[],
+    otherwise: "python3 -m venv \"$PREFIX\"
+                \"$PREFIX/bin/pip\" install --quiet --no-compile cargo-zigbuild==$VERSION ziglang==0.15.2",
+};
+
+/// The tools that `cargo xtask tool` runs.
+const BY_NAME: [&Tool; 4] = [&ACTIONLINT, &DENY, &HELM, &NEXTEST];
+
+#[derive(Args)]
+pub(crate) struct ToolArgs {
+    /// The program.
+    #[arg(value_parser = BY_NAME.map(|tool| tool.program))]
+    program: String,
+    /// Its arguments.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<String>,
+}
+
+/// Runs a tool in the root folder.
+///
+/// # Errors
+/// Fails if the tool cannot be installed, or fails.
+pub(crate) fn run(ToolArgs { program, arguments }: &ToolArgs) -> Result<()> {
+    let tool = BY_NAME.iter().find(|tool| tool.program == program).context("the argument names a tool")?;
+    let status = as_its_user(Command::new(tool.path()?)).args(arguments).current_dir(root()).status()?;
+    ensure!(status.success(), "{program} failed");
+    Ok(())
+}
 
 impl Tool {
     /// Returns the path of the program, and installs it if the build folder lacks it.

@@ -46,9 +46,9 @@ const TESTS_USE: &[(&str, &[&str])] = &[
     ("crates/replica", &["sim"]),
     ("crates/cluster", &["harness", "history", "sim"]),
     // They speak gRPC as clients do, and inspect data directories as an operator does.
-    ("crates/server", &["proto", "storage", "tls"]),
+    ("crates/server", &["harness", "proto", "storage", "tls"]),
     // They run against a real server.
-    ("crates/client", &["testserver"]),
+    ("crates/client", &["harness", "testserver"]),
     ("crates/cli", &["harness"]),
     ("examples/hello-cluster", &["harness"]),
     ("examples/checksum_tree", &["testserver"]),
@@ -103,6 +103,7 @@ const HOMES: &[Home] = &[
             "service",
             "harness",
             "history",
+            "system-tests",
             "hello-cluster",
             "xtask",
         ],
@@ -129,7 +130,7 @@ const HOMES: &[Home] = &[
     },
     Home {
         of: &["anyhow", "eyre", "color-eyre"],
-        homes: &["cli", "harness", "xtask"],
+        homes: &["cli", "harness", "system-tests", "xtask"],
         because: "a library returns its own error enum, so that callers can handle each error",
     },
     Home {
@@ -230,7 +231,8 @@ fn homes(repository: &Repository) -> Vec<Violation> {
 }
 
 fn features(repository: &Repository) -> Vec<Violation> {
-    let ours = repository.packages.ours();
+    // That package must have the feature of the one that it replaces.
+    let ours = repository.packages.ours().filter(|package| package.name != "protobuf-build");
     ours.flat_map(|package| {
         package.features.iter().map(|feature| Violation::new(&package.name, format!("has a feature `{feature}`")))
     })

@@ -35,9 +35,19 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         name: "no-sleeps-in-tests",
-        instead: "wait for an event: a channel, a response, a line of output. To test time itself, pause the \
-                  runtime's clock, or add the file to the exceptions with the reason",
+        instead: "wait for an event, or poll with harness::eventually, which pauses between its attempts. To test time \
+                  itself, advance a manual clock, or add the file to the exceptions with the reason",
         check: |repository| SLEEPS_IN_TESTS.violations(repository),
+    },
+    Rule {
+        name: "one-home-for-systems",
+        instead: "add a function to crates/system, for Linux and for macOS",
+        check: |repository| SYSTEMS.violations(repository),
+    },
+    Rule {
+        name: "full-syncs",
+        instead: "call open_for_writing, without which SQLite does not flush the drive's cache on macOS",
+        check: |repository| SQLITE_FOR_WRITING.violations(repository),
     },
     Rule {
         name: "one-program",
@@ -56,7 +66,7 @@ const FILES: Ban = Ban {
         ("crates/auth/src/key_server.rs", "a key server can have its own authority, and require a token from a file"),
         ("crates/*/artifacts/files.rs", "artifacts can be files in a directory that clients share"),
         ("crates/client/src/credentials.rs", "a client can read its token from a file"),
-        ("crates/observe/src/process.rs", "/proc has the memory and the descriptors of the process"),
+        ("crates/system/", "/proc has the memory and the descriptors of the process, and files get holes"),
         ("crates/*/reload.rs", "the server reloads certificates and tokens when their files change"),
         ("crates/cli/*/endpoint.rs", "a command reads its token from a file"),
         ("crates/cli/*/profile.rs", "commands read the addresses of servers from a profile"),
@@ -69,6 +79,8 @@ const FILES: Ban = Ban {
         ("crates/cli/*/worker/", "a worker looks up the program that it runs, and process information"),
         ("crates/cli/*/dev/", "codeq dev stores the addresses of its nodes next to their data directories"),
         ("tools/fuzz/", "file parsers receive files as input"),
+        ("tools/protobuf-build/", "it generates code during the build"),
+        ("tools/system-tests/", "the tests fill, damage and delete the files of nodes"),
         ("tools/harness/", "the output of a process goes to a file, and /proc has its state"),
     ],
 };
@@ -87,8 +99,22 @@ const HTTP_IN_CLUSTER: Ban = Ban {
     except: &[],
 };
 
+const SYSTEMS: Ban = Ban {
+    names: &["target_os", "target_vendor", "target_family", "os::linux", "os::macos"],
+    within: |path| path.starts_with("crates/") && !path.starts_with("crates/system/"),
+    code: Code::Shipped,
+    except: &[],
+};
+
+const SQLITE_FOR_WRITING: Ban = Ban {
+    names: &["Connection::open"],
+    within: |path| path.starts_with("crates/storage/src/") && path != "crates/storage/src/connection.rs",
+    code: Code::Shipped,
+    except: &[],
+};
+
 const SLEEPS_IN_TESTS: Ban = Ban {
-    names: &["thread::sleep", "thread::park_timeout", "time::sleep", "time::sleep_until"],
+    names: &["thread::sleep", "thread::park_timeout", "time::sleep", "time::sleep_until", "yield_now"],
     within: |_| true,
     code: Code::Tests,
     except: &[
@@ -202,6 +228,26 @@ mod tests {
         ]);
         let expected = ["crates/a/src/a.rs:2: uses tokio::time::sleep", "crates/a/tests/it.rs:2: uses thread::sleep"];
         check("no-sleeps-in-tests", &files, &expected);
+    }
+
+    #[test]
+    fn busy_loops_are_found_in_tests() {
+        let files = planted(&[("crates/a/tests/it.rs", "async fn f() { tokio::task::yield_now().await }")]);
+        check("no-sleeps-in-tests", &files, &["crates/a/tests/it.rs:1: uses tokio::task::yield_now"]);
+    }
+
+    #[test]
+    fn code_for_one_system_is_found_outside_its_crate() {
+        let text = "#[cfg(target_os = \"linux\")]\nfn f() {}";
+        let files = planted(&[("crates/cli/src/a.rs", text), ("crates/system/src/a.rs", text)]);
+        check("one-home-for-systems", &files, &["crates/cli/src/a.rs:1: uses target_os"]);
+    }
+
+    #[test]
+    fn a_database_without_full_syncs_is_found() {
+        let text = "fn f() { Connection::open(path) }";
+        let files = planted(&[("crates/storage/src/a.rs", text), ("crates/storage/src/connection.rs", text)]);
+        check("full-syncs", &files, &["crates/storage/src/a.rs:1: uses Connection::open"]);
     }
 
     #[test]
