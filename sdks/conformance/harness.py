@@ -24,10 +24,12 @@ from pathlib import Path
 from typing import Any
 
 LOOPBACK = "127.0.0.1"
-LONGEST = 60.0
-"""Time limit in seconds for each step of a scenario. It is long because the machine may be busy."""
-STOPS = 10
-"""Default number of times that a scenario stops a busy worker."""
+IS_TIMED = bool(os.environ.get("CODEQ_TEST_TIMED"))
+"""Whether this is a timed run: one on an idle machine. Only such a run may fail because something was slow."""
+LONGEST = 180.0
+"""Time limit in seconds for something that must happen. It is long because the machine may be busy."""
+STOPS = 200 if IS_TIMED else 20
+"""Default number of times that a test stops a busy worker."""
 
 Json = dict[str, Any]
 
@@ -47,24 +49,32 @@ def expect_equal(found: object, expected: object, what: str) -> None:
     expect(found == expected, f"{what}: expected {expected!r}, found {found!r}")
 
 
+def expect_timely(condition: object, message: str) -> None:
+    """Like `expect`, for a condition that holds only on a fast machine. It fails only a timed run."""
+    expect(condition or not IS_TIMED, message)
+
+
 def until(condition: Callable[[], Any], what: str, longest: float = LONGEST) -> Any:
     """Waits until `condition` returns a true value, and returns it."""
-    end = time.monotonic() + longest
+    end, pause = time.monotonic() + longest, 0.01
     while True:
         found = condition()
         if found:
             return found
         expect(time.monotonic() < end, f"timed out after {longest:g} s: {what}")
-        time.sleep(0.02)
+        time.sleep(pause)
+        pause = min(pause * 1.5, 0.2)
 
 
 def free_ports(count: int) -> list[int]:
-    """Returns ports of the loopback address that no process uses."""
+    """Returns ports of the loopback address that no process uses, and that the system does not assign for a while."""
     with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind((LOOPBACK, 0))
-        return [each.getsockname()[1] for each in sockets]
+        listeners = [stack.enter_context(socket.create_server((LOOPBACK, 0))) for _ in range(count)]
+        for listener in listeners:
+            # A closed connection keeps the port in the state TIME_WAIT, in which a server can still ask for it.
+            with socket.create_connection(listener.getsockname()):
+                listener.accept()[0].close()
+        return [listener.getsockname()[1] for listener in listeners]
 
 
 class Server:
@@ -123,8 +133,13 @@ class Server:
             self.signal(signal.SIGCONT)
 
     def get(self, path: str) -> Json:
-        """Sends a GET request and returns the JSON answer."""
-        status, answer = request(self.url, "GET", path, token=self.token)
+        """Sends a GET request and returns the JSON answer. It waits while the server has no leader or is behind."""
+
+        def look() -> tuple[int, Json] | None:
+            found = request(self.url, "GET", path, token=self.token)
+            return None if found[0] in (503, 504) else found
+
+        status, answer = until(look, f"{self.url} answers GET {path}")
         expect(status == 200, f"GET {path}: status {status}, {answer}")
         return answer
 
@@ -134,6 +149,11 @@ class Server:
         expect(status < 300, f"POST {path}: status {status}, {answer}")
         return answer
 
+    def patch(self, path: str, body: Json) -> None:
+        """Sends a PATCH request."""
+        status, answer = request(self.url, "PATCH", path, body, token=self.token)
+        expect(status < 300, f"PATCH {path}: status {status}, {answer}")
+
     def task(self, task: str) -> Json:
         """Returns a task."""
         return self.get(f"/v1/codeq/tasks/{task}")
@@ -141,6 +161,10 @@ class Server:
     def result(self, task: str) -> Json:
         """Returns the stored outcome of a task that has ended."""
         return dict(self.get(f"/v1/codeq/tasks/{task}/result")["result"])
+
+    def history(self, task: str) -> list[Json]:
+        """Returns the changes of a task."""
+        return list(self.get(f"/v1/codeq/tasks/{task}/history")["entries"])
 
     def wait_state(self, task: str, state: str) -> Json:
         """Waits until a task has `state`, and returns the task."""
@@ -164,11 +188,9 @@ class Server:
             cursor = "&cursor=" + urllib.parse.quote(page["nextCursor"], safe="")
 
 
-def request(
-    url: str, method: str, path: str, body: Json | None = None, longest: float = 15, *, token: str = ""
-) -> tuple[int, Json]:
+def request(url: str, method: str, path: str, body: Json | None = None, *, token: str = "") -> tuple[int, Json]:
     """Sends one request and returns the status and the JSON answer."""
-    connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=longest)
+    connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=LONGEST)
     headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
     try:
         connection.request(method, path, None if body is None else json.dumps(body), headers)
@@ -200,7 +222,7 @@ class Subject:
         self._changed = threading.Condition()
         self._replies: dict[int, Json] = {}
         self._events: list[Event] = []
-        self._next = 0
+        self._sent: list[str] = []
         self._is_open = True
         with log.open("wb") as errors:
             self._process = subprocess.Popen(
@@ -233,8 +255,8 @@ class Subject:
     def send(self, command: str, **members: object) -> int:
         """Sends a command and returns its number for `reply`."""
         with self._changed:
-            self._next += 1
-            number = self._next
+            self._sent.append(f"{command} {members.get('task', '')}".strip())
+            number = len(self._sent)
         line = json.dumps({"id": number, "command": command, **members}, ensure_ascii=False) + "\n"
         assert self._process.stdin
         try:
@@ -244,12 +266,12 @@ class Subject:
             raise Failure(f"the subject does not read commands: {error}") from error
         return number
 
-    def reply(self, number: int, longest: float = LONGEST) -> Json:
+    def reply(self, number: int) -> Json:
         """Waits for the reply to a command."""
         with self._changed:
-            self._changed.wait_for(lambda: number in self._replies or not self._is_open, longest)
+            self._changed.wait_for(lambda: number in self._replies or not self._is_open, LONGEST)
             expect(number in self._replies or self._is_open, "the subject has ended")
-            expect(number in self._replies, f"no reply to command {number} within {longest:.0f} s")
+            expect(number in self._replies, f"no reply to {self._sent[number - 1]} within {LONGEST:.0f} s")
             return self._replies[number]
 
     def ask(self, command: str, **members: object) -> Json:
@@ -264,18 +286,24 @@ class Subject:
         expect(isinstance(task, str) and task, f"create replied without a task id: {task!r}")
         return str(task)
 
-    def result(self, task: str, longest_ms: int = 50_000) -> Json:
+    def wait(self, task: str) -> int:
+        """Begins to wait for the end of a task, and returns the number for `reply`."""
+        return self.send("await", task=task, timeoutMs=3_600_000)
+
+    def result(self, task: str) -> Json:
         """Waits for the end of a task."""
-        return self.ask("await", task=task, timeoutMs=longest_ms)
+        reply = self.reply(self.wait(task))
+        expect("code" not in reply, f"await failed: {reply}")
+        return reply
 
     def events(self, name: str = "", task: str = "") -> list[Event]:
         """Returns the events so far, filtered by name and task."""
         with self._changed:
             return [each for each in self._events if name in ("", each.name) and task in ("", each.task)]
 
-    def event(self, name: str, task: str, count: int = 1, longest: float = LONGEST) -> Event:
+    def event(self, name: str, task: str, count: int = 1) -> Event:
         """Waits for an event, or for its repetition number `count`, and returns it."""
-        until(lambda: len(self.events(name, task)) >= count, f"{count} × event {name} of task {task}", longest)
+        until(lambda: len(self.events(name, task)) >= count, f"{count} × event {name} of task {task}")
         return self.events(name, task)[count - 1]
 
     def kill(self) -> None:

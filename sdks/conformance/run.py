@@ -21,9 +21,12 @@ from pathlib import Path
 from types import FrameType
 
 from failover import measure_failover
-from harness import STOPS, Failure, Run
+from harness import IS_TIMED, STOPS, Failure, Run
 from measurement import measure
-from scenarios import SCENARIOS, TIMED
+from scenarios import SCENARIOS
+
+JOBS = 1 if IS_TIMED else 6
+"""Default number of scenarios that run side by side. Most of them mainly wait."""
 
 
 def main() -> int:
@@ -32,8 +35,7 @@ def main() -> int:
     parser.add_argument("--subject", help="command that starts the subject, for example 'python3 subject.py'")
     parser.add_argument("--program", default="codeq", help="path of the codeq binary (default: the one on the PATH)")
     parser.add_argument("--only", action="append", default=[], metavar="NAME", help="run this scenario; may be repeated")
-    parser.add_argument("--quick", action="store_true", help="leave out the scenarios that can fail on a busy machine")
-    parser.add_argument("--jobs", type=int, default=1, help="number of scenarios that run side by side (default: 1)")
+    parser.add_argument("--jobs", type=int, default=JOBS, help=f"number of scenarios that run side by side (default: {JOBS})")
     parser.add_argument("--stops", type=int, default=STOPS, help=f"number of stops in the scenario stop_busy (default: {STOPS})")
     parser.add_argument("--list", action="store_true", help="list the scenarios and exit")
     parser.add_argument("--measure", type=float, metavar="SECONDS", help="print the tasks per second of the worker")
@@ -71,7 +73,7 @@ def main() -> int:
             for line in measure_failover(new_run(), options.measure_failover):
                 print(line, flush=True)
             return 0
-        names = options.only or [name for name in SCENARIOS if not (options.quick and name in TIMED)]
+        names = options.only or list(SCENARIOS)
         passed = play_all([new_run() for _ in range(options.jobs)], names)
     print(f"{passed} of {len(names)} scenarios passed")
     return 0 if passed == len(names) else 1

@@ -4,6 +4,6 @@ Each scenario is a function. The first line of its docstring says what the SDK d
 """
 
 from . import access, handlers, leases, logs, outages, outcomes, processes, producers, stops
-from .catalog import SCENARIOS, TIMED
+from .catalog import SCENARIOS
 
-__all__ = ["SCENARIOS", "TIMED", "access", "handlers", "leases", "logs", "outages", "outcomes", "processes", "producers", "stops"]
+__all__ = ["SCENARIOS", "access", "handlers", "leases", "logs", "outages", "outcomes", "processes", "producers", "stops"]

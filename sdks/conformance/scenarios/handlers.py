@@ -12,8 +12,8 @@ from harness import (
     until,
 )
 
-from .catalog import scenario, timed_scenario
-from .steps import LEASE_MS, completed, returns, sleeps, work
+from .catalog import scenario
+from .steps import ENDLESS_MS, LEASE_MS, completed, returns, sleeps, work
 
 DESCRIBE = {"act": "describe"}
 
@@ -78,7 +78,7 @@ def many_tasks(run: Run) -> None:
     expect(1 < max(sizes) <= 5, f"expected calls with 2 to 5 tasks, found {sizes}")
 
 
-@timed_scenario
+@scenario
 def slots(run: Run) -> None:
     """Works on as many tasks at once as it has slots, and not on more."""
     subject = run.subject()
@@ -87,6 +87,10 @@ def slots(run: Run) -> None:
     for task in tasks:
         expect_equal(subject.result(task).get("state"), "COMPLETED", "state")
     until(lambda: len(subject.events("finished")) == 10, "all handlers have finished")
+    # These fill the slots however slowly the worker claims.
+    subject.ask("createMany", queue=run.queue, payloads=[sleeps(ENDLESS_MS)] * 5)
+    subject.event("started", "", count=14)
+    subject.kill()
     running = most = 0
     for event in subject.events():
         running += {"started": 1, "finished": -1}.get(event.name, 0)

@@ -2,55 +2,63 @@
 
 from __future__ import annotations
 
+import time
+
 from harness import (
     Run,
-    expect,
     expect_equal,
+    expect_timely,
 )
 
-from .catalog import scenario, timed_scenario
-from .steps import completed, returns, sleeps, work
+from .catalog import scenario
+from .steps import ENDLESS_MS, MANY_ATTEMPTS, SHORT_LEASE_MS, completed, returns, sleeps, work
 
-EXTENDED_LEASE_MS = 15_000
-"""Length of the leases in scenarios that wait for an extension. A stall of some seconds does not end them."""
+EXTENDED_LEASE_MS = 30_000
+"""Length of the leases in scenarios that wait for an extension. A stall of 15 s does not end them."""
 
 
-@timed_scenario
+@scenario
 def heartbeats(run: Run) -> None:
     """Keeps tasks that take longer than the lease."""
     subject = run.subject()
-    tasks = [subject.create(run.queue, sleeps(4_000, {"kept": number})) for number in range(5)]
-    work(subject, run.queue, slots=5, lease_ms=1_000)
+    payloads = [sleeps(4 * SHORT_LEASE_MS, {"kept": number}) for number in range(5)]
+    tasks = [subject.create(run.queue, payload, maxAttempts=MANY_ATTEMPTS) for payload in payloads]
+    work(subject, run.queue, slots=5, lease_ms=SHORT_LEASE_MS)
+    # The server refuses the result of each attempt whose lease the worker has not extended several times.
     for number, task in enumerate(tasks):
-        expect_equal(subject.result(task).get("result"), {"kept": number}, "result")
-        expect_equal(len(subject.events("started", task)), 1, "attempts")
-    expect_equal(subject.events("interrupted"), [], "interrupted handlers")
+        expect_equal(completed(subject, task), {"kept": number}, "result")
+    expect_timely(len(subject.events("started")) == 5, "a task was repeated")
+    expect_timely(not subject.events("interrupted"), "a handler was interrupted")
 
 
-@timed_scenario
+@scenario
 def short_lease(run: Run) -> None:
     """Extends a lease in time if the server grants a shorter one than the worker has asked for."""
-    server = run.own_server("--queue-lease-max", "2s", "--queue-lease-default", "2s")
+    granted = f"{2 * SHORT_LEASE_MS}ms"
+    server = run.own_server("--queue-lease-max", granted, "--queue-lease-default", granted)
     subject = run.subject(server.url)
-    work(subject, run.queue, lease_ms=60_000)
-    task = subject.create(run.queue, sleeps(5_000), maxAttempts=1)
-    expect_equal(subject.result(task).get("state"), "COMPLETED", "state")
+    work(subject, run.queue)
+    completed(subject, subject.create(run.queue, sleeps(5 * SHORT_LEASE_MS), maxAttempts=MANY_ATTEMPTS))
+    expect_timely(len(subject.events("started")) == 1, "the task was repeated")
 
 
-@timed_scenario
+@scenario
 def lease_lost(run: Run) -> None:
     """Tells a handler that it lost its lease when the server does not answer, and repeats the task later."""
     server = run.own_server()
     subject = run.subject(server.url)
-    work(subject, run.queue, slots=1, lease_ms=1_000)
-    task = subject.create(run.queue, sleeps(6_000, {"done": True}))
+    work(subject, run.queue, slots=1, lease_ms=SHORT_LEASE_MS)
+    task = subject.create(run.queue, sleeps(ENDLESS_MS), maxAttempts=1)
     subject.event("started", task)
     with server.paused():
-        expect_equal(subject.event("interrupted", task, longest=15).members.get("reason"), "lease_lost", "reason")
-        subject.event("finished", task, longest=5)
-    expect_equal(subject.result(task).get("result"), {"done": True}, "result after the interruption")
-    # A slow disk can cost further leases.
-    expect(server.task(task)["attempts"] >= 2, "the task was not repeated")
+        begun = time.monotonic()
+        expect_equal(subject.event("interrupted", task).members.get("reason"), "lease_lost", "reason")
+        subject.event("finished", task)
+        expect_timely(time.monotonic() - begun < 15, "the handler was interrupted late")
+    server.wait_state(task, "DEAD")
+    server.patch(f"/v1/codeq/tasks/{task}", {"payload": returns({"done": True}), "maxAttempts": MANY_ATTEMPTS})
+    server.post(f"/v1/codeq/tasks/{task}/redrive", {})
+    expect_equal(completed(subject, task), {"done": True}, "result after the interruption")
 
 
 @scenario
@@ -58,7 +66,7 @@ def lease_ended(run: Run) -> None:
     """Tells a handler that its lease was ended at the server."""
     subject = run.subject()
     work(subject, run.queue, lease_ms=EXTENDED_LEASE_MS)
-    task = subject.create(run.queue, sleeps(600_000))
+    task = subject.create(run.queue, sleeps(ENDLESS_MS))
     subject.event("started", task)
     run.server.post(f"/v1/codeq/tasks/{task}/cancel", {"force": True})
     expect_equal(subject.event("interrupted", task).members.get("reason"), "lease_lost", "reason")
@@ -70,10 +78,10 @@ def lease_ended(run: Run) -> None:
 def cancel(run: Run) -> None:
     """Cancels a waiting task at once, and interrupts the handler of a running one."""
     subject = run.subject()
-    waiting = subject.create(run.queue, sleeps(600_000), delayMs=600_000)
+    waiting = subject.create(run.queue, sleeps(ENDLESS_MS), delayMs=ENDLESS_MS)
     expect_equal(subject.ask("cancel", task=waiting).get("state"), "CANCELLED", "state of the waiting task")
     work(subject, run.queue, lease_ms=EXTENDED_LEASE_MS)
-    running = subject.create(run.queue, sleeps(600_000))
+    running = subject.create(run.queue, sleeps(ENDLESS_MS))
     subject.event("started", running)
     expect_equal(subject.ask("cancel", task=running).get("state"), "LEASED", "state of the running task")
     expect_equal(subject.event("interrupted", running).members.get("reason"), "cancelled", "reason")
@@ -85,9 +93,9 @@ def attempt_timeout(run: Run) -> None:
     """Interrupts a handler at the time limit of its attempt, and frees the slot even if the handler ignores that."""
     subject = run.subject()
     # The first extension of such a lease comes too late to reveal that the attempt is over.
-    work(subject, run.queue, slots=1, lease_ms=600_000)
+    work(subject, run.queue, slots=1)
     for act in ("sleep", "hang"):
-        task = subject.create(run.queue, {**sleeps(600_000), "act": act}, attemptTimeoutMs=1_500, maxAttempts=100)
+        task = subject.create(run.queue, {**sleeps(ENDLESS_MS), "act": act}, attemptTimeoutMs=1_500, maxAttempts=MANY_ATTEMPTS)
         subject.event("started", task)
         subject.ask("cancel", task=task)
         if act == "sleep":

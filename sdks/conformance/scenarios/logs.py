@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+import time
 
-from harness import PASS, Call, Json, Run, Treatment, expect, expect_equal, problem, until
+from harness import IS_TIMED, PASS, Call, Json, Run, Treatment, expect, expect_equal, expect_timely, problem, until
 
-from .catalog import scenario, timed_scenario
-from .steps import LEASE_MS, completed, returns, sleeps, work
+from .catalog import scenario
+from .steps import ENDLESS_MS, LEASE_MS, completed, returns, sleeps, work
 
 TIME = r"\d\d:\d\d:\d\d\.\d{3} "
 TIME_BYTES = len("12:34:56.789 ")
@@ -89,16 +90,18 @@ def logs_refused(run: Run) -> None:
     expect_equal(subject.events("interrupted") + subject.events("ended"), [], "interruptions and ends of the worker")
 
 
-@timed_scenario
+@scenario
 def logs_unanswered(run: Run) -> None:
     """Reports the outcome of a task although the request with its log gets no answer."""
-    subject = run.subject(run.proxy(run.server, lambda call: Treatment(delay=40) if call.is_log() else PASS).url)
+    subject = run.subject(run.proxy(run.server, lambda call: Treatment(delay=3_600) if call.is_log() else PASS).url)
     task = subject.create(run.queue, returns({}) | {"log": ["slow"]}, maxAttempts=1)
     work(subject, run.queue)
-    expect_equal(subject.result(task, 20_000).get("state"), "COMPLETED", "state")
+    begun = time.monotonic()
+    completed(subject, task)
+    expect_timely(time.monotonic() - begun < 20, "the outcome came late")
 
 
-@timed_scenario
+@scenario
 def logs_running(run: Run) -> None:
     """Sends lines while the handler runs, and does not double them if an answer is lost."""
 
@@ -107,28 +110,32 @@ def logs_running(run: Run) -> None:
 
     proxy = run.proxy(run.server, treat)
     subject = run.subject(proxy.url)
-    task = subject.create(run.queue, sleeps(600_000) | {"log": ["waiting"]})
+    task = subject.create(run.queue, sleeps(ENDLESS_MS) | {"log": ["waiting"]})
     work(subject, run.queue)
     until(lambda: stored(run, task), "the server has the line of a running handler")
     subject.ask("stop", graceMs=0)
     expect_equal(lines(run, task), [["waiting"]], "lines")
 
 
-@timed_scenario
+@scenario
 def logs_interrupted(run: Run) -> None:
     """Sends the lines of a handler that exceeds its time limit, and of one that the stop of its worker interrupts."""
     subject = run.subject()
     work(subject, run.queue)
-    late = subject.create(run.queue, {"act": "hang", "ms": 5_000, "log": ["late"]}, attemptTimeoutMs=1_500, maxAttempts=1)
+    # With the shorter limit, the worker sends the line only in the last fraction of a second of the attempt.
+    limit_ms = 1_500 if IS_TIMED else 10_000
+    late = subject.create(
+        run.queue, {"act": "hang", "ms": limit_ms + 3_500, "log": ["late"]}, attemptTimeoutMs=limit_ms, maxAttempts=1
+    )
     expect_equal(subject.result(late).get("state"), "DEAD", "state")
     expect_equal(lines(run, late), [["late"]], "lines after the time limit")
-    stopped = subject.create(run.queue, sleeps(600_000) | {"log": ["stopped"]})
+    stopped = subject.create(run.queue, sleeps(ENDLESS_MS) | {"log": ["stopped"]})
     subject.event("started", stopped)
     subject.ask("stop", graceMs=300)
     expect_equal(lines(run, stopped), [["stopped"]], "lines after the stop")
 
 
-@timed_scenario
+@scenario
 def logs_many(run: Run) -> None:
     """Stores the lines of a handler of many tasks with the task for which it logged them."""
     subject = run.subject()

@@ -19,11 +19,12 @@ from harness import (
     Treatment,
     expect,
     expect_equal,
+    expect_timely,
     problem,
 )
 
-from .catalog import scenario, timed_scenario
-from .steps import completed, returns, sleeps, work
+from .catalog import scenario
+from .steps import ENDLESS_MS, MANY_ATTEMPTS, completed, returns, sleeps, tight, work
 
 
 @scenario
@@ -87,7 +88,7 @@ def unknown_repeated(run: Run) -> None:
     expect_equal(len(subject.events("started")), len(tasks), "attempts")
 
 
-@timed_scenario
+@scenario
 def result_repeated(run: Run) -> None:
     """Works a task once if the answer to its result was lost."""
     lost: list[Call] = []
@@ -99,20 +100,20 @@ def result_repeated(run: Run) -> None:
         return PASS
 
     subject = run.subject(run.proxy(run.server, treat).url)
-    work(subject, run.queue, lease_ms=1_000)
+    work(subject, run.queue, lease_ms=tight(1_000))
     task = subject.create(run.queue, returns({"once": True}))
     expect_equal(subject.result(task).get("result"), {"once": True}, "result")
     expect(lost, "the subject did not report a result through the proxy")
-    subject.ask("stop", graceMs=10_000)
+    subject.ask("stop", graceMs=ENDLESS_MS)
     expect_equal(len(subject.events("started", task)), 1, "attempts")
 
 
-@timed_scenario
+@scenario
 def slow_server(run: Run) -> None:
     """Creates and works tasks while every answer takes a second."""
     proxy = run.proxy(run.server, lambda call: Treatment(delay=1))
     subject = run.subject(proxy.url)
-    work(subject, run.queue, lease_ms=5_000)
+    work(subject, run.queue, lease_ms=tight(5_000))
     numbers = [subject.send("create", queue=run.queue, payload=returns({"number": number})) for number in range(5)]
     for number, sent in enumerate(numbers):
         reply = subject.reply(sent)
@@ -133,16 +134,17 @@ def frozen_server(run: Run) -> None:
             subject.send("createMany", queue=run.queue, payloads=[{}, {}], timeoutMs=1_000),
         ]
         waiting = subject.send("await", task=task, timeoutMs=1_000)
-        # This leaves time for a busy machine, and is less than the 15 s that an SDK otherwise waits for an answer.
-        end = time.monotonic() + 12
+        begun = time.monotonic()
         for sent in creates:
-            reply = subject.reply(sent, end - time.monotonic())
+            reply = subject.reply(sent)
             expect("code" in reply, f"expected an error, found {reply}")
-        expect_equal(subject.reply(waiting, end - time.monotonic()).get("state"), None, "state")
+        expect_equal(subject.reply(waiting).get("state"), None, "state")
+        # Without a time limit of its own, a call waits 15 s for an answer.
+        expect_timely(time.monotonic() - begun < 12, "the calls ended late")
     subject.create(run.queue, {})
 
 
-@timed_scenario
+@scenario
 def no_space(run: Run) -> None:
     """Waits while the server has no space, and reports that if it takes too long."""
     seen: list[Call] = []
@@ -151,15 +153,17 @@ def no_space(run: Run) -> None:
         if not call.is_create() or (b"later" in call.body and len(seen) >= 2):
             return PASS
         seen.append(call)
-        return problem(507, "no_space", retry_after=1)
+        # The second pause of the second create would outlast its time limit.
+        return problem(507, "no_space", retry_after=1 if len(seen) <= 3 else 3_600)
 
     proxy = run.proxy(run.server, treat)
     subject = run.subject(proxy.url)
     begun = time.monotonic()
     subject.create(run.queue, {"later": 1})
     expect(time.monotonic() - begun > 1.8, "the subject did not wait for the time that the server named")
-    reply = subject.reply(subject.send("create", queue=run.queue, payload={}, timeoutMs=1_500))
+    reply = subject.reply(subject.send("create", queue=run.queue, payload={}, timeoutMs=600_000))
     expect_equal((reply.get("code"), reply.get("definite")), ("no_space", True), "reply after the timeout")
+    expect_equal(len(seen), 4, "refused requests")
 
 
 @scenario
@@ -182,7 +186,7 @@ def overloaded(run: Run) -> None:
     expect(len(gaps) == 2 and min(gaps) > 0.9, f"expected pauses of a second between creates, found {gaps}")
 
 
-@timed_scenario
+@scenario
 def endpoints(run: Run) -> None:
     """Uses another server if one does not answer, and says `unavailable` if none does."""
     dead = [f"http://{LOOPBACK}:{run.closed_port()}" for _ in range(2)]
@@ -190,19 +194,19 @@ def endpoints(run: Run) -> None:
     work(subject, run.queue)
     begun = time.monotonic()
     task = subject.create(run.queue, returns({"found": True}))
-    expect(time.monotonic() - begun < 5, "the subject found the running server late")
+    expect_timely(time.monotonic() - begun < 5, "the subject found the running server late")
     expect_equal(subject.result(task).get("result"), {"found": True}, "result")
     lonely = run.subject(dead[0])
     reply = lonely.reply(lonely.send("create", queue=run.queue, payload={}, timeoutMs=1_000))
     expect_equal((reply.get("code"), reply.get("definite")), ("unavailable", True), "reply without a server")
 
 
-@timed_scenario
+@scenario
 def restart(run: Run) -> None:
     """Continues after a restart of the server."""
     server = run.own_server()
     subject = run.subject(server.url)
-    work(subject, run.queue, lease_ms=10_000)
+    work(subject, run.queue, lease_ms=tight(10_000))
     running = subject.create(run.queue, sleeps(3_000, {"kept": True}))
     subject.event("started", running)
     server.kill()
@@ -216,17 +220,19 @@ def restart(run: Run) -> None:
     expect_equal(subject.result(created["task"]).get("result"), {"new": True}, "result of the new task")
 
 
-@timed_scenario
+@scenario
 def leader_killed(run: Run) -> None:
     """Loses no task and repeats none when the leader of a cluster is killed."""
     cluster = run.cluster()
     producer, worker = run.subject(cluster.urls), run.subject(cluster.urls)
+    # The leases expire if the answer to their claim is lost with the leader.
     work(worker, run.queue, slots=8, lease_ms=10_000)
     sent: list[int] = []
 
     def produce(count: int) -> None:
         for _ in range(count):
-            sent.append(producer.send("create", queue=run.queue, payload=sleeps(20, {"number": len(sent)})))
+            payload = sleeps(20, {"number": len(sent)})
+            sent.append(producer.send("create", queue=run.queue, payload=payload, maxAttempts=MANY_ATTEMPTS, timeoutMs=ENDLESS_MS))
             time.sleep(0.005)
 
     produce(150)
@@ -238,7 +244,7 @@ def leader_killed(run: Run) -> None:
     tasks = [reply["task"] for reply in replies if "task" in reply]
     expect_equal([reply for reply in replies if "task" not in reply], [], "failed creates")
     expect_equal(len(set(tasks)), len(sent), "number of different tasks")
-    waiting = [producer.send("await", task=task, timeoutMs=50_000) for task in tasks]
+    waiting = [producer.wait(task) for task in tasks]
     for number, task in enumerate(tasks):
         reply = producer.reply(waiting[number])
         expect_equal((reply.get("state"), reply.get("result")), ("COMPLETED", {"number": number}), f"task {task}")
@@ -253,7 +259,6 @@ def repeated_only_after_expiry(server: Server, started: list[Event]) -> None:
     expect_equal([attempt for attempt, count in attempts.items() if count > 1], [], "attempts that started twice")
     for task, count in Counter(task for task, _ in attempts).items():
         if count > 1:
-            entries = server.get(f"/v1/codeq/tasks/{task}/history")["entries"]
-            kinds = [entry["type"] for entry in entries]
+            kinds = [entry["type"] for entry in server.history(task)]
             if kinds.count("expired") + kinds.count("retry") < count - 1:
                 raise Failure(f"task {task} started {count} times without an expired lease: {kinds}")

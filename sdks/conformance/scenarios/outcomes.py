@@ -13,7 +13,7 @@ from harness import (
     until,
 )
 
-from .catalog import scenario, timed_scenario
+from .catalog import scenario
 from .steps import completed, returns, sleeps, work
 
 
@@ -42,15 +42,16 @@ def outcomes(run: Run) -> None:
     expect_equal(len(subject.events("started", failed)), 1, "attempts of the task that failed permanently")
 
 
-@timed_scenario
+@scenario
 def retry_delay(run: Run) -> None:
     """Has a task retried after the delay that its handler names."""
     subject = run.subject()
     work(subject, run.queue)
     task = subject.create(run.queue, {"act": "retry", "error": "in a moment", "afterMs": 700}, maxAttempts=2)
     expect("in a moment" in failure(subject, task), "the task does not have the handler's error")
-    first, second = subject.events("started", task)
-    expect(0.6 < second.at - first.at < 5, f"the retry after 700 ms came after {second.at - first.at:.1f} s")
+    expect_equal(len(subject.events("started", task)), 2, "attempts")
+    delays = [entry["delayMs"] for entry in run.server.history(task) if entry.get("delayMs")]
+    expect_equal(delays, [700], "delays of the task")
 
 
 @scenario
@@ -71,12 +72,13 @@ def release(run: Run) -> None:
     """Returns a task without counting the attempt, and does not claim it again in a busy loop."""
     subject = run.subject()
     work(subject, run.queue)
+    begun = time.monotonic()
     task = subject.create(run.queue, {"act": "release"}, maxAttempts=1)
     subject.event("started", task, count=3)
     expect_equal({event.members.get("attempt") for event in subject.events("started", task)}, {1}, "attempts")
-    before = len(subject.events("started", task))
     time.sleep(1)
-    expect(len(subject.events("started", task)) - before < 50, "the worker claims the released task in a busy loop")
+    rate = len(subject.events("started", task)) / (time.monotonic() - begun)
+    expect(rate < 50, f"the worker claims the released task {rate:.0f} times a second")
     subject.ask("cancel", task=task)
     expect_equal(subject.result(task).get("state"), "CANCELLED", "state")
 

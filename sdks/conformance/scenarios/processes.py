@@ -6,10 +6,10 @@ import re
 import socket
 import urllib.parse
 
-from harness import Json, Run, expect, expect_equal, request, until
+from harness import Json, Run, expect, expect_equal, until
 
 from .catalog import scenario
-from .steps import returns, sleeps, work
+from .steps import ENDLESS_MS, returns, sleeps, times_out, work
 
 
 def processes(run: Run, count: int) -> list[Json]:
@@ -26,14 +26,13 @@ def processes(run: Run, count: int) -> list[Json]:
 @scenario
 def identity(run: Run) -> None:
     """Names its process, host, version and slots, so that two processes with one token count as two consumers."""
-    status, answer = request(run.server.url, "PATCH", f"/v1/codeq/admin/topics/{run.queue}", {"maxConsumers": 1})
-    expect(status < 300, f"the policy is refused: {answer}")
+    run.server.patch(f"/v1/codeq/admin/topics/{run.queue}", {"maxConsumers": 1})
     first, second = run.subject(), run.subject()
     work(first, run.queue, slots=1)
-    first.event("started", first.create(run.queue, sleeps(600_000)))
+    first.event("started", first.create(run.queue, sleeps(ENDLESS_MS)))
     work(second, run.queue, slots=3)
     task = second.create(run.queue, returns({}))
-    expect_equal(second.result(task, 1_000).get("state"), None, "state of a task for a second consumer")
+    times_out(second, task, 1_000)
     found = processes(run, 2)
     for process in found:
         expect(re.fullmatch(r".+:\d+", process["instance"]), f"the instance is not HOST:PID: {process}")

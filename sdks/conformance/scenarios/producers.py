@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import re
-import time
 
 from harness import (
+    IS_TIMED,
     PASS,
     Json,
     Run,
     Treatment,
     expect,
     expect_equal,
+    expect_timely,
     until,
 )
 
-from .catalog import scenario, timed_scenario
-from .steps import returns, work
+from .catalog import scenario
+from .steps import ENDLESS_MS, returns, times_out, work
 
 SESSION_KEY = re.compile(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)")
 """The session, the sequence and the floor in a key that an SDK has made."""
@@ -58,7 +59,7 @@ def session_abandoned(run: Run) -> None:
     subject = run.subject(proxy.url)
 
     def send(payload: str) -> Json:
-        return subject.reply(subject.send("create", queue=run.queue, payload=payload, timeoutMs=2_000))
+        return subject.reply(subject.send("create", queue=run.queue, payload=payload, timeoutMs=2_000 if IS_TIMED else 10_000))
 
     def sessions(payload: bytes) -> list[bytes]:
         return [name for call in proxy.calls if payload in call.body for name, _, _ in SESSION_KEY.findall(call.body)]
@@ -91,23 +92,23 @@ def wait(run: Run) -> None:
     """Waits for a result, and gives up after the timeout."""
     subject = run.subject()
     task = subject.create(run.queue, returns({"sum": 3}))
-    begun = time.monotonic()
-    expect_equal(subject.result(task, 500).get("state"), None, "state after the timeout")
-    expect(0.3 < time.monotonic() - begun < 10, "the timeout of 500 ms was not respected")
-    waiting = subject.send("await", task=task, timeoutMs=50_000)
+    took = times_out(subject, task, 500)
+    expect(took > 0.3, f"a wait of 500 ms took {took:.1f} s")
+    expect_timely(took < 10, f"a wait of 500 ms took {took:.1f} s")
+    waiting = subject.wait(task)
     work(subject, run.queue)
     reply = subject.reply(waiting)
     expect_equal((reply.get("state"), reply.get("result")), ("COMPLETED", {"sum": 3}), "result")
 
 
-@timed_scenario
+@scenario
 def many_waits(run: Run) -> None:
     """Creates and works tasks while 400 calls wait for results."""
     subject = run.subject()
     tasks = subject.ask("createMany", queue=run.queue, payloads=[returns({"number": number}) for number in range(400)])["tasks"]
-    waiting = [subject.send("await", task=task, timeoutMs=600_000) for task in tasks]
+    waiting = [subject.wait(task) for task in tasks]
     # The waits occupy their connections by the time this one is over.
-    expect_equal(subject.result(tasks[0], 500).get("state"), None, "state without a worker")
+    times_out(subject, tasks[0], 500)
     subject.create(run.queue, returns({}))
     work(subject, run.queue, slots=8)
     for number, sent in enumerate(waiting):
@@ -122,7 +123,7 @@ def refusals(run: Run) -> None:
     commands: list[tuple[str, dict[str, object], str]] = [
         ("create", {"queue": "no spaces", "payload": {}}, "invalid_command"),
         ("create", {"queue": run.queue, "payload": "x" * (2 << 20)}, "payload_too_large"),
-        ("await", {"task": "unknown", "timeoutMs": 50_000}, "task_not_found"),
+        ("await", {"task": "unknown", "timeoutMs": ENDLESS_MS}, "task_not_found"),
         ("cancel", {"task": "unknown"}, "task_not_found"),
     ]
     for command, members, code in commands:

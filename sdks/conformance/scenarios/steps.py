@@ -2,10 +2,23 @@
 
 from __future__ import annotations
 
-from harness import Json, Subject, expect
+import time
 
-LEASE_MS = 120_000
+from harness import IS_TIMED, Json, Subject, expect, expect_equal, expect_timely, until
+
+LEASE_MS = 600_000
 """Length of the leases in scenarios that are not about leases. None of them ends while a step waits for its outcome."""
+SHORT_LEASE_MS = 1_000 if IS_TIMED else 3_000
+"""Length of the leases that a scenario outlasts. A stall can end them, which only a timed run counts as a failure."""
+MANY_ATTEMPTS = 100
+"""Number of attempts of a task whose leases a stall can end."""
+ENDLESS_MS = 3_600_000
+"""A time that no scenario outlasts."""
+
+
+def tight(milliseconds: int) -> int:
+    """Returns the length of a lease that a fast machine does not lose: this one in a timed run, otherwise a long one."""
+    return milliseconds if IS_TIMED else LEASE_MS
 
 
 def work(subject: Subject, queue: str, slots: int = 4, lease_ms: int = LEASE_MS) -> None:
@@ -21,6 +34,20 @@ def returns(value: object) -> dict[str, object]:
 def sleeps(milliseconds: int, value: object = None) -> dict[str, object]:
     """Returns a payload whose handler sleeps and then returns `value`, or an empty object."""
     return {"act": "sleep", "ms": milliseconds, "value": value or {}}
+
+
+def times_out(subject: Subject, task: str, timeout_ms: int) -> float:
+    """Expects that a wait for a task ends without a result, and returns its duration in seconds."""
+
+    def wait() -> float | None:
+        begun = time.monotonic()
+        reply = subject.reply(subject.send("await", task=task, timeoutMs=timeout_ms))
+        expect_equal(reply.get("state"), None, "state after the timeout")
+        # An SDK reports an error if the server has not answered within the timeout.
+        expect_timely("code" not in reply, f"await failed: {reply}")
+        return None if "code" in reply else time.monotonic() - begun
+
+    return float(until(wait, "a wait ends without an error"))
 
 
 def completed(subject: Subject, task: str) -> Json:

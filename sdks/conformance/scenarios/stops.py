@@ -11,29 +11,31 @@ from harness import (
     Treatment,
     expect,
     expect_equal,
+    expect_timely,
     until,
 )
 
-from .catalog import scenario, timed_scenario
-from .steps import returns, sleeps, work
+from .catalog import scenario
+from .steps import ENDLESS_MS, MANY_ATTEMPTS, SHORT_LEASE_MS, returns, sleeps, work
 
 UNHARMED = {("COMPLETED", 1), ("READY", 0)}
 """The states and numbers of attempts that a task may have after a graceful stop."""
 
 
-@timed_scenario
+@scenario
 def stop(run: Run) -> None:
     """Finishes running tasks when the worker stops, and claims no more."""
     subject = run.subject()
+    # A worker that claimed all of these would not stop within the time limit of the reply.
+    tasks = subject.ask("createMany", queue=run.queue, payloads=[sleeps(1_500)] * 300)["tasks"]
     work(subject, run.queue, slots=2)
-    tasks = [subject.create(run.queue, sleeps(1_500, {"number": number})) for number in range(5)]
-    until(lambda: len(subject.events("started")) == 2, "two tasks have started")
-    subject.ask("stop", graceMs=30_000)
+    subject.event("started", "", count=2)
+    subject.ask("stop", graceMs=ENDLESS_MS)
     started = {event.task for event in subject.events("started")}
-    expect_equal(len(started), 2, "started tasks")
+    expect_timely(len(started) == 2, f"{len(started)} tasks have started")
+    states = {task["id"]: task["state"] for task in run.server.tasks(run.queue)}
     for task in tasks:
-        expected = "COMPLETED" if task in started else "READY"
-        expect_equal(run.server.task(task)["state"], expected, "state when the worker has stopped")
+        expect_equal(states[task], "COMPLETED" if task in started else "READY", "state when the worker has stopped")
 
 
 @scenario
@@ -47,10 +49,10 @@ def stop_during_claim(run: Run) -> None:
             stopping.wait(LONGEST)
 
     subject = run.subject(run.proxy(run.server, lambda _: Treatment(before_answer=hold)).url)
-    work(subject, run.queue, lease_ms=600_000)
+    work(subject, run.queue)
     task = run.server.post("/v1/codeq/tasks", {"command": run.queue, "payload": returns({}), "maxAttempts": 1})["id"]
     until(held.is_set, "the server answers a claim")
-    sent = subject.send("stop", graceMs=30_000)
+    sent = subject.send("stop", graceMs=ENDLESS_MS)
     # No event says that the stop has begun. A worker that aborts its claim does so within this time.
     time.sleep(0.3)
     stopping.set()
@@ -64,13 +66,13 @@ def stop_busy(run: Run) -> None:
     """Strands no task and costs no attempt when a busy worker stops; `--stops` says how often."""
     subject = run.subject()
     for turn in range(run.stops):
-        work(subject, run.queue, slots=8, lease_ms=600_000)
+        work(subject, run.queue, slots=8)
         run.server.post(
             "/v1/codeq/tasks/batch", {"tasks": [{"command": run.queue, "payload": {"act": "nothing"}, "maxAttempts": 1}] * 20}
         )
         time.sleep(turn % 10 / 2000)
-        subject.ask("stop", graceMs=30_000)
-    until(lambda: not any(task["state"] == "LEASED" for task in run.server.tasks(run.queue)), "no task is leased", longest=10)
+        subject.ask("stop", graceMs=ENDLESS_MS)
+    until(lambda: not any(task["state"] == "LEASED" for task in run.server.tasks(run.queue)), "no task is leased")
     found = {(task["state"], task.get("attempts", 0)) for task in run.server.tasks(run.queue)}
     expect(found <= UNHARMED, f"states and attempts: {found}")
 
@@ -79,25 +81,28 @@ def stop_busy(run: Run) -> None:
 def stop_late(run: Run) -> None:
     """Interrupts handlers that take longer than the grace period, and returns their tasks."""
     subject = run.subject()
-    work(subject, run.queue, lease_ms=60_000)
-    task = subject.create(run.queue, sleeps(60_000))
+    work(subject, run.queue)
+    task = subject.create(run.queue, sleeps(ENDLESS_MS))
     subject.event("started", task)
     begun = time.monotonic()
     subject.ask("stop", graceMs=300)
-    expect(time.monotonic() - begun < 20, "the worker stopped late")
-    expect_equal(subject.event("interrupted", task, longest=5).members.get("reason"), "stopping", "reason")
+    expect_timely(time.monotonic() - begun < 20, "the worker stopped late")
+    expect_equal(subject.event("interrupted", task).members.get("reason"), "stopping", "reason")
     found = run.server.task(task)
     expect_equal((found["state"], found.get("attempts", 0)), ("READY", 0), "state and attempts of the returned task")
 
 
-@timed_scenario
+@scenario
 def worker_killed(run: Run) -> None:
     """Finishes the task of a worker that was killed."""
     first, second = run.subject(), run.subject()
-    task = first.create(run.queue, sleeps(3_000, {"survived": True}))
-    work(first, run.queue, lease_ms=2_000)
+    task = first.create(run.queue, sleeps(ENDLESS_MS), maxAttempts=MANY_ATTEMPTS)
+    work(first, run.queue, lease_ms=SHORT_LEASE_MS)
     first.event("started", task)
     first.kill()
-    work(second, run.queue, lease_ms=2_000)
+    attempts = run.server.wait_state(task, "READY")["attempts"]
+    expect_timely(attempts == 1, f"the killed worker has used {attempts} attempts")
+    run.server.patch(f"/v1/codeq/tasks/{task}", {"payload": returns({"survived": True})})
+    work(second, run.queue)
     expect_equal(second.result(task).get("result"), {"survived": True}, "result")
-    expect_equal(second.event("started", task).members.get("attempt"), 2, "attempt")
+    expect_equal(second.event("started", task).members.get("attempt"), attempts + 1, "attempt")

@@ -18,11 +18,13 @@ from uuid import uuid4
 import pytest
 from celery import Celery, chord, group
 from celery.exceptions import ChordError, NotRegistered, TaskRevokedError
-from harness import LONGEST, Run, Server, until
+from harness import IS_TIMED, LONGEST, Run, Server, until
 
 from codeq import Codeq, Task
 
 TESTS = Path(__file__).parent
+LEASE = 3 if IS_TIMED else 12
+"""Length in seconds of leases that a test outlasts. A worker keeps them through a stall of half that time."""
 
 
 class Site:
@@ -191,14 +193,14 @@ def test_beat(site: Site) -> None:
 
 @pytest.mark.parametrize("pool", ["solo", "threads"])
 def test_running_and_prefetched_tasks_keep_their_leases(server: Server, tmp_path: Path, pool: str) -> None:
-    site = Site([server], tmp_path, broker_transport_options={"lease": 3})
+    site = Site([server], tmp_path, broker_transport_options={"lease": LEASE})
     results = [site.call("hold", "running").delay(), site.call("note", "prefetched").delay()]
     # The threads pool takes all prefetched tasks at once, and cannot give one up.
     cancelled = site.call("note", "cancelled", countdown=3600 if pool == "threads" else None).delay()
     with site.worker(f"--pool={pool}", "--concurrency=1"):
         until(site.runs, "the first task runs")
         site.codeq.cancel(site.tasks(cancelled)[0].id)
-        site.outlast_lease(3)
+        site.outlast_lease(LEASE)
         site.release()
         assert [(task.state, task.attempts) for task in map(site.ended, results)] == [("COMPLETED", 1)] * 2
         assert site.ended(cancelled).state == "CANCELLED"
@@ -206,7 +208,7 @@ def test_running_and_prefetched_tasks_keep_their_leases(server: Server, tmp_path
 
 
 def test_a_lost_worker_repeats_only_late_acknowledgements(server: Server, tmp_path: Path) -> None:
-    site = Site([server], tmp_path, broker_transport_options={"lease": 2})
+    site = Site([server], tmp_path, broker_transport_options={"lease": LEASE})
     early, late, prefetched = (site.call(name, name).delay() for name in ("hold", "hold_late", "note"))
     with site.worker("--pool=threads", "--concurrency=2"):
         until(lambda: len(site.runs()) == 2 and site.tasks(early)[0].saved_state, "two tasks run")
@@ -238,7 +240,7 @@ def test_a_warm_shutdown_finishes_running_tasks_and_returns_the_others(server: S
 
 
 def test_each_task_runs_once_while_the_leader_is_killed(servers: Run, tmp_path: Path) -> None:
-    lease = 8
+    lease = 5 + LEASE
     with servers.scene("celery"), ExitStack() as stack:
         cluster = servers.cluster()
         leader = cluster.leader()

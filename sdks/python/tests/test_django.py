@@ -21,7 +21,7 @@ from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.test import override_settings
 from django.utils import timezone
-from harness import Run, Server, free_ports, until
+from harness import LONGEST, Run, Server, free_ports, until
 
 from codeq import Backoff, Codeq, Event, Refused, Unavailable
 from codeq.django import AttemptFailed, TaskCancelled, on_commit
@@ -64,7 +64,7 @@ class Queue:
     def finish(self, *results: AnyResult) -> None:
         with self.worker():
             for result in results:
-                backend_of("default").client.wait(result.id, 60)
+                backend_of("default").client.wait(result.id, LONGEST)
                 result.refresh()
 
 
@@ -108,7 +108,7 @@ def test_a_coroutine_stops_at_its_time_limit(
     monkeypatch.setattr("codeq.worker.threads.CANCEL_WAIT", 600)
     created = app.create(queue.name, {"task": "chores.tasks.hang"}, max_attempts=1)
     with queue.worker(time_limit=0.1):
-        assert "time limit" in str(app.wait(created.id, 60).error)
+        assert "time limit" in str(app.wait(created.id, LONGEST).error)
         until(lambda: tasks.ORDER == ["started", "cancelled"], "the coroutine is cancelled")
     assert "still runs" not in caplog.text
 
@@ -121,11 +121,11 @@ def test_a_cancellation_stops_a_coroutine(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     result = queue.enqueue(tasks.hang)
-    with queue.worker(lease=6, drain=0):
+    with queue.worker(lease=15, drain=0):
         until(lambda: tasks.ORDER, "the coroutine runs")
         app.cancel(result.id, "ordered twice", force=force)
         until(lambda: "cancelled" in tasks.ORDER, "the coroutine is cancelled")
-        assert app.wait(result.id, 60).state == "CANCELLED"
+        assert app.wait(result.id, LONGEST).state == "CANCELLED"
     result.refresh()
     assert (result.errors[-1].exception_class, result.errors[-1].traceback) == (TaskCancelled, "ordered twice")
     assert force or "state=FAILED" in caplog.text  # Django logs the status of `task_finished`.
@@ -133,7 +133,7 @@ def test_a_cancellation_stops_a_coroutine(
 
 def test_a_stopping_worker_returns_the_task_of_a_coroutine(queue: Queue) -> None:
     result = queue.enqueue(tasks.hang)
-    with queue.worker(drain=0, stop=30):
+    with queue.worker(drain=0, stop=LONGEST):
         until(lambda: tasks.ORDER, "the coroutine runs")
     result.refresh()
     assert (tasks.ORDER, result.status, result.attempts) == (["started", "cancelled"], "READY", 0)
@@ -269,7 +269,7 @@ def test_payloads_of_other_producers(queue: Queue, app: Codeq) -> None:
     payloads = [{"task": "chores.tasks.renamed"}, {"task": "chores.tasks.plain"}, {"task": "chores.tasks.echo", "args": 1}, 7]
     created = [app.create(queue.name, payload, max_attempts=2) for payload in payloads]
     with queue.worker():
-        ended = [app.wait(each.id, 60) for each in created]
+        ended = [app.wait(each.id, LONGEST) for each in created]
     assert [task.state for task in ended] == ["COMPLETED", "DEAD", "FAILED", "FAILED"]
     assert "has no task 'plain'" in str(ended[1].error)
     assert tasks.ORDER == []

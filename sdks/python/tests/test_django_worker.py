@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from harness import Server, until
+from harness import LONGEST, Server, until
 
 from codeq import Codeq
 
@@ -54,7 +54,7 @@ class Project:
         (folder / "shop/long.py").write_text(LONG_TASKS)
 
     def run(self, script: str) -> str:
-        return subprocess.check_output(["sh", "-ec", script], cwd=self.folder, env=self._environment, text=True, timeout=120)
+        return subprocess.check_output(["sh", "-ec", script], cwd=self.folder, env=self._environment, text=True, timeout=LONGEST)
 
     @contextmanager
     def worker(self, *flags: str) -> Iterator[subprocess.Popen[str]]:
@@ -62,7 +62,7 @@ class Project:
         with subprocess.Popen(command, cwd=self.folder, env=self._environment, stderr=subprocess.PIPE, text=True) as process:
             try:
                 yield process
-                assert process.wait(120) == 0
+                assert process.wait(LONGEST) == 0
             finally:
                 process.kill()
 
@@ -78,7 +78,7 @@ def test_the_page_and_a_graceful_stop(project: Project, app: Codeq) -> None:
     with project.worker() as worker:
         assert project.run(ENQUEUE) == printed
         project.run(SCHEDULE)
-        assert app.wait(app.schedules.run("default", "digest").id, 120).result["value"] == "sent to team@example.com"
+        assert app.wait(app.schedules.run("default", "digest").id, LONGEST).result["value"] == "sent to team@example.com"
         app.schedules.delete("default", "digest")
         running = app.create("default", {"task": "shop.long.wait_for", "args": [str(gate)]})
         until(gate.with_suffix(".started").exists, "the task runs")
@@ -107,7 +107,7 @@ with transaction.atomic():
 def test_a_crash_of_a_process_fails_one_attempt(project: Project, app: Codeq) -> None:
     created = app.create("default", {"task": "shop.long.crash_once"})
     with project.worker("--processes=1", "--instance=shop-1") as worker:
-        ended = app.wait(created.id, 120)
+        ended = app.wait(created.id, LONGEST)
         worker.terminate()
     assert (ended.state, ended.attempts) == ("COMPLETED", 2)
     assert ended.result == {"value": "shop-1", "worker": "shop-1"}

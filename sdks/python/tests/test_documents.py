@@ -13,7 +13,7 @@ from types import ModuleType
 import pytest
 import shop
 from fastapi.testclient import TestClient
-from harness import Server, until
+from harness import LONGEST, Server, until
 
 from codeq import Codeq, TaskFailed
 
@@ -34,10 +34,10 @@ def test_the_first_program_and_its_worker(server: Server, tmp_path: Path) -> Non
     [command] = [text.split() for language, _, text in BLOCKS if "codeq worker" in text and language == "sh"]
     worker = subprocess.Popen([sys.executable, *command[1:]], **settings)  # type: ignore[call-overload]
     try:
-        assert Codeq(server.url).wait(created.stdout.split()[1], 30).result == {"sent": "you@example.org"}
+        assert Codeq(server.url).wait(created.stdout.split()[1], LONGEST).result == {"sent": "you@example.org"}
     finally:
         worker.terminate()
-        assert worker.wait(30) == 0
+        assert worker.wait(LONGEST) == 0
 
 
 def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,7 +55,7 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
         for program in programs[1:]:
             run(program)
     with module.app.worker(["visit", "total", "order", "charge"]):
-        charged = module.app.wait(module.charge.create(100015).id, 50).id
+        charged = module.app.wait(module.charge.create(100015).id, LONGEST).id
         module.show_logs(charged)
         assert re.search(r"order 100015\n.* WARNING shop: the card", module.app.logs(charged).logs[0].text)
         assert module.order.call(7) == "receipt-7"
@@ -83,7 +83,7 @@ def test_the_shop_with_a_worker_process(server: Server, monkeypatch: pytest.Monk
             assert (unknown.status_code, unknown.json()) == (404, {"code": "task_not_found"})
     finally:
         worker.terminate()
-        assert worker.wait(30) == 0
+        assert worker.wait(LONGEST) == 0
 
 
 def test_the_shop_in_test_mode() -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from harness import LONGEST
 
 from codeq import Codeq, attempts
 from codeq.calls import Answer, Attempt, Missed, Pause, Read, Request
@@ -94,7 +95,7 @@ def test_cut_claims_continue_at_the_next_server(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr("codeq.calls.pause", pause)
     app.task("a")(lambda: None)
     with app.worker(slots=1):
-        assert script.is_over.wait(50)
+        assert script.is_over.wait(LONGEST)
     assert script.steps == ["a", "b", "c", "a", 1, "b", 2]
 
 

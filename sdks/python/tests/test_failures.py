@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import Server, until
+from harness import IS_TIMED, LONGEST, Server, expect_timely, until
 
 from codeq import Codeq, Event, Fail, Interruption, LeaseLengths, Policy, Retry, current_job
 from codeq.worker import Settings, threads
@@ -107,7 +107,7 @@ def test_the_cause_reaches_the_task_the_log_and_the_hooks(
     events: list[Event] = []
     app.on_event(events.append)
     with app.worker() as worker:
-        assert error in str(app.wait(app.create(queue, {"number": -1}, max_attempts=1).id, 20).error)
+        assert error in str(app.wait(app.create(queue, {"number": -1}, max_attempts=1).id, LONGEST).error)
         assert not worker.has_ended
     [record] = [record for record in caplog.records if error in record.getMessage()]
     assert record.levelno == logging.ERROR
@@ -123,7 +123,7 @@ def test_a_plain_decorator_over_a_coroutine(app: Codeq) -> None:
     task = app.task("python.decorated")(functools.wraps(inner)(lambda: inner()))  # noqa: PLW0108
     with app.worker():
         handle = task.create()
-        assert handle.result(20) == 1
+        assert handle.result(LONGEST) == 1
     assert app.get(handle.id).progress == 33
 
 
@@ -134,8 +134,10 @@ def test_leases_are_extended_at_the_granted_length(app: Codeq) -> None:
     def slow() -> object:
         return current_job().wait(4)
 
-    with app.worker(lease=60):
-        assert slow.options(max_attempts=1).call() is None
+    # A stall can cost an attempt. Without extensions, each attempt fails.
+    with app.worker(lease=60) as worker:
+        assert slow.call() is None
+    expect_timely(worker.summary.lost == 0, "a lease is lost")
 
 
 POLICY = Policy(max_attempts=5, priority_tiers=[0], dead_letter_topic_ref="dead", lease=LeaseLengths(max_seconds=2))
@@ -144,7 +146,7 @@ POLICY = Policy(max_attempts=5, priority_tiers=[0], dead_letter_topic_ref="dead"
 def test_a_coroutine_is_cancelled_at_the_time_limit_of_its_task(app: Codeq) -> None:
     seen: list[object] = []
 
-    @app.task("python.limit", attempt_timeout=1, max_attempts=2)
+    @app.task("python.limit", attempt_timeout=1 if IS_TIMED else 5, max_attempts=2)
     async def hang() -> None:
         seen.append("started")
         try:
@@ -153,7 +155,7 @@ def test_a_coroutine_is_cancelled_at_the_time_limit_of_its_task(app: Codeq) -> N
             seen.append(current_job().interruption)
 
     with app.worker():
-        assert app.wait(hang.create().id, 30).state == "DEAD"
+        assert app.wait(hang.create().id, LONGEST).state == "DEAD"
     assert seen == ["started", Interruption.TIMED_OUT] * 2
 
 
@@ -169,13 +171,13 @@ def test_hung_threads_free_their_slots_up_to_a_limit(
 
     with app.worker(slots=1, time_limit=0.2):
         for _ in range(3):
-            assert "time limit of 0.2 s" in str(app.wait(hang.create().id, 20).error)
+            assert "time limit of 0.2 s" in str(app.wait(hang.create().id, LONGEST).error)
         assert "keeps its slot, as 2 others hang" in caplog.text
         until(lambda: caplog.text.count("the worker no longer waits for it") == 2, "a warning for each abandoned thread")
         waiting = hang.create()
         assert app.get(waiting.id).state == "READY"
         end.set()
-        assert waiting.result(20) is None
+        assert waiting.result(LONGEST) is None
 
 
 def test_a_worker_has_any_number_of_queues_and_a_name(app: Codeq) -> None:
@@ -189,7 +191,7 @@ def test_a_worker_has_any_number_of_queues_and_a_name(app: Codeq) -> None:
 
 def test_workers_with_one_token_are_different_consumers(app: Codeq) -> None:
     end = threading.Event()
-    task = app.task("python.consumers")(lambda: end.wait(60))
+    task = app.task("python.consumers")(lambda: end.wait(LONGEST))
     with app.worker(slots=1), app.worker(slots=1, instance="other"):
         for _ in range(2):
             task.create()
@@ -249,7 +251,7 @@ def test_a_program_that_calls_work(server: Server, app: Codeq) -> None:
     """Its forked children can be terminated, Django recovers from cut connections, and failures are printed."""
 
     def run(name: str) -> Any:
-        return app.wait(app.create(f"python.program.{name}", {}, max_attempts=1).id, 40)
+        return app.wait(app.create(f"python.program.{name}", {}, max_attempts=1).id, LONGEST)
 
     command = [sys.executable, "-c", PROGRAM]
     environment = {"CODEQ_ENDPOINTS": server.url, "PYTHONPATH": SOURCES}

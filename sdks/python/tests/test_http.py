@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 import trustme
-from harness import Run, Server, free_ports, until
+from harness import LONGEST, Run, Server, expect_timely, free_ports, until
 
 from codeq import Codeq, Error, OutcomeUnknown, Refused, Unavailable
 from codeq.calls import LONG_POLLS_MAX
@@ -107,7 +107,7 @@ def test_time_limits_hold_for_a_server_that_does_not_answer() -> None:
             asyncio.run(Codeq(url, retry_for=0.3).acreate_many("a", [1, 2]))
         with pytest.raises(TimeoutError):
             Codeq(url).wait("task", 0.2)
-        assert time.monotonic() - begun < 10
+        expect_timely(time.monotonic() - begun < 10, "the calls ended late")
 
 
 def test_create_many_raises_without_a_server() -> None:
@@ -147,7 +147,7 @@ def test_any_number_of_waits_works_with_a_bounded_number_of_sockets(app: Codeq) 
 
     async def play() -> list[int]:
         handles = await asyncio.gather(*(same.acreate(number) for number in range(400)))
-        results = asyncio.gather(*(handle.aresult(50) for handle in handles))
+        results = asyncio.gather(*(handle.aresult(LONGEST) for handle in handles))
         with app.worker():
             return await results
 
@@ -191,7 +191,7 @@ def test_a_changed_token_file_is_read_without_a_refusal(tmp_path: Path) -> None:
         app = Codeq(url, token_file=file)
         assert app.request("POST", "/") == "Bearer one"
         file.write_text("two")
-        until(lambda: app.request("POST", "/") == "Bearer two", "the new token is sent", 20)
+        until(lambda: app.request("POST", "/") == "Bearer two", "the new token is sent")
 
 
 def test_a_wrong_token_of_a_function_is_refused(servers: Run) -> None:

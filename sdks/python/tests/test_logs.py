@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator
 
 import pytest
-from harness import PASS, Run, Treatment, problem
+from harness import IS_TIMED, LONGEST, PASS, Run, Treatment, problem
 
 from codeq import Codeq, Job, LogHandler, current_job
 from codeq.logs import HEAD_BYTES, TAIL_BYTES, LogBuffer, Piece
@@ -61,7 +61,7 @@ def test_the_handler_of_logging_finds_the_task(app: Codeq, logger: logging.Logge
 
     @app.task("logs.thread", max_attempts=1)
     def charge(order: int) -> None:
-        both_run.wait(50)
+        both_run.wait(LONGEST)
         logger.info("charging %d", order)
         raise KeyError(order)
 
@@ -78,7 +78,7 @@ def test_the_handler_of_logging_finds_the_task(app: Codeq, logger: logging.Logge
     tasks = [charge.create(1), charge.create(2), ship.create(), index.create("a"), index.create("b")]
     with app.worker(instance="logs-1"):
         logger.info("not in a task")
-        assert all(app.wait(task.id, 50).has_ended for task in tasks)
+        assert all(app.wait(task.id, LONGEST).has_ended for task in tasks)
     expected = ["INFO orders: charging 1\n", "INFO orders: charging 2\n", "WARNING orders: no label\n"]
     expected += ["INFO orders: indexing\na\n", "INFO orders: indexing\nb\n"]
     assert [texts(app, task.id) for task in tasks] == [[text] for text in expected]
@@ -92,7 +92,7 @@ def test_a_server_without_logs_causes_one_warning(servers: Run, caplog: pytest.L
         app = Codeq(servers.proxy(servers.server, lambda call: problem(404, "route_not_found") if call.is_log() else PASS).url)
         talk = app.task("logs.old")(lambda: current_job().log("hello"))
         with app.worker():
-            assert [app.wait(talk.create().id, 50).state for _ in range(3)] == ["COMPLETED"] * 3
+            assert [app.wait(talk.create().id, LONGEST).state for _ in range(3)] == ["COMPLETED"] * 3
     assert caplog.text.count("cannot store its log") == 1
 
 
@@ -101,9 +101,9 @@ def test_an_unanswered_log_leaves_time_for_the_outcome(servers: Run, monkeypatch
     monkeypatch.setattr("codeq.worker.attempt.FINISH_MAX", 600)
     with servers.scene("slow-logs"):
         app = Codeq(servers.proxy(servers.server, lambda call: Treatment(delay=600) if call.is_log() else PASS).url)
-        talk = app.task("logs.slow", attempt_timeout=6, max_attempts=1)(lambda: current_job().log("hello"))
+        talk = app.task("logs.slow", attempt_timeout=6 if IS_TIMED else 16, max_attempts=1)(lambda: current_job().log("hello"))
         with app.worker():
-            assert app.wait(talk.create().id, 50).state == "COMPLETED"
+            assert app.wait(talk.create().id, LONGEST).state == "COMPLETED"
 
 
 def test_the_test_mode_keeps_logs() -> None:

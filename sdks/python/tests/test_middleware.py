@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import sentry_sdk
+from harness import LONGEST
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
@@ -69,7 +70,7 @@ def test_a_trace_leads_from_the_producer_through_the_handlers(app: Codeq) -> Non
         return (await second.acreate()).id
 
     with app.worker():
-        app.wait(asyncio.run(first.acall()), 20)
+        app.wait(asyncio.run(first.acall()), LONGEST)
     spans: dict[str, Any] = {span.name: span for span in exporter.get_finished_spans()}
     chain = [spans[f"{what} python.{which}"] for which in ("first", "second") for what in ("send", "process")]
     assert [span.parent.span_id for span in chain[1:]] == [span.context.span_id for span in chain[:-1]]

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import Server, until
+from harness import IS_TIMED, LONGEST, Server, until
 
 from codeq import Codeq, Task
 
@@ -60,7 +60,7 @@ class Supervised:
         return self.app.create(self.queue, {"how": how, "amount": amount}, max_attempts=1).id
 
     def ended(self, task: str) -> Task:
-        return self.app.wait(task, 50)
+        return self.app.wait(task, LONGEST)
 
     def run(self, how: str, amount: int = 0) -> Any:
         task = self.ended(self.create(how, amount))
@@ -118,13 +118,14 @@ def test_the_time_limit_of_a_task_spares_the_others_of_its_call(start: Start, ap
 
 
 def test_a_crash_a_hang_and_a_block_harm_no_other_task(start: Start) -> None:
-    worker = start("--processes", "3", "--lease", "2", "--time-limit", "6")
+    lease = 2 if IS_TIMED else 8
+    worker = start("--processes", "3", "--lease", str(lease), "--time-limit", str(3 * lease))
     hanging, process = worker.blocked()
-    blocking = worker.create("block", 4)
+    blocking = worker.create("block", lease + 2)
     assert "was killed by signal 11" in worker.run("crash")
     assert worker.run("fail") == "KeyError: 'customer'"
     assert worker.ended(blocking).state == "COMPLETED"
-    assert "time limit of 6 s" in str(worker.ended(hanging).error)
+    assert f"time limit of {3 * lease} s" in str(worker.ended(hanging).error)
     until(lambda: has_ended(process), "the hanging process is killed")
     tasks = [worker.create("wait", 1) for _ in range(3)]
     assert [worker.ended(task).state for task in tasks] == ["COMPLETED"] * 3
@@ -155,13 +156,13 @@ def test_processes_are_replaced_by_memory_by_tasks_and_after_their_death(start: 
 
 
 def test_a_stop_asks_the_functions_and_then_kills_their_processes(start: Start) -> None:
-    worker = start("--processes", "3", "--drain", "0", "--stop", "2")
+    worker = start("--processes", "3", "--drain", "0", "--stop", "2" if IS_TIMED else "8")
     waiting = worker.create("wait", 600)
     coroutine = worker.app.create(f"{worker.queue}.async", {}).id
     stubborn, process = worker.blocked()
     until(lambda: worker.app.get(coroutine).progress, "the coroutine runs")
     worker.process.terminate()
-    assert worker.process.wait(30) == 0
+    assert worker.process.wait(LONGEST) == 0
     assert [(task.state, task.attempts) for task in map(worker.app.get, (waiting, stubborn))] == [("READY", 0)] * 2
     assert worker.ended(coroutine).result == {"value": "stopping"}
     assert has_ended(process)
@@ -176,7 +177,7 @@ def test_the_processes_of_a_program_end_with_their_supervisor(start: Start) -> N
 
 def test_a_process_that_cannot_start_ends_the_worker(start: Start) -> None:
     worker = start("--processes", "1", more="import multiprocessing\nassert multiprocessing.parent_process() is None")
-    assert worker.process.wait(50) == 1
+    assert worker.process.wait(LONGEST) == 1
 
 
 @pytest.mark.parametrize(
@@ -255,6 +256,6 @@ def test_a_drained_worker_waits_for_its_task_until_a_signal(start: Start, app: C
         with pytest.raises(TimeoutError):
             app.wait(task, 0.5)
         (tmp_path / "open").touch()
-    assert worker.process.wait(50) == 0
+    assert worker.process.wait(LONGEST) == 0
     found = app.get(task)
     assert (found.state, found.attempts) == (("READY", 0) if end == "signal" else ("COMPLETED", 1))

@@ -7,7 +7,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness import PASS, Answer, Call, Run, Treatment, problem, until
+from harness import LONGEST, PASS, Answer, Call, Run, Treatment, problem, until
 from scenarios.access import guarded_server
 
 from codeq import Codeq, Refused, Retry
@@ -25,13 +25,13 @@ def test_a_worker_outlasts_a_wrong_token_in_its_file(servers: Run, tmp_path: Pat
         @app.task("a")
         def spoil() -> None:
             file.write_text("wrong")
-            until(lambda: "invalid_credentials" in caplog.text, "the refusal is logged", 50)
+            until(lambda: "invalid_credentials" in caplog.text, "the refusal is logged")
 
         with app.worker(lease=600) as worker:
             task = producer.create("a", {}, max_attempts=1)
-            until(lambda: "invalid_credentials" in caplog.text, "the refusal is logged", 50)
+            until(lambda: "invalid_credentials" in caplog.text, "the refusal is logged")
             file.write_text("secret")
-            assert producer.wait(task.id, 50).state == "COMPLETED"
+            assert producer.wait(task.id, LONGEST).state == "COMPLETED"
             assert not worker.has_ended
         file.write_text("wrong")
         never_good = Codeq(url, token_file=file)
@@ -57,7 +57,7 @@ def test_declared_schedules_with_separate_tokens(servers: Run) -> None:
                 application(url, token).work()
         assert len(application(url, "producer").schedules.set_declared()) == 1
         with application(servers.own_server(*settings, "--auth-allow-producer-as-worker=true").url, "producer").worker() as worker:
-            until(lambda: worker.summary.completed, "the schedule has run", 50)
+            until(lambda: worker.summary.completed, "the schedule has run")
 
 
 def as_item(refusal: Treatment) -> Treatment:
@@ -82,7 +82,7 @@ def test_a_refused_report_keeps_the_error_of_the_function(servers: Run) -> None:
             raise Retry("the file is locked", after=7200)
 
         with app.worker():
-            assert str(app.wait(locked.create().id, 50).error).endswith("(invalid_delay): the file is locked")
+            assert str(app.wait(locked.create().id, LONGEST).error).endswith("(invalid_delay): the file is locked")
 
 
 def test_claims_are_repeated_while_the_server_has_no_space(servers: Run, caplog: pytest.LogCaptureFixture) -> None:
@@ -92,7 +92,7 @@ def test_claims_are_repeated_while_the_server_has_no_space(servers: Run, caplog:
         )
         app = Codeq(proxy.url)
         with app.worker(queues=[app.task("python.full.claims")(lambda: 1).queue]):
-            assert app.create("python.full.claims", {}).result(50) == {"value": 1}
+            assert app.create("python.full.claims", {}).result(LONGEST) == {"value": 1}
         assert "no server accepts claims: no_space" in caplog.text
 
 
@@ -117,9 +117,9 @@ def test_results_wait_for_space_and_delay_no_other(servers: Run, caplog: pytest.
             large = []
             for _ in range(5):  # One more than the worker has senders.
                 large.append(echo.create("large"))
-                until(lambda: f"{large[-1].id}: the outcome is repeated" in caplog.text, "the refusal is logged", 50)
-            assert echo.create("small").result(50) == "small"
+                until(lambda: f"{large[-1].id}: the outcome is repeated" in caplog.text, "the refusal is logged")
+            assert echo.create("small").result(LONGEST) == "small"
             last = large[-1].id.encode()
-            until(lambda: any("heartbeat" in call.path and last in call.body for call in proxy.calls), "the lease is extended", 50)
+            until(lambda: any("heartbeat" in call.path and last in call.body for call in proxy.calls), "the lease is extended")
             has_space.set()
-            assert [task.result(50) for task in large] == ["large"] * 5
+            assert [task.result(LONGEST) for task in large] == ["large"] * 5

@@ -7,7 +7,7 @@ import itertools
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from harness import PASS, Run, free_ports, until
+from harness import LONGEST, PASS, Run, free_ports, until
 
 from codeq import Codeq, Error, Fail, Limits, NewTask, Operation, Policy, Quota, Refused, Task, TaskFailed, current_job
 
@@ -152,7 +152,7 @@ def test_a_handle_has_the_warnings_and_wait_has_the_result(app: Codeq) -> None:
     handle = task.options(max_attempts=9).create()
     assert [warning.field for warning in handle.warnings] == ["maxAttempts"]
     with app.worker():
-        assert (app.wait(handle.id, 50).result, app.get(handle.id).result) == ({"a": 1}, None)
+        assert (app.wait(handle.id, LONGEST).result, app.get(handle.id).result) == ({"a": 1}, None)
     assert [each.result for each in app.find(queue=task.queue, with_data=True)] == [{"a": 1}]
 
 
@@ -162,7 +162,7 @@ def test_artifacts(app: Codeq) -> None:
         current_job().attach("out/page.bin", b"\xff\0", content_type="application/octet-stream")
 
     def check() -> None:
-        task = app.wait(render.create().id, 20)
+        task = app.wait(render.create().id, LONGEST)
         assert [(each.name, each.content_type) for each in task.artifacts] == [("out/page.bin", "application/octet-stream")]
         assert app.artifact(task.id, "out/page.bin") == b"\xff\0"
 
@@ -216,10 +216,10 @@ def test_a_function_that_takes_many_tasks(app: Codeq) -> None:
     even, odd = halve.create(8), halve.create(7)
     app.create_many("python.halves", range(0, 54, 2))
     with app.worker(slots=1):
-        assert (even.result(20), single.call()) == (4, 1)
+        assert (even.result(LONGEST), single.call()) == (4, 1)
         for task, error in [(odd, "odd"), (invalid, "invalid payload")]:
             with pytest.raises(TaskFailed, match=error):
-                task.result(20)
+                task.result(LONGEST)
         until(lambda: sum(sizes) == 29, "all tasks have run")
     assert sizes == [24, 5]
     with app.testing():

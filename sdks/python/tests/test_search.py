@@ -7,7 +7,7 @@ import json
 from typing import Any
 
 import pytest
-from harness import Answer, Call, Run, Treatment, until
+from harness import LONGEST, Answer, Call, Run, Treatment, until
 
 from codeq import Codeq, Refused, current_job
 
@@ -25,7 +25,7 @@ def test_conditions_on_payloads_ids_and_processes(app: Codeq) -> None:
     with pytest.raises(ValueError, match="empty"):
         app.cancel_many(payload_fields={})
     app.cancel_many(queue="search", payload_fields={"order.paid": False})
-    assert app.wait(second, 50).state == "CANCELLED"
+    assert app.wait(second, LONGEST).state == "CANCELLED"
 
     @app.task("search")
     def hold(payload: dict[str, Any]) -> None:

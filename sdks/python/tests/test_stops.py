@@ -6,13 +6,13 @@ import threading
 import time
 
 import pytest
-from harness import PASS, Call, Run, Treatment, until
+from harness import LONGEST, PASS, STOPS, Call, Run, Treatment, expect_timely, until
 
 from codeq import Codeq
 from codeq.worker import claims
 
 
-def test_200_stops_of_a_busy_worker(app: Codeq) -> None:
+def test_stops_of_a_busy_worker(app: Codeq) -> None:
     queue = "python.stops"
     ran: list[int] = []
     busy = threading.Event()
@@ -23,13 +23,13 @@ def test_200_stops_of_a_busy_worker(app: Codeq) -> None:
         busy.set()
 
     created = 0
-    for stop in range(200):
+    for stop in range(STOPS):
         if created - len(ran) < 100:
             app.create_many(queue, [{"number": created + number} for number in range(200)], max_attempts=1)
             created += 200
         busy.clear()
         with app.worker() as worker:
-            assert busy.wait(30)
+            assert busy.wait(LONGEST)
             time.sleep(stop % 10 / 2000)  # The stop meets the claims at different moments.
         assert worker.summary.lost == 0
         assert app.queues.get(queue).leased == 0
@@ -44,16 +44,22 @@ def test_tasks_whose_claim_is_answered_after_the_stop_are_returned(
     servers: Run, monkeypatch: pytest.MonkeyPatch, idle_after: float
 ) -> None:
     monkeypatch.setattr(claims, "IDLE_AFTER", idle_after)
+    monkeypatch.setattr("codeq.worker.worker.CLAIM_END", LONGEST)
 
     def treat(call: Call) -> Treatment:
-        return Treatment(delay=1) if "claim" in call.path else PASS
+        if "claim" not in call.path:
+            return PASS
+        stopping.wait(LONGEST)
+        return Treatment(delay=1)
 
+    stopping = threading.Event()
     with servers.scene("late"):
         proxy = servers.proxy(servers.server, treat)
         app = Codeq(proxy.url)
         task = app.task(f"python.late-{idle_after}", max_attempts=1)(lambda: None).create()
         with app.worker() as worker:
             until(lambda: any("claim" in call.path for call in proxy.calls), "the claim is under way")
+            stopping.set()
         found = app.get(task.id)
     assert (found.state, found.attempts, worker.summary.released) == ("READY", 0, 1)
 
@@ -65,7 +71,7 @@ def test_an_idle_worker_hangs_up_on_its_long_claim(app: Codeq, monkeypatch: pyte
     with app.worker():
         until(lambda: app.request("GET", "/v1/codeq/queues/python.idle")["waiters"], "the claim waits")
         begun = time.monotonic()
-    assert time.monotonic() - begun < claims.LONG_WAIT / 2
+    expect_timely(time.monotonic() - begun < claims.LONG_WAIT / 2, "the worker waited for its claim")
     # The server may still lease the task to the ended claim. It then returns the task at once, without an attempt.
     task = function.create()
     until(lambda: app.get(task.id).state == "READY", "the task is ready")

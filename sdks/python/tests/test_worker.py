@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 import subprocess
 import sys
 import threading
-import time
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from harness import Server, until
+from harness import LONGEST, Server, until
 
 from codeq import Backoff, Codeq, Interruption, Refused, Release, TaskFailed, current_job
 
@@ -102,7 +100,7 @@ def test_a_handler_reports_progress_and_returns_its_task_for_later(app: Codeq) -
     worker = app.worker()
     with worker:
         task = later.create()
-        assert task.result(30) == 1
+        assert task.result(LONGEST) == 1
     assert worker.summary.released == 1
     assert app.get(task.id).progress == 80
 
@@ -113,7 +111,8 @@ def test_a_coroutine_that_ignores_its_end_is_cancelled_and_its_task_returned(app
     @app.task("python.stubborn")
     async def stubborn() -> None:
         try:
-            await asyncio.sleep(60)
+            seen.append("started")
+            await asyncio.Event().wait()
         except asyncio.CancelledError:
             seen.append(current_job().interruption)
             raise
@@ -121,9 +120,8 @@ def test_a_coroutine_that_ignores_its_end_is_cancelled_and_its_task_returned(app
     task = stubborn.create()
     worker = app.worker(drain=0, stop=0.2)
     with worker:
-        until(lambda: app.get(task.id).state == "LEASED", "the task is claimed")
-        time.sleep(0.2)
-    assert seen == [Interruption.STOPPING]
+        until(lambda: seen, "the coroutine runs")
+    assert seen == ["started", Interruption.STOPPING]
     assert worker.summary.released == 1
     assert app.get(task.id).state == "READY"
 
@@ -149,9 +147,9 @@ def test_the_worker_process_handles_signals(server: Server, tmp_path: Path, sign
     queue = f"python.process-{signals}"
     (tmp_path / "tasks.py").write_text(PROGRAM.format(queue=queue))
     app = Codeq(server.url)
-    task = app.create(queue, {"seconds": 2 if signals == 1 else 60})
+    task = app.create(queue, {"seconds": 2 if signals == 1 else 600})
     with subprocess.Popen(
-        [sys.executable, "-m", "codeq", "worker", "tasks:app", "--stop", "0.1"],
+        [sys.executable, "-m", "codeq", "worker", "tasks:app", "--stop", "600"],
         cwd=tmp_path,
         env={"CODEQ_ENDPOINTS": server.url, "PYTHONPATH": str(Path(__file__).parents[1] / "src")},
         stdout=subprocess.PIPE,
@@ -160,17 +158,18 @@ def test_the_worker_process_handles_signals(server: Server, tmp_path: Path, sign
     ) as process:
         assert process.stdout
         assert process.stdout.readline() == "started\n"
-        for _ in range(signals):
-            process.send_signal(signal.SIGTERM)
-            time.sleep(0.3)
-        _, log = process.communicate(timeout=30)
+        assert process.stderr
+        process.terminate()
+        assert any("Send the signal again to return them" in line for line in process.stderr)
+        if signals == 2:
+            process.terminate()
+        _, log = process.communicate(timeout=LONGEST)
     assert process.returncode == 0, log
-    assert "Send the signal again to return them" in log
     found = app.get(task.id)
     # A function that returns after it was asked to stop has completed its task.
     assert found.state in (state, "COMPLETED"), log
     if signals == 2:
-        assert app.wait(task.id, 0).result == {"interruption": "stopping"}
+        assert app.wait(task.id, LONGEST).result == {"interruption": "stopping"}
 
 
 DJANGO = {
@@ -218,7 +217,7 @@ def test_the_worker_process_prepares_django(server: Server, tmp_path: Path) -> N
     command = [sys.executable, "-m", "codeq", "worker", "store.tasks:app", "--slots", "1"]
     with subprocess.Popen(command, cwd=tmp_path, env=environment) as process:
         try:
-            assert [task.result(30) for task in tasks] == [{"value": 1}, {"value": 2}]
+            assert [task.result(LONGEST) for task in tasks] == [{"value": 1}, {"value": 2}]
         finally:
             process.terminate()
 
@@ -246,9 +245,9 @@ def test_a_cancelled_task_loses_its_lease_at_once_if_forced(app: Codeq) -> None:
 
     @app.task("python.force")
     def long() -> None:
-        seen.append(current_job().wait(60))
+        seen.append(current_job().wait(600))
 
-    with app.worker(lease=1) as worker:
+    with app.worker(lease=6) as worker:
         task = long.create()
         until(lambda: app.get(task.id).state == "LEASED", "the task is claimed")
         cancelled = task.cancel("enough", force=True)
