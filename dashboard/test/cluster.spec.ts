@@ -123,9 +123,9 @@ async function followerIn(page: Page): Promise<Locator> {
 async function leaderOf(url: string): Promise<string> {
   const answer = await fetch(`${url}/cluster/health`);
   expect(answer.status).toBe(200);
-  for (;;) {
-    const status = await fetch(`${url}/cluster/leader-check`);
-    const name = status.headers.get("codeq-leader");
-    if (name !== null && name !== "") return name;
-  }
+  let name = "";
+  await expect
+    .poll(async () => (name = (await fetch(`${url}/cluster/leader-check`)).headers.get("codeq-leader") ?? ""))
+    .not.toBe("");
+  return name;
 }

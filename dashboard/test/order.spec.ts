@@ -3,21 +3,21 @@ import { hostname } from "node:os";
 
 import { plural } from "../src/format";
 import type { QueuePage, TaskPage } from "../src/types";
-import { SLOW, TOKENS } from "./support/cluster";
+import { LONGEST_MS, TOKENS } from "./support/cluster";
 import { expect as expectSoon, open, run, signIn, test, watch } from "./support/dashboard";
 import { DUE, Shop, WITHOUT_ADDRESS, WITHOUT_CARD, inQueueOf } from "./support/shop";
 import { call } from "./support/traffic";
 
 const TASKS = Math.max(DUE, Number(process.env.TASKS ?? 2000));
 /** The time limits grow by 1 ms for each task. */
-const expect = expectSoon.configure({ timeout: (30_000 + TASKS) * SLOW });
+const expect = expectSoon.configure({ timeout: LONGEST_MS + 5 * TASKS });
 
 /**
  * Goal: an operator finds one order, learns why and where it failed, and redrives exactly the tasks with that error: in the
  * dashboard, and on the command line.
  */
 test("find an order, read its failure, and redrive the tasks with that error", async ({ page, context }) => {
-  test.setTimeout((180_000 + 3 * TASKS) * SLOW);
+  test.setTimeout(5 * LONGEST_MS + 15 * TASKS);
   const shop = await Shop.start();
   try {
     const { url } = shop.cluster;

@@ -2,9 +2,10 @@ import { readFileSync, readdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 
-import { Cluster, SLOW, TOKENS } from "./support/cluster";
+import { Cluster, TOKENS } from "./support/cluster";
 import { create, expect, open, signIn, test, watch } from "./support/dashboard";
 import { proxy } from "./support/proxy";
+import { expectTimely } from "./support/time";
 
 const PREFIX = "/tools/queue";
 
@@ -139,6 +140,5 @@ test("stays small and fast @quick", async ({ dashboard, cluster }) => {
       await dashboard.evaluate(() => performance.getEntriesByName("first-contentful-paint")[0]?.startTime ?? Infinity),
     );
   }
-  // The best of three: other programs may hold the machine up.
-  expect(Math.min(...paints)).toBeLessThan(PAINT_MAX_MS * SLOW);
+  expectTimely(Math.min(...paints) < PAINT_MAX_MS, `first paints after ${paints.join(", ")} ms`);
 });

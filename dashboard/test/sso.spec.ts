@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 import type { BrowserContext, Locator, Page } from "@playwright/test";
 
-import { Cluster, SLOW } from "./support/cluster";
+import { Cluster, LONGEST_MS } from "./support/cluster";
 import { axe, test as base, expect, watch } from "./support/dashboard";
 import { API, CLIENTS, CLIENT_SECRET, IdentityProvider } from "./support/identity";
 import { proxy } from "./support/proxy";
@@ -51,7 +51,7 @@ const test = base.extend<{ identity: IdentityProvider }, Shared>({
       await use(nodes);
       await nodes.stop();
     },
-    { scope: "worker", timeout: 180_000 * SLOW },
+    { scope: "worker", timeout: 5 * LONGEST_MS },
   ],
   identity: async ({ provider, nodes }, use) => {
     provider.register(nodes.nodes.map((node) => node.url));

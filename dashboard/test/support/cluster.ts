@@ -26,10 +26,9 @@ export const TOKENS = {
 
 export const WORKERS = ["mailer-1", "mailer-2", "renderer-1", "media-gpu-1", "sync-1", "hooks-1"];
 
-/** On a machine that is busy with other work, `SLOW=5` multiplies all time limits. */
-export const SLOW = Number(process.env.SLOW ?? 1);
+/** Time limit for something that must happen. It is long because the machine may be busy. */
+export const LONGEST_MS = 120_000;
 
-const START_MAX_MS = 60_000 * SLOW;
 const STOP_MAX_MS = 15_000;
 
 interface Node {
@@ -134,7 +133,7 @@ export class Cluster {
   }
 
   private async ready(node: Node): Promise<void> {
-    const end = Date.now() + START_MAX_MS;
+    const end = Date.now() + LONGEST_MS;
     while (Date.now() < end) {
       if (node.process.exitCode !== null)
         throw new Error(`${node.name} has exited with status ${node.process.exitCode}`);

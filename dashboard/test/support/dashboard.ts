@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 
 import { type BrowserContext, type Locator, type Page, test as base, expect } from "@playwright/test";
 
-import { BINARY, Cluster, SLOW, TOKENS } from "./cluster";
+import { BINARY, Cluster, LONGEST_MS, TOKENS } from "./cluster";
 import { serveFiles } from "./files";
 import { call, fill } from "./traffic";
 
@@ -31,7 +31,7 @@ export const test = base.extend<Own, Shared>({
       await use(cluster);
       await cluster.stop();
     },
-    { scope: "worker", timeout: 180_000 * SLOW },
+    { scope: "worker", timeout: 5 * LONGEST_MS },
   ],
   dashboard: async ({ context, page, cluster }, use) => {
     await signIn(context, cluster.url, TOKENS.admin);
