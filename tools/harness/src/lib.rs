@@ -13,4 +13,4 @@ pub use http::{Answer, Client, Unknown, ask};
 pub use nix::sys::signal::Signal;
 pub use process::{End, Process, processor_seconds, status_bytes};
 pub use server::{Server, spawn, start};
-pub use waiting::{PATIENCE, TIMED, check_duration, eventually, eventually_async, free_addrs, is_timed};
+pub use waiting::{PATIENCE, TIMED, check_duration, eventually, eventually_async, free_addrs, is_timed, until};

@@ -3,6 +3,7 @@
 //! A slow machine makes a test slower, never wrong: a test waits for up to [`PATIENCE`], and [`check_duration`] fails
 //! only in a timed run.
 
+use std::fmt::Debug;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -46,13 +47,39 @@ pub async fn eventually_async<T>(longest: Duration, mut attempt: impl AsyncFnMut
     }
 }
 
-/// Returns the pause after a failed attempt, or the failure if the time is over. An expensive attempt, such as one that
-/// starts a process, gets a longer pause, which leaves the processors to the server.
+/// The short form of [`eventually_async`]: repeats `look` until `is_so` accepts its value, and returns that value.
+///
+/// # Panics
+/// After [`PATIENCE`], with `what` and the last value.
+pub async fn until<T: Debug, F: Future<Output = T>>(
+    what: &str,
+    mut look: impl FnMut() -> F,
+    mut is_so: impl FnMut(&T) -> bool,
+) -> T {
+    let begun = Instant::now();
+    loop {
+        let attempted = Instant::now();
+        let seen = look().await;
+        if is_so(&seen) {
+            return seen;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{what}: timed out after {PATIENCE:?}; the last value is {seen:?}");
+        tokio::time::sleep(pause_after(attempted)).await;
+    }
+}
+
+/// Returns the pause after a failed attempt, or the failure if the time is over.
 fn pause(failure: anyhow::Error, longest: Duration, begun: Instant, attempted: Instant) -> Result<Duration> {
     if begun.elapsed() >= longest {
         return Err(failure.context(format!("timed out after {longest:?}")));
     }
-    Ok((attempted.elapsed() * 3).clamp(PAUSE_MIN, PAUSE_MAX))
+    Ok(pause_after(attempted))
+}
+
+/// An expensive attempt, such as one that starts a process, gets a longer pause, which leaves the processors to the
+/// server.
+fn pause_after(attempted: Instant) -> Duration {
+    (attempted.elapsed() * 3).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 /// The variable that marks a timed run: one on an idle machine, which asserts upper bounds on durations.
