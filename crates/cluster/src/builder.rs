@@ -29,6 +29,7 @@ use replica::{Operations, Reply};
 use storage::identity::recorded;
 use tls::PeerTls;
 
+use crate::clock::Clock;
 use crate::config::{Data, Durability, Hooks, NodeConfig, PeerConfig};
 use crate::errors::StartError;
 use crate::node::Node;
@@ -213,6 +214,13 @@ impl<S: StateMachine> Builder<S> {
     #[must_use]
     pub fn propose_timeout(mut self, longest: Millis) -> Self {
         self.config.propose_timeout = longest;
+        self
+    }
+
+    /// Sets the clock for the node's decisions, such as [`Clock::manual`] in a test. Default: the machine's clocks.
+    #[must_use]
+    pub fn clock(mut self, clock: Clock) -> Self {
+        self.config.clock = clock;
         self
     }
 

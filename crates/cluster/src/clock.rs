@@ -3,30 +3,52 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime};
+use std::thread::Thread;
+use std::time::{Duration, Instant, SystemTime};
 
 use base::{Millis, Mono, ScheduleTime};
+use parking_lot::Mutex;
 use replica::Now;
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
 /// The clocks for a node's decisions: the machine's clocks plus an offset for tests. Clones share the offset.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    start: Instant,
+    source: Source,
     /// Milliseconds.
     ahead: Arc<AtomicU64>,
+    /// The loops that use this clock.
+    sleepers: Arc<Mutex<Vec<Thread>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    Machine { start: Instant },
+    Manual { wall_ms: u64 },
 }
 
 /// The machine's clocks; monotonic time starts now.
 impl Default for Clock {
     fn default() -> Clock {
-        Clock { start: Instant::now(), ahead: Arc::default() }
+        Clock { source: Source::Machine { start: Instant::now() }, ahead: Arc::default(), sleepers: Arc::default() }
     }
 }
 
 impl Clock {
-    /// Moves both clocks forward by `by`, for tests of later events.
+    /// Returns a clock for tests that only [`Clock::advance`] moves. Its wall time starts at the machine's.
+    ///
+    /// Between two advances, a node sends no heartbeat and starts no election. After an advance of any length, it
+    /// performs at most one tick of consensus time (50 ms). Connections to members do not time out either. The
+    /// timeouts of requests use real time.
+    pub fn manual() -> Clock {
+        Clock { source: Source::Manual { wall_ms: machine_wall_ms() }, ..Clock::default() }
+    }
+
+    /// Moves both clocks forward by `by`, for tests of later events, and wakes the nodes that use this clock.
     pub fn advance(&self, by: Millis) {
         self.ahead.fetch_add(by.0, Ordering::Relaxed);
+        self.sleepers.lock().iter().for_each(Thread::unpark);
     }
 
     /// Returns the wall time.
@@ -41,8 +63,32 @@ impl Clock {
 
     pub(crate) fn now(&self) -> Now {
         let ahead = self.ahead.load(Ordering::Relaxed);
-        let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let mono = self.start.elapsed().as_millis() as u64;
-        Now { mono: Mono(mono + ahead), wall: ScheduleTime(wall.as_millis() as u64 + ahead) }
+        let (mono, wall) = match self.source {
+            Source::Machine { start } => (start.elapsed().as_millis() as u64, machine_wall_ms()),
+            Source::Manual { wall_ms } => (0, wall_ms),
+        };
+        Now { mono: Mono(mono + ahead), wall: ScheduleTime(wall + ahead) }
     }
+
+    /// Waits for `work` for `longest` of real time. On a manual clock, that much must also have passed on the clock.
+    pub(crate) async fn timeout<T>(&self, longest: Duration, work: impl Future<Output = T>) -> Result<T, Elapsed> {
+        let is_manual = matches!(self.source, Source::Manual { .. });
+        let begun = is_manual.then(|| self.monotonic());
+        let mut work = std::pin::pin!(work);
+        loop {
+            let outcome = timeout(longest, &mut work).await;
+            if outcome.is_ok() || begun.is_none_or(|begun| (self.monotonic() - begun).to_std() >= longest) {
+                return outcome;
+            }
+        }
+    }
+
+    /// Makes every later [`Clock::advance`] unpark the calling thread.
+    pub(crate) fn wake_on_advance(&self) {
+        self.sleepers.lock().push(std::thread::current());
+    }
+}
+
+fn machine_wall_ms() -> u64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

@@ -204,6 +204,7 @@ impl<S: StateMachine> Node<S> {
 /// Runs a node as a member of its cluster. A node without a cluster first joins or founds one.
 fn run_node<S: StateMachine>(directory: &Option<Arc<DataDir>>, mut start: Start<S>) -> Result<(), NodeError> {
     start.state.inbox.own();
+    start.state.clock.wake_on_advance();
     loop {
         if start.identity.cluster == 0 && !meet_cluster(directory, &mut start)? {
             return Ok(());

@@ -11,7 +11,6 @@ use replica::{
     Event, Joining, Member, MemberChange, Members, NodeControl, Progress, Reply, RestoreStep, TokenStep, Unavailable,
 };
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 
 use crate::actions::{Action, Actor, Done, Refused, TRANSFER_MAX, Target};
 use crate::guard::{Step, after};
@@ -226,7 +225,7 @@ pub(crate) async fn admitted<S: StateMachine>(state: &Arc<State<S>>, address: &s
         }
     };
     let late = |_| Refused::NotAdmitted(format!("{name} did not ask to join in time; see the log of {name}"));
-    timeout(ADMISSION_MAX, admitted).await.map_err(late)
+    state.clock.timeout(ADMISSION_MAX, admitted).await.map_err(late)
 }
 
 async fn replace<S: StateMachine>(state: &Arc<State<S>>, text: &str, address: &str) -> Result<Done, Refused> {
@@ -314,7 +313,7 @@ async fn ask_loop<S: StateMachine>(
 ) -> Result<Position, Refused> {
     let (sender, reply) = oneshot::channel();
     state.inbox.control(ask(ReplyTo::Local { sender, lane: None }));
-    match timeout(longest, reply).await {
+    match state.clock.timeout(longest, reply).await {
         Ok(Ok(Reply::Applied { position, .. })) => Ok(position),
         Ok(Ok(Reply::Unavailable(Unavailable::Overloaded))) => Err(Refused::Busy),
         Ok(Ok(Reply::Unavailable(why))) if why.is_definite() => Err(Refused::NoLeader),
@@ -326,7 +325,7 @@ async fn ask_loop<S: StateMachine>(
 async fn wait_until<S: StateMachine>(state: &State<S>, longest: Duration, is_so: impl Fn(&NodeStatus) -> bool) -> bool {
     let mut status = state.status.subscribe();
     // The sender lives in `state`.
-    timeout(longest, status.wait_for(|status| is_so(status))).await.is_ok()
+    state.clock.timeout(longest, status.wait_for(|status| is_so(status))).await.is_ok()
 }
 
 fn done<S: StateMachine>(state: &State<S>, group: ShardId, note: String) -> Done {

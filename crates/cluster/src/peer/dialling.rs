@@ -15,7 +15,7 @@ use bytes::Bytes;
 use replica::transfer::Receipt;
 use replica::{Event, Member, NodeControl, Reply, Unavailable};
 use tokio::sync::watch;
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{interval, sleep};
 
 use crate::actions::Retired;
 use crate::events::{Draft, Level};
@@ -237,14 +237,18 @@ async fn talk<S: StateMachine>(
     has_answered: &AtomicBool,
 ) -> Result<(), Failure> {
     let started = Instant::now();
-    // When the last frame arrived, in milliseconds since `started`.
-    let answered = AtomicU64::new(0);
+    // When the last frame arrived, in milliseconds on the monotonic clock.
+    let answered = AtomicU64::new(state.clock.monotonic().0);
     let receive = async {
         loop {
-            let (kind, body) =
-                timeout(SILENCE_MAX, reader.next()).await.map_err(|_| Error::from(ErrorKind::TimedOut))??;
-            link.on_answered(state.clock.now().mono);
-            answered.store(started.elapsed().as_millis() as u64, Ordering::Relaxed);
+            let (kind, body) = state
+                .clock
+                .timeout(SILENCE_MAX, reader.next())
+                .await
+                .map_err(|_| Error::from(ErrorKind::TimedOut))??;
+            let now = state.clock.monotonic();
+            link.on_answered(now);
+            answered.store(now.0, Ordering::Relaxed);
             match kind {
                 Kind::Answer => take_answers(state, link, &body)?,
                 Kind::Received => {
@@ -274,23 +278,19 @@ async fn talk<S: StateMachine>(
     tokio::select! {
         ended = receive => ended,
         ended = send(link, started) => ended,
-        never = give_up_silent(state, link, started, &answered) => never,
+        never = give_up_silent(state, link, &answered) => never,
     }
 }
 
 /// Answers `Unknown` to clients whose requests were sent to a member that has been silent on this connection and no
 /// longer leads their shard. The member may be paused or cut off for a long time, while the clients can continue with
 /// the new leader. Frames on the member's own connection do not count, because the member may not receive anything.
-async fn give_up_silent<S: StateMachine>(
-    state: &State<S>,
-    link: &Link<S>,
-    started: Instant,
-    answered: &AtomicU64,
-) -> ! {
+async fn give_up_silent<S: StateMachine>(state: &State<S>, link: &Link<S>, answered: &AtomicU64) -> ! {
     let mut look = interval(PING_INTERVAL);
     loop {
         look.tick().await;
-        let silent_for = started.elapsed().saturating_sub(Duration::from_millis(answered.load(Ordering::Relaxed)));
+        let silent_for =
+            Duration::from_millis(state.clock.monotonic().0.saturating_sub(answered.load(Ordering::Relaxed)));
         if silent_for < SILENCE_OF_A_LEADER_MAX {
             continue;
         }

@@ -213,8 +213,11 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
     let receive = async {
         let mut is_first = true;
         loop {
-            let (kind, body) =
-                timeout(SILENCE_MAX, reader.next()).await.map_err(|_| Error::from(ErrorKind::TimedOut))??;
+            let (kind, body) = state
+                .clock
+                .timeout(SILENCE_MAX, reader.next())
+                .await
+                .map_err(|_| Error::from(ErrorKind::TimedOut))??;
             if let Some(link) = state.links.get(id) {
                 if std::mem::take(&mut is_first) {
                     link.on_first_frame();

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use codeq_cluster::view::Inspection;
-use codeq_cluster::{Handle, NodeConfig, Numbers, PeerConfig, TRANSFER_MAX, Target};
+use codeq_cluster::{Handle, NodeConfig, Numbers, PeerConfig, Target};
 
 use crate::register::Register;
-use crate::three_nodes::{NAMES, Three, eventually, free_addrs, read, start, write};
+use crate::three_nodes::{LONG, NAMES, Three, eventually, free_addrs, read, write};
 
 /// Returns `config` with changed peer settings.
 fn with_peers(config: NodeConfig, change: impl FnOnce(&mut PeerConfig)) -> NodeConfig {
@@ -39,13 +39,13 @@ async fn a_member_that_cannot_be_dialled_is_not_present() {
             peers.addresses.iter_mut().filter(|address| **address == c).for_each(|address| address.clone_from(&dead));
             peers.advertise = if place == 2 { dead.clone() } else { own };
         });
-        three.nodes[place] = Some(start(config));
+        three.start_with(place, config);
     }
     for place in 0..2 {
         let node = three.node(place).clone();
         node.ready().await;
         let other = NAMES[1 - place];
-        eventually("c is named with its address, and does not count", &node, || {
+        eventually("c is named with its address, and does not count", || {
             let look = node.inspect();
             let quorum = look.quorum();
             (quorum.voters, quorum.reachable, quorum.failure_tolerance) == (3, 2, 0)
@@ -56,7 +56,7 @@ async fn a_member_that_cannot_be_dialled_is_not_present() {
         .await;
     }
     let c = three.node(2).clone();
-    eventually("c knows why it has no leader", &c, || {
+    eventually("c knows why it has no leader", || {
         let ready = codeq_cluster::http::serve(&c, "/readyz", "", None).expect("there is such a page");
         c.inspect().quorum().reachable == 1 && ready.status == 503 && ready.text().contains(&dead)
     })
@@ -72,11 +72,11 @@ async fn a_good_address_is_kept_until_the_new_one_has_answered() {
     let dead = free_addrs(1)[0].to_string();
     three.stop(2).await;
     let config = with_peers(three.config(2), |peers| peers.advertise.clone_from(&dead));
-    three.nodes[2] = Some(start(config));
+    three.start_with(2, config);
     three.ready().await;
     for place in 0..2 {
         let node = three.node(place).clone();
-        eventually("c is there, and its wrong address is named", &node, || {
+        eventually("c is there, and its wrong address is named", || {
             let look = node.inspect();
             look.quorum().reachable == 3 && message_of_c(&look).contains(&dead)
         })
@@ -84,7 +84,7 @@ async fn a_good_address_is_kept_until_the_new_one_has_answered() {
     }
     // With each node as the leader, including c.
     for place in [2, 0, 1] {
-        three.node(place).hand_over(None, &Target::named(NAMES[place]), TRANSFER_MAX).await.ok();
+        three.node(place).hand_over(None, &Target::named(NAMES[place]), LONG).await.ok();
         write(three.node(place), "the cluster works").await.expect("all are there");
         assert_eq!(recorded(three.node(place), 2), good);
     }
@@ -93,7 +93,7 @@ async fn a_good_address_is_kept_until_the_new_one_has_answered() {
     three.ready().await;
     let moved = three.node(2).inspect().peer;
     let node = three.node(0).clone();
-    eventually("its new address is recorded", &node, || recorded(&node, 2) == moved && moved != good).await;
+    eventually("its new address is recorded", || recorded(&node, 2) == moved && moved != good).await;
 }
 
 /// Goal: after all three addresses change, the nodes find each other through the configured addresses, whether each
@@ -113,13 +113,13 @@ async fn a_cluster_whose_addresses_have_all_changed_comes_back() {
                 peers.advertise = addrs[place].to_string();
                 peers.addresses = addrs[..known].iter().map(SocketAddr::to_string).collect();
             });
-            three.nodes[place] = Some(start(config));
+            three.start_with(place, config);
         }
         three.ready().await;
         for place in 0..3 {
             assert_eq!(read(three.node(place)).await, ["before"]);
             let node = three.node(place).clone();
-            eventually("all new addresses are recorded", &node, || {
+            eventually("all new addresses are recorded", || {
                 addrs.iter().enumerate().all(|(place, addr)| recorded(&node, place) == addr.to_string())
             })
             .await;

@@ -1,10 +1,9 @@
 //! A node with a peer port that forms a single-node cluster, and a node that must not do so.
 
-use std::time::Duration;
-
 use base::Incarnation;
 use codeq_cluster::forming::{ClusterId, Plan, Proposal};
 use codeq_cluster::{Member, Node, NodeConfig, StartError};
+use harness::PATIENCE;
 use storage::identity::DataDir;
 
 use crate::register::Register;
@@ -23,7 +22,7 @@ async fn a_list_of_only_itself_founds_at_once() {
     crate::log();
     let folder = tempfile::tempdir().expect("a folder can be made");
     let mut node = start(alone(folder.path()));
-    tokio::time::timeout(Duration::from_secs(20), node.handle().ready()).await.expect("it needs nobody");
+    tokio::time::timeout(PATIENCE, node.handle().ready()).await.expect("it needs nobody");
     write(node.handle(), "alone").await.expect("it is written");
     assert_eq!(read(node.handle()).await, ["alone"]);
     let members = node.handle().members();

@@ -6,6 +6,7 @@ use base::{Millis, ShardId};
 use codeq_cluster::{Data, Durability, Handle, Hooks, Node, NodeConfig, Operations};
 
 use crate::register::Register;
+use crate::three_nodes::LONG;
 
 fn config(data: Data) -> NodeConfig {
     NodeConfig {
@@ -14,7 +15,8 @@ fn config(data: Data) -> NodeConfig {
         checkpoint_interval: Millis(3_600_000),
         checkpoint_log_bytes: 1 << 20,
         inbox_depth: 1024,
-        leader_wait: Millis(5_000),
+        leader_wait: LONG,
+        propose_timeout: LONG,
         trailing_log_bytes: 1 << 20,
         election_timeout: Millis(300),
         heartbeat: Millis(60),

@@ -1,14 +1,14 @@
 //! A founding node that lost its disk and restarts with its original settings, and several nodes that could each form a
 //! cluster.
 
-use base::Incarnation;
+use base::{Incarnation, Millis};
 use codeq_cluster::forming::Plan;
-use codeq_cluster::{Data, Handle, Member, Node, NodeConfig, Stage};
+use codeq_cluster::{Data, Handle, Member, NodeConfig, Stage};
 use replica::recall::Recall;
 use storage::identity::{DataDir, Identity};
 
 use crate::register::Register;
-use crate::three_nodes::{NAMES, Three, eventually, read, start, write};
+use crate::three_nodes::{NAMES, Three, eventually, read, write};
 
 /// The first node forms a cluster without any configured address. The other nodes join it.
 fn grown(three: &Three, place: usize) -> NodeConfig {
@@ -23,9 +23,9 @@ fn grown(three: &Three, place: usize) -> NodeConfig {
 async fn grow() -> Three {
     let mut three = Three::prepare();
     for place in 0..3 {
-        three.nodes[place] = Some(start(grown(&three, place)));
+        three.start_with(place, grown(&three, place));
         let node = three.node(0).clone();
-        eventually("it votes", &node, || node.members().configuration.voters.len() == place + 1).await;
+        eventually("it votes", || node.members().configuration.voters.len() == place + 1).await;
     }
     three.ready().await;
     three
@@ -38,7 +38,7 @@ async fn votes_again(three: &Three) {
         let voters = other.members().configuration.voters;
         voters.len() == 3 && voters.contains(&founder)
     };
-    eventually("the founder votes again, and its old data directory does not", &other, is_back).await;
+    eventually("the founder votes again, and its old data directory does not", is_back).await;
     three.ready().await;
 }
 
@@ -50,14 +50,14 @@ async fn a_founder_that_lost_its_disk_takes_its_old_place() {
     let cluster = three.node(1).cluster();
     three.stop(0).await;
     three.wipe(0);
-    three.nodes[0] = Some(start(grown(&three, 0)));
+    three.start_with(0, grown(&three, 0));
     votes_again(&three).await;
     assert_eq!(three.node(0).cluster(), cluster);
     write(three.node(0), "after").await.expect("all are there");
     assert_eq!(read(three.node(0)).await, ["before", "after"]);
     // From here on the node is a member of that cluster.
     three.stop(0).await;
-    three.nodes[0] = Some(start(grown(&three, 0)));
+    three.start_with(0, grown(&three, 0));
     three.ready().await;
     assert_eq!(read(three.node(0)).await, ["before", "after"]);
 }
@@ -80,15 +80,16 @@ async fn a_founder_with_data_in_a_second_cluster_keeps_it_and_takes_no_more() {
         three.stop(place).await;
     }
     three.wipe(0);
-    three.nodes[0] = Some(start(grown(&three, 0)));
+    // The node will reject a request only after it has waited this long for a leader.
+    three.start_with(0, NodeConfig { leader_wait: Millis(1_000), ..grown(&three, 0) });
     three.node(0).ready().await;
     write(three.node(0), "second cluster").await.expect("it is a cluster of one");
     let second = three.node(0).cluster().expect("it belongs to one");
     assert_ne!(first.id, second.id);
-    three.nodes[1] = Some(start(grown(&three, 1)));
-    three.nodes[2] = Some(start(grown(&three, 2)));
+    three.start_with(1, grown(&three, 1));
+    three.start_with(2, grown(&three, 2));
     let node = three.node(0).clone();
-    eventually("it takes no requests", &node, || halted(&node).is_some()).await;
+    eventually("it takes no requests", || halted(&node).is_some()).await;
     let why = halted(&node).expect("it was so a moment ago");
     for part in [first.id.to_string(), second.id.to_string(), "codeq member remove a".into()] {
         assert!(why.contains(&part), "{part}: {why}");
@@ -100,7 +101,7 @@ async fn a_founder_with_data_in_a_second_cluster_keeps_it_and_takes_no_more() {
     for place in 0..3 {
         three.stop(place).await;
     }
-    three.nodes[0] = Some(start(grown(&three, 0)));
+    three.start_with(0, grown(&three, 0));
     three.node(0).ready().await;
     assert_eq!(read(three.node(0)).await, ["second cluster"]);
 }
@@ -138,7 +139,7 @@ async fn a_founder_that_died_on_its_way_back_goes_on() {
     std::fs::write(path.join("wal").join("0000000000000001.seg"), b"old").expect("it can be written");
     std::fs::write(path.join("shard-0.sqlite"), b"old").expect("it can be written");
     drop(directory);
-    three.nodes[0] = Some(start(config));
+    three.start_with(0, config);
     votes_again(&three).await;
     assert_eq!(three.node(0).id(), 77);
     assert_eq!(read(three.node(0)).await, ["before"]);
@@ -152,10 +153,10 @@ async fn nodes_that_expect_one_and_know_each_other_are_one_cluster() {
     for place in [2, 0, 1] {
         let mut config = three.config(place);
         config.peers.as_mut().expect("it has peers").plan = Plan::Expect(1);
-        three.nodes[place] = Some(Node::start(config, crate::three_nodes::hooks()).expect("the node starts"));
+        three.start_with(place, config);
     }
     let node = three.node(0).clone();
-    eventually("all vote", &node, || node.members().configuration.voters.len() == 3).await;
+    eventually("all vote", || node.members().configuration.voters.len() == 3).await;
     three.ready().await;
     assert!((1..3).all(|place| three.node(place).cluster() == node.cluster()));
 }
@@ -170,7 +171,7 @@ async fn nodes_that_have_just_met_are_a_cluster() {
         let peers = config.peers.as_mut().expect("it has peers");
         (peers.plan, peers.addresses) = (Plan::Expect(3), vec![]);
         addresses.push(peers.advertise.clone());
-        three.nodes[place] = Some(start(config));
+        three.start_with(place, config);
     }
     let met = three.node(0).meet(&addresses[1..]).await;
     assert_eq!(met, [Ok("b".to_owned()), Ok("c".to_owned())]);

@@ -1,41 +1,27 @@
 //! Members with full disks. The tests simulate a full disk with a limit above the size of any disk.
 
-use std::time::Duration;
-
 use codeq_cluster::{Freshness, Handle, NodeConfig, Room, Unavailable};
+use harness::until;
 
 use crate::register::Register;
-use crate::three_nodes::{SHARD, Three, eventually, read, start, write};
+use crate::three_nodes::{SHARD, Three, eventually, read, write};
 
 /// Starts a member that considers its disk full.
 fn start_full(three: &mut Three, place: usize) {
     let always = Room::Bytes(u64::MAX);
     let config = NodeConfig { disk_low: always, disk_critical: always, ..three.config(place) };
-    three.nodes[place] = Some(start(config));
+    three.start_with(place, config);
 }
 
 /// Waits until the leader knows of `count` full disks.
 async fn know_full(three: &Three, count: usize) {
     let leader = three.node(three.leader()).clone();
     let full = || leader.inspect().progress[&SHARD].iter().filter(|member| member.full).count();
-    eventually("the leader knows whose disks are full", &leader, || full() == count).await;
+    eventually("the leader knows whose disks are full", || full() == count).await;
 }
 
-/// Repeats a linearizable read until `is_so` accepts the result.
-async fn ask_until(
-    node: &Handle<Register>,
-    is_so: impl Fn(&Result<Vec<String>, Unavailable>) -> bool,
-) -> Result<Vec<String>, Unavailable> {
-    let asks = async {
-        loop {
-            let asked = node.ask(SHARD, (), Freshness::Linearizable, None, None).await.map(|(_, lines)| lines);
-            if is_so(&asked) {
-                return asked;
-            }
-            node.changed().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), asks).await.expect("there is such an answer within seconds")
+async fn ask(node: &Handle<Register>) -> Result<Vec<String>, Unavailable> {
+    node.ask(SHARD, (), Freshness::Linearizable, None, None).await.map(|(_, lines)| lines)
 }
 
 async fn applied_here(node: &Handle<Register>) -> Vec<String> {
@@ -65,23 +51,23 @@ async fn one_full_disk_stops_nobody() {
     }
     assert_eq!(read(three.node(other)).await, expected);
     assert_eq!(applied_here(three.node(full)).await, ["before"], "it stores no new entries");
-    let refused = ask_until(three.node(full), |asked| *asked == Err(Unavailable::TooStale)).await;
-    assert!(refused.is_err(), "its state is behind the others");
+    let refusal = async || ask(three.node(full)).await.err();
+    until("its state is behind the others", refusal, |why| *why == Some(Unavailable::TooStale)).await;
     let node = three.node(full).clone();
     let is_ready =
         || codeq_cluster::http::checks(&node.inspect(), false).iter().all(|check| check.name != "storage" || check.ok);
-    eventually("it says that it is not ready", &node, || !is_ready()).await;
+    eventually("it says that it is not ready", || !is_ready()).await;
     for place in 0..3 {
         let node = three.node(place).clone();
-        eventually("there is room for new tasks", &node, || node.lacks_room().is_none()).await;
+        eventually("there is room for new tasks", || node.lacks_room().is_none()).await;
     }
 
     three.stop(other).await;
     write(three.node(leader), "it is needed").await.expect("two of three are there");
     expected.push("it is needed".into());
     let node = three.node(full).clone();
-    eventually("fewer than a majority have room", &node, || node.lacks_room().is_some()).await;
-    assert_eq!(ask_until(&node, Result::is_ok).await.as_ref(), Ok(&expected));
+    eventually("fewer than a majority have room", || node.lacks_room().is_some()).await;
+    assert_eq!(until("it answers", || ask(&node), Result::is_ok).await.as_ref(), Ok(&expected));
 
     three.start(other);
     three.ready().await;

@@ -15,6 +15,7 @@ mod register;
 mod restoring;
 mod story;
 mod three_nodes;
+mod time;
 mod tokens;
 
 /// Sends the log of the nodes to the test output and to the buffer of [`logged`].
@@ -33,9 +34,6 @@ fn logged() -> Vec<String> {
 
 static LOG: std::sync::Mutex<Vec<u8>> = std::sync::Mutex::new(Vec::new());
 
-/// Notified after each log write.
-static LOGGED: tokio::sync::Notify = tokio::sync::Notify::const_new();
-
 /// Stores the log output and forwards it to the test output.
 #[derive(Default)]
 struct Log(tracing_subscriber::fmt::TestWriter);
@@ -43,7 +41,7 @@ struct Log(tracing_subscriber::fmt::TestWriter);
 impl std::io::Write for Log {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         LOG.lock().expect("nothing panics while it holds this lock").extend_from_slice(bytes);
-        LOGGED.notify_waiters();
+
         self.0.write_all(bytes)?;
         Ok(bytes.len())
     }

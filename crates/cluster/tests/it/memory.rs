@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use base::Index;
 use base::rows::Unreadable;
 use codeq_cluster::{Freshness, Handle, NotRestored, Unavailable};
+use harness::PATIENCE;
 use parking_lot::{Condvar, Mutex};
 
 use crate::register::Register;
@@ -39,7 +39,7 @@ impl Census {
     /// Starts three nodes whose registers are counted, from the line `name` on.
     async fn begin(name: &'static str) -> (Arc<Census>, Three) {
         let census = CENSUSES.lock().entry(name).or_default().clone();
-        let three = Three::begin().await;
+        let three = Three::impatient().await;
         write(three.node(0), name).await.expect("it is written");
         for place in 0..3 {
             assert_eq!(read(three.node(place)).await, [name]);
@@ -55,7 +55,7 @@ impl Census {
     /// Checks that a read during the load number `loads` gets no answer from an empty state: it fails in time, or waits
     /// for the new one. Lets all loads continue, and returns the answer.
     async fn read_during_load(&self, loads: usize, node: &Handle<Register>) -> Vec<String> {
-        eventually("the load has begun", node, || self.counts.lock().loads == loads).await;
+        eventually("the load has begun", || self.counts.lock().loads == loads).await;
         let read = || node.ask(SHARD, (), Freshness::STALE, None, None);
         let early = read().await;
         let (late, ()) = tokio::join!(read(), async { self.limit_loads(None) });
@@ -83,7 +83,7 @@ impl Counted {
         let number = counts.loads;
         let is_paused = |counts: &mut Counts| counts.loads_max.is_some_and(|most| number > most);
         // A test that has failed lets no load continue.
-        self.0.resumed.wait_while_for(&mut counts, is_paused, Duration::from_secs(60));
+        self.0.resumed.wait_while_for(&mut counts, is_paused, PATIENCE);
         if self.0.refuses_loads.load(Ordering::Relaxed) {
             Err(Unreadable("a row makes no sense".into()))
         } else {

@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use codeq_cluster::backup::NoBackup;
 use codeq_cluster::forming::Plan;
 use codeq_cluster::{
     Actor, Data, HOLD, Handle, Millis, Node, NodeConfig, Numbers, PeerConfig, Refused, Retired, Right, ShardId,
-    StartError, TRANSFER_MAX, Target,
+    StartError, Target,
 };
+use harness::PATIENCE;
 
 use crate::register::Register;
-use crate::three_nodes::{NAMES, SHARD, Three, eventually, free_addrs, hooks, read, start, write};
+use crate::three_nodes::{LONG, NAMES, SHARD, Three, eventually, free_addrs, hooks, read, write};
 
 /// Writes through a node until it receives the stop signal. Every write must succeed. Returns the written lines.
 fn load(node: &Handle<Register>) -> (Arc<AtomicBool>, tokio::task::JoinHandle<Vec<String>>) {
@@ -34,8 +34,8 @@ fn load(node: &Handle<Register>) -> (Arc<AtomicBool>, tokio::task::JoinHandle<Ve
 }
 
 async fn retired(node: &Handle<Register>) -> Retired {
-    let told = tokio::time::timeout(Duration::from_secs(20), node.retired()).await;
-    told.expect("a node that can be reached is told at once")
+    let told = tokio::time::timeout(PATIENCE, node.retired()).await;
+    told.expect("a node that can be reached is notified")
 }
 
 /// Goal: any node can request a leadership transfer to a given target, and writes continue without errors. A node that
@@ -47,22 +47,20 @@ async fn leadership_moves_under_load() {
     for round in 0..6 {
         let target = (three.leader() + 1 + round % 2) % 3;
         let asked = (target + 1) % 3;
-        let done =
-            three.node(asked).hand_over(None, &Target::named(NAMES[target]), TRANSFER_MAX).await.expect("it is there");
+        let done = three.node(asked).hand_over(None, &Target::named(NAMES[target]), LONG).await.expect("it is there");
         assert_eq!(done.leader, NAMES[target]);
         let node = three.node(asked);
-        eventually("the asked node has heard", node, || node.leader(SHARD) == three.node(target).id()).await;
+        eventually("the asked node has heard", || node.leader(SHARD) == three.node(target).id()).await;
     }
     let before = three.leader();
     let done = three.node((before + 1) % 3).step_down(HOLD).await.expect("two others are there");
     assert_ne!(done.leader, NAMES[before]);
-    let best =
-        three.node(before).hand_over(None, &Target::default(), TRANSFER_MAX).await.expect("another voter is there");
+    let best = three.node(before).hand_over(None, &Target::default(), LONG).await.expect("another voter is there");
     assert_ne!(best.leader, done.leader);
     stop.store(true, Ordering::Relaxed);
     let written = writing.await.expect("no write fails");
     assert_eq!(read(three.node(1)).await, written);
-    let nobody = three.node(0).hand_over(None, &Target::named("z"), TRANSFER_MAX).await;
+    let nobody = three.node(0).hand_over(None, &Target::named("z"), LONG).await;
     assert_eq!(nobody, Err(Refused::UnknownMember("z".into())));
 }
 
@@ -78,15 +76,15 @@ async fn a_vote_is_taken_and_given_back_under_load() {
     assert_ne!(done.leader, NAMES[demoted]);
     let other = three.node((demoted + 1) % 3).clone();
     let votes = || other.members().configuration.voters.contains(&id);
-    eventually("it votes no more", &other, || !votes()).await;
+    eventually("it votes no more", || !votes()).await;
     // Longer than the time after which a learner is promoted automatically.
     let seen = other.inspect().uptime;
-    eventually("time has passed", &other, || other.inspect().uptime.0 > seen.0 + 1_000).await;
+    eventually("time has passed", || other.inspect().uptime.0 > seen.0 + 1_000).await;
     assert!(!votes(), "it waits for an operator");
-    let leads = three.node(demoted).hand_over(None, &Target::named(NAMES[demoted]), TRANSFER_MAX).await;
+    let leads = three.node(demoted).hand_over(None, &Target::named(NAMES[demoted]), LONG).await;
     assert_eq!(leads, Err(Refused::NotVoter(NAMES[demoted].into())));
     three.node(demoted).promote(NAMES[demoted]).await.expect("it has caught up");
-    eventually("it votes again", &other, votes).await;
+    eventually("it votes again", votes).await;
     stop.store(true, Ordering::Relaxed);
     let written = writing.await.expect("no write fails");
     assert_eq!(read(&other).await, written);
@@ -100,7 +98,7 @@ async fn members_report_how_they_are() {
         let node = three.node(place).clone();
         let all =
             || node.inspect().reports.into_values().filter(|(_, report)| report.uptime > Millis(500)).count() == 2;
-        eventually("later reports of both others", &node, all).await;
+        eventually("later reports of both others", all).await;
         let shown =
             codeq_cluster::http::serve(&node, "/cluster/health-reports", "", None).expect("there is such a page");
         assert!(shown.status == 200 && shown.text().matches("\"fresh\":true").count() == 2, "{}", shown.text());
@@ -143,30 +141,30 @@ async fn three_become_one_under_load() {
 /// removed from all of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_group_follows() {
-    let mut three = Three::patient(4).await;
+    let mut three = Three::with_shards(4).await;
     let groups: Vec<ShardId> = (0..4).map(ShardId).collect();
     let leads = |node: &Handle<Register>, id: u64| groups.iter().all(|group| node.leader(*group) == id);
-    three.node(0).hand_over(None, &Target::named("b"), TRANSFER_MAX).await.expect("it is there");
+    three.node(0).hand_over(None, &Target::named("b"), LONG).await.expect("it is there");
     let first = three.node(0).clone();
     let gone = three.node(2).id();
-    eventually("one leads all", &first, || leads(&first, three.node(1).id())).await;
+    eventually("one leads all", || leads(&first, three.node(1).id())).await;
     for group in &groups[2..] {
-        first.hand_over(Some(*group), &Target::named("c"), TRANSFER_MAX).await.expect("it is there");
+        first.hand_over(Some(*group), &Target::named("c"), LONG).await.expect("it is there");
     }
-    let unknown = first.hand_over(Some(ShardId(4)), &Target::default(), TRANSFER_MAX).await;
+    let unknown = first.hand_over(Some(ShardId(4)), &Target::default(), LONG).await;
     assert_eq!(unknown, Err(Refused::UnknownGroup(4)));
     let done = first.remove("c", false).await.expect("two of two are there");
     assert!(!done.note.contains("some groups"), "{done:?}");
     assert_eq!(retired(three.node(2)).await, Retired::Removed);
     let is_out = || first.status().voters.values().all(|voters| voters.len() == 2 && !voters.contains(&gone));
-    eventually("no group has it", &first, is_out).await;
+    eventually("no group has it", is_out).await;
     three.stop(2).await;
     let led = || groups.iter().all(|group| ![0, gone].contains(&first.leader(*group)));
-    eventually("every group is led by another", &first, led).await;
+    eventually("every group is led by another", led).await;
     first.leave(false).await.expect("one of one is there");
     three.stop(0).await;
     let last = three.node(1).clone();
-    eventually("the last one leads all", &last, || last.is_ready() && leads(&last, last.id())).await;
+    eventually("the last one leads all", || last.is_ready() && leads(&last, last.id())).await;
 }
 
 /// Goal: with one voter down, an action that would lose the quorum is rejected with the numbers of voters. The removal
@@ -181,7 +179,7 @@ async fn a_majority_is_not_removed() {
     let node = three.node(leader).clone();
     let risky = Numbers { group: 0, voters: 3, alive: 1, needed: 2 };
     let is_noticed = || node.inspect().quorum().reachable == 2 && node.if_stopped(NAMES[other]) == Ok(risky);
-    eventually("it is taken for dead", &node, is_noticed).await;
+    eventually("it is taken for dead", is_noticed).await;
     let refused = three.node(leader).remove(NAMES[other], false).await;
     assert_eq!(refused, Err(Refused::Guard(Numbers { group: 0, voters: 2, alive: 1, needed: 2 })));
     let refused = three.node(other).leave(false).await;
@@ -218,9 +216,8 @@ async fn a_newcomer_takes_a_members_place_under_load() {
         zone: "dc2".into(),
         ..like
     };
-    let config =
-        NodeConfig { peers: Some(peers), shards: 2, ..NodeConfig::new("d", Data::Directory(folder.path().join("d"))) };
-    let newcomer = start(config);
+    let data = Data::Directory(folder.path().join("d"));
+    let newcomer = three.start_another(NodeConfig { name: "d".into(), data, peers: Some(peers), ..three.config(old) });
     let (stop, writing) = load(three.node(other));
     let gone = three.node(old).id();
     let came = newcomer.handle().id();
@@ -233,15 +230,14 @@ async fn a_newcomer_takes_a_members_place_under_load() {
         let status = node.status();
         status.voters.len() == 2 && status.voters.values().all(|all| all.contains(&came) && !all.contains(&gone))
     };
-    eventually("every group has the newcomer", &node, swapped).await;
+    eventually("every group has the newcomer", swapped).await;
     assert_eq!(node.members().configuration.learners, [0; 0]);
     let itself = node.replace("d", &addr.to_string()).await;
     assert!(matches!(itself, Err(Refused::NotAdmitted(_))), "{itself:?}");
     let zone = |zone: &str| Target { name: None, zone: Some(zone.into()) };
-    eventually("its zone is known", &node, || node.inspect().reports.values().any(|(_, report)| report.zone == "dc2"))
-        .await;
-    assert_eq!(node.hand_over(None, &zone("dc2"), TRANSFER_MAX).await.expect("one is there").leader, "d");
-    let nowhere = node.hand_over(None, &zone("dc3"), TRANSFER_MAX).await;
+    eventually("its zone is known", || node.inspect().reports.values().any(|(_, report)| report.zone == "dc2")).await;
+    assert_eq!(node.hand_over(None, &zone("dc2"), LONG).await.expect("one is there").leader, "d");
+    let nowhere = node.hand_over(None, &zone("dc3"), LONG).await;
     assert!(matches!(nowhere, Err(Refused::TransferFailed(_))), "{nowhere:?}");
     stop.store(true, Ordering::Relaxed);
     let written = writing.await.expect("no write fails");
@@ -268,7 +264,7 @@ async fn roles_are_looked_at_wherever_an_action_is_asked_for() {
             ann.replace(other, address).await.map(drop),
             ann.add(address, false).await.map(drop),
             ann.leave(true).await.map(drop),
-            ann.hand_over(None, &target, TRANSFER_MAX).await.map(drop),
+            ann.hand_over(None, &target, LONG).await.map(drop),
             ann.step_down(HOLD).await.map(drop),
         ];
         for (number, refused) in refused.into_iter().enumerate() {

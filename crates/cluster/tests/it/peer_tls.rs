@@ -3,16 +3,18 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use codeq_cluster::{Data, Node, PeerPem, PeerTls};
+use codeq_cluster::{Builder, Data, Node, PeerPem, PeerTls};
+use harness::{PATIENCE, check_duration};
 use tls::{Authority, ClientTls, Issued, Usage, Validity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::logged;
 use crate::register::Register;
-use crate::three_nodes::{free_addrs, write};
-use crate::{LOGGED, logged};
+use crate::three_nodes::{LONG, eventually, free_addrs, write};
+use crate::time::Time;
 
 const NOW: Validity = Validity { from: -1, to: 30 };
 
@@ -32,7 +34,19 @@ fn tls(own: &Issued, trusted: &Authority) -> Arc<PeerTls> {
     Arc::new(PeerTls::new(pem(own, &trusted.own().certificate)).expect("it goes together"))
 }
 
-fn node(name: &str, listen: SocketAddr, join: Option<SocketAddr>, tls: Option<Arc<PeerTls>>) -> Node<Register> {
+fn start(time: &Time, builder: Builder<Register>) -> Node<Register> {
+    let node = builder.clock(time.clock.clone()).leader_wait(LONG).propose_timeout(LONG).start().expect("it starts");
+    time.wait_for(node.handle());
+    node
+}
+
+fn node(
+    time: &Time,
+    name: &str,
+    listen: SocketAddr,
+    join: Option<SocketAddr>,
+    tls: Option<Arc<PeerTls>>,
+) -> Node<Register> {
     let mut builder = Node::<Register>::builder(Data::Memory).name(name).listen(listen).admit_anybody();
     if let Some(first) = join {
         builder = builder.join([first.to_string()]);
@@ -40,22 +54,7 @@ fn node(name: &str, listen: SocketAddr, join: Option<SocketAddr>, tls: Option<Ar
     if let Some(tls) = tls {
         builder = builder.tls(tls);
     }
-    builder.start().expect("it starts")
-}
-
-/// Waits until `is_so` is true, and checks it after each log write.
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let waits = async {
-        loop {
-            let mut more = std::pin::pin!(LOGGED.notified());
-            more.as_mut().enable();
-            if is_so() {
-                return;
-            }
-            more.await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), waits).await.unwrap_or_else(|_| panic!("not in 20 s: {what}"));
+    start(time, builder)
 }
 
 /// Returns the log lines after the first `after` lines that report a TLS rejection.
@@ -70,6 +69,7 @@ fn rejected(after: usize) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_has_no_certificate_of_its_own_is_refused_on_both_sides() {
     crate::log();
+    let time = Time::start();
     let ours = authority();
     let other = authority();
     let own = || Some(tls(&member(&ours, "first", NOW), &ours));
@@ -87,10 +87,10 @@ async fn who_has_no_certificate_of_its_own_is_refused_on_both_sides() {
     for (case, there, here) in cases {
         let addrs = free_addrs(2);
         let before = logged().len();
-        let founder = node("first", addrs[0], None, there);
+        let founder = node(&time, "first", addrs[0], None, there);
         founder.handle().ready().await;
-        let newcomer = node("second", addrs[1], Some(addrs[0]), here);
-        until(case, || {
+        let newcomer = node(&time, "second", addrs[1], Some(addrs[0]), here);
+        eventually(case, || {
             let lines = rejected(before);
             let by_dialler = lines.iter().any(|line| line.contains("peer=\"127.0.0.1"));
             let by_listener = lines.iter().any(|line| line.contains("addr=\"127.0.0.1\""));
@@ -109,10 +109,11 @@ async fn who_has_no_certificate_of_its_own_is_refused_on_both_sides() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clients_certificate_opens_nothing_at_the_port_for_peers() {
     crate::log();
+    let time = Time::start();
     let ours = authority();
     let addr = free_addrs(1)[0];
     let own = ours.issue(&["first", "127.0.0.1"], Usage::Member, NOW).expect("they are names");
-    let founder = node("first", addr, None, Some(tls(&own, &ours)));
+    let founder = node(&time, "first", addr, None, Some(tls(&own, &ours)));
     let client = ours.issue(&["someone"], Usage::Client, NOW).expect("it is a name");
     let trusted = ours.own().certificate.as_bytes();
     let shown = Some((client.certificate.as_bytes(), client.key.as_bytes()));
@@ -124,9 +125,11 @@ async fn a_clients_certificate_opens_nothing_at_the_port_for_peers() {
         // The node may close the connection before the request is sent.
         let _ = stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await;
         let mut answer = Vec::new();
-        let ended = tokio::time::timeout(Duration::from_secs(2), stream.read_to_end(&mut answer)).await;
+        let begun = Instant::now();
+        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
+        check_duration("closing", begun.elapsed(), Duration::from_secs(2)).expect("it is closed immediately");
         assert!(ended.is_ok() && answer.is_empty(), "it is closed, and says nothing: {answer:?}");
-        until("it is logged", || !rejected(before).is_empty()).await;
+        eventually("it is logged", || !rejected(before).is_empty()).await;
     }
     founder.shut_down().await.expect("it stops");
 }
@@ -137,9 +140,10 @@ async fn a_clients_certificate_opens_nothing_at_the_port_for_peers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_connection_is_not_a_rejection() {
     crate::log();
+    let time = Time::start();
     let ours = authority();
     let addr = free_addrs(1)[0];
-    let founder = node("first", addr, None, Some(tls(&member(&ours, "first", NOW), &ours)));
+    let founder = node(&time, "first", addr, None, Some(tls(&member(&ours, "first", NOW), &ours)));
     for sent in ["", "GET / HTTP/1.1\r\n\r\n"] {
         let mut stream = TcpStream::connect(addr).await.expect("the node listens");
         stream.write_all(sent.as_bytes()).await.expect("the node waits for a handshake");
@@ -148,7 +152,8 @@ async fn a_closed_connection_is_not_a_rejection() {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     }
     let rejections = || founder.handle().events(0, usize::MAX, |event| event.name == "raft.peer.rejected");
-    until("plain text is rejected", || rejections().iter().any(|event| event.text.contains("corrupt message"))).await;
+    eventually("plain text is rejected", || rejections().iter().any(|event| event.text.contains("corrupt message")))
+        .await;
     assert_eq!(rejections().len(), 1, "{:?}", rejections());
     founder.shut_down().await.expect("it stops");
 }
@@ -159,6 +164,7 @@ async fn a_closed_connection_is_not_a_rejection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_replaced_without_losing_a_connection() {
     crate::log();
+    let time = Time::start();
     let old = authority();
     let new = authority();
     let addrs = free_addrs(3);
@@ -167,16 +173,21 @@ async fn certificates_are_replaced_without_losing_a_connection() {
     let list = || names.iter().copied().zip(addrs.iter().map(SocketAddr::to_string));
     let start = |place: usize, tls: Arc<PeerTls>| {
         let peers: Vec<(&str, String)> = list().collect();
-        Node::<Register>::builder(Data::Memory)
+        let builder = Node::builder(Data::Memory)
             .name(names[place])
             .peers(peers.iter().map(|(name, addr)| (*name, addr.as_str())))
-            .tls(tls)
-            .start()
-            .expect("it starts")
+            .tls(tls);
+        start(&time, builder)
     };
     let nodes: Vec<Node<Register>> = (0..3).map(|place| start(place, shown[place].clone())).collect();
     for node in &nodes {
         node.handle().ready().await;
+    }
+    for node in nodes.iter().map(Node::handle) {
+        eventually("all are connected", || {
+            node.inspect().contacts.values().filter(|contact| contact.connected).count() == 2
+        })
+        .await;
     }
     let both = format!("{}{}", old.own().certificate, new.own().certificate);
     let downs = |nodes: &[Node<Register>]| -> usize {
@@ -206,8 +217,10 @@ async fn certificates_are_replaced_without_losing_a_connection() {
         for _ in 0..4 {
             let before = logged().len();
             let outdated = start(2, tls(&outdated, &new));
-            until("what is old is refused", || rejected(before).iter().any(|line| line.contains("peer=\"127.0.0.1")))
-                .await;
+            eventually("what is old is refused", || {
+                rejected(before).iter().any(|line| line.contains("peer=\"127.0.0.1"))
+            })
+            .await;
             assert!(outdated.handle().cluster().is_none());
             outdated.shut_down().await.expect("it stops");
         }
@@ -228,12 +241,13 @@ async fn certificates_are_replaced_without_losing_a_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_strangers_is_bounded_and_disturbs_nobody() {
     crate::log();
+    let time = Time::start();
     for encrypted in [false, true] {
         let ours = authority();
         let addrs = free_addrs(2);
         let own = |name: &str| encrypted.then(|| tls(&member(&ours, name, NOW), &ours));
-        let founder = node("first", addrs[0], None, own("first"));
-        let second = node("second", addrs[1], Some(addrs[0]), own("second"));
+        let founder = node(&time, "first", addrs[0], None, own("first"));
+        let second = node(&time, "second", addrs[1], Some(addrs[0]), own("second"));
         second.handle().ready().await;
         let mut silent = Vec::new();
         for number in 0..200_u8 {
@@ -247,6 +261,11 @@ async fn a_flood_of_strangers_is_bounded_and_disturbs_nobody() {
                 write(second.handle(), "line").await.expect("it is written");
             }
         }
+        // The node accepts connections in order, so it has seen all others when it closes this one.
+        let mut last = TcpStream::connect(addrs[0]).await.expect("the node listens");
+        // The node may have closed or reset the connection already.
+        let _ = last.write_all(&[0xff; 4_096]).await;
+        let _ = last.read_to_end(&mut Vec::new()).await;
         let mut open = 0;
         for stream in &mut silent {
             let mut byte = [0];

@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use crate::register::Register;
-use crate::three_nodes::{NAMES, Three, eventually, start, write};
+use crate::three_nodes::{NAMES, Three, eventually, write};
 
 fn is_ready(node: &Handle<Register>) -> bool {
     codeq_cluster::http::serve(node, "/readyz", "", None).expect("there is such a page").status == 200
@@ -19,20 +19,13 @@ fn applied(node: &Handle<Register>) -> Index {
     node.status().shards.first().map_or(Index(0), |shard| shard.applied)
 }
 
-/// Nodes that keep running would slow down the other tests.
-async fn stop_all(mut three: Three) {
-    for place in 0..3 {
-        three.stop(place).await;
-    }
-}
-
 /// Starts three nodes whose next report by interval comes only after the test has ended.
 async fn without_regular_reports() -> Three {
     let mut three = Three::prepare();
     for place in 0..3 {
         let config = three.config(place);
         let peers = config.peers.clone().map(|peers| PeerConfig { health_interval: Millis(3_600_000), ..peers });
-        three.nodes[place] = Some(start(NodeConfig { peers, ..config }));
+        three.start_with(place, NodeConfig { peers, ..config });
     }
     three.ready().await;
     three
@@ -44,9 +37,8 @@ async fn a_new_cluster_is_healthy_without_a_second_round_of_reports() {
     for _ in 0..8 {
         let three = without_regular_reports().await;
         for node in (0..3).map(|place| three.node(place)) {
-            eventually("the cluster is healthy", node, || node.inspect().health().status == "healthy").await;
+            eventually("the cluster is healthy", || node.inspect().health().status == "healthy").await;
         }
-        stop_all(three).await;
     }
 }
 
@@ -58,25 +50,23 @@ async fn a_member_counts_only_after_it_has_caught_up() {
     let leader = three.node(three.leader()).clone();
     let away = (three.leader() + 1) % 3;
     let other = (three.leader() + 2) % 3;
-    eventually("it has applied an entry", three.node(away), || applied(three.node(away)) > Index(0)).await;
+    eventually("it has applied an entry", || applied(three.node(away)) > Index(0)).await;
     three.stop(away).await;
     for _ in 0..100 {
         write(&leader, &"x".repeat(100_000)).await.expect("two of three go on");
     }
-    eventually("the log no longer has the entries", &leader, || leader.status().shards[0].consensus.first > Index(50))
-        .await;
+    eventually("the log no longer has the entries", || leader.status().shards[0].consensus.first > Index(50)).await;
     let written = applied(&leader);
     three.start(away);
     let member = three.node(away);
     let other = three.node(other);
     let may_stop = |node: &Handle<Register>| node.if_stopped(&leader.identity().node).is_ok_and(|left| left.decides());
-    eventually("every gate passes", member, || {
+    eventually("every gate passes", || {
         let gates = [is_ready(member), member.is_ready(), may_stop(member), may_stop(other), may_stop(&leader)];
         assert!(applied(member) >= written || gates == [false; 5], "it is behind, but passes {gates:?}");
         gates == [true; 5]
     })
     .await;
-    stop_all(three).await;
 }
 
 /// Goal: the search for a stopped member does not make the others forget each other's reports. Method: no report by
@@ -86,17 +76,14 @@ async fn the_search_for_a_member_does_not_disturb_the_others() {
     let mut three = without_regular_reports().await;
     let (node, other) = (three.node(0).clone(), three.node(1).inspect().id);
     let has_reported = || !node.inspect().members.observed.unreported.contains(&other);
-    eventually("the other has reported", &node, has_reported).await;
+    eventually("the other has reported", has_reported).await;
     three.stop(2).await;
-    let stopped = std::time::Instant::now();
-    eventually("the first search is over", &node, || {
+    let stopped = three.time.clock.monotonic();
+    eventually("the first search is over", || {
         assert!(has_reported(), "the report of the other is forgotten");
-        stopped.elapsed().as_millis() > 1_500
+        three.time.clock.monotonic() - stopped > Millis(1_500)
     })
     .await;
-    for place in 0..2 {
-        three.stop(place).await;
-    }
 }
 
 /// Forwards each connection to `target`, and closes it after the handshake. Counts the connections that it has closed.
@@ -150,15 +137,14 @@ async fn a_connection_that_keeps_ending_is_logged_at_intervals() {
             peers.advertise = relay.to_string();
         }
         peers.addresses[2] = relay.to_string();
-        three.nodes[place] = Some(start(NodeConfig { peers: Some(peers), ..config }));
+        three.start_with(place, NodeConfig { peers: Some(peers), ..config });
     }
     let node = three.node(0);
     let is_about_it = |event: &codeq_cluster::events::Event| event.text.starts_with(&format!("peer {} ", NAMES[2]));
     let lines = || node.events(0, usize::MAX, is_about_it).len();
-    eventually("the first connections are logged", node, || lines() >= 6).await;
+    eventually("the first connections are logged", || lines() >= 6).await;
     let before = *closed.borrow();
     // Two nodes dial through the relay, so each would log 20 more lines.
     closed.wait_for(|count| *count >= before + 20).await.expect("the relay runs");
     assert!(lines() <= 10, "{:?}", node.events(0, usize::MAX, is_about_it));
-    stop_all(three).await;
 }

@@ -4,8 +4,10 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Waker};
 
-use codeq_cluster::{Data, Handle, Hooks, Node, NodeConfig, NotRestored, Unavailable};
+use codeq_cluster::{Data, Handle, Hooks, Millis, Node, NodeConfig, NotRestored, Unavailable};
+use harness::until;
 
 use crate::register::Register;
 use crate::three_nodes::{NAMES, SHARD, Three, eventually, read, write};
@@ -59,6 +61,7 @@ async fn all_nodes_go_on_from_the_backup() {
         }
         (written, refused)
     });
+    until("writes have begun", || read(three.node(0)), |lines| lines.len() > 52).await;
     let follower = (three.leader() + 1) % 3;
     restore(three.node(follower), &bytes).await.expect("all are there");
     stop.store(true, Ordering::Relaxed);
@@ -71,7 +74,7 @@ async fn all_nodes_go_on_from_the_backup() {
     assert_ne!(after, before);
     for place in 0..3 {
         let node = three.node(place);
-        eventually("it has heard", node, || incarnation(node) == after).await;
+        eventually("it has heard", || incarnation(node) == after).await;
         assert_eq!((read(node).await, node.cluster().expect("it has one").id), (lines.clone(), id));
     }
     write(three.node(0), "three").await.expect("it is written");
@@ -132,7 +135,7 @@ async fn what_cannot_be_staged_everywhere_changes_nothing() {
     three.stop(gone).await;
     let node = three.node((gone + 1) % 3).clone();
     let link_is_down = || node.inspect().contacts.values().any(|contact| !contact.connected);
-    eventually("it is known to be gone", &node, link_is_down).await;
+    eventually("it is known to be gone", link_is_down).await;
     let refused = restore(&node, &bytes).await;
     assert!(matches!(&refused, Err(NotRestored::Refused(why)) if why.starts_with(NAMES[gone])), "{refused:?}");
     write(&node, "still").await.expect("writes go on");
@@ -159,7 +162,7 @@ async fn who_was_away_gets_a_snapshot() {
     write(&node, "two").await.expect("it is written");
     three.start(away);
     let back = three.node(away);
-    eventually("it has caught up", back, || {
+    eventually("it has caught up", || {
         back.stage() == codeq_cluster::Stage::Running
             && back.status().restores.get(&SHARD).is_some_and(|own| own.done == node.status().restores[&SHARD].done)
     })
@@ -176,14 +179,20 @@ async fn a_restore_that_is_abandoned_is_given_up() {
     write(three.node(0), "one").await.expect("it is written");
     let bytes = backup(three.node(0)).await;
     let node = three.node((three.leader() + 1) % 3).clone();
-    let asked = node.clone();
-    let restoring = tokio::spawn(async move { restore(&asked, &bytes).await });
-    eventually("it has begun", &node, || node.status().restores.get(&SHARD).is_some_and(|own| own.pending)).await;
-    restoring.abort();
-    let abandoned = restoring.await.expect_err("it is cut off in the middle");
-    assert!(abandoned.is_cancelled());
+    // The restore takes no further step once it is pending, so it cannot end first.
+    let mut restoring = Box::pin(restore(&node, &bytes));
+    eventually("it has begun", || {
+        let is_pending = node.status().restores.get(&SHARD).is_some_and(|own| own.pending);
+        if !is_pending {
+            assert!(restoring.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        is_pending
+    })
+    .await;
+    drop(restoring);
     assert_eq!(write(&node, "two").await, Err(Unavailable::Restoring));
-    eventually("it is given up", &node, || node.status().restores.get(&SHARD).is_some_and(|own| !own.pending)).await;
+    three.time.clock.advance(Millis(10_000));
+    eventually("it is given up", || node.status().restores.get(&SHARD).is_some_and(|own| !own.pending)).await;
     write(&node, "two").await.expect("writes go on");
     assert_eq!(read(&node).await, ["one", "two"]);
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use base::ShardId;
 use codeq_cluster::events::{Event, Level};
 use codeq_cluster::http::look_back;
-use codeq_cluster::{Cause, Data, Election, Handle, NodeConfig, TRANSFER_MAX, Target};
+use codeq_cluster::{Cause, Data, Election, Handle, NodeConfig, Target};
 
 use crate::register::Register;
-use crate::three_nodes::{Three, eventually, start, write};
+use crate::three_nodes::{LONG, Three, eventually, start, write};
 
 const SHARD: ShardId = ShardId(0);
 
@@ -35,7 +35,7 @@ async fn check_story(three: &Three, term: u64) {
         let node = three.node(place_of);
         let last = if node.leader(SHARD) == node.id() { "raft.leader.ready" } else { "raft.append.first" };
         let is_told = || told(node).iter().any(|event| event.term.0 == term && event.name == last);
-        eventually("the story is over", node, is_told).await;
+        eventually("the story is over", is_told).await;
         let events = told(node);
         let story = names(&events, term, Level::Info);
         let elected = place(&story, "raft.leader.elected");
@@ -77,7 +77,7 @@ fn records(node: &Handle<Register>) -> Vec<Election> {
 /// that was offline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_election_is_told_in_order_and_recorded_once() {
-    let mut three = Three::patient(1).await;
+    let mut three = Three::begin().await;
     write(three.node(0), "first").await.expect("it is written");
     let mut terms = vec![three.term()];
     check_story(&three, three.term()).await;
@@ -97,7 +97,7 @@ async fn every_election_is_told_in_order_and_recorded_once() {
     for at in 0..3 {
         let node = three.node(at);
         let same = || records(node) == records(three.node(three.leader())) && last(node);
-        eventually("the records are the same", node, same).await;
+        eventually("the records are the same", same).await;
     }
     let known = records(three.node(0));
     let recorded: Vec<u64> = known.iter().map(|record| record.term.0).collect();
@@ -122,7 +122,7 @@ async fn asked(node: &Handle<Register>, path: &str, query: &str) -> serde_json::
 /// Goal: every node returns the same timeline with every vote, and names the nodes that did not respond.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_tells_the_same_timeline() {
-    let mut three = Three::patient(1).await;
+    let mut three = Three::begin().await;
     let leader = three.leader();
     three.stop(leader).await;
     three.ready().await;
@@ -131,7 +131,7 @@ async fn every_node_tells_the_same_timeline() {
     let complete = |node: &Handle<Register>| records(node).last().is_some_and(|last| last.ready.is_some());
     for place in three.running() {
         let both = || records(three.node(place)).len() == 2 && complete(three.node(place));
-        eventually("both elections are recorded", three.node(place), both).await;
+        eventually("both elections are recorded", both).await;
     }
     three.connected().await;
     let told = asked(three.node(0), "/cluster/timeline", "last=1").await;
@@ -169,15 +169,15 @@ async fn every_node_tells_the_same_timeline() {
 /// is lost and regained.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hand_overs_and_majorities_are_told() {
-    let mut three = Three::patient(1).await;
+    let mut three = Three::begin().await;
     write(three.node(0), "first").await.expect("it is written");
     let before = three.leader();
     let to = (three.leader() + 1) % 3;
     let name = three.node(to).identity().node.clone();
     let target = Target { name: Some(name.clone()), ..Target::default() };
-    three.node(to).hand_over(None, &target, TRANSFER_MAX).await.expect("it is handed over");
+    three.node(to).hand_over(None, &target, LONG).await.expect("it is handed over");
     let find = |place: usize, event: &str| told(three.node(place)).into_iter().find(|told| told.name == event);
-    eventually("the hand-over is done", three.node(before), || find(before, "raft.transfer.done").is_some()).await;
+    eventually("the hand-over is done", || find(before, "raft.transfer.done").is_some()).await;
     let started = find(before, "raft.transfer.started");
     let done = find(before, "raft.transfer.done");
     for event in [started.expect("it has begun"), done.expect("it is done")] {
@@ -189,7 +189,7 @@ async fn hand_overs_and_majorities_are_told() {
     }
     let stepped = find(before, "raft.leader.stepdown").expect("it leads no more");
     assert_eq!((stepped.text_of("reason"), stepped.level), (Some("operator"), Level::Info));
-    eventually("the clock goes on", three.node(to), || find(to, "raft.clock.resumed").is_some()).await;
+    eventually("the clock goes on", || find(to, "raft.clock.resumed").is_some()).await;
     let clock = find(to, "raft.clock.resumed").expect("it was told");
     assert_eq!(
         clock.number("lastStampMs").zip(clock.number("countedMs")).map(|(a, b)| a + b),
@@ -200,13 +200,13 @@ async fn hand_overs_and_majorities_are_told() {
     three.stop(to).await;
     let node = three.node(last).clone();
     let lost = || told(&node).into_iter().find(|told| told.name == "cluster.quorum.lost");
-    eventually("the majority is gone", &node, || lost().is_some()).await;
+    eventually("the majority is gone", || lost().is_some()).await;
     let lost = lost().expect("it was told");
     assert_eq!((lost.number("reachable"), lost.number("needed"), lost.level), (Some(1), Some(2), Level::Error));
     three.start(before);
     three.ready().await;
     let regained = || told(&node).iter().any(|told| told.name == "cluster.quorum.regained");
-    eventually("the majority is back", &node, regained).await;
+    eventually("the majority is back", regained).await;
 }
 
 /// Goal: a single node elects itself and writes one election record per term.
@@ -218,7 +218,7 @@ async fn a_sole_voter_records_its_elections() {
         let mut node = start(config);
         node.handle().ready().await;
         let handle = node.handle().clone();
-        eventually("the election is recorded", &handle, || records(&handle).len() == starts).await;
+        eventually("the election is recorded", || records(&handle).len() == starts).await;
         let record = records(&handle).pop().expect("there is one");
         assert_eq!((record.cause, record.needed, record.votes.len()), (Cause::Bootstrap, 1, 1));
         assert!(record.ready.is_some(), "{record:?}");

@@ -3,23 +3,27 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::{Millis, ShardId};
 use codeq_cluster::forming::Plan;
 use codeq_cluster::{Data, Freshness, Handle, Hooks, Node, NodeConfig, Operations, PeerConfig, Room, Unavailable};
+use harness::{PATIENCE, until};
 
 use crate::register::Register;
+use crate::time::Time;
 
 pub(crate) const SHARD: ShardId = ShardId(0);
 pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
-const ELECTION_TIMEOUT: Millis = Millis(300);
+
+/// A limit for requests and leadership transfers, in real time, that only a fault reaches.
+pub(crate) const LONG: Millis = Millis(50_000);
 
 pub(crate) struct Three {
-    folder: tempfile::TempDir,
+    pub(crate) folder: tempfile::TempDir,
     addrs: Vec<SocketAddr>,
     shards: u16,
-    election_timeout: Millis,
+    leader_wait: Millis,
+    pub(crate) time: Time,
     pub(crate) nodes: Vec<Option<Node<Register>>>,
 }
 
@@ -52,10 +56,10 @@ pub(crate) fn config(folder: &Path, place: usize, addrs: &[SocketAddr]) -> NodeC
         checkpoint_interval: Millis(500),
         checkpoint_log_bytes: 1 << 20,
         inbox_depth: 1024,
-        leader_wait: Millis(5_000),
+        leader_wait: LONG,
+        propose_timeout: LONG,
         trailing_log_bytes: 1 << 20,
-        election_timeout: ELECTION_TIMEOUT,
-        heartbeat: Millis(60),
+
         // The tests must not depend on the free disk space of this machine.
         disk_low: Room::Bytes(0),
         disk_critical: Room::Bytes(0),
@@ -99,7 +103,8 @@ impl Three {
             folder,
             addrs: free_addrs(3),
             shards: 1,
-            election_timeout: ELECTION_TIMEOUT,
+            leader_wait: LONG,
+            time: Time::start(),
             nodes: vec![None, None, None],
         }
     }
@@ -108,9 +113,9 @@ impl Three {
         Three { shards, ..Three::prepare() }.started().await
     }
 
-    /// Starts nodes with a long election timeout, for tests that fail if a busy machine causes an election.
-    pub(crate) async fn patient(shards: u16) -> Three {
-        Three { shards, election_timeout: Millis(1_200), ..Three::prepare() }.started().await
+    /// Starts nodes for a test in which a request waits for a leader in vain. They reject it after 5 s.
+    pub(crate) async fn impatient() -> Three {
+        Three { leader_wait: Millis(5_000), ..Three::prepare() }.started().await
     }
 
     async fn started(mut self) -> Three {
@@ -121,7 +126,18 @@ impl Three {
     }
 
     pub(crate) fn start(&mut self, place: usize) {
-        self.nodes[place] = Some(start(self.config(place)));
+        self.start_with(place, self.config(place));
+    }
+
+    pub(crate) fn start_with(&mut self, place: usize, config: NodeConfig) {
+        self.nodes[place] = Some(self.start_another(config));
+    }
+
+    /// Starts a node that shares the time of the three.
+    pub(crate) fn start_another(&self, config: NodeConfig) -> Node<Register> {
+        let node = start(NodeConfig { clock: self.time.clock.clone(), ..config });
+        self.time.wait_for(node.handle());
+        node
     }
 
     pub(crate) fn node(&self, place: usize) -> &Handle<Register> {
@@ -130,8 +146,8 @@ impl Three {
 
     pub(crate) async fn ready(&self) {
         for node in self.nodes.iter().flatten() {
-            let ready = tokio::time::timeout(Duration::from_secs(20), node.handle().ready()).await;
-            ready.expect("a cluster of three is ready within seconds");
+            let ready = tokio::time::timeout(PATIENCE, node.handle().ready()).await;
+            ready.expect("a cluster of three becomes ready");
         }
     }
 
@@ -142,7 +158,7 @@ impl Three {
                 let look = node.inspect();
                 look.quorum().reachable == 3 && look.contacts.values().filter(|contact| contact.connected).count() == 2
             };
-            eventually("all nodes are connected", node, is_connected).await;
+            eventually("all nodes are connected", is_connected).await;
         }
     }
 
@@ -162,7 +178,7 @@ impl Three {
             addresses: Vec::new(),
             ..config.peers.expect("it has peers")
         };
-        self.nodes[place] = Some(start(NodeConfig { peers: Some(peers), ..config }));
+        self.start_with(place, NodeConfig { peers: Some(peers), ..config });
     }
 
     /// Deletes the data directory of a stopped node.
@@ -172,8 +188,8 @@ impl Three {
 
     /// The settings of a node.
     pub(crate) fn config(&self, place: usize) -> NodeConfig {
-        let Three { shards, election_timeout, .. } = *self;
-        NodeConfig { shards, election_timeout, ..config(self.folder.path(), place, &self.addrs) }
+        let Three { shards, leader_wait, .. } = *self;
+        NodeConfig { shards, leader_wait, ..config(self.folder.path(), place, &self.addrs) }
     }
 
     pub(crate) fn running(&self) -> Vec<usize> {
@@ -181,7 +197,8 @@ impl Three {
     }
 
     pub(crate) fn term(&self) -> u64 {
-        self.node(self.running()[0]).status().shards[0].consensus.term.0
+        let terms = self.running().into_iter().map(|place| self.node(place).status().shards[0].consensus.term.0);
+        terms.max().expect("one runs")
     }
 
     pub(crate) fn leader(&self) -> usize {
@@ -197,20 +214,19 @@ impl Three {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_checkpoint_without_the_new_member_is_followed_by_another() {
     let mut three = Three { shards: 2, ..Three::prepare() };
-    let eager = |config| Some(start(NodeConfig { checkpoint_interval: Millis(1), ..config }));
-    three.nodes = (0..3).map(|place| eager(three.config(place))).collect();
+    let eager = |config| NodeConfig { checkpoint_interval: Millis(1), ..config };
+    (0..3).for_each(|place| three.start_with(place, eager(three.config(place))));
     three.ready().await;
     let leader = three.leader();
     for place in [(leader + 1) % 3, (leader + 2) % 3] {
         three.stop(place).await;
         three.wipe(place);
-        three.nodes[place] = eager(three.config(place));
+        three.start_with(place, eager(three.config(place)));
         let node = three.node(leader);
         let new = three.node(place).id();
-        eventually("it votes in every group", node, || node.status().voters.values().all(|all| all.contains(&new)))
-            .await;
+        eventually("it votes in every group", || node.status().voters.values().all(|all| all.contains(&new))).await;
         let may_stop = |name: &&str| node.if_stopped(name).is_ok_and(|left| left.decides());
-        eventually("the change has ended, and any member may stop", node, || NAMES.iter().all(may_stop)).await;
+        eventually("the change has ended, and any member may stop", || NAMES.iter().all(may_stop)).await;
     }
 }
 
@@ -265,7 +281,7 @@ async fn a_node_stops_while_others_write() {
             })
         })
         .collect();
-    let stopped = tokio::time::timeout(Duration::from_secs(120), three.stop((leader + 1) % 3)).await;
+    let stopped = tokio::time::timeout(PATIENCE, three.stop((leader + 1) % 3)).await;
     drop(end);
     for writer in writers {
         writer.await.expect("no write fails");
@@ -288,7 +304,7 @@ async fn who_was_away_too_long_gets_a_snapshot() {
         write(three.node(here), &long).await.expect("two of three go on");
         written += long.len();
     }
-    eventually("a checkpoint covers what was written", three.node(here), || {
+    eventually("a checkpoint covers what was written", || {
         let look = three.node(here).inspect();
         look.shards[0].checkpoint == look.shards[0].applied && look.shards[0].consensus.first > base::Index(50)
     })
@@ -320,7 +336,7 @@ async fn one_node_grows_to_three() {
         peers.admits_anybody = true;
         config
     };
-    three.nodes[0] = Some(start(of(&three, 0)));
+    three.start_with(0, of(&three, 0));
     three.ready().await;
     // Writes continue throughout the test, and none may fail.
     let first = three.node(0).clone();
@@ -335,14 +351,15 @@ async fn one_node_grows_to_three() {
         written
     });
     for place in 1..3 {
-        three.nodes[place] = Some(start(of(&three, place)));
+        three.start_with(place, of(&three, place));
         let votes = |node: &Handle<Register>| node.members().configuration.voters.len() == place + 1;
-        eventually("the newcomer votes", three.node(0), || votes(three.node(0)) && votes(three.node(place))).await;
+        eventually("the newcomer votes", || votes(three.node(0)) && votes(three.node(place))).await;
     }
     three.ready().await;
+    until("writes have continued", || read(three.node(0)), |lines| lines.len() > 10).await;
     end.send(()).expect("the writer has not failed");
     let mut expected = writer.await.expect("no write has failed");
-    assert!(expected.len() > 10, "{} writes meanwhile", expected.len());
+
     for place in 0..3 {
         assert_eq!(read(three.node(place)).await, expected);
     }
@@ -352,14 +369,9 @@ async fn one_node_grows_to_three() {
     assert_eq!(read(three.node(2)).await, expected);
 }
 
-/// Waits until `is_so` is true, and checks it after each status change of the node.
-pub(crate) async fn eventually(what: &str, node: &Handle<Register>, mut is_so: impl FnMut() -> bool) {
-    let looks = async {
-        while !is_so() {
-            node.changed().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), looks).await.unwrap_or_else(|_| panic!("{what}: not after 20 s"));
+/// Waits until `is_so` is true.
+pub(crate) async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
+    until(what, || std::future::ready(is_so()), |is_so| *is_so).await;
 }
 
 /// Goal: a member knows the maximum age of its state while it has contact with a leader, and not without one.
@@ -368,12 +380,12 @@ async fn a_member_knows_how_long_ago_it_heard_from_its_leader() {
     let mut three = Three::begin().await;
     for place in 0..3 {
         let node = three.node(place).clone();
-        // Heartbeats come every 60 ms.
+
         let fresh = || node.contact_age(SHARD).is_some_and(|age| age < Millis(10_000));
-        eventually("contact", &node, fresh).await;
+        eventually("contact", fresh).await;
     }
     three.stop(0).await;
     three.stop(1).await;
     let last = three.node(2).clone();
-    eventually("no leader", &last, || last.contact_age(SHARD).is_none()).await;
+    eventually("no leader", || last.contact_age(SHARD).is_none()).await;
 }

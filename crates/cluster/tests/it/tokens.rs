@@ -1,54 +1,40 @@
 //! Join tokens: a node with a valid token becomes a member, and a node without one does not, whichever node leads.
 
-use std::net::SocketAddr;
-use std::path::Path;
-use std::time::Duration;
-
 use codeq_cluster::forming::Plan;
 use codeq_cluster::{Actor, Data, Grant, Handle, JoinSecret, Millis, Node, NodeConfig, PeerConfig, Refused, Right};
 
+use crate::logged;
 use crate::register::Register;
-use crate::three_nodes::{SHARD, Three, config, eventually, free_addrs, start};
-use crate::{LOGGED, logged};
+use crate::three_nodes::{SHARD, Three, eventually, free_addrs};
 
 const HOUR: Millis = Millis(3_600_000);
 const MANY: Grant = Grant { ttl: HOUR, once: false, replica: false };
 
 /// A cluster that admits only its founding nodes and nodes with a join token.
-struct Closed {
-    folder: tempfile::TempDir,
-    addrs: Vec<SocketAddr>,
-    nodes: Vec<Option<Node<Register>>>,
-}
+struct Closed(Three);
 
-fn closed(folder: &Path, place: usize, addrs: &[SocketAddr]) -> NodeConfig {
-    let config = config(folder, place, addrs);
+fn closed(config: NodeConfig) -> NodeConfig {
     let peers = config.peers.clone().map(|peers| PeerConfig { secret: None, ..peers });
     NodeConfig { peers, ..config }
 }
 
 impl Closed {
     async fn begin() -> Closed {
-        crate::log();
-        let folder = tempfile::tempdir().expect("a folder can be made");
-        let addrs = free_addrs(3);
-        let nodes = (0..3).map(|place| Some(start(closed(folder.path(), place, &addrs)))).collect();
-        let closed = Closed { folder, addrs, nodes };
-        for place in 0..3 {
-            let ready = tokio::time::timeout(Duration::from_secs(20), closed.node(place).ready()).await;
-            ready.expect("a cluster of three is ready within seconds");
-        }
-        closed
+        let mut three = Three::prepare();
+        (0..3).for_each(|place| three.start_with(place, closed(three.config(place))));
+        three.ready().await;
+        three.connected().await;
+        Closed(three)
     }
 
     fn node(&self, place: usize) -> &Handle<Register> {
-        self.nodes[place].as_ref().expect("it runs").handle()
+        self.0.node(place)
     }
 
     /// Starts a node named `name` that requests admission.
     fn newcomer(&self, name: &str, token: Option<&JoinSecret>, replica: bool) -> Node<Register> {
         let addr = free_addrs(1)[0];
-        let like = closed(self.folder.path(), 0, &self.addrs);
+        let like = closed(self.0.config(0));
         let peers = like.peers.clone().map(|peers| PeerConfig {
             listen: addr,
             advertise: addr.to_string(),
@@ -58,7 +44,8 @@ impl Closed {
             replica,
             ..peers
         });
-        start(NodeConfig { name: name.into(), data: Data::Directory(self.folder.path().join(name)), peers, ..like })
+        let data = Data::Directory(self.0.folder.path().join(name));
+        self.0.start_another(NodeConfig { name: name.into(), data, peers, ..like })
     }
 
     /// Checks that a node with this token is rejected for the given reason, and that both sides report it.
@@ -69,18 +56,8 @@ impl Closed {
                 .iter()
                 .any(|line| line.contains(event) && line.contains(reason) && line.contains(&format!("{name} ")))
         };
-        let said = async {
-            loop {
-                let mut more = std::pin::pin!(LOGGED.notified());
-                more.as_mut().enable();
-                if is_said("raft.join.refused") && is_said("raft.peer.rejected") {
-                    return;
-                }
-                more.await;
-            }
-        };
-        let said = tokio::time::timeout(Duration::from_secs(20), said).await;
-        said.unwrap_or_else(|_| panic!("{name}: nobody says {reason}: {:#?}", logged()));
+        let what = format!("both sides report of {name}: {reason}");
+        eventually(&what, || is_said("raft.join.refused") && is_said("raft.peer.rejected")).await;
         assert!(self.node(0).members().named(name).is_none());
         stop(node).await;
     }
@@ -89,7 +66,7 @@ impl Closed {
     async fn admits(&self, place: usize, name: &str, token: &JoinSecret, replica: bool) -> Node<Register> {
         let node = self.newcomer(name, Some(token), replica);
         let known = || self.node(place).members().named(name).is_some();
-        eventually("it is a member", self.node(place), known).await;
+        eventually("it is a member", known).await;
         node
     }
 }
@@ -121,6 +98,8 @@ async fn join_token_matrix() {
     let expired = create(Grant { ttl: Millis(1), ..MANY }).await;
     let replicas = create(Grant { replica: true, ..MANY }).await;
 
+    three.0.time.clock.advance(Millis(2));
+
     three.refuses("none", None, "has no join token").await;
     three.refuses("wrong", Some(&changed(&many)), "wrong").await;
     three.refuses("revoked", Some(&revoked), "revoked").await;
@@ -134,20 +113,20 @@ async fn join_token_matrix() {
     // The first node to use the token is admitted.
     let two = [three.newcomer("x", Some(&once), false), three.newcomer("y", Some(&once), false)];
     let is_member = |name: &str| three.node(0).members().named(name).is_some();
-    eventually("one of two is a member", three.node(0), || is_member("x") || is_member("y")).await;
+    eventually("one of two is a member", || is_member("x") || is_member("y")).await;
     three.refuses("used", Some(&once), "has been used").await;
     assert!(is_member("x") != is_member("y"), "one of two");
 
     let leader = (0..3).find(|place| three.node(*place).id() == any.leader(SHARD)).expect("a founder leads");
     let left = (leader + 1) % 3;
-    let before = three.nodes[leader].take().expect("it runs");
+    let before = three.0.nodes[leader].take().expect("it runs");
     let gone = before.handle().id();
     stop(before).await;
     let node = three.node(left).clone();
-    eventually("another one leads", &node, || ![0, gone].contains(&node.leader(SHARD))).await;
+    eventually("another one leads", || ![0, gone].contains(&node.leader(SHARD))).await;
     let late = three.admits(left, "late", &many, false).await;
     let votes = || node.members().configuration.voters.contains(&late.handle().id());
-    eventually("it votes", &node, votes).await;
+    eventually("it votes", votes).await;
     assert!(!node.members().configuration.voters.contains(&id), "a replica does not");
     node.promote("r").await.expect("it has caught up");
     let uses = |secret: &JoinSecret| node.members().tokens().get(secret.id()).map(|token| token.uses);
