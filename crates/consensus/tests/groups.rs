@@ -238,6 +238,30 @@ fn who_stays_out_votes_and_does_not_campaign() {
     }
 }
 
+/// Goal: a leader that has stepped down does not lead at any tick after its successor has failed, if the third member
+/// has all entries.
+#[test]
+fn a_former_leader_leaves_the_election_to_a_member_that_has_caught_up() {
+    for seed in 0..100 {
+        let mut cluster = Cluster::new(seed);
+        cluster.tick(40);
+        let former = cluster.leader().expect("a leader within two election timeouts");
+        let (next, third) = ((former + 1) % 3, (former + 2) % 3);
+        cluster.members[former].group.stay_out(true);
+        cluster.members[former].group.transfer_to(next as u64 + 1);
+        cluster.settle();
+        assert_eq!(cluster.leader(), Some(next), "seed {seed}");
+        cluster.propose(next, "all have it");
+        cluster.tick(seed as usize % 7);
+        cluster.cut_off = Some(next as u64 + 1);
+        for tick in 0..200 {
+            cluster.tick(1);
+            assert_ne!(cluster.members[former].group.status().role, Role::Leader, "seed {seed}, tick {tick}");
+        }
+        assert_eq!(cluster.leader(), Some(third), "seed {seed}");
+    }
+}
+
 /// Goal: a member that avoids leading still leads after a while if only its log has all committed entries, because no
 /// other member can win.
 #[test]
