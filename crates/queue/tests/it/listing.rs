@@ -326,7 +326,7 @@ fn interrupted_pages_repeat_no_task() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(crate::support::seeded(150))]
 
     /// Without concurrent changes, the pages together equal the simple list, even if the time limit interrupts each
     /// page.

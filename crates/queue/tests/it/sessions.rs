@@ -217,6 +217,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(crate::support::seeded(256))]
+
     /// Goal: in any order of arrivals, forms and restarts, no key creates two tasks, and no producer that still waits
     /// is refused.
     #[test]

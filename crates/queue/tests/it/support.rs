@@ -4,6 +4,7 @@ use base::machine::{Effects, EntryInfo, ShardInfo, StateMachine, WaitKey};
 use base::rows::Changes;
 use base::rowstore::RowStore;
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
+use proptest::test_runner::{Config, RngSeed};
 use queue::batches::record::{Found, key_of, read_result};
 use queue::batches::{BatchOf, BatchRow, batch_id};
 use queue::op::{Claim, ClaimOrder, Credential, LeaseRef};
@@ -15,6 +16,13 @@ pub(crate) const INFO: ShardInfo = ShardInfo { shard: ShardId(0), incarnation: I
 
 /// The tables of ended tasks: completed, failed, dead.
 const ENDED: [u8; 3] = [queue::checkpoint::COMPLETED, queue::checkpoint::FAILED, queue::checkpoint::DEAD];
+
+/// Returns the settings of a property test with this number of cases. `CODEQ_MODEL_SEED` selects other cases.
+#[expect(clippy::disallowed_methods, reason = "a variable sets the seed")]
+pub(crate) fn seeded(cases: u32) -> Config {
+    let seed = std::env::var("CODEQ_MODEL_SEED").map_or(1, |text| text.parse().expect("a number"));
+    Config { cases, rng_seed: RngSeed::Fixed(seed), failure_persistence: None, ..Config::default() }
+}
 
 pub(crate) struct Shard {
     pub(crate) machine: QueueMachine,
