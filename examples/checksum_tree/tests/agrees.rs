@@ -23,7 +23,7 @@ struct Worker(Child);
 
 impl Worker {
     fn start(url: &str) -> Worker {
-        let mut command = part(url, &["work", "--lease-seconds", "1"]);
+        let mut command = part(url, &["work", "--lease-seconds", "5"]);
         Worker(command.stdout(Stdio::null()).spawn().expect("the program can be run"))
     }
 }

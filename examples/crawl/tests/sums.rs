@@ -17,10 +17,10 @@ async fn the_sum_is_that_of_find() {
     let measured = crawl(&["measure", folder]).output().expect("the program can be run");
     worker.kill().and_then(|()| worker.wait()).expect("the worker ends");
 
-    let found = Command::new("find").args([folder, "-printf", "%y %s\\n"]).output().expect("find is installed").stdout;
-    let found = String::from_utf8(found).expect("it prints text");
-    let sizes = |kind| found.lines().filter_map(move |line| line.strip_prefix(kind)?.parse::<u64>().ok());
-    let (folders, files, bytes) = (sizes("d ").count(), sizes("f ").count(), sizes("f ").sum::<u64>());
+    let find = |kind| Command::new("find").args([folder, "-type", kind]).output().expect("find is installed").stdout;
+    let [folders, files] = ["d", "f"].map(|kind| String::from_utf8(find(kind)).expect("it prints text"));
+    let bytes: u64 = files.lines().map(|file| std::fs::metadata(file).expect("it exists").len()).sum();
+    let (folders, files) = (folders.lines().count(), files.lines().count());
     let printed = String::from_utf8_lossy(&measured.stdout);
     assert_eq!(printed, format!("{folders} folders, {files} files, {bytes} bytes\n"), "{measured:?}");
     server.stop().await;

@@ -5,15 +5,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use harness::{Process, Signal, free_addrs};
+use harness::{PATIENCE, Process, Signal, free_addrs};
 use serde_json::Value;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-
-/// Time limit for each condition, long enough for a busy machine.
-const LONGEST: Duration = Duration::from_secs(25);
 
 /// A node, running or stopped.
 struct Node {
@@ -47,7 +43,7 @@ impl Node {
     fn terminate(&mut self) -> Option<i32> {
         let mut process = self.process.take().expect("it runs");
         process.signal(Signal::SIGTERM).expect("it can be told");
-        process.end(LONGEST).expect("it ends").status
+        process.end(PATIENCE).expect("it ends").status
     }
 
     fn get(&self, path: &str) -> Option<(u16, String)> {
@@ -115,8 +111,8 @@ impl Cluster {
     /// Checks a condition repeatedly until it holds.
     fn eventually<T>(&self, what: &str, mut look: impl FnMut(&Cluster) -> Option<T>) -> T {
         let found =
-            harness::eventually(LONGEST, || look(self).ok_or_else(|| anyhow::anyhow!("the condition does not hold")));
-        found.unwrap_or_else(|_| panic!("{what}: not within {LONGEST:?}\n{}", self.state()))
+            harness::eventually(PATIENCE, || look(self).ok_or_else(|| anyhow::anyhow!("the condition does not hold")));
+        found.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}\n{}", self.state()))
     }
 
     /// Returns the logs of the nodes and the state of their shards.

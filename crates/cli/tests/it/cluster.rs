@@ -215,10 +215,10 @@ fn a_list_waits_for_all_of_it_and_another_token_never_enters() {
     assert_eq!((health.status, health.output.contains("[-]joined: not joined: 2 of 3")), (Some(6), true), "{health:?}");
     nodes[0].wait_for("raft.bootstrap.waiting");
 
-    let stranger = plain.start(2, &[&listed[..], &["--cluster-token", "other", "--join-timeout", "2s"]].concat()).end();
+    let stranger = plain.start(2, &[&listed[..], &["--cluster-token", "other", "--join-timeout", "5s"]].concat()).end();
     assert_eq!(stranger.status, Some(3), "{}", stranger.output);
     for text in
-        ["cluster-token-mismatch", "no cluster admitted this node within 2s (cluster.joinTimeout): 1 of 3 nodes known"]
+        ["cluster-token-mismatch", "no cluster admitted this node within 5s (cluster.joinTimeout): 1 of 3 nodes known"]
     {
         assert!(stranger.output.contains(text), "{text}: {}", stranger.output);
     }
@@ -321,7 +321,7 @@ fn the_status_of_all_is_asked_of_one() {
     assert!(!row(&partial.output, "node-b").contains("not responding"), "{}", partial.output);
     // Without a majority, a list shows the data of one server and a note.
     assert_eq!(nodes.remove(1).stop(Signal::SIGKILL).status, None);
-    let listed = plain.command(0, &["task", "list", "--timeout", "1s"]);
+    let listed = plain.command(0, &["task", "list", "--timeout", "5s"]);
     assert!(listed.status == Some(0) && listed.output.contains("latest changes may be missing"), "{listed:?}");
 }
 

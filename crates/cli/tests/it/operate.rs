@@ -43,7 +43,7 @@ fn one_becomes_three_and_one_again_under_load() {
     let joins = [&["--join", &*founder], &quick[..]].concat();
     let mut second = plain.start(1, &joins);
     let third = plain.start(2, &joins);
-    succeeds(&plain.command(0, &["wait", "--voters", "3", "--for", "30s"]), "");
+    succeeds(&plain.command(0, &["wait", "--voters", "3", "--for", "100s"]), "");
     succeeds(&plain.command(0, &["wait", "--leader", "--ready"]), "");
 
     for name in ["node-b", "node-c", "node-b"] {

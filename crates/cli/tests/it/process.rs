@@ -1,15 +1,25 @@
 //! Runs `codeq` processes for tests. Any error fails the test.
 
+use std::cell::RefCell;
 use std::net::ToSocketAddrs;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::Context;
 pub(crate) use harness::{End, Signal};
-use harness::{Process, free_addrs};
+use harness::{PATIENCE, Process, free_addrs};
 
-/// Time limit for a line, a response or the end of a process.
-const LONG: Duration = Duration::from_secs(60);
+/// Timeouts of a server that a stall of a few seconds does not reach.
+const PATIENT: [(&str, &str); 4] = [
+    ("CODEQ_ELECTION_TIMEOUT", "3s"),
+    ("CODEQ_LEADER_LEASE", "2500ms"),
+    ("CODEQ_LEADER_WAIT", "15s"),
+    ("CODEQ_PROPOSE_TIMEOUT", "1m"),
+];
+
+thread_local! {
+    /// The last response or command output that this test has received, for the message of [`eventually`].
+    static LAST_SEEN: RefCell<String> = const { RefCell::new(String::new()) };
+}
 
 /// A process that is killed when this value is dropped.
 pub(crate) struct Codeq {
@@ -30,6 +40,9 @@ fn prepared(mut command: Command, args: &[&str], environment: &[(&str, &str)]) -
     if args.first() == Some(&"serve") {
         // Tests do not depend on free disk space, unless they set these limits.
         command.envs([("CODEQ_DISK_LOW", "0"), ("CODEQ_DISK_CRITICAL", "0"), ("CODEQ_DRAIN_DELAY", "0")]);
+    }
+    if matches!(args.first(), Some(&"serve" | &"dev")) {
+        command.envs(PATIENT);
     }
     command.envs(environment.iter().copied());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -80,7 +93,7 @@ impl Codeq {
 
     /// Waits for a line that contains one of these texts.
     pub(crate) fn wait_for_one(&mut self, texts: &[&str]) -> String {
-        let (read, line) = self.process.line(self.read, texts, LONG).unwrap_or_else(|error| panic!("{error:#}"));
+        let (read, line) = self.process.line(self.read, texts, PATIENCE).unwrap_or_else(|error| panic!("{error:#}"));
         self.read_until(read);
         line
     }
@@ -107,7 +120,9 @@ impl Codeq {
 
     /// Waits until the process ends.
     pub(crate) fn end(mut self) -> End {
-        self.process.end(LONG).unwrap_or_else(|error| panic!("{error:#}"))
+        let end = self.process.end(PATIENCE).unwrap_or_else(|error| panic!("{error:#}"));
+        LAST_SEEN.set(format!("{end:?}"));
+        end
     }
 
     /// Sends a signal and waits until the process ends.
@@ -144,7 +159,8 @@ pub(crate) fn put(addr: &str, path: &str) -> Answer {
 /// Sends a request with this method on a new connection.
 pub(crate) fn send(method: &str, addr: &str, path: &str, token: Option<&str>, body: &str) -> anyhow::Result<Answer> {
     let addr = addr.to_socket_addrs()?.next().context("a name has an address")?;
-    let answer = harness::ask(addr, method, path, token, body)?;
+    let answer = harness::ask(addr, method, path, token, body).inspect_err(|error| LAST_SEEN.set(error.to_string()))?;
+    LAST_SEEN.set(answer.to_string());
     Ok(Answer { status: answer.status, body: answer.text() })
 }
 
@@ -155,25 +171,13 @@ pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
 }
 
 /// Repeats `look` until it returns a value. For state that a process does not report.
-pub(crate) fn eventually<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    until_ok(|| ask().with_context(|| format!("it never came to this: {what}")))
-}
-
-/// Repeats `ask` until it succeeds. Panics with its last error at the time limit.
-fn until_ok<T>(mut ask: impl FnMut() -> anyhow::Result<T>) -> T {
-    let attempt = || {
-        let begun = Instant::now();
-        // A question may start a process. Leave most of the time to the servers and the other tests.
-        ask().inspect_err(|_| std::thread::sleep((begun.elapsed() * 3).min(Duration::from_millis(250))))
-    };
-    harness::eventually(LONG, attempt).unwrap_or_else(|error| panic!("{error:#}"))
+pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let attempt = || look().with_context(|| format!("{what}: the last answer is {}", LAST_SEEN.take()));
+    harness::eventually(PATIENCE, attempt).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 /// Waits until a server is ready.
 pub(crate) fn ready(addr: &str) {
-    until_ok(|| {
-        let answer = request(addr, "/readyz?verbose", None, None).with_context(|| format!("{addr} does not answer"))?;
-        anyhow::ensure!(answer.status == 200, "{addr} is not ready: {}", answer.body);
-        Ok(())
-    });
+    let is_ready = || request(addr, "/readyz?verbose", None, None).ok().filter(|answer| answer.status == 200);
+    eventually(&format!("{addr} is ready"), is_ready);
 }

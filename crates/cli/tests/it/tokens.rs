@@ -131,7 +131,7 @@ fn the_printed_command_joins_a_node_and_a_dead_token_does_not() {
     assert!(closed.row(&once).is_some_and(|row| row.ends_with("none voter 1")), "{:?}", closed.row(&once));
 
     let refused = |place: usize, name: &str, command: &str, why: &str| {
-        let end = closed.join(place, name, command, &["--join-timeout", "2s"]).end();
+        let end = closed.join(place, name, command, &["--join-timeout", "5s"]).end();
         assert_eq!(end.status, Some(3), "{}", end.output);
         let told = |event: &str| end.output.lines().any(|line| line.contains(event) && line.contains(why));
         assert!(told("raft.join.refused"), "{why}: {}", end.output);

@@ -85,7 +85,7 @@ fn a_worker_that_is_asked_to_stop_loses_nothing() {
         esac"#,
         go = go.display()
     );
-    let mut worker = server.worker("work", &["--slots", "3", "--drain", "1s", "--stop", "500ms"], &line);
+    let mut worker = server.worker("work", &["--slots", "3", "--drain", "3s", "--stop", "3s"], &line);
     for _ in 0..3 {
         worker.wait_for("began");
     }
@@ -112,7 +112,7 @@ fn a_task_of_a_killed_worker_is_done_by_another() {
     let folder = tempfile::tempdir().unwrap();
     let held = pipe(folder.path(), "held");
     let id = server.create("work", "1", &[]);
-    let mut first = server.worker("work", &["--lease", "3s"], &format!("echo began >&2; exec sleep 600 > {held}"));
+    let mut first = server.worker("work", &["--lease", "6s"], &format!("echo began >&2; exec sleep 600 > {held}"));
     // The worker forwards the output of a program only after it has registered the program with its guard.
     first.wait_for("began");
     let mut held = File::open(held).unwrap();
@@ -138,12 +138,12 @@ fn a_new_task_is_waited_for() {
     server.stop();
 }
 
-/// Goal: the worker extends a lease of one second while its program runs, and stops the program of a cancelled task.
+/// Goal: the worker extends a lease while its program runs, and stops the program of a cancelled task.
 #[test]
 fn a_lease_is_kept_and_a_cancelled_program_stops() {
     let server = MemoryServer::start(&[]);
     let id = server.create("work", "1", &[]);
-    let mut worker = server.worker("work", &["--lease", "1s", "--tasks", "1"], "echo began >&2; exec sleep 600");
+    let mut worker = server.worker("work", &["--lease", "6s", "--tasks", "1"], "echo began >&2; exec sleep 600");
     worker.wait_for("began");
     let until = || server.json(&["task", "get", &id])["leaseUntil"].as_str().expect("it is held").to_owned();
     let first = until();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Barrier;
+use tokio::sync::Notify;
 
 /// An answer with this text waits for [`Between::pass_held`].
 pub(crate) const HELD: &str = "hold this answer";
@@ -16,7 +16,13 @@ pub(crate) const HELD: &str = "hold this answer";
 pub(crate) struct Between {
     pub(crate) url: String,
     cuts: Arc<AtomicUsize>,
-    held: Arc<Barrier>,
+    held: Arc<Held>,
+}
+
+#[derive(Default)]
+struct Held {
+    arrived: Notify,
+    passed: Notify,
 }
 
 impl Between {
@@ -25,7 +31,7 @@ impl Between {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let url = format!("http://{}", listener.local_addr().expect("it is bound"));
         let cuts = Arc::new(AtomicUsize::new(0));
-        let held = Arc::new(Barrier::new(2));
+        let held = Arc::new(Held::default());
         let (told, waiting) = (cuts.clone(), held.clone());
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -41,9 +47,10 @@ impl Between {
         self.cuts.store(answers, Ordering::SeqCst);
     }
 
-    /// Waits until an answer with [`HELD`] has left the server, and lets it pass.
+    /// Waits until an answer with [`HELD`] has left the server, and lets it pass when the caller next awaits.
     pub(crate) async fn pass_held(&self) {
-        self.held.wait().await;
+        self.held.arrived.notified().await;
+        self.held.passed.notify_one();
     }
 
     /// The number of answers still to withhold.
@@ -52,7 +59,7 @@ impl Between {
     }
 }
 
-async fn hand_on(client: TcpStream, server: TcpStream, cuts: Arc<AtomicUsize>, held: Arc<Barrier>) {
+async fn hand_on(client: TcpStream, server: TcpStream, cuts: Arc<AtomicUsize>, held: Arc<Held>) {
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
     let there = async { copy(&mut from_client, &mut to_server).await };
@@ -60,9 +67,8 @@ async fn hand_on(client: TcpStream, server: TcpStream, cuts: Arc<AtomicUsize>, h
         let mut bytes = vec![0; 64 << 10];
         while let Ok(length @ 1..) = from_server.read(&mut bytes).await {
             if bytes[..length].windows(HELD.len()).any(|text| text == HELD.as_bytes()) {
-                held.wait().await;
-                // The test goes first.
-                tokio::task::yield_now().await;
+                held.arrived.notify_one();
+                held.passed.notified().await;
             }
             let is_cut = cuts.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
             if is_cut || to_client.write_all(&bytes[..length]).await.is_err() {

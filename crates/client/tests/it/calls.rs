@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use codeq_client::{AnyRequest, Claim, Client, Code, Error, NewTask, Outcome, Repeat, Settled, State};
 use codeq_testserver::TestServer;
+use harness::PATIENCE;
 use http_body_util::Full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixListener};
@@ -40,7 +41,7 @@ async fn a_task_goes_through_its_life() {
     assert_eq!(task.attempts, 2, "what was given back does not count");
     assert_eq!(client.finish(&id, &task.lease_token, done()).await.unwrap(), Settled::Ended);
 
-    let finished = client.finished(&id, Duration::from_secs(10)).await.unwrap().expect("it has ended");
+    let finished = client.finished(&id, PATIENCE).await.unwrap().expect("it has ended");
     assert!(finished.result.is_completed());
     assert_eq!(finished.result.result::<serde_json::Value>().unwrap(), serde_json::json!({"n": 1}));
     let late = client.finish(&id, &task.lease_token, done()).await.expect_err("it has ended");
@@ -212,7 +213,7 @@ async fn a_stranger_in_between_is_not_believed() {
             }
         }
     });
-    let client = Client::builder([url]).patience(Duration::from_millis(500)).build().unwrap();
+    let client = Client::builder([url]).patience(Duration::from_secs(3)).build().unwrap();
     let error = client.claim(&Claim::of(["mail"])).await.expect_err("no codeq server answers");
     assert!(!error.is_definite() && error.to_string().contains("502"), "{error}");
     // The client retries a creation, whose outcome is also unknown.
@@ -274,7 +275,7 @@ async fn bodies_come_and_go_in_pieces() {
     let client = server.client();
     let mut pieces = client.stream(AnyRequest::get("/openapi.json")).await.unwrap();
     let mut body = Vec::new();
-    while let Some(piece) = pieces.next(Duration::from_secs(10)).await.unwrap() {
+    while let Some(piece) = pieces.next(PATIENCE).await.unwrap() {
         body.extend_from_slice(&piece);
     }
     assert_eq!(

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use codeq_client::{Failure, Job, NewTask, Paging, TaskFilter};
 use codeq_testserver::TestServer;
+use harness::PATIENCE;
 
-use crate::worker::{LONG, create};
+use crate::worker::create;
 
 #[derive(Debug)]
 struct BadOrder(ParseIntError);
@@ -42,8 +43,9 @@ async fn errors_carry_type_and_stack() {
         let server = TestServer::with(&settings).await;
         let client = server.client();
         let until = async {
-            let end =
-                async |how| client.ended(&create(&client, "print", how).await, LONG).await.unwrap().expect("it ends");
+            let end = async |how| {
+                client.ended(&create(&client, "print", how).await, PATIENCE).await.unwrap().expect("it ends")
+            };
 
             let error = end("12x").await;
             assert_eq!(error.result.error, "bad order: invalid digit found in string");
@@ -84,7 +86,7 @@ async fn the_time_limit_is_reported() {
         Err(Failure::permanent("stopped"))
     };
     let until = async {
-        let ended = client.ended(&id, LONG).await.unwrap().expect("it ends");
+        let ended = client.ended(&id, PATIENCE).await.unwrap().expect("it ends");
         assert_eq!(ended.result.error, "the attempt has reached its time limit: stopped");
         assert_eq!(ended.error_type, "timeout");
     };

@@ -8,6 +8,7 @@ use codeq_client::{
     Outcome, Paging, State, TaskEdit, TaskFilter, TenantQuota, WebhookCall,
 };
 use codeq_testserver::TestServer;
+use harness::{PATIENCE, until};
 use hyper::HeaderMap;
 use hyper::header::HeaderName;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -15,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::between::Between;
-use crate::worker::{LONG, create};
+use crate::worker::{create, patient_client};
 
 fn task(command: &str, number: u32) -> NewTask {
     NewTask::new(command, &number).expect("it is JSON")
@@ -29,10 +30,9 @@ async fn end(client: &Client, command: &str, outcome: Outcome) {
 
 /// Waits for the end of an operation, and returns the number of changed tasks.
 pub(crate) async fn changed(client: &Client, started: Result<Operation, Error>) -> u64 {
-    let mut operation = started.expect("it starts");
-    while operation.state == OperationState::Running {
-        operation = client.operation(&operation.operation_id).await.expect("it is there");
-    }
+    let id = started.expect("it starts").operation_id;
+    let operation = async || client.operation(&id).await.expect("it is there");
+    let operation = until("the operation ends", operation, |shown| shown.state != OperationState::Running).await;
     assert_eq!(operation.state, OperationState::Succeeded, "{operation:?}");
     operation.changed
 }
@@ -124,7 +124,7 @@ async fn queues_are_paused_limited_and_deleted() {
     let server = TestServer::start().await;
     let client = server.client();
     let tenant = client.create(task("mail", 1)).await.unwrap().task.tenant_id;
-    let paused = client.pause_queue("mail", "repairs", Some(LONG)).await.unwrap();
+    let paused = client.pause_queue("mail", "repairs", Some(PATIENCE)).await.unwrap();
     assert_eq!((paused.paused, &*paused.pause_reason, paused.paused_until.is_some()), (true, "repairs", true));
     assert!(!client.resume_queue("mail").await.unwrap().paused);
     assert_eq!(client.queue_stats("mail").await.unwrap().counts.ready, 1);
@@ -146,15 +146,15 @@ async fn queues_are_paused_limited_and_deleted() {
 async fn artifacts_arrive_as_they_were_attached() {
     for has_streams in ["false", "true"] {
         let server = TestServer::with(&[("grpc.onHttpPort", has_streams)]).await;
-        let client = server.client();
+        let client = patient_client(&server);
         let worker = client.worker().handle("render", |bytes: usize, job: Job| async move {
             job.attach(NewArtifact::new("out/page 1.bin", vec![0xff; bytes]).content_type("image/png"));
             job.attach(NewArtifact::at("video", "https://example.org/video"));
             Ok::<_, Failure>(())
         });
-        let until = async {
+        let scenario = async {
             let end = async |bytes: usize| {
-                client.ended(&create(&client, "render", bytes).await, LONG).await.unwrap().unwrap()
+                client.ended(&create(&client, "render", bytes).await, PATIENCE).await.unwrap().unwrap()
             };
             let ended = end(3).await;
             let [page, video] = &*ended.artifacts else { panic!("{ended:?}") };
@@ -169,7 +169,7 @@ async fn artifacts_arrive_as_they_were_attached() {
                 assert!(error.starts_with("artifact_too_large: "), "{error}");
             }
         };
-        worker.run(until).await.expect("it runs");
+        worker.run(scenario).await.expect("it runs");
         server.stop().await;
     }
 }
@@ -201,19 +201,20 @@ async fn webhooks_are_checked_and_repeated() {
     let url = format!("http://{}/done", listener.local_addr().unwrap());
     let id = client.create(task("mail", 1).webhook(&url)).await.unwrap().task.id;
     end(&client, "mail", Outcome::completed(&7).unwrap()).await;
-    let (headers, body) = timeout(LONG, receive(&listener)).await.unwrap();
+    let (headers, body) = timeout(PATIENCE, receive(&listener)).await.unwrap();
     let call = WebhookCall::read(&headers, &body, secret).unwrap();
     assert_eq!((&call.task_id, &*call.command, call.state), (&id, "mail", State::Completed));
     assert!(WebhookCall::read(&headers, &body, "another").is_err());
-    while client.pending_webhooks(&Paging::default()).await.unwrap().items[0].state != "FAILED" {}
+    let pending = async || client.pending_webhooks(&Paging::default()).await.unwrap().items;
+    until("the call has failed", pending, |all| all[0].state == "FAILED").await;
     let filter = codeq_client::WebhookFilter::default().command("mail").url_prefix(&url);
     assert_eq!(client.redeliver_many(&filter.clone().pending()).await.unwrap(), 0);
     assert_eq!(client.redeliver_many(&filter.clone().finished_before(std::time::UNIX_EPOCH)).await.unwrap(), 0);
     assert_eq!(client.redeliver_many(&filter.finished_after(std::time::UNIX_EPOCH)).await.unwrap(), 1);
-    timeout(LONG, receive(&listener)).await.unwrap();
-    while client.pending_webhooks(&Paging::default()).await.unwrap().items[0].state != "FAILED" {}
+    timeout(PATIENCE, receive(&listener)).await.unwrap();
+    until("the call has failed", pending, |all| all[0].state == "FAILED").await;
     assert_eq!(client.redeliver(&id).await.unwrap().webhook, url);
-    let (headers, body) = timeout(LONG, receive(&listener)).await.unwrap();
+    let (headers, body) = timeout(PATIENCE, receive(&listener)).await.unwrap();
     assert_eq!(WebhookCall::read(&headers, &body, secret).unwrap().result.unwrap().get(), r#"{"value":7}"#);
     server.stop().await;
 }
@@ -228,7 +229,7 @@ async fn events_continue_after_a_broken_connection() {
         between.cut(cuts);
         create(&client, "other", 1).await;
         let id = create(&client, "mail", 1).await;
-        let event = timeout(LONG, events.next()).await.unwrap().unwrap();
+        let event = timeout(PATIENCE, events.next()).await.unwrap().unwrap();
         assert_eq!((&*event.kind, &*event.command, event.task_id), ("task.created", "mail", id));
     }
     assert!(matches!(watcher.events(EventFilter::new().kind("?")).await, Err(Error::Refused(_))));

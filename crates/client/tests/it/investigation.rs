@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use codeq_client::{Bulk, Client, Code, Failure, Job, Paging, State, TaskFilter, WorkerEvent};
 use codeq_testserver::TestServer;
+use harness::{PATIENCE, until};
 use serde_json::json;
 use tokio::sync::{Barrier, Notify};
 use tokio::time::timeout;
 
 use crate::features::changed;
-use crate::worker::{LONG, create, finished};
+use crate::worker::{create, finished};
 
 /// Returns the lines of each attempt without their times.
 async fn lines(client: &Client, id: &str) -> Vec<Vec<String>> {
@@ -34,7 +35,7 @@ async fn each_attempt_has_its_log_and_its_process() {
     let worker = client.worker().instance("web-1:1").handle("pay", |order: u32, job: Job| async move {
         job.log(format_args!("order {order}\n"));
         assert!(job.attempt() > 1, "declined");
-        while lines(job.client(), &job.task().id).await.len() < 2 {}
+        until("the line arrives", || lines(job.client(), &job.task().id), |attempts| attempts.len() >= 2).await;
         assert_eq!(ids(job.client(), TaskFilter::new().instance("web-1:1")).await, [job.task().id.clone()]);
         std::thread::spawn(move || job.log("größer als 5 €")).join().unwrap();
         Ok::<_, Failure>(())
@@ -54,7 +55,7 @@ async fn a_handler_of_many_logs_for_each_task() {
     let server = TestServer::start().await;
     let client = server.client();
     let (talking, silent) = (create(&client, "rows", "a").await, create(&client, "rows", "").await);
-    let worker = client.worker().handle_many("rows", 2, LONG, |rows: Vec<(String, Job)>| async move {
+    let worker = client.worker().handle_many("rows", 2, PATIENCE, |rows: Vec<(String, Job)>| async move {
         rows.iter().filter(|(row, _)| !row.is_empty()).for_each(|(row, job)| job.log(row));
         Ok(rows.iter().map(|_| Ok(())).collect())
     });
@@ -125,7 +126,7 @@ async fn a_drained_worker_finishes_its_task_and_ends() {
             later
         };
         let both = async { tokio::join!(worker.run(stop.notified()), operator) };
-        let (summary, later) = timeout(LONG, both).await.unwrap();
+        let (summary, later) = timeout(PATIENCE, both).await.unwrap();
         assert_eq!(summary.unwrap().lost, 0);
         let first = if is_stopped { (State::Ready, 0) } else { (State::Completed, 1) };
         for (id, expected) in [(running, first), (later, (State::Ready, 0))] {

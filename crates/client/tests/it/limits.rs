@@ -1,19 +1,20 @@
 //! Tests that time limits hold, that waiting calls block no others, and that the refusal of a proxy is reported at
 //! once.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use codeq_client::{Client, Error, Failure, Job, NewTask};
 use codeq_testserver::TestServer;
+use harness::{PATIENCE, check_duration};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::worker::{LONG, create, finished};
+use crate::worker::{create, finished};
 
-/// Less than the response timeout, and enough for a busy machine.
-const SOON: Duration = Duration::from_secs(10);
+/// Longer than a test.
+const NEVER: Duration = Duration::from_secs(3_600);
 
 fn task() -> NewTask {
     NewTask::new("mail", &1).expect("it is JSON")
@@ -29,7 +30,7 @@ async fn listen() -> (TcpListener, String) {
 #[tokio::test]
 async fn a_frozen_server_does_not_extend_a_time_limit() {
     let (_frozen, url) = listen().await;
-    let client = Client::builder([url]).patience(Duration::from_millis(200)).build().unwrap();
+    let client = Client::builder([url]).patience(Duration::from_secs(3)).build().unwrap();
     let calls = async {
         tokio::join!(
             client.create(task()),
@@ -37,7 +38,14 @@ async fn a_frozen_server_does_not_extend_a_time_limit() {
             client.finished("some", Duration::from_millis(200)),
         )
     };
-    let (one, all, waited) = timeout(SOON, calls).await.expect("the calls end in time");
+    let begun = Instant::now();
+    let (one, all, waited) = timeout(PATIENCE, calls).await.expect("the calls end");
+    check_duration("the calls", begun.elapsed(), Duration::from_secs(10)).unwrap();
+    // The error names the time limit of the request, which is not the response timeout of 15 s.
+    for error in [&one, &all[0]].map(|failed| failed.as_ref().unwrap_err().to_string()) {
+        let limit = error.split("within ").nth(1).and_then(|rest| rest.split('s').next()).expect(&error);
+        assert!(limit.ends_with('m') || limit.parse::<f64>().unwrap() <= 3.0, "{error}");
+    }
     assert!(matches!((&one, &all[0]), (Err(Error::Unknown(_)), Err(Error::Unknown(_)))), "{one:?} {:?}", all[0]);
     assert!(matches!(all[4_999], Err(Error::Unavailable(_))), "{:?}", all[4_999]);
     assert!(matches!(waited, Ok(None)), "{waited:?}");
@@ -54,8 +62,9 @@ async fn waits_for_results_block_no_other_call() {
         waits.spawn(async move { finished(&client, &id).await.result.value::<u32>().expect("a number") });
     }
     let worker = client.worker().handle("mail", |number: u32, _: Job| async move { Ok::<_, Failure>(number) });
-    let until = async { assert_eq!(waits.join_all().await.iter().sum::<u32>(), 10) };
-    timeout(LONG / 2, worker.run(until)).await.unwrap().unwrap();
+    let scenario = async { assert_eq!(waits.join_all().await.iter().sum::<u32>(), 10) };
+    // A blocked call would continue when the server ends the wait of another call.
+    timeout(Duration::from_secs(30), worker.run(scenario)).await.unwrap().unwrap();
     server.stop().await;
 }
 
@@ -72,7 +81,8 @@ async fn the_refusal_of_a_proxy_is_definite() {
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
         });
-        let error = timeout(SOON, Client::new(&url).unwrap().create(task())).await.unwrap().expect_err("it is refused");
+        let patient = Client::builder([&url]).patience(NEVER).build().unwrap();
+        let error = timeout(PATIENCE, patient.create(task())).await.unwrap().expect_err("it is refused");
         assert_eq!((error.code(), error.is_definite()), ("unexpected_response", true), "{error}");
         let elsewhere = Client::builder([url, server.url()]).build().unwrap().create(task()).await;
         assert_eq!(elsewhere.is_ok(), status != 413, "{elsewhere:?}");

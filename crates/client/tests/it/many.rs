@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use codeq_client::{Client, Failure, Job, NewTask, State, Summary};
 use codeq_testserver::TestServer;
+use harness::{PATIENCE, until};
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::worker::{LONG, finished};
+use crate::worker::{SHORT_LEASE, finished};
 
 /// Longer than a test, so that only a full call starts.
 const NEVER: Duration = Duration::from_secs(3_600);
@@ -46,7 +47,7 @@ async fn calls_are_full_and_each_task_has_its_outcome() {
             called.send(tasks.len()).expect("the test listens");
             double(tasks)
         });
-        let until = async {
+        let scenario = async {
             for (number, shown) in shown(&client, &ids).await.into_iter().enumerate() {
                 match number {
                     0 => assert_eq!(shown, "zero"),
@@ -55,7 +56,7 @@ async fn calls_are_full_and_each_task_has_its_outcome() {
                 }
             }
         };
-        assert_eq!(worker.run(until).await.unwrap(), Summary { completed: 73, failed: 2, ..Summary::default() });
+        assert_eq!(worker.run(scenario).await.unwrap(), Summary { completed: 73, failed: 2, ..Summary::default() });
         let mut sizes: Vec<usize> = std::iter::from_fn(|| calls.try_recv().ok()).collect();
         sizes.sort_unstable();
         assert_eq!(sizes, [24, 25, 25]);
@@ -80,11 +81,11 @@ async fn the_failure_of_a_call_is_that_of_all_its_tasks() {
             }
         });
     }
-    let until = async {
+    let scenario = async {
         let errors = ["no database", "the handler panicked: no toner", "the handler returned 1 results for 2 tasks"];
         assert_eq!(shown(&client, &ids).await, errors.map(|error| [error; 2]).concat());
     };
-    assert_eq!(worker.run(until).await.unwrap().failed, 6);
+    assert_eq!(worker.run(scenario).await.unwrap().failed, 6);
     server.stop().await;
 }
 
@@ -110,8 +111,8 @@ async fn each_task_passes_the_middleware() {
         called.send(tasks.len()).expect("the test listens");
         double(tasks)
     });
-    let until = async { assert_eq!(shown(&client, &ids).await, ["2", "not allowed", "6", "8", "10"]) };
-    worker.run(until).await.unwrap();
+    let scenario = async { assert_eq!(shown(&client, &ids).await, ["2", "not allowed", "6", "8", "10"]) };
+    worker.run(scenario).await.unwrap();
     assert_eq!([calls.recv().await, calls.recv().await], [Some(2), Some(2)]);
     server.stop().await;
 }
@@ -123,28 +124,22 @@ async fn waiting_tasks_keep_their_leases_and_survive_a_shutdown() {
     let server = TestServer::start().await;
     let client = server.client();
     let ids = create_all(&client, "double", [json!(1), json!(2)]).await;
-    let worker = client.worker().lease(Duration::from_secs(2)).drain(Duration::ZERO).stop(Duration::ZERO);
+    let worker = client.worker().lease(SHORT_LEASE).drain(Duration::ZERO).stop(Duration::ZERO);
     let worker = worker.handle_many("double", 5, NEVER, |tasks| async {
         std::future::pending::<()>().await;
         double(tasks).await
     });
-    let until = async {
+    let scenario = async {
         for id in &ids {
-            while !client.history(id).await.unwrap().iter().any(|entry| entry.kind == "extended") {}
+            let history = async || client.history(id).await.unwrap();
+            until("the lease is extended", history, |all| all.iter().any(|entry| entry.kind == "extended")).await;
         }
     };
-    let summary = tokio::time::timeout(LONG, worker.run(until)).await.unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, worker.run(scenario)).await.unwrap().unwrap();
     assert_eq!(summary, Summary { released: 2, ..Summary::default() });
     // The server may grant the task to the worker's last claim, and returns it when it finds that claim closed.
-    let returned = async {
-        loop {
-            let task = client.task(&ids[0]).await.unwrap().expect("it is there");
-            if task.state != State::Leased {
-                break task;
-            }
-        }
-    };
-    let task = tokio::time::timeout(LONG, returned).await.unwrap();
+    let task = async || client.task(&ids[0]).await.unwrap().expect("it is there");
+    let task = until("the task is returned", task, |task| task.state != State::Leased).await;
     assert_eq!((task.state, task.attempts), (State::Ready, 0));
     server.stop().await;
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use codeq_client::{Client, Failure, Job, NewTask, State};
 use codeq_testserver::TestServer;
+use harness::PATIENCE;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::between::{Between, HELD};
-use crate::worker::{LONG, create};
+use crate::worker::create;
 
 /// The shutdown begins while the answer to a claim is on its way, over HTTP and over a stream.
 #[tokio::test]
@@ -19,7 +20,7 @@ async fn a_claim_in_flight_is_given_back() {
         let id = create(&server.client(), "mail", HELD).await;
         let worker = Client::new(&between.url).unwrap().worker();
         let worker = worker.handle("mail", |_: String, _: Job| async { Err::<(), _>(Failure::release()) });
-        let summary = timeout(LONG, worker.run(between.pass_held())).await.unwrap().unwrap();
+        let summary = timeout(PATIENCE, worker.run(between.pass_held())).await.unwrap().unwrap();
         let task = server.client().task(&id).await.unwrap().expect("it is there");
         assert_eq!((task.state, task.attempts, summary.lost), (State::Ready, 0, 0), "streams: {has_streams}");
         server.stop().await;
@@ -43,7 +44,7 @@ async fn stops_of_busy_workers_cost_no_attempt() {
                     told.notify_one();
                     async { Ok::<_, Failure>(()) }
                 });
-            completed += timeout(LONG, worker.run(busy.notified())).await.unwrap().unwrap().completed;
+            completed += timeout(PATIENCE, worker.run(busy.notified())).await.unwrap().unwrap().completed;
         }
         let counts = client.queue("mail").await.unwrap();
         assert_eq!((counts.ready + completed, counts.in_progress), (1_500, 0), "streams: {has_streams}");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codeq_client::{AnyRequest, Client, Failure, IdempotencyMode, Job, NewTask, Task, TopicBackoff};
 use codeq_testserver::TestServer;
+use harness::{PATIENCE, eventually_async, until};
 
 use crate::between::Between;
 
@@ -22,10 +23,13 @@ fn tasks(count: usize) -> impl Iterator<Item = NewTask> {
 /// Creates tasks until the client uses a stream. Returns their number.
 async fn until_streamed(client: &Client, direct: &Client) -> u64 {
     let mut created = 0;
-    while streams(direct).await == 0 {
+    let attempt = async || {
         assert!(client.create_all(tasks(1)).await.iter().all(Result::is_ok));
         created += 1;
-    }
+        anyhow::ensure!(streams(direct).await > 0, "the server has no stream");
+        Ok(())
+    };
+    eventually_async(PATIENCE, attempt).await.expect("the client opens a stream");
     created
 }
 
@@ -125,12 +129,8 @@ async fn a_stopping_worker_returns_what_it_does_not_want() {
         worker.run(async {}).await.expect("it runs");
         assert!(created.await.expect("it ends").iter().all(Result::is_ok));
     }
-    let counts = loop {
-        let counts = client.queue("mail").await.expect("the server answers");
-        if counts.in_progress == 0 {
-            break counts;
-        }
-    };
+    let counts = async || client.queue("mail").await.expect("the server answers");
+    let counts = until("no task is leased", counts, |counts| counts.in_progress == 0).await;
     assert_eq!((counts.delayed, counts.dlq), (0, 0), "no lease has expired: {counts:?}");
     server.stop().await;
 }

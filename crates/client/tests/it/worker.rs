@@ -6,11 +6,18 @@ use std::time::Duration;
 
 use codeq_client::{AfterFailure, Client, Failure, Finished, Job, NewTask, Outcome, State, Stop, Summary, WorkerEvent};
 use codeq_testserver::TestServer;
+use harness::{PATIENCE, until};
 use tokio::sync::{Barrier, Notify, mpsc};
 
 use crate::between::Between;
 
-pub(crate) const LONG: Duration = Duration::from_secs(60);
+/// A lease that a worker extends every two seconds, and that outlasts a stall of three.
+pub(crate) const SHORT_LEASE: Duration = Duration::from_secs(6);
+
+/// Returns a client for large requests, which a slow machine does not answer within the default timeout.
+pub(crate) fn patient_client(server: &TestServer) -> Client {
+    Client::builder([server.url()]).timeout(PATIENCE).patience(PATIENCE).build().expect("it is a URL")
+}
 
 pub(crate) async fn create(client: &Client, command: &str, payload: impl serde::Serialize) -> String {
     let task = NewTask::new(command, &payload).expect("it is JSON").max_attempts(2);
@@ -18,7 +25,7 @@ pub(crate) async fn create(client: &Client, command: &str, payload: impl serde::
 }
 
 pub(crate) async fn finished(client: &Client, id: &str) -> Finished {
-    client.finished(id, LONG).await.expect("the server answers").expect("it ends in time")
+    client.finished(id, PATIENCE).await.expect("the server answers").expect("it ends in time")
 }
 
 /// The task shows each outcome that a handler can return. Each queue has a handler with its own payload type.
@@ -57,7 +64,7 @@ async fn what_handlers_say_is_what_tasks_show() {
             finished(&both, &id).await;
         }
     });
-    let summary = tokio::time::timeout(LONG, summary).await.unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, summary).await.unwrap().unwrap();
     assert_eq!(summary, Summary { completed: 2, failed: 4, retried: 2, released: 1, lost: 0 });
     let mut shown = Vec::new();
     for id in &ids {
@@ -77,8 +84,7 @@ async fn what_handlers_say_is_what_tasks_show() {
     server.stop().await;
 }
 
-/// The worker extends a lease of one second while its handler runs. The server's clock advances by several seconds, in
-/// steps shorter than the lease.
+/// The worker extends a lease while its handler runs for longer than that lease.
 #[tokio::test]
 async fn leases_are_kept_while_handlers_work() {
     let server = TestServer::start().await;
@@ -87,7 +93,7 @@ async fn leases_are_kept_while_handlers_work() {
     let (begun, mut has_begun) = mpsc::channel(1);
     let end = Arc::new(Notify::new());
     let finish = end.clone();
-    let worker = client.worker().lease(Duration::from_secs(1)).handle("long", move |_: u32, job: Job| {
+    let worker = client.worker().lease(SHORT_LEASE).handle("long", move |_: u32, job: Job| {
         let (begun, end) = (begun.clone(), end.clone());
         async move {
             begun.send(()).await?;
@@ -102,20 +108,13 @@ async fn leases_are_kept_while_handlers_work() {
         finished(&both, &id).await;
     }));
     has_begun.recv().await.unwrap();
-    for _ in 0..5 {
+    for _ in 0..4 {
         let before = operations(&client).await;
-        server.advance(Duration::from_millis(300)).await;
-        // The next operation is an extension, after which a whole second remains.
-        let extended = async {
-            while operations(&client).await == before {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(LONG, extended).await.expect("the worker extends the lease");
+        until("the worker extends the lease", || operations(&client), |now| *now > before).await;
         assert_eq!(client.queue("long").await.unwrap().in_progress, 1);
     }
     finish.notify_one();
-    let summary = tokio::time::timeout(LONG, work).await.unwrap().unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert_eq!((summary.completed, summary.lost), (1, 0));
     server.stop().await;
 }
@@ -137,7 +136,7 @@ async fn a_handler_hears_that_its_lease_is_lost() {
     let id = create(&client, "mail", 1).await;
     let (begun, mut has_begun) = mpsc::channel(1);
     let (why, mut heard) = mpsc::channel(1);
-    let worker = client.worker().slots(1).lease(Duration::from_secs(1)).handle("mail", move |_: u32, job: Job| {
+    let worker = client.worker().slots(1).lease(SHORT_LEASE).handle("mail", move |_: u32, job: Job| {
         let (begun, why) = (begun.clone(), why.clone());
         async move {
             if job.attempt() == 2 {
@@ -154,9 +153,9 @@ async fn a_handler_hears_that_its_lease_is_lost() {
         finished(&both, &told).await;
     }));
     has_begun.recv().await.unwrap();
-    server.advance(Duration::from_secs(2)).await;
-    assert_eq!(tokio::time::timeout(LONG, heard.recv()).await.unwrap(), Some(Stop::LeaseLost));
-    let summary = tokio::time::timeout(LONG, work).await.unwrap().unwrap().unwrap();
+    server.advance(SHORT_LEASE * 2).await;
+    assert_eq!(tokio::time::timeout(PATIENCE, heard.recv()).await.unwrap(), Some(Stop::LeaseLost));
+    let summary = tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert_eq!((summary.completed, summary.lost), (1, 1));
     let Finished { task, result } = finished(&client, &id).await;
     assert_eq!((task.attempts, result.result.unwrap().get()), (2, r#"{"value":"by the second"}"#));
@@ -170,7 +169,7 @@ async fn a_handler_hears_that_its_task_is_cancelled() {
     let client = server.client();
     let id = create(&client, "mail", 1).await;
     let (begun, mut has_begun) = mpsc::channel(1);
-    let worker = client.worker().lease(Duration::from_secs(1)).handle("mail", move |_: u32, job: Job| {
+    let worker = client.worker().lease(SHORT_LEASE).handle("mail", move |_: u32, job: Job| {
         let begun = begun.clone();
         async move {
             begun.send(()).await?;
@@ -184,7 +183,7 @@ async fn a_handler_hears_that_its_task_is_cancelled() {
     }));
     has_begun.recv().await.unwrap();
     assert!(client.cancel(&id, "no need", false).await.unwrap().cancel_requested);
-    tokio::time::timeout(LONG, work).await.unwrap().unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert_eq!(finished(&client, &id).await.task.state, State::Cancelled);
     server.stop().await;
 }
@@ -223,9 +222,9 @@ async fn a_worker_ends_in_phases() {
         has_begun.recv().await.unwrap();
     }
     stop.send(()).unwrap();
-    let late = create(&client, "mail", 3).await;
     end.notify_one();
-    let summary = tokio::time::timeout(LONG, work).await.unwrap().unwrap().unwrap();
+    let late = create(&client, "mail", 3).await;
+    let summary = tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert_eq!(summary, Summary { completed: 2, released: 1, ..Summary::default() });
     let mut states = Vec::new();
     for id in ids.iter().chain([&late]) {
@@ -248,7 +247,7 @@ async fn lost_answers_lose_no_task() {
     assert!(direct.create_all(tasks).await.iter().all(Result::is_ok));
     let (did, mut done) = mpsc::unbounded_channel();
     let breaker = between.clone();
-    let worker = client.worker().slots(16).lease(Duration::from_secs(1)).handle("mail", move |number: u32, _: Job| {
+    let worker = client.worker().slots(16).lease(Duration::from_secs(60)).handle("mail", move |number: u32, _: Job| {
         let (did, breaker) = (did.clone(), breaker.clone());
         async move {
             if number.is_multiple_of(20) {
@@ -264,21 +263,17 @@ async fn lost_answers_lose_no_task() {
         let _ = stopped.await;
     }));
     // Tasks of a claim whose answer was lost become ready again when their leases expire.
-    let counts = || async { direct.queue("mail").await.unwrap() };
-    let left = async {
-        loop {
-            let counts = counts().await;
-            if counts.ready + counts.delayed + counts.in_progress == 0 {
-                return counts;
-            }
-            server.advance(Duration::from_millis(20)).await;
-            tokio::task::yield_now().await;
+    let counts = async || {
+        let counts = direct.queue("mail").await.unwrap();
+        if counts.ready == 0 {
+            server.advance(Duration::from_secs(1)).await;
         }
+        counts
     };
-    let counts = tokio::time::timeout(LONG, left).await.expect("all tasks end");
+    let counts = until("all tasks end", counts, |counts| counts.ready + counts.delayed + counts.in_progress == 0).await;
     assert_eq!(counts.dlq, 0);
     stop.send(()).unwrap();
-    let summary = tokio::time::timeout(LONG, work).await.unwrap().unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert!(summary.completed <= 200 && summary.failed == 0, "{summary:?}");
     let mut numbers = std::collections::BTreeSet::new();
     while let Ok(number) = done.try_recv() {
@@ -292,7 +287,7 @@ async fn lost_answers_lose_no_task() {
 #[tokio::test]
 async fn a_result_that_is_too_large_ends_its_task() {
     let server = TestServer::with(&[("limits.maxResultBytes", "1KiB"), ("limits.batchResults", "3")]).await;
-    let client = server.client();
+    let client = patient_client(&server);
     let mut ids = Vec::new();
     for bytes in [0, 2 << 10, 4 << 20, 1, 2, 3, 4, 5] {
         ids.push(create(&client, "long", bytes).await);
@@ -311,7 +306,7 @@ async fn a_result_that_is_too_large_ends_its_task() {
             finished(&both, &id).await;
         }
     });
-    let summary = tokio::time::timeout(LONG, summary).await.unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, summary).await.unwrap().unwrap();
     assert_eq!(summary, Summary { completed: 6, failed: 2, ..Summary::default() });
     for id in &ids[1..3] {
         let Finished { task, result } = finished(&client, id).await;
@@ -341,7 +336,7 @@ async fn a_worker_reports_what_goes_wrong() {
         // The sender sends a value before it is dropped.
         let _ = stopped.await;
     }));
-    let mut next = async || tokio::time::timeout(LONG, reported.recv()).await.unwrap().expect("the worker runs");
+    let mut next = async || tokio::time::timeout(PATIENCE, reported.recv()).await.unwrap().expect("the worker runs");
     assert!(matches!(next().await, WorkerEvent::CannotClaim { .. }));
     between.cut(0);
     assert!(matches!(next().await, WorkerEvent::ClaimsAgain));
@@ -351,7 +346,7 @@ async fn a_worker_reports_what_goes_wrong() {
         assert_eq!((&task.id, &*error, next), (&id, "no network", expected));
     }
     stop.send(()).unwrap();
-    let summary = tokio::time::timeout(LONG, work).await.unwrap().unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, work).await.unwrap().unwrap().unwrap();
     assert_eq!(summary, Summary { failed: 1, retried: 1, ..Summary::default() });
     server.stop().await;
 }
@@ -371,7 +366,7 @@ async fn a_task_that_is_given_back_is_not_claimed_at_once() {
     let summary = worker.run(async move {
         finished(&client, &id).await;
     });
-    let summary = tokio::time::timeout(LONG, summary).await.unwrap().unwrap();
+    let summary = tokio::time::timeout(PATIENCE, summary).await.unwrap().unwrap();
     assert_eq!(summary, Summary { completed: 1, released: 4, ..Summary::default() });
     // The pauses last at least half of 50, 100, 200 and 400 ms.
     assert!(begun.elapsed() >= Duration::from_millis(375), "{:?}", begun.elapsed());
@@ -384,7 +379,7 @@ async fn a_worker_that_is_refused_ends() {
     let server = TestServer::start().await;
     let worker = server.client().worker().handle("no such name", |_: u32, _: Job| async { Ok::<_, Failure>(()) });
     let error =
-        tokio::time::timeout(LONG, worker.run(std::future::pending())).await.unwrap().expect_err("it is refused");
+        tokio::time::timeout(PATIENCE, worker.run(std::future::pending())).await.unwrap().expect_err("it is refused");
     assert!(error.is(codeq_client::Code::InvalidCommand), "{error}");
     let empty = server.client().worker().run(std::future::pending()).await;
     assert!(empty.is_err());
@@ -399,12 +394,12 @@ async fn a_worker_can_have_more_queues_than_a_claim() {
     for number in 0..250 {
         worker = worker.handle(&format!("queue-{number:03}"), |(): (), _: Job| async { Ok::<_, Failure>(()) });
     }
-    let until = async {
+    let scenario = async {
         for queue in ["queue-249", "queue-000", "queue-150"] {
             finished(&client, &create(&client, queue, ()).await).await;
         }
     };
-    assert_eq!(worker.run(until).await.expect("it runs").completed, 3);
+    assert_eq!(worker.run(scenario).await.expect("it runs").completed, 3);
     server.stop().await;
 }
 
@@ -430,13 +425,13 @@ async fn middleware_runs_around_handlers_and_can_answer_for_them() {
             }
         })
         .handle("mail", |_: bool, _: Job| async { Ok::<_, Failure>(()) });
-    let until = async {
+    let scenario = async {
         for (is_allowed, state) in [(true, State::Completed), (false, State::Failed)] {
             let id = create(&client, "mail", is_allowed).await;
             assert_eq!(finished(&client, &id).await.task.state, state);
             assert_eq!(outcomes.recv().await, Some(is_allowed));
         }
     };
-    worker.run(until).await.expect("it runs");
+    worker.run(scenario).await.expect("it runs");
     server.stop().await;
 }

@@ -7,6 +7,7 @@ use codeq_client::{
     BatchFilter, BatchState, BatchTask, Bulk, Children, Failure, IfFailed, Job, NewBatch, NewTask, Paging, State,
 };
 use codeq_testserver::TestServer;
+use harness::until;
 
 use crate::worker::{create, finished};
 
@@ -46,10 +47,12 @@ async fn children_are_added_once() {
     let worker =
         client.worker().slots(64).handle("leaf", |number: u32, _: Job| async move { Ok::<_, Failure>(number) });
     let scenario = async {
-        while client.batch_details(&id).await.unwrap().state != BatchState::Failed {}
+        let state = async || client.batch_details(&id).await.unwrap().state;
+        until("the batch fails", state, |state| *state == BatchState::Failed).await;
         client.redrive_batch(&id, &Bulk::default()).await.unwrap();
         let filter = BatchFilter::new().state(BatchState::Succeeded).search("TRE").label("by", "test");
-        while client.batches(&filter, &Paging::default()).await.unwrap().items.is_empty() {}
+        let listed = async || client.batches(&filter, &Paging::default()).await.unwrap().items;
+        until("the batch succeeds", listed, |listed| !listed.is_empty()).await;
     };
     worker.handle("root", root).handle("sum", sum).run(scenario).await.unwrap();
     let last = &client.batch_members(&id, &Paging::first(1)).await.unwrap().items[0];

@@ -1,25 +1,13 @@
 //! Scheduled backups: failures, intervals without new data, damage, and directories that clusters share.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use base::Millis;
 use config::settings::{BackupSettings, Settings};
+use harness::until;
 use serde_json::json;
 
 use crate::server::{Running, settings_in};
-
-/// Waits until a condition that another thread fulfils is true.
-pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let waited = async {
-        while !is_so().await {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), waited)
-        .await
-        .unwrap_or_else(|_| panic!("timed out waiting for: {what}"));
-}
 
 fn listed(directory: &Path) -> usize {
     files(directory).len()
@@ -47,20 +35,19 @@ async fn a_backup_is_tried_again_and_skipped_while_nothing_changes() {
     let server = Running::start(Settings { backup, ..settings_in(&folder.path().join("data")) }).await;
     let client = server.client();
     client.create(json!({"command": "mail", "payload": 1})).await;
-    let alarms = async || client.get("/cluster/alarms").await.text().contains("backup-old");
-    until("the alarm is raised", async || alarms().await).await;
+    client.until_alarm("backup-old", true).await;
     std::fs::create_dir(&directory).expect("it can be made");
-    until("a backup exists", async || listed(&directory) == 1).await;
-    until("the alarm is over", async || !alarms().await).await;
+    until("a backup exists", async || listed(&directory), |listed| *listed == 1).await;
+    client.until_alarm("backup-old", false).await;
     // The age restarts without a new file, because the server checked that there is nothing new to save.
-    let age = async || client.metric("codeq_backup_age_seconds").await;
+    let age = || client.metric("codeq_backup_age_seconds");
     for _ in 0..2 {
-        let before = age().await;
-        until("the server has found nothing new to save", async || age().await < before).await;
+        let mut before = age().await;
+        until("the server has found nothing new to save", age, |age| *age < std::mem::replace(&mut before, *age)).await;
     }
     assert_eq!(listed(&directory), 1, "nothing has changed");
     client.create(json!({"command": "mail", "payload": 2})).await;
-    until("another backup exists", async || listed(&directory) == 2).await;
+    until("another backup exists", async || listed(&directory), |listed| *listed == 2).await;
     server.stop().await;
 }
 
@@ -72,7 +59,7 @@ async fn clusters_share_a_directory() {
     let (directory, hour) = (folder.path(), Millis(3_600_000));
     for (count, name) in [(1, "a"), (2, "b"), (3, "c")] {
         let server = Running::start(keeping_one(directory, name, hour)).await;
-        until("each cluster has a backup", async || listed(directory) == count).await;
+        until("each cluster has a backup", async || listed(directory), |listed| *listed == count).await;
         server.stop().await;
     }
     for (made_at, path) in cluster::backup::kept(directory).expect("it can be listed").into_iter().take(2) {
@@ -80,7 +67,7 @@ async fn clusters_share_a_directory() {
     }
     let before = files(directory);
     let server = Running::start(keeping_one(directory, "b", Millis(1))).await;
-    until("the new backup has replaced the old one", async || !before[1].exists()).await;
+    until("the new backup has replaced the old one", async || before[1].exists(), |exists| !exists).await;
     server.stop().await;
     assert!(before[0].exists() && before[2].exists(), "{:?}", files(directory));
 }
@@ -90,7 +77,7 @@ async fn clusters_share_a_directory() {
 async fn damage_does_not_replace_a_good_backup() {
     let folder = tempfile::tempdir().expect("a directory");
     let server = Running::start(keeping_one(folder.path(), "data", Millis(3_600_000))).await;
-    until("a backup exists", async || listed(folder.path()) == 1).await;
+    until("a backup exists", async || listed(folder.path()), |listed| *listed == 1).await;
     server.client().create(json!({"command": "mail", "payload": 1})).await;
     server.stop().await;
     let good = files(folder.path());
@@ -100,8 +87,7 @@ async fn damage_does_not_replace_a_good_backup() {
     settings.scrub_interval = Millis(0);
     let server = Running::start(settings).await;
     let client = server.client();
-    let has_failed = async || client.get("/cluster/alarms").await.text().contains("data-damaged");
-    until("the backup has found the damage", has_failed).await;
+    client.until_alarm("data-damaged", true).await;
     server.stop().await;
     assert_eq!(files(folder.path()), good);
 }

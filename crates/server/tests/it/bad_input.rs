@@ -2,6 +2,7 @@
 //! work.
 
 use base::Millis;
+use harness::{PATIENCE, eventually_async};
 use serde_json::{Value, json};
 
 use crate::client::{Client, text};
@@ -664,37 +665,40 @@ async fn heads_over_the_limits_are_refused() {
 #[tokio::test]
 async fn requests_that_stop_half_way_are_ended() {
     let mut short = settings();
-    short.http.header_timeout = Millis(200);
-    short.http.body_timeout = Millis(200);
-    short.http.idle_timeout = Millis(600);
+    short.http.header_timeout = Millis(3_000);
+    short.http.body_timeout = Millis(3_000);
+    short.http.idle_timeout = Millis(4_000);
     let target = Target::start(short).await;
     let body = br#"{"command":"mail","payload":1}"#;
     let whole = target.client.request("POST", "/v1/codeq/tasks", Some(body));
     let head = whole.len() - body.len();
 
-    // Without a complete head there is no request to answer, so the server only closes the connection.
-    for sent in [0, 1, 20, head - 1] {
+    let (mut heads, mut bodies) = (Vec::new(), Vec::new());
+    for sent in [0, 1, 20, head - 1, head, head + 1, whole.len() - 1] {
         let mut connection = target.client.connect().await;
         connection.write(&whole[..sent]).await;
-        connection.closed().await;
+        if sent < head { &mut heads } else { &mut bodies }.push(connection);
     }
     // Occasional bytes do not extend the timeout, and neither does an earlier request on the same connection.
     let mut connection = target.client.connect().await;
     connection.write(&target.client.request("GET", "/healthz", None)).await;
     assert_eq!(connection.answer().await.status, 200);
-    let drip = async {
-        for byte in &whole[..head - 1] {
-            connection.write(&[*byte]).await;
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        }
-        connection.closed().await;
+    connection.write(b"GET /healthz HTTP/1.1\r\nEndless: ").await;
+    let drip = async || {
+        connection.write(b"x").await;
+        anyhow::ensure!(!connection.is_silent(), "the connection is open");
+        Ok(())
     };
-    drip.await;
-    for sent in [head, head + 1, whole.len() - 1] {
-        let mut connection = target.client.connect().await;
-        connection.write(&whole[..sent]).await;
+    eventually_async(PATIENCE, drip).await.expect("the server closes the connection");
+    // Without a complete head there is no request to answer, so the server only closes the connection.
+    for mut connection in heads.into_iter().chain([connection]) {
+        connection.closed().await;
+    }
+    for mut connection in bodies {
         connection.answer().await.problem(408, "request_timeout");
         connection.closed().await;
+    }
+    for sent in [head, head + 1, whole.len() - 1] {
         // The server does not wait for a client that has closed its sending side.
         let mut connection = target.client.connect().await;
         connection.write(&whole[..sent]).await;

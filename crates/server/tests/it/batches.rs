@@ -1,9 +1,8 @@
 //! Batches: tasks that depend on each other, and callback tasks.
 
-use std::time::Duration;
-
 use base::Millis;
 use config::settings::Settings;
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, text};
@@ -164,15 +163,8 @@ async fn fail(client: &Client, command: &str) -> String {
 
 /// Waits until the batch has these counts of waiting and active tasks.
 async fn until_counts(client: &Client, batch: &Value, waiting: u64, active: u64) -> Value {
-    let reached = async {
-        loop {
-            let shown = show(client, batch, "").await;
-            if shown["counts"]["waiting"] == waiting && shown["counts"]["active"] == active {
-                return shown;
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the batch reaches the counts")
+    let has_counts = |shown: &Value| shown["counts"]["waiting"] == waiting && shown["counts"]["active"] == active;
+    until("the batch reaches the counts", || show(client, batch, ""), has_counts).await
 }
 
 /// Goal: the tasks of an acknowledged batch are in their queues, so a later task with the same ordering key follows

@@ -1,16 +1,12 @@
 //! Administration of queues and tasks through the HTTP API: pauses, edits, batches of heartbeats, and background
 //! operations that redrive, delete and cancel many tasks.
 
-use std::time::{Duration, Instant};
-
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, text};
 use crate::server::{Running, settings, settings_in, settings_with_tokens};
 use crate::webhooks::{Receiver, with_loopback};
-
-/// Timeout for operations in these tests.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn claim(client: &Client, command: &str) -> Option<Value> {
     let answer = client.post("/tasks/claim", json!({"commands": [command]})).await;
@@ -34,14 +30,8 @@ async fn dead(client: &Client, command: &str, count: usize) -> Vec<String> {
 /// Waits until an operation has ended, and returns it.
 async fn ended(client: &Client, operation: &Value) -> Value {
     let path = format!("/v1/codeq/operations/{}", text(operation, "operationId"));
-    let begun = Instant::now();
-    while begun.elapsed() < PATIENCE {
-        let operation = client.get(&path).await.expect(200);
-        if operation["finishedAt"].is_string() {
-            return operation;
-        }
-    }
-    panic!("the operation does not end");
+    let shown = async || client.get(&path).await.expect(200);
+    until("the operation ends", shown, |operation| operation["finishedAt"].is_string()).await
 }
 
 fn numbers(operation: &Value) -> [u64; 3] {
@@ -319,11 +309,7 @@ async fn a_queue_shows_who_works_and_waits() {
         let client = client.clone();
         tokio::spawn(async move { client.post("/tasks/claim", wish).await.status })
     });
-    let (mut shown, begun) = (queue().await, Instant::now());
-    while shown["waiters"] != json!(2) {
-        assert!(begun.elapsed() < PATIENCE, "{shown}");
-        shown = queue().await;
-    }
+    let shown = until("two claims wait", queue, |shown| shown["waiters"] == 2).await;
     assert_eq!((&shown["consumers"], &shown["inProgress"]), (&json!(1), &json!(1)));
     assert_eq!(text(&shown, "nextDueAt"), "2030-01-02T03:04:05.000Z");
     for _ in 0..3 {

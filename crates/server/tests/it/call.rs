@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
+use harness::PATIENCE;
 use http_body_util::BodyExt;
 use hyper::HeaderMap;
 use hyper::body::{Body, Frame, Incoming};
@@ -16,9 +16,6 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-
-/// Timeout for every message.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// An open call.
 pub(crate) struct Call {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use base::Millis;
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, text};
@@ -89,10 +90,11 @@ async fn a_tenant_sees_only_its_own_charts() {
         {"token": "b-token", "subject": "b", "raw": {"tenantId": "other"}}]}"#;
     let server = Running::start(settings_with_tokens(Some(tokens), None)).await;
     let (acme, other) = (server.with_token("a-token"), server.with_token("b-token"));
-    while chart(&acme, "overview", "1h").await["total"]["created"] == 0 {
+    let created = async || {
         create(&acme, "mail", 1).await;
-        server.node().changed().await;
-    }
+        chart(&acme, "overview", "1h").await["total"]["created"].clone()
+    };
+    until("the chart has a task", created, |created| *created != 0).await;
     for of in ["overview", "queues/mail"] {
         assert_ne!(chart(&acme, of, "1h").await["total"]["created"], 0);
         assert_eq!(chart(&other, of, "1h").await["total"]["created"], 0);

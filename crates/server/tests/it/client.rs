@@ -3,15 +3,12 @@
 //! Every wait has the timeout [`PATIENCE`]. A test fails when it expires.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
+use harness::{PATIENCE, until};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
-
-/// Timeout for every response.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A client that sends the same headers with every request.
 #[derive(Clone)]
@@ -64,12 +61,7 @@ impl Client {
 
     /// Waits until the server no longer accepts connections.
     pub(crate) async fn until_refused(&self) {
-        let wait = async {
-            while TcpStream::connect(self.addr).await.is_ok() {
-                tokio::task::yield_now().await;
-            }
-        };
-        timeout(PATIENCE, wait).await.expect("the server stops listening");
+        until("the server stops listening", async || TcpStream::connect(self.addr).await.err(), Option::is_some).await;
     }
 
     /// The bytes of a request. A request with a body has a `Content-Length`.
@@ -143,12 +135,29 @@ impl Client {
 
     /// Waits until `count` requests are waiting in the server.
     pub(crate) async fn until_waiting(&self, count: usize) {
-        let wait = async {
-            while self.metric("codeq_waiters").await != count as f64 {
-                tokio::task::yield_now().await;
-            }
-        };
-        timeout(PATIENCE, wait).await.expect("the expected number of requests is waiting");
+        self.until_metric("codeq_waiters", count as f64).await;
+    }
+
+    /// Waits until a metric has this value.
+    pub(crate) async fn until_metric(&self, name: &str, value: f64) {
+        until(&format!("{name} is {value}"), || self.metric(name), |now| *now == value).await;
+    }
+
+    /// Waits until a task is in this state, and returns it.
+    pub(crate) async fn until_state(&self, id: &str, state: &str) -> Value {
+        until(&format!("the task is {state}"), || self.task(id), |task| task["state"] == state).await
+    }
+
+    /// Waits until a task no longer exists.
+    pub(crate) async fn until_gone(&self, id: &str) {
+        let path = format!("/v1/codeq/tasks/{id}");
+        until("the task is gone", async || self.get(&path).await.status, |status| *status == 404).await;
+    }
+
+    /// Waits until the alarms contain `text`, or until they do not.
+    pub(crate) async fn until_alarm(&self, text: &str, is_raised: bool) {
+        let alarms = async || self.get("/cluster/alarms").await.text();
+        until(&format!("{text} is raised: {is_raised}"), alarms, |all| all.contains(text) == is_raised).await;
     }
 }
 

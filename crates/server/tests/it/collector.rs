@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use base::Millis;
 use bytes::Bytes;
 use config::settings::{Protocol, Settings, TraceSettings};
 use data_encoding::HEXLOWER;
+use harness::PATIENCE;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::{HeaderName, HeaderValue};
@@ -111,7 +111,7 @@ impl Collector {
     pub(crate) async fn spans(&mut self, count: usize) -> Vec<Seen> {
         let mut spans = Vec::new();
         while spans.len() < count {
-            let span = tokio::time::timeout(Duration::from_secs(60), self.spans.recv()).await;
+            let span = tokio::time::timeout(PATIENCE, self.spans.recv()).await;
             spans.push(span.unwrap_or_else(|_| panic!("only {spans:?}")).expect("the collector is running"));
         }
         spans.sort_by(|one, other| one.name.cmp(&other.name));

@@ -7,12 +7,12 @@ use base::Millis;
 use base::checksum::crc32c;
 use base::rows::{RowWriter, Value};
 use cluster::{NodeError, StorageError};
+use harness::until;
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 use serde_json::json;
 use server::Exit;
 
-use crate::backups::until;
 use crate::client::text;
 use crate::server::{Running, settings_in};
 
@@ -50,7 +50,7 @@ async fn without_scrub(path: &Path) -> Running {
 /// Returns the alarm.
 async fn says(server: Running, path: &Path) -> String {
     let client = server.client();
-    until("the alarm is raised", async || client.get("/cluster/alarms").await.text().contains("data-damaged")).await;
+    client.until_alarm("data-damaged", true).await;
     let alarms = client.get("/cluster/alarms").await.text();
     assert!(alarms.contains(&format!("{} is damaged", path.join("shard-0.sqlite").display())), "{alarms}");
     assert_eq!(client.get("/readyz").await.status, 200);
@@ -122,9 +122,9 @@ async fn the_scrub_raises_and_clears_the_alarm() {
     let server = Running::start(settings).await;
     let client = server.client();
     let is_raised = async || client.get("/cluster/alarms").await.text().contains("data-damaged");
-    until("the alarm is raised", async || is_raised().await).await;
+    until("the alarm is raised", is_raised, |is_raised| *is_raised).await;
     connection.execute("DELETE FROM completed_0", []).expect("it is written");
-    until("the alarm is over", async || !is_raised().await).await;
+    until("the alarm is over", is_raised, |is_raised| !is_raised).await;
     assert_eq!(client.metric("codeq_damage_found_total").await, 1.0);
     server.stop().await;
 }
@@ -222,8 +222,12 @@ async fn the_review_of_batches_continues_after_an_unreadable_one() {
         let failure = json!({"status": "FAILED", "error": "broken", "leaseToken": task["leaseToken"]});
         client.post(&format!("/tasks/{}/result", text(&task, "id")), failure).await.expect(200);
         let url = format!("/v1/codeq/batches/{}", text(&batch, "batchId"));
-        until("the batch knows the failure", async || client.get(&url).await.expect(200)["counts"]["active"] == 0)
-            .await;
+        until(
+            "the batch knows the failure",
+            async || client.get(&url).await.expect(200),
+            |batch| batch["counts"]["active"] == 0,
+        )
+        .await;
         batches.push((url, command));
     }
     batches.sort();
@@ -241,7 +245,7 @@ async fn the_review_of_batches_continues_after_an_unreadable_one() {
     settings.node.clock.advance(Millis(9 * DAY_MS));
     client.create(json!({"command": "other", "payload": 1})).await;
     let is_cancelled = async |url: &str| client.get(url).await.expect(200)["cancelled"] == true;
-    until("the second batch expires", async || is_cancelled(abandoned).await).await;
+    until("the second batch expires", || is_cancelled(abandoned), |is_cancelled| *is_cancelled).await;
     assert!(!is_cancelled(unreadable).await);
     says(server, &path).await;
 }

@@ -275,16 +275,18 @@ async fn queues_are_sorted_and_searched() {
         .await
         .problem(400, "invalid_cursor");
 
-    // A point ends every 5 seconds.
-    let queue = loop {
-        let queue = client.get("/v1/codeq/queues/mail?include=series,ages").await.expect(200);
-        if queue["series"]["created"].as_array().is_some_and(|created| !created.is_empty()) {
-            break queue;
-        }
-        next(&mut stream, "sample").await;
+    // A point ends every 5 seconds of real time, possibly between the two creations.
+    let queue = async || client.get("/v1/codeq/queues/mail?include=series,ages").await.expect(200);
+    let points = |queue: &Value, name: &str| -> Vec<u64> {
+        queue["series"][name].as_array().into_iter().flatten().filter_map(Value::as_u64).collect()
     };
-    assert_eq!((&queue["series"]["created"], &queue["series"]["ready"]), (&json!([2]), &json!([2])));
-    assert_eq!((&queue["inPerSecond"], &queue["outPerSecond"], &queue["shard"]), (&json!(0.4), &json!(0), &json!(0)));
+    let has_both = |queue: &Value| points(queue, "created").iter().sum::<u64>() >= 2;
+    let queue = harness::until("the series has both tasks", queue, has_both).await;
+    let created = points(&queue, "created");
+    assert_eq!((created.iter().sum::<u64>(), points(&queue, "ready").last()), (2, Some(&2)));
+    let rated = &created[created.len().saturating_sub(2)..];
+    assert_eq!(queue["inPerSecond"].as_f64(), Some(rated.iter().sum::<u64>() as f64 / (5 * rated.len()) as f64));
+    assert_eq!((&queue["outPerSecond"], &queue["shard"]), (&json!(0), &json!(0)));
     let ages = queue["readyAges"].as_array().expect("ages");
     assert_eq!((ages.len(), ages.iter().filter_map(|age| age["count"].as_u64()).sum::<u64>()), (8, 2));
     server.stop().await;

@@ -2,6 +2,7 @@
 
 use auth::AuthSettings;
 use config::settings::Settings;
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Response, text};
@@ -110,7 +111,7 @@ async fn tasks_are_found_by_payload_and_by_short_id() {
     }
     let redrive = client.post("/dlq/redrive", json!({"filter": {"payloadField": "city:Köln"}})).await.expect(202);
     let path = format!("/v1/codeq/operations/{}", text(&redrive, "operationId"));
-    while client.get(&path).await.expect(200)["state"] == "RUNNING" {}
+    until("the redrive ends", async || client.get(&path).await.expect(200), |shown| shown["state"] != "RUNNING").await;
     assert_eq!(search(&client, "state=READY&payloadField=city:K%C3%B6ln", "id").await.0, of_cologne);
     assert_eq!(search(&client, "state=DEAD", "id").await.0.len(), 27);
     server.stop().await;

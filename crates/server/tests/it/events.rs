@@ -1,8 +1,7 @@
 //! Event streams: a client receives every event after its last one, once and in order. If events are no longer
 //! available, it receives a `gap` event.
 
-use std::time::Duration;
-
+use harness::PATIENCE;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -10,9 +9,6 @@ use tokio::time::timeout;
 
 use crate::client::{Client, text};
 use crate::server::{Running, settings, settings_in, settings_with_tokens};
-
-/// Timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A stream of events. The request uses HTTP/1.0, so that the body has no chunk headers.
 pub(crate) struct Stream {

@@ -15,7 +15,6 @@ use proto::worker::{
 use proto::{Message, health, reflection};
 use serde_json::{Value, json};
 
-use crate::backups::until;
 use crate::call::Call;
 use crate::client::Client;
 use crate::issuer::{KeyServer, SigningKey, now};
@@ -600,18 +599,12 @@ async fn undelivered_tasks_return_at_once() {
     ];
     worker.work(&ready(&["mail"], 1));
     worker.work(&ready(&["mail"], 1));
-    let state = async |id: &str| server.client().task(id).await["state"].clone();
     for id in &ids {
-        while state(id).await != "LEASED" {
-            tokio::task::yield_now().await;
-        }
+        server.client().until_state(id, "LEASED").await;
     }
     worker.cut();
     for id in &ids {
-        while state(id).await != "READY" {
-            tokio::task::yield_now().await;
-        }
-        let task = server.client().task(id).await;
+        let task = server.client().until_state(id, "READY").await;
         assert_eq!(task["attempts"], Value::Null, "{task}");
     }
     server.stop().await;
@@ -629,10 +622,7 @@ async fn a_setting_releases_the_leases_of_a_stream() {
         receive(&mut worker, "mail").await;
         worker.finish();
         assert_eq!(worker.end().await.0, 0);
-        let shown = async || server.client().task(&id).await["state"].clone();
-        while shown().await != state {
-            tokio::task::yield_now().await;
-        }
+        server.client().until_state(&id, state).await;
         server.stop().await;
     }
 }
@@ -657,7 +647,7 @@ async fn new_events_need_a_feature() {
 #[tokio::test]
 async fn a_worker_can_finish_while_the_server_stops() {
     let mut settings = settings();
-    settings.grpc.drain_grace = Millis(3_000);
+    (settings.grpc.drain_grace, settings.drain_timeout) = (Millis(3_600_000), Millis(7_200_000));
     let server = Running::start(settings).await;
     let id = server.client().create(mail(&json!(1))).await;
     let mut worker = Call::worker(server.addr(), Hello { features: vec!["drain"], ..Default::default() }).await;
@@ -665,7 +655,7 @@ async fn a_worker_can_finish_while_the_server_stops() {
     worker.work(&ready(&["mail"], 1));
     let finish = async {
         let message = worker.next().await;
-        assert!(matches!(event(&message), ServerEvent::Drain(worker::Drain { grace_ms: 3_000, .. })));
+        assert!(matches!(event(&message), ServerEvent::Drain(worker::Drain { grace_ms: 3_600_000, .. })));
         worker.work(&ready(&["mail"], 1));
         worker.work(&WorkerEvent::Result(completed(&id, "")));
         let message = worker.next().await;
@@ -1108,18 +1098,18 @@ async fn a_node_without_memory_closes_the_largest_connections() {
     let server = Running::start(settings).await;
     let client = server.client();
     let mut small = Call::worker(server.addr(), Hello::default()).await;
-    let only_small_is_open = async || client.metric("codeq_connections").await == 2.0;
+    let until_only_small_is_open = || client.until_metric("codeq_connections", 2.0);
 
     let large = Call::producer(server.addr(), producer::Hello::default()).await;
     let length: u32 = 4 << 20;
     large.send_raw([&[0], &length.to_be_bytes()[..], &vec![0; length as usize - 1]].concat());
-    until("the stream is closed", only_small_is_open).await;
+    until_only_small_is_open().await;
 
     let mut unread = tokio::net::TcpStream::connect(server.addr()).await.expect("it listens");
     let list = client.request("GET", "/v1/codeq/tasks?command=mail&include=payload", None);
     unread.write_all(&list.repeat(20)).await.expect("it is written");
     unread.readable().await.expect("it is served");
-    until("the connection is closed", only_small_is_open).await;
+    until_only_small_is_open().await;
 
     small.finish();
     assert_eq!(small.end().await, (0, String::new()));

@@ -2,6 +2,7 @@
 
 use base::Millis;
 use bytes::Bytes;
+use harness::until;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -42,11 +43,11 @@ async fn post(mut sender: SendRequest<Full<Bytes>>, path: &str, body: Value) -> 
 #[tokio::test]
 async fn requests_share_a_connection() {
     let mut short = settings();
-    short.http.header_timeout = Millis(100);
-    short.http.idle_timeout = Millis(200);
+    short.http.header_timeout = Millis(3_000);
+    short.http.idle_timeout = Millis(3_000);
     let server = Running::start(short).await;
     let sender = connect(&server).await;
-    let wait = json!({"waitSeconds": 1, "commands": ["none"]});
+    let wait = json!({"waitSeconds": 30, "commands": ["none"]});
     let waiting = tokio::spawn(post(sender.clone(), "/tasks/claim", wait));
     server.client().until_waiting(1).await;
     for number in 0..20 {
@@ -55,12 +56,13 @@ async fn requests_share_a_connection() {
     }
     let (status, problem) = post(sender.clone(), "/tasks", json!({"command": "mail"})).await;
     assert_eq!((status, &problem.expect("a problem")["code"]), (400, &json!("invalid_body")));
-    assert_eq!(waiting.await.expect("the client runs"), (204, None), "it outlives the idle timeout");
-    // From here on, the connection is idle.
-    let mut sender = sender;
-    while sender.ready().await.is_ok() {
-        tokio::task::yield_now().await;
-    }
+    // A connection whose last request came later is closed as idle.
+    let later = connect(&server).await;
+    post(later.clone(), "/tasks", json!({"command": "mail", "payload": 20})).await;
+    until("the later connection is closed", async || later.is_closed(), |is_closed| *is_closed).await;
+    server.client().create(json!({"command": "none", "payload": 1})).await;
+    assert_eq!(waiting.await.expect("the client runs").0, 200, "it outlives the idle timeout");
+    until("the idle connection is closed", async || sender.is_closed(), |is_closed| *is_closed).await;
     server.stop().await;
 }
 

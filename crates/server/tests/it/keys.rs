@@ -1,9 +1,8 @@
 //! Tokens of an issuer with a key set: algorithms, claims, rotation, and what happens while the key server is away.
 
-use std::time::Duration;
-
 use auth::AuthSettings;
 use config::settings::Settings;
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Response, text};
@@ -33,15 +32,7 @@ async fn start(keys: &KeyServer, more: &Value) -> Running {
 
 /// The first response to `whoami` that is not 503: on a busy machine, keys can arrive later than a request waits.
 pub(crate) async fn settled(client: &Client) -> Response {
-    let ask = async {
-        loop {
-            match client.get("/v1/codeq/whoami").await {
-                response if response.status == 503 => {}
-                response => return response,
-            }
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), ask).await.expect("the keys arrive")
+    until("the keys arrive", || client.get("/v1/codeq/whoami"), |response| response.status != 503).await
 }
 
 async fn status(server: &Running, token: &str) -> u16 {
@@ -59,16 +50,6 @@ async fn statuses(server: &Running, tokens: impl Iterator<Item = String>) -> Vec
 
 async fn explain(server: &Running, token: &str) -> Value {
     server.with_token(token).get("/v1/codeq/whoami/explain").await.expect(200)
-}
-
-/// Waits until an alarm with this text is raised.
-async fn until_alarmed(client: &Client, text: &str) {
-    let raised = async {
-        while !client.get("/cluster/alarms").await.text().contains(text) {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), raised).await.expect("the alarm is raised");
 }
 
 /// Goal: the server accepts the listed algorithms, RSA by default, and no key with another algorithm than its own.
@@ -222,13 +203,8 @@ async fn keys_are_rotated_without_a_refusal() {
     assert!(refused.contains(&429) && refused.iter().all(|status| [401, 429].contains(status)), "{refused:?}");
     keys.publish(&[&new]);
     let worker = server.with_token(&by_new);
-    let claimed = loop {
-        match worker.post("/tasks/claim", json!({})).await.status {
-            503 => {}
-            status => break status,
-        }
-    };
-    assert_eq!(claimed, 204);
+    let claimed = until("the keys arrive", || worker.post("/tasks/claim", json!({})), |answer| answer.status != 503);
+    assert_eq!(claimed.await.status, 204);
     assert_eq!(statuses(&server, std::iter::repeat_n(by_new, 20)).await, [200; 20]);
     assert_eq!(status(&server, "static").await, 200);
     assert_eq!(settled(&server.with_token(&by_old).from([127, 0, 1, 1])).await.status, 401);
@@ -310,7 +286,7 @@ async fn the_server_runs_without_its_key_server() {
         assert_eq!(known.get("/v1/codeq/whoami").await.status, 200);
     }
     assert_eq!(waiting.await.expect("it does not panic"), 503);
-    until_alarmed(&known, &format!("cannot fetch the keys of {ISSUER}: no complete response within 200ms")).await;
+    known.until_alarm(&format!("cannot fetch the keys of {ISSUER}: no complete response within 200ms"), true).await;
     let requests = (0..60).map(|_| server.with_token(&key.token(&json!({}))));
     let requests = requests.map(|client| async move { client.get("/v1/codeq/whoami").await });
     for response in requests.collect::<tokio::task::JoinSet<Response>>().join_all().await {
@@ -322,7 +298,7 @@ async fn the_server_runs_without_its_key_server() {
     // The keys arrive after the start.
     keys.set("/keys", Some(&response("503 Service Unavailable", "")));
     let server = start(&keys, &json!({})).await;
-    until_alarmed(&server.with_token("static"), "the server answers with status 503").await;
+    server.with_token("static").until_alarm("the server answers with status 503", true).await;
     keys.publish(&[&key]);
     assert_eq!(status(&server, &key.token(&json!({}))).await, 200);
     server.stop().await;
@@ -333,7 +309,7 @@ async fn the_server_runs_without_its_key_server() {
     keys.set("/keys", Some("nonsense"));
     let by_new = server.with_token(&SigningKey::new("two", "RS256").token(&json!({})));
     by_new.get("/v1/codeq/whoami").await.problem(503, "issuer_unavailable");
-    until_alarmed(&server.with_token("static"), "its tokens are refused in 5").await;
+    server.with_token("static").until_alarm("its tokens are refused in 5", true).await;
     assert_eq!(status(&server, &key.token(&json!({"sub": "ben"}))).await, 200);
     server.stop().await;
 }
@@ -376,10 +352,10 @@ async fn responses_of_a_key_server_are_limited() {
     let server = Running::start(Settings { auth, ..settings() }).await;
     let client = server.with_token("static");
     for (path, _, why) in &bodies {
-        until_alarmed(&client, &format!("cannot fetch the keys of {path}")).await;
-        let alarms = client.get("/cluster/alarms").await.text();
-        let of_path = alarms.split("; cannot").find(|text| text.contains(&format!("keys of {path}:")));
-        assert!(of_path.is_some_and(|text| text.contains(why)), "{path}: {alarms}");
+        let is_reported = |alarms: &String| {
+            alarms.split("; cannot").any(|text| text.contains(&format!("keys of {path}:")) && text.contains(why))
+        };
+        until(path, async || client.get("/cluster/alarms").await.text(), is_reported).await;
     }
     server.stop().await;
 }

@@ -1,12 +1,11 @@
 //! The lifecycle of tasks: lease expiry, retries, dead letters, delays, order, and waiting claims.
 
-use std::time::{Duration, Instant};
-
+use base::Millis;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use crate::client::{Client, Response, now, text, time};
-use crate::server::{Running, settings};
+use crate::server::{Running, settings, settings_with_clock};
 
 /// Posts to a route in the background.
 fn spawn(client: &Client, path: &str, body: Value) -> JoinHandle<Response> {
@@ -19,22 +18,28 @@ async fn answer(waiting: JoinHandle<Response>) -> Response {
 }
 
 /// Goal: a worker claims a task and fails, and a second worker, whose claim has waited since before the lease expired,
-/// receives the task. The server gets no other request in between, so only the passage of time moves the task.
+/// receives the task. The server gets no other operation in between, so only the passage of time moves the task.
 #[tokio::test]
 async fn the_task_of_a_dead_worker_is_delivered_again() {
-    let server = Running::open().await;
+    let (settings, clock) = settings_with_clock();
+    let server = Running::start(settings).await;
     let client = server.client();
     let id = client.create(json!({"command": "mail", "payload": 1})).await;
-    let began = Instant::now();
     client.post("/tasks/claim", json!({"leaseSeconds": 1})).await.expect(200);
     let [operations, entries] = ["codeq_operations_total", "codeq_log_entries_total"];
     let before = [client.metric(operations).await, client.metric(entries).await];
-    let claimed = client.post("/tasks/claim", json!({"commands": ["mail"], "waitSeconds": 30})).await;
-    let task = claimed.expect(200);
+    let waiting = spawn(&client, "/tasks/claim", json!({"commands": ["mail"], "waitSeconds": 30}));
+    client.until_waiting(1).await;
+    // The lease of 1 s ends, and then the backoff of 100 ms.
+    clock.advance(Millis(1_000));
+    client.until_metric(entries, before[1] + 1.0).await;
+    clock.advance(Millis(99));
+    assert_eq!(client.task(&id).await["state"], "DELAYED");
+    clock.advance(Millis(1));
+    let task = answer(waiting).await.expect(200);
     assert_eq!((text(&task, "id"), &task["attempts"]), (&*id, &json!(2)));
     assert_eq!(text(&task, "lastError"), "LEASE_EXPIRED");
-    // Not before the end of the lease (1 s) and the backoff (100 ms). The clocks count whole milliseconds.
-    assert!(began.elapsed() >= Duration::from_millis(1_099));
+
     // The claim was tried twice: at once, and after the wait. The log has only entries for the end of the lease, the
     // end of the delay, and the claim.
     assert_eq!(client.metric(operations).await - before[0], 2.0);
@@ -117,7 +122,7 @@ async fn a_late_worker_is_refused() {
 #[tokio::test]
 async fn a_late_result_is_refused_while_nobody_holds_the_task() {
     let mut settings = settings();
-    settings.policy.backoff.base = base::Millis::from_secs(600);
+    settings.policy.backoff.base = Millis::from_secs(600);
     let server = Running::start(settings).await;
     let client = server.client();
     let id = client.create(json!({"command": "mail", "payload": 1})).await;
@@ -175,20 +180,25 @@ async fn a_task_that_never_succeeds_ends_as_a_dead_letter() {
 /// Goal: delayed tasks never become ready early, and become ready without a further request.
 #[tokio::test]
 async fn a_delayed_task_becomes_ready_in_time() {
-    let server = Running::open().await;
+    let (settings, clock) = settings_with_clock();
+    let server = Running::start(settings).await;
     let client = server.client();
     let deliver = async |body: Value| {
         let created = client.post("/tasks", body).await.expect(202);
         assert_eq!(text(&created, "state"), "DELAYED");
+        clock.advance(Millis(299));
         assert_eq!(client.post("/tasks/claim", json!({})).await.status, 204);
-        let task = client.post("/tasks/claim", json!({"waitSeconds": 30})).await.expect(200);
+        let waiting = spawn(&client, "/tasks/claim", json!({"waitSeconds": 30}));
+        client.until_waiting(1).await;
+        clock.advance(Millis(1));
+        let task = answer(waiting).await.expect(200);
         assert_eq!((&task["id"], task.get("runAt")), (&created["id"], None));
         task
     };
-    let began = Instant::now();
+
     deliver(json!({"command": "mail", "payload": 1, "delaySeconds": 0.3})).await;
-    assert!(began.elapsed() >= Duration::from_millis(299));
-    let at = now() + 300;
+
+    let at = clock.wall().0 + 300;
     let soon = String::from_utf8(api::time::format(at).to_vec()).expect("digits");
     let task = deliver(json!({"command": "mail", "payload": 1, "runAt": soon})).await;
     assert!(time(&task, "leaseUntil") - 300_000 >= at, "the lease starts after runAt, by the server's clock: {task}");
@@ -294,7 +304,7 @@ async fn a_claim_that_waits_on_several_shards_takes_one_task() {
         let mut seen = std::collections::BTreeSet::new();
         while seen.len() < tasks.len() {
             // A task that is not returned stays leased for five minutes. Then this claim gets no task.
-            let claimed = client.post("/tasks/claim", json!({"waitSeconds": 5})).await;
+            let claimed = client.post("/tasks/claim", json!({"waitSeconds": 30})).await;
             let task = claimed.expect(200);
             assert_eq!(task["attempts"], 1, "a grant that was not delivered does not count as an attempt");
             assert!(seen.insert(text(&task, "id").to_owned()), "no task is delivered twice");

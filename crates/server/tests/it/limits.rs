@@ -1,6 +1,7 @@
 //! Limits on concurrent requests and tasks: a request over a limit is refused definitely, and has no effect.
 
 use base::Millis;
+use harness::{PATIENCE, until};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -47,12 +48,8 @@ async fn a_full_inbox_refuses_definitely() {
         }
     }
     // The server can refuse this read too, so retry it.
-    let ready = loop {
-        let read = client.get("/v1/codeq/admin/queues/mail").await;
-        if read.status == 200 {
-            break read.expect(200)["ready"].clone();
-        }
-    };
+    let read = until("the read is served", || client.get("/v1/codeq/admin/queues/mail"), |read| read.status == 200);
+    let ready = read.await.expect(200)["ready"].clone();
     assert_eq!(ready, created, "every response to a creation is correct");
     assert_eq!(client.metric("codeq_requests_refused_total").await as u64 > 0, refused > 0);
     assert_eq!(client.metric("codeq_operations_total").await as u64, created, "refused requests are not counted");
@@ -135,7 +132,7 @@ async fn live_tasks_are_limited() {
 async fn connections_are_limited() {
     let mut few = settings();
     few.http.connections_max = 2;
-    few.http.header_timeout = Millis(60_000);
+
     let server = Running::start(few).await;
     let client = server.client();
     let request = client.request("GET", "/healthz", None);
@@ -176,9 +173,9 @@ async fn idle_connections_make_room() {
 #[tokio::test]
 async fn many_connections_can_wait() {
     let mut few = settings();
-    (few.http.connections_max, few.http.header_timeout) = (1, Millis(60_000));
+    few.http.connections_max = 1;
     let server = Running::start(few).await;
-    let connect = |_| std::net::TcpStream::connect_timeout(&server.addr(), std::time::Duration::from_secs(20));
+    let connect = |_| std::net::TcpStream::connect_timeout(&server.addr(), PATIENCE);
     drop((0..300).map(connect).collect::<Result<Vec<_>, _>>().expect("all are queued"));
     server.stop().await;
 }

@@ -24,6 +24,7 @@ async fn a_token_has_its_burst() {
     let server = Running::start(Settings { auth, rates, ..settings() }).await;
     let [one, two] = ["one", "two"].map(|token| server.with_token(token));
     let task = json!({"command": "mail", "payload": 1});
+    let begun = std::time::Instant::now();
     one.create(task.clone()).await;
     one.post("/tasks/batch", json!({"tasks": [task, task, task]})).await.expect(200);
     one.post_text("/tasks", "nonsense").await.problem(400, "invalid_body");
@@ -34,7 +35,7 @@ async fn a_token_has_its_burst() {
         ["rate limit exceeded", "producer", "create_task"]
     );
     let seconds = problem["retryAfterSeconds"].as_u64().expect("a number");
-    assert!((20..=30).contains(&seconds), "{problem}");
+    assert!(seconds <= 30 && seconds + begun.elapsed().as_secs() >= 29, "{problem}");
     assert_eq!(refused.header("ratelimit-policy"), Some("\"producer\";q=2;w=60"));
     assert_eq!(refused.header("ratelimit"), Some(&*format!("\"producer\";r=0;t={seconds}")));
     two.create(task.clone()).await;

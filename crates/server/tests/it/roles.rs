@@ -2,10 +2,10 @@
 //! routes of each role.
 
 use std::fmt::Write;
-use std::time::Duration;
 
 use config::files::{Files, TokensFile};
 use config::settings::Settings;
+use harness::until;
 use sha2::{Digest, Sha256};
 
 use crate::client::Client;
@@ -88,12 +88,8 @@ async fn tokens_are_read_again() {
     let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(&path, bytes).expect("it is written");
     // The server reloads the file without a request.
-    let taken = async {
-        while server.with_token("viewer").get("/cluster/nodes").await.status != 401 {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), taken).await.expect("the server has looked");
+    let status = async || server.with_token("viewer").get("/cluster/nodes").await.status;
+    until("the server has read the file", status, |status| *status == 401).await;
     admin.send("POST", "/cluster/reload", Some(b"{}")).await.expect(200);
     server.stop().await;
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::client::{Response, now, text, time};
-use crate::server::{Running, settings};
+use crate::server::{Running, settings, settings_with_clock};
 
 /// `shard:term:index`
 fn position(response: &Response) -> [u64; 3] {
@@ -38,7 +38,7 @@ async fn a_task_is_created_and_shown() {
     let [shard, term, index] = position(&created);
     assert!(shard == 0 && term >= 1 && index >= 1);
     let at = time(&task, "createdAt");
-    assert!(at.abs_diff(before) < 5_000, "the schedule clock follows the wall clock");
+    assert!((before - 1..=now() + 1).contains(&at), "the schedule clock follows the wall clock");
     let (id, at) = (text(&task, "id"), text(&task, "createdAt"));
     assert_eq!(
         created.text(),
@@ -327,7 +327,8 @@ async fn tasks_are_claimed_in_batches() {
 /// Goal: a heartbeat extends a lease, and never shortens it.
 #[tokio::test]
 async fn a_lease_is_extended() {
-    let server = Running::open().await;
+    let (settings, clock) = settings_with_clock();
+    let server = Running::start(settings).await;
     let client = server.client();
     let id = client.create(json!({"command": "mail", "payload": 1})).await;
     let claimed = client.post("/tasks/claim", json!({"leaseSeconds": 60})).await.expect(200);
@@ -341,11 +342,12 @@ async fn a_lease_is_extended() {
     assert_eq!(answered.text(), format!(r#"{{"ok":true,"leaseUntil":"{until}","leaseMs":100000}}"#));
     assert_eq!(text(&client.task(&id).await, "leaseUntil"), until);
     position(&answered);
+    clock.advance(base::Millis(10_000));
     let shorter = client.post(&path, json!({"extendSeconds": 1})).await.expect(200);
-    assert!(shorter["leaseMs"].as_u64().is_some_and(|ms| (90_000..=100_000).contains(&ms)), "{shorter}");
+    assert_eq!(shorter["leaseMs"], 90_000, "{shorter}");
     for body in ["", "null", "{}", r#"{"extendSeconds":0}"#, r#"{"extendSeconds":-7}"#] {
         let longer = client.post_text(&path, body).await.expect(200);
-        assert!(longer["leaseMs"].as_u64().is_some_and(|ms| (290_000..=300_000).contains(&ms)), "{body}: {longer}");
+        assert_eq!(longer["leaseMs"], 300_000, "{body}: {longer}");
     }
     server.stop().await;
 }

@@ -1,6 +1,7 @@
 //! Schedules, set through the API and run by the server.
 
 use base::Millis;
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, Response};
@@ -70,15 +71,14 @@ async fn a_schedule_has_a_period_and_can_avoid_overlaps() {
     let schedule = put(&client, "report/x", &body).await.expect(200);
     assert_eq!((&schedule["nextRuns"][0]["at"], &schedule["nextRuns"][3]), (&first, &Value::Null));
     assert_eq!((&schedule["startAt"], &schedule["endAt"], &schedule["overlap"]), (&first, &last, &json!("skip")));
-    let until = async |pointer: &str, time: &Value| {
-        let wait = async { while get(&client, "report/x").await.pointer(pointer) != Some(time) {} };
-        tokio::time::timeout(std::time::Duration::from_secs(30), wait).await.expect(pointer);
+    let until_shown = async |pointer: &str, time: &Value| {
+        until(pointer, || get(&client, "report/x"), |schedule| schedule.pointer(pointer) == Some(time)).await;
     };
 
     clock.advance(Millis(3_600_000));
-    until("/lastRun/at", &first).await;
+    until_shown("/lastRun/at", &first).await;
     clock.advance(Millis(1_800_000));
-    until("/lastSkipped/to", &second).await;
+    until_shown("/lastSkipped/to", &second).await;
     let task = claim(&client).await;
     let result = format!("/tasks/{}/result", task["id"].as_str().expect("an id"));
     client.post(&result, json!({"status": "COMPLETED", "leaseToken": task["leaseToken"]})).await.expect(200);
@@ -194,10 +194,7 @@ async fn a_blocked_schedule_shows_its_reason() {
     let clock = own.node.clock.clone();
     let server = Running::start(own).await;
     let client = server.client();
-    let until_blocked = async |count: f64| {
-        let wait = async { while client.metric("codeq_schedules_blocked").await != count {} };
-        tokio::time::timeout(std::time::Duration::from_secs(30), wait).await.expect("the metric follows");
-    };
+    let until_blocked = |count| client.until_metric("codeq_schedules_blocked", count);
     let body = json!({"intervalSeconds": 3600, "task": {"payload": "more than ten bytes"}});
     assert_eq!(put(&client, "report/hourly", &body).await.expect(201).get("blocked"), None);
     let topic = "/v1/codeq/admin/topics/report";

@@ -6,18 +6,22 @@ use std::path::Path;
 use auth::rate_limits::Rates;
 use auth::{AuthSettings, OpenMode, Provider, Rules};
 use base::Millis;
-use cluster::{Data, NodeConfig, Room};
+use cluster::{Clock, Data, NodeConfig, Room};
 use config::files::Files;
 use config::settings::{
     ArtifactSettings, BackupSettings, DashboardMode, DashboardSettings, Dialect, GrpcSettings, HttpSettings, Limits,
     Names, Release, Settings, WebhookSettings,
 };
+use harness::PATIENCE;
 use queue::policy::LeaseBounds;
 use queue::{Backoff, BackoffPolicy, Policy};
 use server::{Exit, Server};
 
 use crate::client::Client;
 use crate::faults;
+
+/// A time limit of the server that only a fault reaches.
+pub(crate) const LONG: Millis = Millis(60_000);
 
 /// A running server.
 pub(crate) struct Running {
@@ -75,7 +79,7 @@ impl Running {
 
     /// Waits until the server has stopped by itself.
     pub(crate) async fn failed(mut self) -> Exit {
-        let failed = tokio::time::timeout(std::time::Duration::from_secs(20), self.server.failed()).await;
+        let failed = tokio::time::timeout(PATIENCE, self.server.failed()).await;
         failed.expect("it stops")
     }
 
@@ -100,6 +104,8 @@ pub(crate) fn settings() -> Settings {
             checkpoint_log_bytes: 1 << 20,
             url: "http://127.0.0.1:0".into(),
             trailing_log_bytes: 64 << 20,
+            leader_wait: LONG,
+            propose_timeout: LONG,
             // Disable the check for free disk space, so that the tests do not depend on this machine's disk.
             disk_low: Room::Bytes(0),
             disk_critical: Room::Bytes(0),
@@ -113,8 +119,8 @@ pub(crate) fn settings() -> Settings {
         http: HttpSettings {
             addr: "127.0.0.1:0".parse().expect("an address"),
             client_addr: None,
-            header_timeout: Millis(5_000),
-            body_timeout: Millis(30_000),
+            header_timeout: LONG,
+            body_timeout: LONG,
             idle_timeout: Millis(120_000),
             header_bytes_max: 32 << 10,
             connections_max: 10_000,
@@ -186,6 +192,13 @@ pub(crate) fn settings() -> Settings {
             sso: None,
         },
     }
+}
+
+/// Settings of a server whose clock only the test advances, and that clock.
+pub(crate) fn settings_with_clock() -> (Settings, Clock) {
+    let (mut settings, clock) = (settings(), Clock::manual());
+    settings.node.clock = clock.clone();
+    (settings, clock)
 }
 
 /// Settings of a server with its data on disk.

@@ -50,9 +50,7 @@ async fn a_repeat_names_a_task_that_was_deleted() {
     let client = server.client();
     let id = client.create(task(1, 1)).await;
     client.post("/queues/mail/purge", json!({"confirm": "mail"})).await.expect(202);
-    while client.get(&format!("/v1/codeq/tasks/{id}")).await.status != 404 {
-        tokio::task::yield_now().await;
-    }
+    client.until_gone(&id).await;
     let again = repeat(&client, &task(1, 1).to_string()).await;
     assert_eq!((text(&again, "id"), &again["payload"]), (&*id, &task(1, 1)["payload"]));
     assert_eq!(client.depths("mail").await, [0, 0, 0, 0]);

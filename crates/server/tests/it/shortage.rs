@@ -1,9 +1,9 @@
 //! Requests other than creations that could fill the memory or the disk.
 
 use cluster::Room;
+use harness::until;
 use serde_json::json;
 
-use crate::backups::until;
 use crate::client::{Client, text};
 use crate::server::{Running, settings, settings_in};
 
@@ -103,7 +103,7 @@ async fn a_full_disk_accepts_only_small_results() {
     (full.limits.body_bytes_max, full.limits.result_bytes_max) = (usize::MAX >> 1, usize::MAX >> 1);
     let server = Running::start(full).await;
     let client = server.client();
-    until("the alarm is raised", async || server.node().lacks_room().is_some()).await;
+    until("the alarm is raised", async || server.node().lacks_room(), Option::is_some).await;
     let (_, total) = server.node().disk_space().expect("it is measured");
 
     let task = client.post("/tasks/claim", json!({"leaseSeconds": 600})).await.expect(200);

@@ -1,8 +1,11 @@
 //! A planned stop: waiting requests end with `draining`, active requests complete, and new ones are refused.
 
+use base::Millis;
+use config::settings::Settings;
+use harness::PATIENCE;
 use serde_json::json;
 
-use crate::server::{Running, settings, settings_in};
+use crate::server::{LONG, Running, settings, settings_in};
 
 /// Goal: waiting requests end with `draining` at once. A request whose body is still arriving is served. Idle
 /// connections are closed, and new ones are refused. Changes that were acknowledged during the stop are present
@@ -11,7 +14,7 @@ use crate::server::{Running, settings, settings_in};
 async fn a_stop_loses_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("data");
-    let server = Running::start(settings_in(&path)).await;
+    let server = Running::start(Settings { drain_timeout: LONG, ..settings_in(&path) }).await;
     let client = server.client();
     let id = client.create(json!({"command": "mail", "payload": 1})).await;
     client.post("/tasks/claim", json!({"leaseSeconds": 600})).await.expect(200);
@@ -61,7 +64,9 @@ async fn a_stop_loses_nothing() {
 #[tokio::test]
 async fn a_stop_takes_no_longer_than_it_may() {
     let mut quick = settings();
-    quick.drain_timeout = base::Millis(100);
+    quick.drain_timeout = Millis(100);
+    quick.http.body_timeout = Millis(3_600_000);
+    quick.http.idle_timeout = Millis(3_600_000);
     let server = Running::start(quick).await;
     let client = server.client();
     let mut stuck = client.connect().await;
@@ -71,7 +76,5 @@ async fn a_stop_takes_no_longer_than_it_may() {
         )
         .await;
     stuck.asked_to_continue().await;
-    let before = std::time::Instant::now();
-    server.stop().await;
-    assert!(before.elapsed() < std::time::Duration::from_secs(10));
+    tokio::time::timeout(PATIENCE, server.stop()).await.expect("it does not wait for the body");
 }

@@ -1,5 +1,6 @@
 //! Streams of cluster events, until the client disconnects or the server stops.
 
+use harness::until;
 use serde_json::Value;
 
 use crate::client::Connection;
@@ -73,14 +74,7 @@ async fn streams_are_limited() {
     let refused = running.client().get("/cluster/monitor").await;
     assert_eq!((refused.status, refused.expect(503)["code"].clone()), (503, Value::from("overloaded")));
     drop(streams);
-    let freed = async {
-        loop {
-            let mut stream = following(&running, "/cluster/monitor", &[]).await;
-            if stream.until("\r\n\r\n").await.starts_with("HTTP/1.1 200") {
-                return;
-            }
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(20), freed).await.expect("there is room again");
+    let head = async || following(&running, "/cluster/monitor", &[]).await.until("\r\n\r\n").await;
+    until("there is room again", head, |head| head.starts_with("HTTP/1.1 200")).await;
     running.stop().await;
 }

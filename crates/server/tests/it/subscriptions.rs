@@ -1,5 +1,6 @@
 //! Subscriptions to queues: their life, and the notifications of ready tasks.
 
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::client::text;
@@ -20,17 +21,8 @@ async fn ready_tasks_are_announced() {
         receivers.push(receiver);
     }
     let active = |command: &str| format!("codeq_subscriptions_active{{command=\"{command}\"}}");
-    while client
-        .get("/metrics")
-        .await
-        .text()
-        .lines()
-        .filter(|line| line.starts_with("codeq_subscriptions_active{"))
-        .count()
-        < 3
-    {
-        tokio::task::yield_now().await;
-    }
+    let count = async || client.get("/metrics").await.text().matches("\ncodeq_subscriptions_active{").count();
+    until("all subscriptions are active", count, |count| *count >= 3).await;
     assert_eq!(client.metric(&active("*")).await, 1.0);
     client.create(json!({"command": "mail", "payload": 1})).await;
     for receiver in &mut receivers[..2] {

@@ -1,7 +1,5 @@
 //! Topics: the policies of queues, set through the API and enforced on tasks.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::client::{Client, Response};
@@ -31,16 +29,6 @@ async fn complete(client: &Client, task: &Value) {
     let path = format!("/tasks/{}/result", task["id"].as_str().expect("an id"));
     let body = json!({"status": "COMPLETED", "result": {}, "leaseToken": task["leaseToken"]});
     client.post(&path, body).await.expect(200);
-}
-
-/// Waits until a task is in this state.
-async fn until(client: &Client, id: &str, state: &str) {
-    let wait = async {
-        while client.task(id).await["state"] != state {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), wait).await.expect("the task reaches the state");
 }
 
 /// Goal: a policy is created, changed, listed and deleted, keeps its version over a restart, and a change of another
@@ -128,7 +116,7 @@ async fn new_tasks_follow_the_policy() {
         assert_eq!((&claimed["id"], &claimed["attempts"]), (&json!(id), &json!(attempt)));
         client.post(&format!("/tasks/{id}/nack"), json!({"delaySeconds": 0.001})).await.expect(200);
         let state = if attempt < 3 { "READY" } else { "DEAD" };
-        until(&client, id, state).await;
+        client.until_state(id, state).await;
     }
     assert_eq!(client.task(id).await["deadLetterTopic"], "dead");
     for (topic, count) in [("dead", 1), ("other", 0)] {

@@ -8,6 +8,7 @@ use auth::AuthSettings;
 use base::Millis;
 use config::settings::{Secrets, Settings, Targets, WebhookSettings};
 use config::signing::Secret;
+use harness::{PATIENCE, until};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -75,7 +76,7 @@ impl Receiver {
 
     /// The next call.
     pub(crate) async fn call(&mut self) -> Received {
-        let call = tokio::time::timeout(std::time::Duration::from_secs(30), self.calls.recv()).await;
+        let call = tokio::time::timeout(PATIENCE, self.calls.recv()).await;
         call.expect("a call arrives").expect("the receiver is running")
     }
 
@@ -136,12 +137,9 @@ fn patient(settings: Settings) -> Settings {
 
 /// Waits until the results that `query` selects meet a condition.
 async fn until_listed(client: &Client, query: &str, is_met: impl Fn(&[Value]) -> bool) {
-    loop {
-        let page = client.get(&format!("/v1/codeq/webhooks?consistency=linearizable&{query}")).await.expect(200);
-        if is_met(page["webhooks"].as_array().expect("a list")) {
-            return;
-        }
-    }
+    let path = format!("/v1/codeq/webhooks?consistency=linearizable&{query}");
+    let page = async || client.get(&path).await.expect(200);
+    until("the list is as expected", page, |page| is_met(page["webhooks"].as_array().expect("a list"))).await;
 }
 
 async fn create(client: &Client, url: &str) -> String {
@@ -156,15 +154,12 @@ async fn complete(client: &Client, id: &str) {
 
 /// Waits for this number of entries of a type in the history of a task.
 async fn until_noted(client: &Client, id: &str, name: &str, count: usize) -> Value {
-    loop {
+    let found = async || {
         let history = client.get(&format!("/v1/codeq/tasks/{id}/history")).await.expect(200);
         let entries = history["entries"].as_array().expect("there are entries");
-        let found: Vec<&Value> = entries.iter().filter(|entry| entry["type"] == name).collect();
-        if found.len() >= count {
-            return found[count - 1].clone();
-        }
-        tokio::task::yield_now().await;
-    }
+        entries.iter().filter(|entry| entry["type"] == name).cloned().collect::<Vec<Value>>()
+    };
+    until(name, found, |found| found.len() >= count).await.swap_remove(count - 1)
 }
 
 /// Goal: the receiver gets the result of a task with all headers, also after failed tries, and the outcome is in the
@@ -381,7 +376,7 @@ async fn a_receiver_that_is_down_for_an_hour_gets_every_result() {
         }
     }
     let client = server.client();
-    while client.get(&format!("/v1/codeq/tasks/{}", ids[11])).await.status != 404 {}
+    client.until_gone(&ids[11]).await;
     let mut receiver = Receiver::on(socket.listen(64).unwrap(), &[204]);
     let mut arrived = Vec::new();
     while arrived.len() < ids.len() {
@@ -435,7 +430,7 @@ async fn a_failed_result_outlives_its_task() {
     until_listed(&client, "", |all| all[0]["tries"] == 1).await;
     clock.advance(Millis(2 * kept.0));
     until_listed(&client, "", |all| all[0]["tries"] == 2).await;
-    while client.get(&format!("/v1/codeq/tasks/{id}")).await.status != 404 {}
+    client.until_gone(&id).await;
     clock.advance(kept);
     until_listed(&client, "state=FAILED", |all| all.len() == 1).await;
     client.post(&format!("/tasks/{id}/redeliver"), json!({})).await.expect(202);

@@ -1,6 +1,7 @@
 //! What the server knows of workers, and what happens when one is gone before it has read its tasks.
 
 use cluster::{Freshness, Operations};
+use harness::until;
 use proto::worker::{Hello, Ready, Result as Done, ServerEvent, WorkerEvent};
 use queue::op::{Claim, ClaimOrder};
 use queue::{Op, Query, TaskId, codec};
@@ -46,12 +47,8 @@ const PROFILE: &str = "host=web.example, slots=8, run=5f3a9c01";
 
 /// Returns the only listed process, as soon as `waiting` of its claims wait.
 async fn process(client: &Client, waiting: u64) -> Value {
-    loop {
-        let listed = client.get("/v1/codeq/workers").await.expect(200);
-        if listed["workers"][0]["instances"][0]["waiting"] == waiting {
-            return listed["workers"][0]["instances"][0].clone();
-        }
-    }
+    let listed = async || client.get("/v1/codeq/workers").await.expect(200)["workers"][0]["instances"][0].clone();
+    until("the claims wait", listed, |process| process["waiting"] == waiting).await
 }
 
 /// Goal: a drain ends the waiting claim of a process and refuses its later ones. The process can finish its task, and
@@ -157,7 +154,7 @@ async fn a_reply_that_is_never_read_is_given_back() {
     let mut operations = Operations::default();
     operations.push(|bytes| codec::encode(&Op::Claim(claim), bytes));
     let unread = node.submit(shard, operations, None, on_lane);
-    while client.task(&id).await["state"] != "LEASED" {}
+    client.until_state(&id, "LEASED").await;
     // A lane delivers in order, so the reply to the claim is in its channel after this one.
     node.ask(shard, Query::Policy, Freshness::Linearizable, None, on_lane).await.expect("it is answered");
     drop(unread);

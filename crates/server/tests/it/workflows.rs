@@ -1,6 +1,7 @@
 //! Batches that grow, nest and continue after failures, their lists and results, and the saved state of tasks.
 
 use config::settings::Settings;
+use harness::until;
 use serde_json::{Value, json};
 
 use crate::batches::{show, work};
@@ -84,7 +85,7 @@ async fn a_task_adds_its_children_once() {
     assert_eq!(results[3]["childBatchId"], branch["batchId"]);
     assert_eq!(list(&client, "").await.len(), 2);
     assert_eq!(list(&client, &format!("parentId={}&state=SUCCEEDED", text(&batch, "batchId"))).await, ["branch"]);
-    while client.metric("codeq_batches_open").await != 1.0 {}
+    client.until_metric("codeq_batches_open", 1.0).await;
     server.stop().await;
 }
 
@@ -160,7 +161,7 @@ async fn a_batch_is_redriven_with_its_children() {
     }
     let input = work(&client, "cleanup", &json!({})).await["dependsOn"][0].clone();
     assert_eq!((text(&input, "state"), input.get("resultOmitted")), ("FAILED", None));
-    while show(&client, &batch, "").await["state"] != "FAILED" {}
+    until("the batch ends", || show(&client, &batch, ""), |shown| shown["state"] == "FAILED").await;
     for query in ["search=nightly", "name=Nightly%20Import&state=FAILED", "label=region:eu"] {
         assert_eq!(list(&client, query).await, ["Nightly Import"], "{query}");
     }
@@ -170,7 +171,7 @@ async fn a_batch_is_redriven_with_its_children() {
     for _ in 0..2 {
         assert!(work(&client, "work", &json!({})).await["batchId"].is_string());
     }
-    while show(&client, &batch, "").await["state"] != "SUCCEEDED" {}
+    until("the batch ends", || show(&client, &batch, ""), |shown| shown["state"] == "SUCCEEDED").await;
     assert_eq!(client.depths("work").await, [0; 4]);
     let cancelled = client.post("/batches", json!({"open": true})).await.expect(201);
     let path = format!("/batches/{}", text(&cancelled, "batchId"));

@@ -122,10 +122,12 @@ mod tests {
         write(&mut checkpoint, "new");
         outgoing.read_at(0, &mut [0; 10_000]).expect("there is room");
         assert!(!checkpoint.copy_log().expect("it runs").is_copied);
-        while !checkpoint.copy_log().expect("it runs").is_copied {
+        let revoke = || {
             checkpoint.pins.revoke_below(0);
-            std::thread::yield_now();
-        }
+            anyhow::ensure!(checkpoint.copy_log()?.is_copied, "the transfer keeps changes in the log");
+            Ok(())
+        };
+        harness::eventually(harness::PATIENCE, revoke).expect("the transfer ends");
         let error = outgoing.read_at(2_000_000, &mut [0; 100]).expect_err("it is revoked");
         assert!(error.to_string().contains("nearly filled the disk"), "{error}");
     }
