@@ -141,7 +141,7 @@ class Server:
 
         status, answer = until(look, f"{self.url} answers GET {path}")
         expect(status == 200, f"GET {path}: status {status}, {answer}")
-        return answer
+        return dict(answer)
 
     def post(self, path: str, body: Json) -> Json:
         """Sends a POST request and returns the JSON answer."""

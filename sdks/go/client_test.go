@@ -85,11 +85,12 @@ func TestTaskOptions(t *testing.T) {
 }
 
 func TestTimeout(t *testing.T) {
+	t.Parallel()
 	release := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }))
 	defer server.Close()
 	defer close(release)
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), limit(50*time.Millisecond))
 	defer cancel()
 	_, err := codeq.New(codeq.Endpoints(server.URL)).Create(ctx, "mail", 1)
 	if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, codeq.OutcomeUnknown) {
@@ -99,16 +100,17 @@ func TestTimeout(t *testing.T) {
 
 // TestWaitAfterRestart checks that the time for which a server held a request does not count as time for retries.
 func TestWaitAfterRestart(t *testing.T) {
+	t.Parallel()
 	var calls atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, _ *http.Request) {
 		if calls.Add(1) == 1 {
-			time.Sleep(600 * time.Millisecond)
+			time.Sleep(limit(600 * time.Millisecond))
 			panic(http.ErrAbortHandler)
 		}
 		_, _ = io.WriteString(writer, `{"task":{"id":"x","state":"COMPLETED"},"result":{"status":"COMPLETED","result":{"value":[7]}}}`)
 	}))
 	defer server.Close()
-	client := codeq.New(codeq.Endpoints(server.URL), codeq.RetryFor(500*time.Millisecond))
+	client := codeq.New(codeq.Endpoints(server.URL), codeq.RetryFor(limit(500*time.Millisecond)))
 	if numbers, err := codeq.Await[[]int](context.Background(), client, "x"); err != nil || len(numbers) != 1 || numbers[0] != 7 {
 		t.Errorf("expected [7], found %v, %v", numbers, err)
 	}

@@ -94,7 +94,7 @@ func TestWorkerRepeatsUnknownOutcomesAtOnce(t *testing.T) {
 		}
 	})
 	tasks := must(client.CreateMany(context.Background(), []codeq.NewTask{{Queue: "a"}, {Queue: "a"}}))
-	start(t, client, codeq.Slots(2), codeq.Lease(6*time.Second), codeq.Consume("a", func(context.Context, any) error {
+	start(t, client, codeq.Slots(2), codeq.Lease(limit(6*time.Second)), codeq.Consume("a", func(context.Context, any) error {
 		<-end
 		return nil
 	}))

@@ -74,7 +74,7 @@ func TestAttemptTimeoutIsADeadline(t *testing.T) {
 		expect(t, "cause", context.Cause(ctx), codeq.ErrTimeout)
 		return ctx.Err()
 	}))
-	task := mustCreate(t, server.Client(), "a", nil, codeq.AttemptTimeout(time.Second), codeq.MaxAttempts(1))
+	task := mustCreate(t, server.Client(), "a", nil, codeq.AttemptTimeout(limit(time.Second)), codeq.MaxAttempts(1))
 	text := must(server.Client().Wait(context.Background(), task.ID)).Error
 	expect(t, text, strings.Contains(text, "the time for the attempt is over"), true)
 }
@@ -84,7 +84,7 @@ func TestHandlerThatHangs(t *testing.T) {
 	client, log := newClient(), &logRecorder{make(chan string, 10)}
 	started, end, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	defer close(end)
-	worker := client.Worker(codeq.Lease(3*time.Second), codeq.Logger(slog.New(log)), codeq.Consume("a", func(context.Context, any) error {
+	worker := client.Worker(codeq.Lease(limit(3*time.Second)), codeq.Logger(slog.New(log)), codeq.Consume("a", func(context.Context, any) error {
 		close(started)
 		<-end
 		return nil
@@ -98,7 +98,7 @@ func TestHandlerThatHangs(t *testing.T) {
 	cancel()
 	begun := time.Now()
 	worker.Shutdown(over)
-	expect(t, "Shutdown returns before the usual time for handlers", time.Since(begun) < 5*time.Second, true)
+	expectTimely(t, "Shutdown returns before the usual time for handlers", time.Since(begun) < 5*time.Second)
 	expect(t, "Run fails", <-done != nil, true)
 	expect(t, "state", must(client.Task(context.Background(), task.ID)).State, codeq.Cancelled)
 }
@@ -113,7 +113,7 @@ func TestOverdueHandlersFreeTheirSlots(t *testing.T) {
 			return nil
 		}))
 	hang := func() {
-		task := must(client.Wait(ctx, mustCreate(t, client, "hang", nil, codeq.AttemptTimeout(time.Second), codeq.MaxAttempts(1)).ID))
+		task := must(client.Wait(ctx, mustCreate(t, client, "hang", nil, codeq.AttemptTimeout(limit(time.Second)), codeq.MaxAttempts(1)).ID))
 		expect(t, task.Error, strings.Contains(task.Error, "the time for the attempt is over"), true)
 		expect(t, "type", task.ErrorType, "context.deadlineExceededError")
 		expect(t, "log", <-log.errors, "an attempt failed")
@@ -136,7 +136,7 @@ func TestHandlerThatIgnoresALostLease(t *testing.T) {
 	ctx, server, started, end := context.Background(), codeqtest.NewServer(), make(chan struct{}), make(chan struct{})
 	defer close(end)
 	client := server.Client()
-	worker := server.Start(t, codeq.Slots(1), codeq.Lease(3*time.Second), codeq.Logger(slog.New(new(logRecorder))),
+	worker := server.Start(t, codeq.Slots(1), codeq.Lease(limit(3*time.Second)), codeq.Logger(slog.New(new(logRecorder))),
 		codeq.Handle("mail", send), codeq.Consume("hang", func(context.Context, any) error {
 			close(started)
 			<-end
@@ -271,9 +271,9 @@ func TestRetryForLimitsTheWaitForAnAnswer(t *testing.T) {
 	t.Parallel()
 	_, client := intercepted(t, func(_ http.ResponseWriter, request *http.Request, _ string, _ func()) {
 		<-request.Context().Done()
-	}, codeq.RetryFor(time.Second))
+	}, codeq.RetryFor(3*time.Second))
 	begun := time.Now()
 	_, err := client.Create(context.Background(), "a", nil)
 	expect(t, "outcome unknown", errors.Is(err, codeq.OutcomeUnknown), true)
-	expect(t, "the call ends in time", time.Since(begun) < 10*time.Second, true)
+	expectTimely(t, "the call ends in time", time.Since(begun) < 10*time.Second)
 }

@@ -129,7 +129,7 @@ func TestLogsOfHandlersThatDoNotReturn(t *testing.T) {
 	}))
 	failure := make(chan error)
 	go func() { failure <- worker.Run(context.Background()) }()
-	overdue := mustCreate(t, client, "a", nil, codeq.AttemptTimeout(2*time.Second), codeq.MaxAttempts(1))
+	overdue := mustCreate(t, client, "a", nil, codeq.AttemptTimeout(limit(2*time.Second)), codeq.MaxAttempts(1))
 	expect(t, "overdue", logOf(client, overdue), "1:@hangs\n")
 	released := mustCreate(t, client, "a", nil)
 	<-started

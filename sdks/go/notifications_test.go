@@ -59,12 +59,11 @@ func TestEventsOfAServer(t *testing.T) {
 	client, queue := realServer(t)
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	go func() {
-		// The stream has only the events after its start.
-		for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-			_, _ = client.Create(ctx, queue, nil)
-		}
-	}()
+	// The stream has only the events after its start.
+	go until(func() bool {
+		_, _ = client.Create(ctx, queue, nil)
+		return ctx.Err() != nil
+	})
 	err := client.Events(ctx, codeq.EventFilter{Queues: []string{queue}}, func(event codeq.Event) error {
 		expect(t, "event", event.Type+" "+event.Queue, "task.created "+queue)
 		return io.EOF

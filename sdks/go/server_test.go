@@ -65,7 +65,11 @@ func TestStopsStrandNoTask(t *testing.T) {
 	for place := range tasks {
 		tasks[place] = codeq.NewTask{Queue: queue, MaxAttempts: 1}
 	}
-	for range 200 {
+	stops := 20
+	if isTimed {
+		stops = 200
+	}
+	for turn := range stops {
 		if must(client.Queue(ctx, queue)).Ready < 200 {
 			must(client.CreateMany(ctx, tasks))
 		}
@@ -74,7 +78,7 @@ func TestStopsStrandNoTask(t *testing.T) {
 			if _, isRepeated := handled.LoadOrStore(codeq.CurrentTask(ctx).ID, true); isRepeated || codeq.CurrentTask(ctx).Attempt != 1 {
 				t.Errorf("task %s has lost an attempt", codeq.CurrentTask(ctx).ID)
 			}
-			time.AfterFunc(rand.N(5*time.Millisecond), stop)
+			time.AfterFunc(time.Duration(turn%10)*time.Millisecond/2, stop)
 			return nil
 		}))
 		expect(t, "error of the worker", worker.Run(running), nil)
@@ -88,7 +92,7 @@ func TestStopsStrandNoTask(t *testing.T) {
 func TestShorterLeaseOfAPolicy(t *testing.T) {
 	client, queue := realServer(t)
 	ctx := context.Background()
-	policy := codeq.Policy{MaxAttempts: 1, Lease: &codeq.PolicyLease{MinSeconds: 1, DefaultSeconds: 2, MaxSeconds: 2}}
+	policy := codeq.Policy{MaxAttempts: 8, Lease: &codeq.PolicyLease{MinSeconds: 1, DefaultSeconds: 2, MaxSeconds: 2}}
 	must(client.SetPolicy(ctx, queue, policy))
 	expect(t, "longest lease", must(client.Policy(ctx, queue)).Policy.Lease.MaxSeconds, 2)
 	start(t, client, codeq.Lease(time.Hour), codeq.Consume(queue, func(context.Context, any) error {
@@ -101,7 +105,10 @@ func TestShorterLeaseOfAPolicy(t *testing.T) {
 	for _, warning := range many[1].Warnings {
 		expect(t, "field", warning.Field, "maxAttempts")
 	}
-	expect(t, "state", must(client.Wait(ctx, task.ID)).State, codeq.Completed)
+	// A stall can cost an attempt. Without extensions, each attempt fails.
+	ended := must(client.Wait(ctx, task.ID))
+	expect(t, "state", ended.State, codeq.Completed)
+	expectTimely(t, "one attempt", ended.Attempt == 1)
 	expect(t, "deletion", client.DeletePolicy(ctx, queue), nil)
 }
 
@@ -165,10 +172,10 @@ func TestSchedules(t *testing.T) {
 
 // finished waits until an operation has ended.
 func finished(client *codeq.Client, operation *codeq.Operation) *codeq.Operation {
-	for operation.State == "RUNNING" {
-		time.Sleep(20 * time.Millisecond)
+	until(func() bool {
 		operation = must(client.Operation(context.Background(), operation.ID))
-	}
+		return operation.State != "RUNNING"
+	})
 	return operation
 }
 

@@ -155,6 +155,7 @@ func TestInterruptions(t *testing.T) {
 		{"stop", func(_ *codeq.Client, _ string, end context.CancelFunc) { end() }, codeq.ErrStopping, codeq.Ready},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
 			ctx, end := context.WithCancel(context.Background())
 			defer end()
 			client := newClient()
@@ -165,7 +166,7 @@ func TestInterruptions(t *testing.T) {
 				causes <- context.Cause(ctx)
 				return ctx.Err()
 			}
-			worker := client.Worker(codeq.Consume("long", long), codeq.Lease(300*time.Millisecond), codeq.Grace(10*time.Millisecond))
+			worker := client.Worker(codeq.Consume("long", long), codeq.Lease(limit(300*time.Millisecond)), codeq.Grace(10*time.Millisecond))
 			go func() { done <- worker.Run(ctx) }()
 			if _, err := client.Create(ctx, "long", nil); err != nil {
 				t.Fatal(err)
@@ -232,7 +233,7 @@ func TestSignals(t *testing.T) {
 		server := codeqtest.NewServer()
 		web := httptest.NewServer(server)
 		defer web.Close()
-		length := time.Duration(signals*signals*signals) * time.Second
+		length := map[int]time.Duration{1: time.Second, 2: time.Hour}[signals]
 		if _, err := server.Client().Create(context.Background(), "long", length); err != nil {
 			t.Fatal(err)
 		}

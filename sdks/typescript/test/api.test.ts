@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codeq, type CodeqError, type Job, verifyWebhook, type Warning } from "../src/index.js";
 import { all, startFake, startServer } from "./server.js";
+import { until } from "./time.js";
 
 const secret = "a secret that is long enough for the server";
 const quiet = { onEvent: () => undefined };
@@ -166,7 +167,7 @@ test("a result has files, and reaches a webhook with a signature", async () => {
   assert.throws(() => verifyWebhook(body, { secret, headers, toleranceMs: 0 }), /differs from this clock/);
   assert.deepEqual((await codeq.artifacts.list(task.id)).map(({ name, size }) => [name, size]), [["out/a.bin", 3]]);
   assert.deepEqual(await codeq.artifacts.download(task.id, "out/a.bin"), content);
-  while ((await all(codeq.webhooks.list({ queue: "files", state: "FAILED" }))).length === 0) await sleep(50);
+  await until("the delivery has failed", async () => (await all(codeq.webhooks.list({ queue: "files", state: "FAILED" }))).length);
   assert.equal(await codeq.webhooks.redeliverMany({ queue: "files", finishedBefore: new Date(1000) }), 0);
   assert.equal(await codeq.webhooks.redeliverMany({ queue: "files", urlPrefix: receiver.url }), 1);
   assert.equal((await codeq.webhooks.redeliver(task.id)).taskId, task.id);

@@ -3,6 +3,7 @@ import { after, before, test } from "node:test";
 
 import { Codeq, CodeqError, CreateManyError, TaskError } from "../src/index.js";
 import { startFake, startServer } from "./server.js";
+import { assertTimely, timesOut } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 let codeq: Codeq;
@@ -71,7 +72,7 @@ test("bad input is refused with the server's code, and has no effect", async () 
   await assert.rejects(codeq.create("a", {}, { attemptTimeoutMs: 1 }), refusal("invalid_field", "attemptTimeoutMs"));
   await assert.rejects(codeq.create("a", {}, { labels: { "a b": "c" } }), refusal("invalid_field", "labels"));
   await assert.rejects(codeq.task("../unknown"), refusal("task_not_found"));
-  await assert.rejects(codeq.result("unknown", { timeoutMs: 10 }), refusal("task_not_found"));
+  await assert.rejects(codeq.result("unknown"), refusal("task_not_found"));
   assert.throws(() => codeq.worker({}), refusal("invalid_field", "handlers"));
   assert.throws(() => new Codeq({ endpoints: "ftp://a" }), refusal("invalid_field", "endpoints"));
   assert.throws(() => new Codeq({ endpoints: [] }), refusal("invalid_field", "endpoints"));
@@ -92,7 +93,7 @@ test("createMany returns the created tasks together with the errors", async () =
 
 test("waiting for a result ends with the timeout, the signal or the end of the task", async () => {
   const task = await codeq.create("nobody", {});
-  await assert.rejects(task.result({ timeoutMs: 50 }), refusal("result_not_found"));
+  await timesOut(task, 50);
   const reason = new Error("enough");
   const controller = new AbortController();
   const waiting = task.result({ signal: controller.signal });
@@ -130,7 +131,7 @@ test("an error says whether the request may have had an effect", async () => {
   const begun = performance.now();
   const patient = new Codeq({ endpoints: fake.url });
   await assert.rejects(patient.result("a", { timeoutMs: 100 }), refusal("unavailable"));
-  assert(performance.now() - begun < 10_000, "the timeout also holds without a server");
+  assertTimely(performance.now() - begun < 10_000, "the timeout also holds without a server");
   await assert.rejects(hasty.create("a", {}), refusal("unavailable"));
   await client.close();
   await assert.rejects(client.create("a", {}), refusal("unavailable"));

@@ -6,6 +6,7 @@ import { after, before, test } from "node:test";
 
 import { Codeq } from "../src/index.js";
 import { startServer } from "./server.js";
+import { LONGEST_MS, timesOut } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 before(async () => { server = await startServer(); });
@@ -23,7 +24,7 @@ const PROGRAM = `
   new Codeq().worker({ [name]: gate }, { instance: name, concurrency: 2, graceMs: 0, stopOnSignals: true });`;
 
 for (const end of ["finish", "signal"]) {
-  test(`a drained worker outlasts its grace period, and exits with 0 after the ${end}`, { timeout: 120_000 }, async (t) => {
+  test(`a drained worker outlasts its grace period, and exits with 0 after the ${end}`, { timeout: LONGEST_MS }, async (t) => {
     await using codeq = new Codeq({ endpoints: server.url });
     const worker = spawn(process.execPath, ["--input-type=module", "--eval", PROGRAM, end], { env: { CODEQ_ENDPOINTS: server.url } });
     t.after(() => worker.kill("SIGKILL"));
@@ -33,7 +34,7 @@ for (const end of ["finish", "signal"]) {
     const { instance, slots, draining, canDrain } = await codeq.queues.drainWorker(end);
     assert.deepEqual([instance, slots, draining, canDrain], [end, 2, true, true]);
     assert.match(String(await once(worker.stderr, "data")), /an operator drains this worker/);
-    await assert.rejects(task.result({ timeoutMs: 500 }), { code: "result_not_found" });
+    await timesOut(task, 500);
     if (end === "signal") worker.kill("SIGTERM");
     else worker.stdin.end();
     assert.deepEqual(await exited, [0, null]);

@@ -8,11 +8,12 @@ import { test, type TestContext } from "node:test";
 import { Codeq } from "../src/index.js";
 import { isLoss, itemPauseMs, pauseAfterLossMs } from "../src/repeat.js";
 import { startFake } from "./server.js";
+import { LONGEST_MS } from "./time.js";
 
 const HOUR_MS = 3_600_000;
 const UNKNOWN = { status: 504, code: "outcome_unknown", definite: false, retryAfterMs: HOUR_MS };
 const OVERLOADED = { status: 503, code: "overloaded", definite: true, retryAfterMs: HOUR_MS };
-const LIMIT = { timeout: 120_000 };
+const LIMIT = { timeout: LONGEST_MS };
 
 type Reply = { status?: number } & Record<string, unknown>;
 
@@ -65,7 +66,7 @@ test("a task of a batch with an unknown outcome is sent again at once, one time"
 });
 
 test("a worker repeats claims, extensions and results with an unknown outcome at once", LIMIT, async (t) => {
-  const tasks = ["first", "second"].map((id) => ({ id, command: "a", leaseToken: id, leaseMs: 6_000 }));
+  const tasks = ["first", "second"].map((id) => ({ id, command: "a", leaseToken: id, leaseMs: 18_000 }));
   const claimed: number[] = [];
   const reported = new Set<string>();
   let hasLostExtension = false;

@@ -50,7 +50,7 @@ export async function act(what: string, job: Job): Promise<{ place: string; atte
   }
   await job.progress(50);
   if (what === "hang") block(Infinity);
-  if (what === "sleep") await sleep(60_000, undefined, { signal: job.signal });
+  if (what === "sleep") await sleep(600_000, undefined, { signal: job.signal });
   return { place: `${process.pid}:${threadId}`, attempt: job.attempt };
 }
 

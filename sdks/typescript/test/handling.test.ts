@@ -15,6 +15,7 @@ import { Codeq, type Item, type Job, many, PermanentError } from "../src/index.j
 import { tracing } from "../src/opentelemetry.js";
 import { TestCodeq } from "../src/testing.js";
 import { all, startFake, startServer } from "./server.js";
+import { timesOut } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 before(async () => { server = await startServer(); });
@@ -34,7 +35,7 @@ test("400 waits for results leave connections for other calls", async () => {
   const numbers = [...Array(400).keys()];
   const results = Promise.all((await codeq.createMany("waits", numbers)).map((task) => task.result()));
   const last = await codeq.create("nobody", 0);
-  await assert.rejects(last.result({ timeoutMs: 600 }), { code: "result_not_found" });
+  await timesOut(last, 600);
   await assert.rejects(codeq.result("unknown"), { code: "task_not_found" });
   await assert.rejects(last.result({ signal: AbortSignal.timeout(10) }), { name: "TimeoutError" });
   codeq.worker({ waits: (value: number) => value });

@@ -5,12 +5,12 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test, type TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codeq, isolated, type IsolationOptions, type WorkerEvent } from "../src/index.js";
 import { detailsOf } from "../src/stacks.js";
 import type { act } from "./handlers.js";
 import { startServer } from "./server.js";
+import { LONGEST_MS, until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 before(async () => { server = await startServer(); });
@@ -121,7 +121,7 @@ test("the import has its own time limit", async (t) => {
   assert.deepEqual(await (await codeq.create("slow-import", 0, once)).result(), { value: "done" });
 });
 
-test("the processes of a killed handler end with it", { timeout: 120_000 }, async (t) => {
+test("the processes of a killed handler end with it", { timeout: LONGEST_MS }, async (t) => {
   const listener = createServer().listen(0, "127.0.0.1");
   t.after(() => listener.close());
   await event(listener, "listening");
@@ -143,7 +143,7 @@ test("a worker that stops returns the tasks of processes, also of one that hangs
   // With a free slot, a claim that is under way could get a returned task, which the worker would return again.
   const worker = codeq.worker({ stopped: handler({ killMs: 500 }) }, { concurrency: 2 });
   const tasks = await codeq.createMany("stopped", ["sleep", "hang"]);
-  for (const { id } of tasks) while ((await codeq.task(id)).progress !== 50) await sleep(50);
+  for (const { id } of tasks) await until("the handler runs", async () => (await codeq.task(id)).progress === 50);
   assert.equal((await worker.stop({ graceMs: 0 })).released, 2);
   for (const { id } of tasks) assert.equal((await codeq.task(id)).attempts, 0);
 });

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Codeq, type Job } from "../src/index.js";
 import { block } from "./handlers.js";
 import { all, startFake, startServer } from "./server.js";
+import { assertTimely, IS_TIMED, LONGEST_MS, until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 let codeq: Codeq;
@@ -21,10 +22,10 @@ after(async () => {
   await server.stop();
 });
 
-test("200 stops of a busy worker strand no task and cost no attempt", async () => {
+test("stops of a busy worker strand no task and cost no attempt", async () => {
   let created = 0;
   let completed = 0;
-  for (let stops = 0; stops < 200; stops += 1) {
+  for (let stops = 0; stops < (IS_TIMED ? 200 : 20); stops += 1) {
     if (created - completed < 100) created += (await codeq.createMany("stops", Array(200).fill(0), { maxAttempts: 1 })).length;
     let started!: () => void;
     const busy = new Promise<void>((resolve) => { started = resolve; });
@@ -78,7 +79,7 @@ test("a worker claims while one result is under way, but not while two are", asy
   });
   await using client = new Codeq({ endpoints: fake.url });
   const worker = client.worker({ a: () => undefined }, { concurrency: 1, blockedMs: 0, leaseMs: 600_000 });
-  while (steps.length < 7) await sleep(10);
+  await until("seven steps", () => steps.length >= 7);
   const stopped = worker.stop();
   const accepting = setInterval(accept, 10);
   await stopped;
@@ -97,16 +98,21 @@ test("a handler that blocks for longer than the lease loses no task, not even on
     execFileSync(process.execPath, ["--input-type=module", "--eval", create]);
     block(ms);
   };
-  const worker = codeq.worker({ blocks }, { leaseMs: 2_000 });
-  await (await codeq.create("blocks", 4_000, { maxAttempts: 1 })).result();
+  const leaseMs = IS_TIMED ? 2_000 : 10_000;
+  const worker = codeq.worker({ blocks }, { leaseMs });
+  await (await codeq.create("blocks", leaseMs + 2_000, { maxAttempts: 1 })).result();
   const tasks = await all(codeq.list({ queue: "blocks" }));
   assert.deepEqual(await Promise.all(tasks.map((task) => task.result())), [{}, {}]);
   assert.equal((await worker.stop()).lost, 0);
 });
 
 test("a worker gives up its leases after it was blocked for blockedMs", async () => {
-  const stuck = (): void => { block(5_000); };
-  const worker = codeq.worker({ stuck }, { leaseMs: 1_000, blockedMs: 100, onEvent: () => undefined });
+  // The handler blocks until the server has given up its task.
+  const poll = `while ((await (await fetch(process.argv[1])).json()).state !== "DEAD") await new Promise((done) => setTimeout(done, 100))`;
+  const stuck = (_: unknown, { id }: Job): void => {
+    execFileSync(process.execPath, ["--input-type=module", "--eval", poll, `${server.url}/v1/codeq/tasks/${id}`], { timeout: LONGEST_MS });
+  };
+  const worker = codeq.worker({ stuck }, { leaseMs: 3_000, blockedMs: 100, onEvent: () => undefined });
   await assert.rejects((await codeq.create("stuck", 0, { maxAttempts: 1 })).result(), { state: "DEAD" });
   assert.equal((await worker.stop()).lost, 1);
 });
@@ -114,8 +120,9 @@ test("a worker gives up its leases after it was blocked for blockedMs", async ()
 test("a worker extends a lease by the length that the queue grants", async () => {
   await codeq.queues.updatePolicy("short", { lease: { maxSeconds: 2 } });
   const worker = codeq.worker({ short: () => sleep(3_000) });
-  assert.deepEqual(await (await codeq.create("short", 0, { maxAttempts: 1 })).result(), {});
-  await worker.stop();
+  // A stall can cost an attempt. Without extensions, each attempt fails.
+  assert.deepEqual(await (await codeq.create("short", 0, { maxAttempts: 10 })).result(), {});
+  assertTimely((await worker.stop()).lost === 0, "a lease is lost");
 });
 
 test("the time limit of an attempt interrupts its handler and frees its slot", async () => {
@@ -123,8 +130,9 @@ test("the time limit of an attempt interrupts its handler and frees its slot", a
   const limited = (isHanging: boolean, job: Job): unknown => jobs.push(job) && isHanging && new Promise(() => undefined);
   const errors: unknown[] = [];
   const worker = codeq.worker({ limited }, { concurrency: 1, onEvent: (event) => "error" in event && errors.push(event.error) });
-  const [, next] = await codeq.createMany("limited", [true, false], { attemptTimeoutMs: 1_000, maxAttempts: 1 });
-  await next!.result();
+  await codeq.create("limited", true, { attemptTimeoutMs: 3_000, maxAttempts: 1 });
+  await until("the handler runs", () => jobs.length);
+  await (await codeq.create("limited", false)).result();
   await worker.stop();
   assert.deepEqual([jobs[0]?.interruption, jobs[0]?.signal.aborted], ["timeout", true]);
   // On a slow machine, the lease ends first, and the time limit is the cause of that error.

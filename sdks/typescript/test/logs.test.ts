@@ -7,6 +7,7 @@ import { BURST_LINES, ChildLog } from "../src/isolation/log.js";
 import { HEAD_BYTES, type Lines, LogBuffer, TAIL_BYTES } from "../src/logs.js";
 import { TestCodeq } from "../src/testing.js";
 import { all, startFake, startServer } from "./server.js";
+import { LONGEST_MS } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 before(async () => { server = await startServer(); });
@@ -52,7 +53,7 @@ for (const mode of ["process", "thread"] as const) {
   test(`the log of a handler in a ${mode} outlasts a crash and a hang, and keeps both ends of a flood`, async () => {
     await using codeq = new Codeq({ endpoints: server.url });
     const talk = (timeoutMs: number) => isolated(new URL("handlers.js", import.meta.url), { name: "talk", mode, timeoutMs });
-    codeq.worker({ [mode]: talk(120_000), [`${mode}.hang`]: talk(3_000) }, { ...quiet, instance: `logs-${mode}` });
+    codeq.worker({ [mode]: talk(LONGEST_MS), [`${mode}.hang`]: talk(3_000) }, { ...quiet, instance: `logs-${mode}` });
     for (const [what, lines] of [["exit", 3], ["hang", 3], ["uncaught", 5_000], ["throw", 5_000], ["return", 5_000]] as const) {
       const task = await codeq.create(what === "hang" ? `${mode}.hang` : mode, { what, lines }, { maxAttempts: 1 });
       await task.result().catch(() => undefined);

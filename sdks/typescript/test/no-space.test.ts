@@ -4,6 +4,7 @@ import { test } from "node:test";
 
 import { Codeq, type WorkerEvent } from "../src/index.js";
 import { startFake } from "./server.js";
+import { LONGEST_MS } from "./time.js";
 
 const PAUSE_MS = 300;
 const NO_SPACE = { status: 507, code: "no_space", detail: "memory is short", definite: true, retryAfterMs: PAUSE_MS };
@@ -11,13 +12,13 @@ const NO_SPACE = { status: 507, code: "no_space", detail: "memory is short", def
 const isPaused = (times: number[]): boolean => times.slice(1).every((time, place) => time - times[place]! > PAUSE_MS - 20);
 
 for (const form of ["request", "item"] as const) {
-  test(`a worker repeats a claim and a result that the server has no space for, as ${form}`, { timeout: 120_000 }, async (t) => {
+  test(`a worker repeats a claim and a result that the server has no space for, as ${form}`, { timeout: LONGEST_MS }, async (t) => {
     const warn = t.mock.method(process, "emitWarning", () => undefined);
     const claims: number[] = [];
     const refusals: number[] = [];
     const accepted: string[] = [];
     let isExtended = false;
-    const tasks = ["large", "small"].map((id) => ({ id, command: "mail", leaseToken: id, leaseMs: 9_000 }));
+    const tasks = ["large", "small"].map((id) => ({ id, command: "mail", leaseToken: id, leaseMs: 18_000 }));
     const fake = await startFake(({ url = "" }, response, body) => {
       const answer = (value: object, status = 200): void => void response.writeHead(status).end(JSON.stringify(value));
       if (url.includes("/claim")) {

@@ -7,11 +7,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import { startServer } from "./server.js";
+import { LONGEST_MS, until } from "./time.js";
 
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -52,7 +52,7 @@ test("the snippets of the README compile and run", async () => {
   await writeFile(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files: names }));
   await compile("tsconfig.json");
   for (const [place, code] of snippets.entries()) {
-    const { stdout } = await run(process.execPath, [`snippet-${place}.js`], { cwd: folder, env: environment, timeout: 60_000 });
+    const { stdout } = await run(process.execPath, [`snippet-${place}.js`], { cwd: folder, env: environment, timeout: LONGEST_MS });
     // A comment after `console.log` has the expected output.
     const expected = [...code.matchAll(/console\.log.*; \/\/ (.*)$/gm)].map(([, output]) => output);
     for (const output of expected) assert(output !== undefined && stdout.includes(output), `snippet ${place} printed ${stdout}`);
@@ -108,11 +108,10 @@ test("the Express application creates reports and its worker writes them", async
     const create = await fetch(url, { method: "POST", headers: { "content-type": "application/json" }, body: '{"customer":"Ada"}' });
     assert.equal(create.status, 202);
     const address = new URL(create.headers.get("location") ?? "", url);
-    let shown: { state?: string; report?: unknown } = {};
-    while (shown.state !== "COMPLETED") {
-      await sleep(20);
-      shown = (await (await fetch(address)).json()) as typeof shown;
-    }
+    const shown = await until("the task is completed", async () => {
+      const found = (await (await fetch(address)).json()) as { state: string; report?: unknown };
+      return found.state === "COMPLETED" && found;
+    });
     assert.deepEqual(shown.report, { title: "Report for Ada" });
     const unknown = await fetch(`${url}/unknown`);
     assert.deepEqual([unknown.status, await unknown.json()], [404, { code: "task_not_found" }]);

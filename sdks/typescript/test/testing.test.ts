@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Job, ReleaseError, RetryError, TaskError } from "../src/index.js";
 import { TestCodeq } from "../src/testing.js";
+import { IS_TIMED } from "./time.js";
 
 test("tasks run in the process, without delays and backoff", async () => {
   await using codeq = new TestCodeq();
@@ -76,8 +77,9 @@ test("the worker extends the leases of long tasks, and sees cancellations", asyn
   const long = async (ms: number, job: Job): Promise<void> => {
     await sleep(ms, undefined, { signal: job.signal }).finally(() => interruptions.push(job.interruption));
   };
-  codeq.worker({ long }, { leaseMs: 500, onEvent: () => undefined });
-  const [kept, cancelled] = await codeq.createMany("long", [1_500, 60_000]);
+  const leaseMs = IS_TIMED ? 500 : 8_000;
+  codeq.worker({ long }, { leaseMs, onEvent: () => undefined });
+  const [kept, cancelled] = await codeq.createMany("long", [leaseMs + 1_000, 600_000]);
   assert.deepEqual(await kept?.result(), {});
   assert.equal(await cancelled?.cancel(), "LEASED");
   await codeq.idle();

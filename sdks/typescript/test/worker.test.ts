@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codeq, PermanentError, ReleaseError, RetryError, TaskError, type WorkerEvent } from "../src/index.js";
 import { startFake, startServer } from "./server.js";
+import { until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 let codeq: Codeq;
@@ -79,9 +80,9 @@ test("a handler reports its progress and returns the task for later", async () =
 });
 
 test("a cancelled task aborts the signal of its handler", async () => {
-  const worker = codeq.worker({ long: (_, { signal }) => sleep(60_000, undefined, { signal }) }, { leaseMs: 1_000, onEvent: () => undefined });
+  const worker = codeq.worker({ long: (_, { signal }) => sleep(600_000, undefined, { signal }) }, { leaseMs: 12_000, onEvent: () => undefined });
   const task = await codeq.create("long", {});
-  while ((await codeq.task(task.id)).state !== "LEASED") await sleep(10);
+  await until("the task is claimed", async () => (await codeq.task(task.id)).state === "LEASED");
   assert.equal(await task.cancel(), "LEASED");
   await assert.rejects(task.result(), (error) => error instanceof TaskError && error.state === "CANCELLED");
   assert.equal((await worker.stop()).failed, 1);
@@ -99,34 +100,40 @@ test("a worker stops if the server refuses its claims", async () => {
   await fake.stop();
 });
 
-/** Starts a process whose worker stops on signals, and waits until it runs a task of `queue`. */
-async function startProcess(queue: string, sleepMs: number): Promise<{ worker: ChildProcess; task: Awaited<ReturnType<Codeq["create"]>> }> {
+/** Starts a process whose worker stops on signals, and sends it SIGTERM while a task of `queue` runs. The task ends with its input. */
+async function terminateProcess(queue: string): Promise<{ worker: ChildProcess; task: Awaited<ReturnType<Codeq["create"]>> }> {
   const program = `
     import { Codeq } from "codeq";
-    import { setTimeout as sleep } from "node:timers/promises";
-    const codeq = new Codeq();
-    codeq.worker({ ${queue}: async (ms, { signal }) => { await sleep(ms, undefined, { signal }); return { done: true }; } },
-      { stopOnSignals: true, concurrency: 1 });`;
+    import { once } from "node:events";
+    const handle = async (_, { signal }) => {
+      console.log("started");
+      await once(process.stdin.resume(), "end", { signal }).finally(() => process.stdin.destroy());
+      return { done: true };
+    };
+    new Codeq().worker({ ${queue}: handle }, { stopOnSignals: true, concurrency: 1, graceMs: 600_000 });
+    process.once("SIGTERM", () => console.log("signalled"));`;
   const environment = { ...process.env, CODEQ_ENDPOINTS: server.url };
-  const worker = spawn(process.execPath, ["--input-type=module", "--eval", program], { env: environment, stdio: ["ignore", "ignore", "inherit"] });
-  const task = await codeq.create(queue, sleepMs);
-  while ((await codeq.task(task.id)).state !== "LEASED") await sleep(10);
+  const worker = spawn(process.execPath, ["--input-type=module", "--eval", program], { env: environment, stdio: ["pipe", "pipe", "inherit"] });
+  let printed = "";
+  worker.stdout.on("data", (piece: Buffer) => { printed += piece.toString(); });
+  const task = await codeq.create(queue, 0);
+  await until("the handler runs", () => printed.includes("started"));
+  worker.kill("SIGTERM");
+  await until("the process has the signal", () => printed.includes("signalled"));
   return { worker, task };
 }
 
 test("the first SIGTERM finishes running tasks and claims no more", async () => {
-  const { worker, task } = await startProcess("finished", 500);
+  const { worker, task } = await terminateProcess("finished");
   const next = await codeq.create("finished", 1);
-  worker.kill("SIGTERM");
+  worker.stdin?.end();
   assert.deepEqual(await once(worker, "exit"), [0, null]);
   assert.deepEqual(await task.result(), { done: true });
   assert.equal((await codeq.task(next.id)).state, "READY");
 });
 
 test("the second SIGTERM returns running tasks", async () => {
-  const { worker, task } = await startProcess("returned", 60_000);
-  worker.kill("SIGTERM");
-  await sleep(200);
+  const { worker, task } = await terminateProcess("returned");
   worker.kill("SIGTERM");
   assert.deepEqual(await once(worker, "exit"), [0, null]);
   const returned = await codeq.task(task.id);

@@ -7,6 +7,7 @@ import { type Batch, type BatchFilter, type BatchTask, Codeq, type Handler, isol
 import { TestCodeq } from "../src/testing.js";
 import { all, startServer } from "./server.js";
 import * as handlers from "./workflow-handlers.js";
+import { until } from "./time.js";
 
 let server: Awaited<ReturnType<typeof startServer>>;
 before(async () => { server = await startServer(); });
@@ -15,12 +16,11 @@ after(() => server.stop());
 const quiet = { onEvent: () => undefined };
 const connect = (mode = "server"): Codeq => (mode === "test mode" ? new TestCodeq() : new Codeq({ endpoints: server.url }));
 
-async function reach(codeq: Codeq, { batchId }: Batch, ...states: Batch["state"][]): Promise<Batch> {
-  for (;;) {
+function reach(codeq: Codeq, { batchId }: Batch, ...states: Batch["state"][]): Promise<Batch> {
+  return until(`the batch is ${states.join(" or ")}`, async () => {
     const batch = await codeq.batches.get(batchId);
-    if (states.includes(batch.state)) return batch;
-    await sleep(20);
-  }
+    return states.includes(batch.state) && batch;
+  });
 }
 
 const ended = (codeq: Codeq, batch: Batch): Promise<Batch> => reach(codeq, batch, "SUCCEEDED", "FAILED");

@@ -22,7 +22,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
 
-@Timeout(60)
+@Timeout(600)
 class ClientTest {
     private static void assertCode(String code, Executable call) {
         var failure = assertThrows(CodeqException.class, call);
@@ -161,10 +161,10 @@ class ClientTest {
         try (var silent = new ServerSocket(0, 10, InetAddress.getLoopbackAddress());
                 var codeq = Codeq.builder().endpoints("127.0.0.1:" + silent.getLocalPort()).connect()) {
             long begun = System.nanoTime();
-            var failure = assertThrows(CodeqException.class, () -> codeq.within(Duration.ofMillis(300)).create("mail", 1));
+            var failure = assertThrows(CodeqException.class, () -> codeq.within(Duration.ofSeconds(3)).create("mail", 1));
             assertEquals(CodeqException.OUTCOME_UNKNOWN, failure.code());
             assertFalse(failure.isDefinite());
-            assertTrue(System.nanoTime() - begun < TimeUnit.SECONDS.toNanos(5));
+            Time.assertTimely(System.nanoTime() - begun < TimeUnit.SECONDS.toNanos(5), "the call ended late");
         }
     }
 

@@ -22,7 +22,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** The test plays the server, byte by byte. */
-@Timeout(value = 60, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+@Timeout(value = 600, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class DirectTransportTest {
     private static final Transport.Response OF_STANDARD = new Transport.Response(200, "standard", false);
     private static final String OK = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\né";
@@ -105,7 +105,7 @@ class DirectTransportTest {
             caller.interrupt();
             assertEquals(InterruptedException.class, failureOf(interrupted).getClass());
         }
-        assertEquals(HttpTransport.LATE, failureOf(post(Duration.ofMillis(200))).getMessage());
+        assertEquals(HttpTransport.LATE, failureOf(post(Duration.ofSeconds(2))).getMessage());
     }
 
     @Test

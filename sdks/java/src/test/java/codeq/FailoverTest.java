@@ -89,7 +89,7 @@ class FailoverTest {
             return items(count == 2 ? List.of(UNKNOWN, OVERLOADED) : List.of(OVERLOADED));
         })) {
             var tasks = List.of(codeq.create("a", 1), codeq.create("a", 2));
-            codeq.worker().slots(2).lease(Duration.ofSeconds(6)).handle("a", int.class, number -> repeated.get()).start();
+            codeq.worker().slots(2).lease(Time.limit(6000)).handle("a", int.class, number -> repeated.get()).start();
             // The next check of the leases would ask for both again.
             tasks.forEach(task -> assertEquals(List.of(1, 1), List.of(task.await(int.class), task.refresh().attempts())));
         }

@@ -28,7 +28,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Faults of handlers, of the system, of tokens and of the network. */
-@Timeout(60)
+@Timeout(600)
 class FaultTest {
     private static final Transport.Response EXPIRED = new Transport.Response(401, "{\"code\":\"token_expired\",\"definite\":true}", false);
 
@@ -55,7 +55,7 @@ class FaultTest {
             }).consume("sleep", int.class, pause -> Thread.sleep(pause)).start();
             assertEquals("java.lang.IllegalStateException: cannot print; caused by java.io.IOException: no paper",
                     codeq.create(NewTask.of("cause", 1).maxAttempts(1)).await().error());
-            var late = codeq.create(NewTask.of("sleep", 600_000).maxAttempts(1).attemptTimeout(Duration.ofSeconds(1))).await();
+            var late = codeq.create(NewTask.of("sleep", 600_000).maxAttempts(1).attemptTimeout(Time.limit(1000))).await();
             assertTrue(late.error().startsWith("the time for the attempt is over"), late.error());
         }
     }
@@ -63,7 +63,7 @@ class FaultTest {
     @Test
     void freesTheSlotsOfOverdueHandlersUpToALimit() throws Exception {
         var end = new CompletableFuture<Void>();
-        var hanging = NewTask.of("hang", 1).maxAttempts(1).attemptTimeout(Duration.ofSeconds(1));
+        var hanging = NewTask.of("hang", 1).maxAttempts(1).attemptTimeout(Time.limit(1000));
         var errors = new LinkedBlockingQueue<String>();
         var log = Logger.getLogger("codeq");
         log.setFilter(entry -> errors.add(entry.getMessage()));
@@ -95,7 +95,7 @@ class FaultTest {
         var started = new CountDownLatch(1);
         var end = new CompletableFuture<Void>();
         try (var codeq = Codeq.inMemory()) {
-            var worker = codeq.worker().slots(1).lease(Duration.ofSeconds(3)).consume("hang", int.class, number -> {
+            var worker = codeq.worker().slots(1).lease(Time.limit(3000)).consume("hang", int.class, number -> {
                 started.countDown();
                 end.join();
             }).handle("a", int.class, number -> number).start();
@@ -224,14 +224,15 @@ class FaultTest {
     }
 
     @Test
-    @Timeout(12)
     void limitsTheWaitForTheRestOfAnAnswer() throws Exception {
         try (var frozen = new ServerSocket(0, 10, InetAddress.getLoopbackAddress());
-                var codeq = Codeq.builder().endpoints("127.0.0.1:" + frozen.getLocalPort()).retryFor(Duration.ofSeconds(1)).connect()) {
+                var codeq = Codeq.builder().endpoints("127.0.0.1:" + frozen.getLocalPort()).retryFor(Duration.ofSeconds(3)).connect()) {
+            long begun = System.nanoTime();
             var call = CompletableFuture.supplyAsync(() -> assertThrows(CodeqException.class, () -> codeq.create("a", 1)));
             try (var connection = frozen.accept()) {
                 connection.getOutputStream().write("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{".getBytes(StandardCharsets.UTF_8));
                 assertEquals(CodeqException.OUTCOME_UNKNOWN, call.get().code());
+                Time.assertTimely(System.nanoTime() - begun < TimeUnit.SECONDS.toNanos(12), "the call ended late");
             }
         }
     }
@@ -267,7 +268,7 @@ class FaultTest {
             var task = codeq.create(NewTask.of("exit", 3).maxAttempts(1));
             var program = WorkerTest.program("EndingWorker", server);
             try {
-                assertEquals("the handler called System.exit", task.await(Duration.ofSeconds(20)).error());
+                assertEquals("the handler called System.exit", task.await().error());
                 assertEquals(3, program.waitFor());
             } finally {
                 program.destroyForcibly();

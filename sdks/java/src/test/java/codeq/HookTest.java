@@ -13,7 +13,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Middleware, hooks and handlers of many tasks. */
-@Timeout(60)
+@Timeout(600)
 class HookTest {
     @Test
     void wrapsHandlersAndTellsHooks() throws Exception {
@@ -71,11 +71,9 @@ class HookTest {
         var started = new CountDownLatch(1);
         var oneIsCancelled = new CountDownLatch(1);
         try (var codeq = Codeq.inMemory()) {
-            var worker = codeq.worker().lease(Duration.ofSeconds(3)).handleMany("a", int.class, 2, Duration.ofHours(1), items -> {
+            var worker = codeq.worker().lease(Time.limit(3000)).handleMany("a", int.class, 2, Duration.ofHours(1), items -> {
                 started.countDown();
-                while (items.stream().noneMatch(item -> item.job().isCancelled())) {
-                    Thread.sleep(10);
-                }
+                Time.until(() -> items.stream().anyMatch(item -> item.job().isCancelled()));
                 Thread.sleep(10);
                 oneIsCancelled.countDown();
                 Thread.sleep(600_000);

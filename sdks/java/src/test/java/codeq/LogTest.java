@@ -19,7 +19,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Tests of the logs of handlers with the server in memory. {@link ServerLogTest} repeats them with a real one. */
-@Timeout(120)
+@Timeout(600)
 class LogTest {
     final Codeq codeq = connect();
     final String queue = "java-" + UUID.randomUUID();
@@ -98,9 +98,7 @@ class LogTest {
     void sendsLinesWhileTheHandlerRuns() {
         codeq.worker().consume(queue, int.class, (number, job) -> {
             job.log("before");
-            while (!job.task().refresh().hasLogs()) {
-                Thread.sleep(100);
-            }
+            Time.until(() -> job.task().refresh().hasLogs());
             job.log("after");
         }).start();
         assertEquals("1:@before\n@after\n", logOf(codeq.create(queue, 1)));
@@ -113,7 +111,7 @@ class LogTest {
             job.log("hangs");
             ended.join();
         }).start();
-        assertEquals("1:@hangs\n", logOf(codeq.create(NewTask.of(queue, 1).attemptTimeout(Duration.ofSeconds(3)).maxAttempts(1))));
+        assertEquals("1:@hangs\n", logOf(codeq.create(NewTask.of(queue, 1).attemptTimeout(Time.limit(3000)).maxAttempts(1))));
         ended.complete(null);
     }
 }

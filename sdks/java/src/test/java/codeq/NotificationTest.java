@@ -12,7 +12,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Webhooks and events. */
-@Timeout(60)
+@Timeout(600)
 class NotificationTest {
     private static WebhookCall read(String secret, long ageSeconds) {
         var body = "{\"taskId\":\"7\",\"eventType\":\"mail\",\"state\":\"DEAD\"}".getBytes(StandardCharsets.UTF_8);

@@ -16,7 +16,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.function.Executable;
 
 /** What a producer learns of results and errors. */
-@Timeout(60)
+@Timeout(600)
 class OutcomeTest {
     private static Task failWith(Exception exception) {
         try (var codeq = Codeq.inMemory()) {

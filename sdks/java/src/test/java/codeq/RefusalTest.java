@@ -21,7 +21,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** A server that refuses claims, logs and reports. */
-@Timeout(120)
+@Timeout(600)
 class RefusalTest {
     private static final String NO_SPACE = """
             {"code": "no_space", "status": 507, "detail": "the disk is full", "definite": true, "retryAfterMs": 200}""";

@@ -13,7 +13,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 
 /** The conditions of a search, and its pages. */
-@Timeout(120)
+@Timeout(600)
 class SearchTest {
     @Test
     void followsPartialPagesWithoutTasks() {

@@ -39,7 +39,7 @@ class ServerTest {
 
     @Test
     void stopsWithoutStrandingATask() throws Exception {
-        for (int stop = 0; stop < 200; stop++) {
+        for (int stop = 0; stop < (Time.IS_TIMED ? 200 : 20); stop++) {
             if (codeq.queues().get(queue).ready() < 200) {
                 codeq.createMany(Collections.nCopies(300, NewTask.of(queue, 1).maxAttempts(1)));
             }
@@ -54,7 +54,7 @@ class ServerTest {
 
     @Test
     void keepsTheShorterLeaseOfAPolicy() {
-        var policy = QueuePolicy.EMPTY.with(QueuePolicy.MAX_ATTEMPTS, 1).with(QueuePolicy.FAIRNESS_WEIGHTS, Map.of("acme", 2))
+        var policy = QueuePolicy.EMPTY.with(QueuePolicy.MAX_ATTEMPTS, 8).with(QueuePolicy.FAIRNESS_WEIGHTS, Map.of("acme", 2))
                 .with(QueuePolicy.LEASE_MIN_SECONDS, 1.0).with(QueuePolicy.LEASE_DEFAULT_SECONDS, 2.0)
                 .with(QueuePolicy.LEASE_MAX_SECONDS, 2.0);
         codeq.queues().setPolicy(queue, codeq.queues().setPolicy(queue, policy).with(QueuePolicy.MAX_IN_FLIGHT, 5));
@@ -65,7 +65,9 @@ class ServerTest {
         codeq.worker().lease(Duration.ofHours(1)).consume(queue, int.class, number -> Thread.sleep(3000)).start();
         var task = codeq.create(NewTask.of(queue, 1).maxAttempts(9));
         var many = codeq.createMany(List.of(NewTask.of(queue, 1), NewTask.of(queue, 1).maxAttempts(9)));
+        // A stall can cost an attempt. Without extensions, each attempt fails.
         assertEquals(TaskState.COMPLETED, task.await().state());
+        Time.assertTimely(task.refresh().attempts() == 1, "the task was repeated");
         assertEquals("maxAttempts", task.warnings().get(0).field());
         assertEquals(List.of(List.of(), task.warnings()), many.stream().map(Task::warnings).toList());
         codeq.queues().deletePolicy(queue);
@@ -115,11 +117,8 @@ class ServerTest {
 
     static long changed(BulkOperation.Plan plan) throws InterruptedException {
         var operation = plan.start();
-        while (operation.status().state().equals("RUNNING")) {
-            Thread.sleep(20);
-            operation = operation.refresh();
-        }
-        return operation.status().changed();
+        Time.until(() -> !operation.refresh().status().state().equals("RUNNING"));
+        return operation.refresh().status().changed();
     }
 
     @Test

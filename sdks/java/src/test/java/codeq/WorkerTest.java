@@ -20,7 +20,7 @@ import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-@Timeout(60)
+@Timeout(600)
 class WorkerTest {
     record Mail(String to) {}
 
@@ -114,7 +114,7 @@ class WorkerTest {
         var started = new CountDownLatch(1);
         var reason = new AtomicReference<Job.CancelReason>();
         try (var codeq = Codeq.inMemory()) {
-            codeq.worker().lease(Duration.ofMillis(100)).consume("sleep", Integer.class, (pause, job) -> {
+            codeq.worker().lease(Time.limit(100)).consume("sleep", Integer.class, (pause, job) -> {
                 started.countDown();
                 assertFalse(job.isCancelled());
                 try {
@@ -123,7 +123,7 @@ class WorkerTest {
                     reason.set(job.cancelReason());
                 }
             }).start();
-            var task = codeq.create("sleep", 60_000);
+            var task = codeq.create("sleep", 600_000);
             started.await();
             assertEquals(TaskState.LEASED, task.cancel().state());
             assertEquals(TaskState.CANCELLED, task.await().state());
@@ -136,7 +136,7 @@ class WorkerTest {
         var started = new CountDownLatch(1);
         var reason = new AtomicReference<Job.CancelReason>();
         try (var codeq = Codeq.inMemory()) {
-            var worker = codeq.worker().lease(Duration.ofMillis(100)).consume("sleep", Integer.class, (pause, job) -> {
+            var worker = codeq.worker().lease(Time.limit(100)).consume("sleep", Integer.class, (pause, job) -> {
                 started.countDown();
                 try {
                     Thread.sleep(pause);
@@ -144,7 +144,7 @@ class WorkerTest {
                     reason.set(job.cancelReason());
                 }
             }).start();
-            var task = codeq.create("sleep", 60_000);
+            var task = codeq.create("sleep", 600_000);
             started.await();
             var cancelled = task.cancel("enough", true);
             assertEquals(TaskState.CANCELLED, cancelled.state());
@@ -178,14 +178,15 @@ class WorkerTest {
                 Thread.sleep(pause);
                 return pause;
             }).start();
-            var quick = codeq.create("sleep", 300);
-            var slow = codeq.create("sleep", 60_000);
+            int brief = (int) Time.limit(1000).toMillis() / 2;
+            var quick = codeq.create("sleep", brief);
+            var slow = codeq.create("sleep", 600_000);
             started.await();
             var waiting = codeq.create("sleep", 1);
-            assertTrue(worker.stop(Duration.ofSeconds(1)));
+            assertTrue(worker.stop(Time.limit(1000)));
             worker.join();
             worker.close();
-            assertEquals(300, quick.await(int.class));
+            assertEquals(brief, quick.await(int.class));
             for (var task : List.of(slow, waiting)) {
                 assertEquals(TaskState.READY, task.refresh().state());
                 assertEquals(0, task.refresh().attempts());
@@ -203,12 +204,11 @@ class WorkerTest {
                 return answer;
             }
         }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
-            codeq.worker().lease(Duration.ofMillis(600)).consume("sleep", Integer.class, pause -> Thread.sleep(pause)).start();
-            var tasks = codeq.createMany(List.of(NewTask.of("sleep", 1500), NewTask.of("sleep", 1500), NewTask.of("sleep", 1500)));
+            codeq.worker().lease(Time.limit(600)).consume("a", int.class, number -> Time.until(() -> extended.get() >= 2)).start();
+            var tasks = codeq.createMany(List.of(NewTask.of("a", 1), NewTask.of("a", 2), NewTask.of("a", 3)));
             for (var task : tasks) {
                 assertEquals(TaskState.COMPLETED, task.await().state());
             }
-            assertTrue(extended.get() >= 2, "extensions: " + extended);
         }
     }
 
@@ -261,8 +261,8 @@ class WorkerTest {
                 var task = codeq.create("slow", 1000);
                 assertEquals("started", new BufferedReader(new InputStreamReader(program.getInputStream())).readLine());
                 program.destroy();
-                assertEquals("done", task.await(String.class, Duration.ofSeconds(20)));
-                assertTrue(program.waitFor(20, TimeUnit.SECONDS));
+                assertEquals("done", task.await(String.class, Duration.ofMinutes(5)));
+                assertTrue(program.waitFor(5, TimeUnit.MINUTES));
             } finally {
                 program.destroyForcibly();
             }

@@ -22,7 +22,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** Tests of batches and steps with the server in memory. {@link ServerWorkflowTest} repeats them with a real one. */
-@Timeout(120)
+@Timeout(600)
 class WorkflowTest {
     final Codeq codeq = connect();
     final String queue = "java-" + UUID.randomUUID();

@@ -15,7 +15,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** The snippets of the README. {@code ReadmeTest} checks that they are here. */
-@Timeout(60)
+@Timeout(600)
 class ReadmeExamplesTest {
     record Mail(String to) {}
 

@@ -15,7 +15,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
 /** The README's example for Sentry. */
-@Timeout(60)
+@Timeout(600)
 class SentryTest {
     static void reportToSentry(JobAttempt attempt) {
         if (attempt.error() != null && attempt.outcome() != JobAttempt.Outcome.CANCELLED) {
