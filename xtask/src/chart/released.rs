@@ -58,7 +58,8 @@ pub(super) fn check(helm: &Helm) -> Result<()> {
         let copied = std::fs::read_to_string(old.join("values.yaml"))?;
         for new in [root().join(CHART), reused] {
             for values in [&copied, CHANGED] {
-                compare(helm, &old, &new, values).with_context(|| format!("upgrade from {}", release.version))?;
+                compare(helm, release.version, &old, &new, values)
+                    .with_context(|| format!("upgrade from {}", release.version))?;
             }
         }
         println!("an upgrade from {} keeps the values and all immutable fields", release.version);
@@ -66,7 +67,7 @@ pub(super) fn check(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-fn compare(helm: &Helm, old: &Path, new: &Path, values: &str) -> Result<()> {
+fn compare(helm: &Helm, version: &str, old: &Path, new: &Path, values: &str) -> Result<()> {
     let (old, new) = (helm.render_chart(old, values)?, helm.render_chart(new, values)?);
     check_references(&new)?;
     for object in &old {
@@ -83,7 +84,11 @@ fn compare(helm: &Helm, old: &Path, new: &Path, values: &str) -> Result<()> {
         Value::Object(spec)
     };
     ensure!(immutable(old) == immutable(new), "{} has become {}", immutable(old), immutable(new));
-    for field in ["image", "imagePullPolicy", "resources", "securityContext", "volumeMounts"] {
+    // Without a tag in the values, the image has the version of the chart.
+    let image = container(old)["image"].as_str().context("the container has an image")?;
+    let image = image.replace(&format!(":{version}"), concat!(":", env!("CARGO_PKG_VERSION")));
+    ensure!(container(new)["image"] == image, "image has become {}, not {image}", container(new)["image"]);
+    for field in ["imagePullPolicy", "resources", "securityContext", "volumeMounts"] {
         ensure!(container(old)[field] == container(new)[field], "{field} has become {}", container(new)[field]);
     }
     for field in ["nodeSelector", "tolerations", "affinity", "securityContext/runAsUser", "securityContext/fsGroup"] {
