@@ -43,6 +43,21 @@ pub(super) struct Sdk {
     pub(super) released: Released,
 }
 
+/// A step with the command `maven`. Its repository keeps the downloads of earlier runs, but not their failures.
+macro_rules! with_maven {
+    ($script:literal) => {
+        concat!(
+            r#"export JAVA_TOOL_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
+            maven() {
+                mvn --batch-mode --no-transfer-progress --update-snapshots "-Dmaven.repo.local=$CACHE/maven" \
+                    -Dmaven.wagon.http.serviceUnavailableRetryStrategy.class=standard "$@"
+            }
+            "#,
+            $script
+        )
+    };
+}
+
 /// Each SDK needs Python, which runs the conformance scenarios.
 pub(super) const SDKS: &[Sdk] = &[
     // `cargo test` and clippy check the rest of this SDK, and the programs of the manual, as of any crate.
@@ -72,31 +87,22 @@ pub(super) const SDKS: &[Sdk] = &[
         language: "java",
         programs: &[("sdks/java/README.md", "Mail.java"), (GUIDES[0], "Producer.java"), (GUIDES[1], "MailWorker.java")],
         steps: &[
-            (
-                "build",
-                "cd \"$SDK\"; mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$OLDPWD/repository\" \
-                 -DskipTests install",
-            ),
+            ("build", with_maven!("cd \"$SDK\"; maven -DskipTests package")),
             (
                 "install",
-                "cp repository/codeq/codeq/*/codeq-*.jar codeq.jar
+                "cp \"$SDK\"/target/codeq-*.jar codeq.jar
                 javac -Xlint:all -Werror -cp codeq.jar -d classes *.java \"$SDKS\"/../bench/peers/sdks/java/*.java",
             ),
             ("readme", "java -cp codeq.jar Mail.java | grep 'sent to you@example.org'"),
-            (
-                "tests",
-                "cd \"$SDK\"; mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$OLDPWD/repository\" test",
-            ),
-            (
-                "starter",
-                "cd \"$SDKS/spring-boot\"
-                mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$OLDPWD/repository\" install",
-            ),
+            // The later steps must find only the artifacts of this run.
+            ("tests", with_maven!("rm -rf \"$CACHE/maven/codeq\"; cd \"$SDK\"; maven install")),
+            ("starter", with_maven!("cd \"$SDKS/spring-boot\"; maven install")),
             (
                 "example",
-                "repository=$PWD/repository; cd \"$SDK/examples/spring-boot\"
-                mvn --batch-mode --no-transfer-progress \"-Dmaven.repo.local=$repository\" \
-                    -Dmaven.compiler.showWarnings=true -Dmaven.compiler.failOnWarning=true test",
+                with_maven!(
+                    "cd \"$SDK/examples/spring-boot\"
+                    maven -Dmaven.compiler.showWarnings=true -Dmaven.compiler.failOnWarning=true test"
+                ),
             ),
         ],
         producer: "java -cp codeq.jar:classes Producer",
@@ -136,7 +142,8 @@ pub(super) const SDKS: &[Sdk] = &[
                 cd ../..; \"$SDK/node_modules/.bin/eslint\" --config \"$SDK/eslint.config.js\" \
                     bench/peers/sdks/typescript",
             ),
-            ("tests", "cd \"$SDK\"; npm test"),
+            // `npm pack` has built the tests.
+            ("tests", "cd \"$SDK\"; npm test --ignore-scripts"),
         ],
         producer: "node producer.js",
         worker: "node worker.js",
@@ -210,7 +217,13 @@ pub(super) const SDKS: &[Sdk] = &[
                     go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
                 done",
             ),
-            ("tests", "for module in . codeqotel examples/sentry; do go -C \"$SDK/$module\" test ./...; done"),
+            // Most tests wait, so more of them can run than a small machine has cores.
+            (
+                "tests",
+                "for module in . codeqotel examples/sentry; do
+                    go -C \"$SDK/$module\" test -count=1 -parallel=16 ./...
+                done",
+            ),
         ],
         producer: "bin/producer",
         worker: "bin/worker",

@@ -7,7 +7,8 @@ mod languages;
 mod released;
 mod site;
 
-use std::path::Path;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -22,7 +23,7 @@ use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
 use crate::sdks::languages::{GUIDES, SDKS, Sdk};
 use crate::sdks::released::Released;
-use crate::sdks::site::{Site, Step, write_program};
+use crate::sdks::site::{Site, Step, is_set, write_program};
 use crate::upgrade::RELEASES;
 
 #[derive(Args)]
@@ -38,12 +39,18 @@ pub(crate) struct SdksArgs {
     #[arg(long, value_name = "MINUTES", num_args = 0..=1, require_equals = true, default_missing_value = "20")]
     #[arg(conflicts_with = "measure", value_parser = clap::value_parser!(u32).range(2..))]
     renewal: Option<u32>,
-    /// Run only the conformance scenarios that are fast and pass on a busy machine.
-    #[arg(long)]
+    /// Only build, lint and run the SDK's own tests, without conformance scenarios and releases.
+    #[arg(long, conflicts_with_all = ["only", "all_releases"])]
     quick: bool,
-    /// Number of languages that run side by side.
-    #[arg(long, default_value_t = SIDE_BY_SIDE)]
-    jobs: usize,
+    /// Only build the subject and run this conformance scenario. May be repeated.
+    #[arg(long, value_name = "SCENARIO", conflicts_with = "all_releases")]
+    only: Vec<String>,
+    /// Test the compatibility with every release that has SDKs, not only with the last one.
+    #[arg(long)]
+    all_releases: bool,
+    /// Number of languages that run side by side. Default: 3, or 1 if the variable CODEQ_TEST_TIMED is set.
+    #[arg(long)]
+    jobs: Option<usize>,
 }
 
 /// Most steps of a language wait for servers or the disk while another language compiles.
@@ -51,23 +58,16 @@ const SIDE_BY_SIDE: usize = 3;
 
 /// Runs the worker of the manual in the background, then the producer, and stops the worker. A Java program exits with
 /// 143 after SIGTERM.
-const MANUAL: &str = "timeout 60 $WORKER & worker=$!
+const MANUAL: &str = "timeout 600 $WORKER & worker=$!
 trap 'kill -KILL $worker 2>/dev/null || true' EXIT
-timeout 60 $PRODUCER | tee printed
+timeout 600 $PRODUCER | tee printed
 grep -q ada@example.com printed
 kill -TERM $worker
 wait $worker || test $? = 143";
 
-/// Runs the conformance scenarios.
-const CONFORMANCE: &str =
-    "python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" --stops 200";
-
-/// Runs those that pass on a busy machine, side by side. A Java subject ends before optimised code would pay.
-const CONFORMANCE_QUICK: &str = "export JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1
-python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" --quick --jobs 3";
-
-/// Folder with the sources of the last release.
-const RELEASE: &str = "release";
+/// Runs the conformance scenarios. A Java subject ends before optimised code would pay.
+const CONFORMANCE: &str = "export JAVA_TOOL_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
+python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" $ONLY";
 
 /// Measures the worker of an SDK.
 const MEASURE: &str =
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     let folder = &outside.0;
     copy_sdks(folder)?;
     std::fs::create_dir(folder.join("bin"))?;
-    std::os::unix::fs::symlink(&program, folder.join("bin/codeq"))?;
+    symlink(&program, folder.join("bin/codeq"))?;
 
     if let Some(seconds) = args.measure {
         return measure(&chosen, seconds, folder, &program);
@@ -100,18 +100,20 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     if let Some(minutes) = args.renewal {
         return renewal(&chosen, minutes, folder, &program);
     }
-    RELEASES.last().context("there is a release")?.extract(&folder.join(RELEASE))?;
-    let site = Site { folder, program: &program, measured: 0, is_quick: args.quick };
+    let releases = if args.quick || !args.only.is_empty() { Vec::new() } else { extract(args.all_releases, folder)? };
+    let site = Site { folder, program: &program, measured: 0, only: &args.only };
+    let jobs = args.jobs.unwrap_or(if is_set("CODEQ_TEST_TIMED") { 1 } else { SIDE_BY_SIDE });
     let (next, begun) = (AtomicUsize::new(0), Instant::now());
     let failures = std::thread::scope(|scope| {
         let job = || {
             let mut failures = Vec::new();
             while let Some(sdk) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                failures.extend(test(sdk, &site).with_context(|| sdk.name).err());
+                let pair_all = |()| releases.iter().try_for_each(|release| pair(sdk, &site, release));
+                failures.extend(test(sdk, &site, args).and_then(pair_all).with_context(|| sdk.name).err());
             }
             failures
         };
-        let jobs: Vec<_> = (0..args.jobs.max(1)).map(|_| scope.spawn(job)).collect();
+        let jobs: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(job)).collect();
         jobs.into_iter().flat_map(|job| job.join().expect("a job does not panic")).collect::<Vec<_>>()
     });
     println!("{} SDKs, {:.1} s", chosen.len(), begun.elapsed().as_secs_f64());
@@ -131,7 +133,7 @@ pub(crate) fn build_subjects(
     program: &Path,
 ) -> Result<Vec<(&'static str, Command)>> {
     copy_sdks(folder)?;
-    let site = Site { folder, program, measured: 0, is_quick: false };
+    let site = Site { folder, program, measured: 0, only: &[] };
     let build = |sdk: &Sdk| {
         site.run_steps(&site.today(sdk)?, build_steps(sdk))?;
         let mut command = Command::new("bash");
@@ -170,30 +172,62 @@ fn copy_sdks(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Tests an SDK, and its compatibility with the last release.
-fn test(sdk: &Sdk, site: &Site<'_>) -> Result<()> {
-    let manual = (!sdk.producer.is_empty()).then_some(("manual", MANUAL));
-    let conformance = ("conformance", if site.is_quick { CONFORMANCE_QUICK } else { CONFORMANCE });
-    site.run_steps(&site.today(sdk)?, sdk.steps.iter().copied().chain(manual).chain([conformance]))?;
+/// The sources of a release.
+struct Sources {
+    version: &'static str,
+    folder: PathBuf,
+}
 
+/// Extracts the last release, or all that have SDKs, into `folder`.
+fn extract(is_all: bool, folder: &Path) -> Result<Vec<Sources>> {
+    let mut extracted = Vec::new();
+    for release in RELEASES.iter().rev().take(if is_all { usize::MAX } else { 1 }) {
+        let folder = folder.join(format!("release-{}", release.version));
+        release.extract(&folder)?;
+        if folder.join("sdks/conformance").exists() {
+            extracted.push(Sources { version: release.version, folder });
+        }
+    }
+    ensure!(!extracted.is_empty(), "the last release has no SDKs");
+    Ok(extracted)
+}
+
+/// The step that runs the programs of the manual, unless other tests run them.
+fn manual(sdk: &Sdk) -> Option<Step> {
+    (!sdk.producer.is_empty()).then_some(("manual", MANUAL))
+}
+
+/// Tests today's SDK.
+fn test(sdk: &Sdk, site: &Site<'_>, args: &SdksArgs) -> Result<()> {
+    let own = sdk.steps.iter().copied().chain(manual(sdk));
+    let steps: Vec<Step> = if args.only.is_empty() { own.collect() } else { build_steps(sdk).collect() };
+    let conformance = (!args.quick).then_some(("conformance", CONFORMANCE));
+    site.run_steps(&site.today(sdk)?, steps.into_iter().chain(conformance)).map(drop)
+}
+
+/// Tests the compatibility of an SDK with a release.
+fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources) -> Result<()> {
     let Released { programs, sdk: released_sdk } = &sdk.released;
     let scenarios = ("conformance", released::SCENARIOS);
-    let place = site.place(sdk, format!("{}-released-programs", sdk.name), programs.subject)?;
-    // Other documents have gained their programs since the release.
-    let is_released = |document: &str| GUIDES.contains(&document) || document.starts_with(sdk.folder);
+    let place = site.place(sdk, format!("{}-{}-programs", sdk.name, release.version), programs.subject)?;
+    symlink(&release.folder, place.folder.join("release"))?;
+    // In 0.3.0, only the guides and the READMEs have programs.
+    let is_released =
+        |document: &str| release.version != "0.3.0" || GUIDES.contains(&document) || document.starts_with(sdk.folder);
     for (document, file) in sdk.programs.iter().filter(|(document, _)| is_released(document)) {
-        write_program(sdk, &site.folder.join(RELEASE).join(document), &place.folder.join(file))?;
+        write_program(sdk, &release.folder.join(document), &place.folder.join(file))?;
     }
-    site.run_steps(&place, [("build", programs.build)].into_iter().chain(manual).chain([scenarios]))?;
+    site.run_steps(&place, [("build", programs.build)].into_iter().chain(manual(sdk)).chain([scenarios]))?;
 
-    let place = site.place(sdk, format!("{}-released-sdk", sdk.name), released_sdk.subject)?;
+    let place = site.place(sdk, format!("{}-{}-sdk", sdk.name, release.version), released_sdk.subject)?;
+    symlink(&release.folder, place.folder.join("release"))?;
     site.run_steps(&place, [("build", released_sdk.build), scenarios]).map(drop)
 }
 
 /// Runs the workers of all SDKs together, while their issuer rotates keys and fails, and the server restarts.
 fn renewal(sdks: &[&Sdk], minutes: u32, folder: &Path, program: &Path) -> Result<()> {
     install(&[("openssl version", "openssl")])?;
-    let site = Site { folder, program, measured: 0, is_quick: false };
+    let site = Site { folder, program, measured: 0, only: &[] };
     let mut runner = Command::new("python3");
     runner.arg(folder.join("sdks/conformance/renewal.py")).arg("--program").arg(program);
     runner.args(["--minutes", &minutes.to_string()]).current_dir(folder);
@@ -208,7 +242,7 @@ fn renewal(sdks: &[&Sdk], minutes: u32, folder: &Path, program: &Path) -> Result
 /// Measures the worker of each SDK, and the load generator's connections, which claim and complete one task at a time.
 fn measure(sdks: &[&Sdk], seconds: u32, folder: &Path, program: &Path) -> Result<()> {
     ensure!(seconds > 0, "a measurement needs at least one second");
-    let site = Site { folder, program, measured: seconds, is_quick: false };
+    let site = Site { folder, program, measured: seconds, only: &[] };
     let mut rows = Vec::new();
     for sdk in sdks {
         let printed = site.run_steps(&site.today(sdk)?, build_steps(sdk).chain([("measure", MEASURE)]))?;

@@ -1,13 +1,15 @@
-//! Compatibility with the last release: its programs with today's SDKs, and its SDKs with today's server.
+//! Compatibility with a release: its programs with today's SDKs, and its SDKs with today's server.
 //!
 //! The runner and the scenarios are those of the release, because they state what it promised. Each pairing has a
-//! folder beside that of its language, whose steps have run before, and beside `release` with the released sources.
+//! folder beside that of its language, whose steps have run before, and a link `release` to the released sources.
 
-/// Runs the scenarios of the release. With `QUICK`, only those that are fast and pass on a busy machine.
-pub(super) const SCENARIOS: &str = "\
-quick=(create create_many wait token outcomes dead_letter create_repeated)
-python3 ../release/sdks/conformance/run.py --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" \
-    ${QUICK:+\"${quick[@]/#/--only=}\"}";
+/// Runs the scenarios of the release. Many of them bound a duration, so only a timed run plays them all. Other runs
+/// play those of a list that the release has.
+pub(super) const SCENARIOS: &str = r#"runner=(python3 release/sdks/conformance/run.py)
+untimed='create|create_many|create_repeated|session|refusals|token|outcomes|values|dead_letter|error_details'
+untimed+='|dependencies|schedule|many_tasks|logs|drain'
+[ "${CODEQ_TEST_TIMED:-}" ] || only=$("${runner[@]}" --list | grep -Eo "^($untimed) " | sed 's/^/--only=/')
+"${runner[@]}" --program "$CODEQ_PROGRAM" --subject "$SUBJECT" ${only:-}"#;
 
 /// The subject of the release, built with some SDK.
 pub(super) struct Pairing {
@@ -37,12 +39,13 @@ macro_rules! rust_subject {
             r#"
             target=$(cd "$CHECKOUT"; realpath "${CARGO_TARGET_DIR:-target}")
             mkdir -p examples/released/examples
-            ln -sf "$CHECKOUT"/{.cargo,compat,crates,tools,xtask} .; ln -sf "$CHECKOUT"/examples/* examples
+            ln -sf "$CHECKOUT"/{.cargo,compat,crates,rust-toolchain.toml,tools,xtask} .
+            ln -sf "$CHECKOUT"/examples/* examples
             cp "$CHECKOUT"/Cargo.{toml,lock} .
-            cp ../release/crates/client/examples/conformance.rs examples/released/examples/released.rs
+            cp release/crates/client/examples/conformance.rs examples/released/examples/released.rs
             printf '%s\n' '[package]' 'name = "released"' 'edition = "2024"' '[dependencies]' \
                 "codeq-client.path = '$sources/crates/client'" 'serde_json = "1"' \
-                'serde = { version = "1", default-features = false }' \
+                {serde,tracing,tracing-subscriber}' = { version = "*", default-features = false }' \
                 'tokio = { version = "1", features = ["rt-multi-thread"] }' > examples/released/Cargo.toml
             cargo build --workspace --example released --target-dir "$target"
             cp "$target/debug/examples/released" subject"#
@@ -52,32 +55,32 @@ macro_rules! rust_subject {
 
 pub(super) const RUST: Released = Released {
     programs: Pairing { build: rust_subject!("$PWD"), subject: "./subject" },
-    sdk: Pairing { build: rust_subject!("$PWD/../release"), subject: "./subject" },
+    sdk: Pairing { build: rust_subject!("$(realpath release)"), subject: "./subject" },
 };
 
 pub(super) const JAVA: Released = Released {
     programs: Pairing {
         build: "cp ../java/codeq.jar .
-            javac -cp codeq.jar -d classes *.java ../release/sdks/java/src/test/java/codeq/conformance/*.java",
+            javac -cp codeq.jar -d classes *.java release/sdks/java/src/test/java/codeq/conformance/*.java",
         subject: "java -XX:TieredStopAtLevel=1 -cp codeq.jar:classes codeq.conformance.Conformance",
     },
     sdk: Pairing {
-        build: "javac -d classes ../release/sdks/java/src/{main/java/codeq,test/java/codeq/conformance}/*.java",
+        build: "javac -d classes release/sdks/java/src/{main/java/codeq,test/java/codeq/conformance}/*.java",
         subject: "java -XX:TieredStopAtLevel=1 -cp classes codeq.conformance.Conformance",
     },
 };
 
 pub(super) const TYPESCRIPT: Released = Released {
     programs: Pairing {
-        build: "cp ../typescript/package.json ../release/sdks/typescript/conformance.ts .
+        build: "cp ../typescript/package.json release/sdks/typescript/conformance.ts .
             ln -sf ../typescript/node_modules .
             \"$SDK/node_modules/.bin/tsc\" --strict --skipLibCheck --target es2022 --module nodenext --types node \
                 --typeRoots \"$SDK/node_modules/@types\" *.ts",
         subject: "node conformance.js",
     },
     sdk: Pairing {
-        build: "cd ../release/sdks/typescript; ln -sf \"$SDK/node_modules\" .; node_modules/.bin/tsc --noCheck",
-        subject: "node ../release/sdks/typescript/dist/conformance.js",
+        build: "cd release/sdks/typescript; ln -sf \"$SDK/node_modules\" .; node_modules/.bin/tsc --noCheck",
+        subject: "node release/sdks/typescript/dist/conformance.js",
     },
 };
 
@@ -85,22 +88,22 @@ pub(super) const PYTHON: Released = Released {
     programs: Pairing {
         build: "ln -sf ../python/venv .
             venv/bin/python mail.py
-            PYTHONPATH=../release/sdks/python/examples venv/bin/python -c 'import shop'",
-        subject: "venv/bin/python ../release/sdks/python/conformance.py",
+            PYTHONPATH=release/sdks/python/examples venv/bin/python -c 'import shop'",
+        subject: "venv/bin/python release/sdks/python/conformance.py",
     },
     sdk: Pairing {
         build: "../python/venv/bin/pip install --quiet --no-compile --no-build-isolation --target packages \
-            ../release/sdks/python",
-        subject: "env PYTHONPATH=packages python3 ../release/sdks/python/conformance.py",
+            release/sdks/python",
+        subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
     },
 };
 
 pub(super) const GO: Released = Released {
     programs: Pairing {
-        build: "cp -r ../go/go.* ../release/sdks/go/{conformance,examples/shop} .
+        build: "cp -r ../go/go.* release/sdks/go/{conformance,examples/shop} .
             go build -o bin/ ./...
-            go test ./shop",
+            go test -count=1 ./shop",
         subject: "bin/conformance",
     },
-    sdk: Pairing { build: "go build -C ../release/sdks/go -o \"$PWD/subject\" ./conformance", subject: "./subject" },
+    sdk: Pairing { build: "go build -C release/sdks/go -o \"$PWD/subject\" ./conformance", subject: "./subject" },
 };

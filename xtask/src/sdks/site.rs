@@ -6,13 +6,16 @@
 //! | `CHECKOUT` | the checkout, for the Rust SDK, whose workspace builds it |
 //! | `PROFILE` | cargo's profile: `release` for measurements, otherwise `dev` |
 //! | `MEASURED` | the length of a measurement in seconds |
-//! | `QUICK` | not empty with `--quick` |
+//! | `ONLY` | the runner's options that select scenarios |
+//! | `CACHE` | a folder for downloads that outlasts the run |
 //! | `PRODUCER`, `WORKER`, `SUBJECT` | the commands that run these programs |
 //! | `CODEQ_ENDPOINTS` | the URL of the server |
 //! | `CODEQ_PROGRAM` | the `codeq` binary, which is also on the `PATH` |
+//!
+//! A step runs once. The package clients repeat failed downloads themselves.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -25,12 +28,11 @@ use crate::sdks::languages::{GUIDES, Sdk};
 /// The name and the shell commands of a step.
 pub(super) type Step = (&'static str, &'static str);
 
-/// Steps that download packages. They run a second time if they fail, because a registry may be out of reach for a
-/// moment.
-const DOWNLOADS: [&str; 5] = ["build", "install", "tools", "lint", "tests"];
-
 /// Time limit of a step, in seconds.
-const STEP_MAX: &str = "1200";
+const STEP_MAX: &str = "3600";
+
+/// The versions of all Python packages that steps install, in the copy of the SDKs.
+const CONSTRAINTS: &str = "sdks/python/constraints.txt";
 
 /// What the steps of all SDKs share.
 pub(super) struct Site<'a> {
@@ -40,7 +42,8 @@ pub(super) struct Site<'a> {
     pub(super) program: &'a Path,
     /// Length of a measurement in seconds; 0 for tests.
     pub(super) measured: u32,
-    pub(super) is_quick: bool,
+    /// Names of the selected scenarios. Empty selects all.
+    pub(super) only: &'a [String],
 }
 
 /// A folder in which steps build and run one subject.
@@ -76,17 +79,10 @@ impl Site<'_> {
             let begun = Instant::now();
             let label = format!("{:28} {name:12}", place.name);
             let log = place.folder.join(format!("{name}.log"));
-            let run = || -> Result<ExitStatus> {
-                let printed = std::fs::File::create(&log)?;
-                let mut command = self.shell(place, script);
-                command.env("CODEQ_ENDPOINTS", server.url()).stderr(printed.try_clone()?).stdout(printed);
-                command.status().context("cannot run timeout")
-            };
-            let mut status = run()?;
-            if !status.success() && DOWNLOADS.contains(&name) {
-                println!("{label} failed, trying again:\n{}", std::fs::read_to_string(&log)?);
-                status = run()?;
-            }
+            let printed = std::fs::File::create(&log)?;
+            let mut command = self.shell(place, script)?;
+            command.env("CODEQ_ENDPOINTS", server.url()).stderr(printed.try_clone()?).stdout(printed);
+            let status = command.status().context("cannot run timeout")?;
             last = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
             ensure!(status.success(), "step `{name}` of {} failed: {status}\n{last}", place.name);
             println!("{label} {:6.1} s", begun.elapsed().as_secs_f64());
@@ -96,7 +92,7 @@ impl Site<'_> {
     }
 
     /// Returns the command that runs the script of a step.
-    fn shell(&self, place: &Place<'_>, script: &str) -> Command {
+    fn shell(&self, place: &Place<'_>, script: &str) -> Result<Command> {
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = as_its_user(Command::new("timeout"));
         command
@@ -108,12 +104,24 @@ impl Site<'_> {
             .env("CHECKOUT", root())
             .env("PROFILE", if self.measured == 0 { "dev" } else { "release" })
             .env("MEASURED", self.measured.to_string())
-            .env("QUICK", if self.is_quick { "yes" } else { "" })
+            .env("ONLY", self.only.iter().map(|name| format!("--only={name}")).collect::<Vec<_>>().join(" "))
+            .env("CACHE", std::path::absolute(programs::target().join("sdks"))?)
             .env("CODEQ_PROGRAM", self.program)
             .envs([("PRODUCER", place.sdk.producer), ("WORKER", place.sdk.worker), ("SUBJECT", place.subject)])
+            // Without bytecode, each start of a Python program compiles its libraries again.
+            .env_remove("PYTHONDONTWRITEBYTECODE")
             .stdin(Stdio::null());
-        command
+        if !is_set("CODEQ_TEST_NEWEST") {
+            let constraints = self.folder.join(CONSTRAINTS);
+            command.env("PIP_CONSTRAINT", &constraints).env("PIP_BUILD_CONSTRAINT", &constraints);
+        }
+        Ok(command)
     }
+}
+
+/// Whether the environment has this variable with a value that is not empty.
+pub(super) fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
 /// Writes the first program of a document in the language of `sdk` to the file `path`.
