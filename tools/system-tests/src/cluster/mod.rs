@@ -3,16 +3,15 @@
 pub(crate) mod links;
 mod names;
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use harness::{
-    Answer, Client, End, Folder, PATIENCE, Process, Server, Signal, eventually, free_addrs, printed, target,
+    Answer, Client, End, Folder, PATIENCE, Process, Server, Signal, eventually, free_addrs, is_timed, printed, target,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::links::Links;
 pub(crate) use crate::cluster::names::NAMES;
@@ -34,19 +33,42 @@ pub(crate) const OPTIONS: &[&str] = &[
     "500ms",
 ];
 
+/// An election timeout that no stall of a busy machine reaches.
+const STEADY_ELECTION_TIMEOUT: &str = "10s";
+
 /// Three nodes of one cluster.
 pub struct Cluster {
     codeq: PathBuf,
+    /// Declared before the folder, so that the nodes end before it is deleted.
+    nodes: Vec<Node>,
     folder: Folder,
     logs: PathBuf,
-    nodes: Vec<Node>,
+    ports: Ports,
     /// Whether the nodes start with a list of all members. If not, `codeq join` connects them.
     is_listed: bool,
     /// Whether the nodes watch their free disk space, as they do by default.
     has_disk_thresholds: bool,
+    /// Whether the nodes start with [`STEADY_ELECTION_TIMEOUT`].
+    is_steady: bool,
     options: Vec<String>,
     /// The proxies between the nodes, for scenarios that cut connections.
     pub(crate) links: Option<Links>,
+}
+
+/// Reserves TCP ports against the clusters of other tests, also while no node listens on them: each cluster holds the
+/// UDP ports with the same numbers.
+#[derive(Default)]
+struct Ports(Vec<UdpSocket>);
+
+impl Ports {
+    fn reserve(&mut self, count: usize) -> Result<Vec<SocketAddr>> {
+        let mut reserve_one = || {
+            let addr = free_addrs(1)?[0];
+            self.0.push(UdpSocket::bind(addr)?);
+            Ok(addr)
+        };
+        (0..count).map(|_| eventually(PATIENCE, &mut reserve_one)).collect()
+    }
 }
 
 struct Node {
@@ -93,7 +115,8 @@ impl Cluster {
         // Delete the logs of the previous run.
         let _ = std::fs::remove_dir_all(&logs);
         std::fs::create_dir_all(&logs)?;
-        let ports = free_addrs(NODES * 3)?;
+        let mut reserved = Ports::default();
+        let ports = reserved.reserve(NODES * 3)?;
         let nodes = (0..NODES).map(|place| Node {
             http: ports[place],
             raft: ports[NODES + place],
@@ -113,6 +136,8 @@ impl Cluster {
             folder,
             logs,
             nodes,
+            ports: reserved,
+            is_steady: false,
             is_listed: true,
             has_disk_thresholds: false,
             options,
@@ -129,6 +154,30 @@ impl Cluster {
     pub fn with_defaults(mut self) -> Cluster {
         self.options.clear();
         self
+    }
+
+    /// Prevents elections that a stall of the machine causes. A leader whose process ends is still replaced at once.
+    /// A timed run keeps the default timeout.
+    pub(crate) fn steady(mut self) -> Cluster {
+        self.is_steady = !is_timed();
+        self
+    }
+
+    /// Kills all nodes and starts them again, with the default election timeout.
+    pub(crate) fn restart_all(&mut self) -> Result<()> {
+        (0..NODES).try_for_each(|place| self.kill(place))?;
+        self.is_steady = false;
+        self.start_all()
+    }
+
+    /// Ends the effect of [`Cluster::steady`].
+    pub(crate) fn end_steady(&mut self) -> Result<()> {
+        if self.is_steady { self.restart_all() } else { Ok(()) }
+    }
+
+    /// Returns addresses that no other cluster uses.
+    pub(crate) fn free_addrs(&mut self, count: usize) -> Result<Vec<SocketAddr>> {
+        self.ports.reserve(count)
     }
 
     /// Keeps the default thresholds of free disk space, for nodes with disks of their own.
@@ -233,6 +282,9 @@ impl Cluster {
         if !self.has_disk_thresholds {
             // The free space of this machine's disk must not affect the test.
             command.args(["--disk-low", "0", "--disk-critical", "0"]);
+        }
+        if self.is_steady {
+            command.args(["--election-timeout", STEADY_ELECTION_TIMEOUT]);
         }
         command.arg("--data-dir").arg(&node.data).args(&self.options);
     }
@@ -362,6 +414,35 @@ impl Cluster {
         })
     }
 
+    /// Returns the highest term that a running node reports.
+    pub(crate) fn term(&self) -> Result<u64> {
+        (0..NODES).filter_map(|place| self.view(place)).map(|view| view.term).max().context("no node responds")
+    }
+
+    /// In a timed run, checks that `leader` still leads in `term` after `event`. In other runs, a stall of the machine
+    /// can cause an election at any time.
+    pub(crate) fn check_no_election(&self, leader: usize, term: u64, event: &str) -> Result<()> {
+        let after = self.view(leader).context("the leader does not respond")?;
+        ensure!(
+            !is_timed() || (after.ready && after.term == term),
+            "{} should still lead in term {term} after {event}; it reports {after:?}",
+            NAMES[leader]
+        );
+        Ok(())
+    }
+
+    /// Makes the node `to` the leader of group 0, by a request to the node `asked`. On a slow machine a transfer can
+    /// time out, so only a timed run requires that the first request succeeds.
+    pub(crate) fn transfer(&self, asked: usize, to: usize) -> Result<()> {
+        wait_until("the transfer of leadership", || {
+            let answer = self.post(asked, "/cluster/leader/transfer", &json!({ "to": NAMES[to] }))?;
+            let is_done = answer.status == 200 && answer.json()?["leader"] == NAMES[to];
+            let may_repeat = !is_timed() && [409, 503, 504].contains(&answer.status);
+            ensure!(is_done || may_repeat, "the transfer to {} returned {answer}", NAMES[to]);
+            Ok(is_done)
+        })
+    }
+
     /// Returns the node among `places` that reports that it leads and accepts writes.
     pub(crate) fn leader_among(&self, places: &[usize]) -> Option<usize> {
         let leading = |place: &usize| self.view(*place).filter(|view| view.ready).map(|view| (view.term, *place));
@@ -415,6 +496,11 @@ impl Cluster {
         Ok(Client::connect(self.nodes[place].http)?.post(path, &body.to_string())?)
     }
 
+    /// [`ask_until_served`] at a node.
+    pub(crate) fn ask(&self, place: usize, method: &str, path: &str, body: &Value) -> Result<Answer> {
+        ask_until_served(self.nodes[place].http, method, path, body)
+    }
+
     /// Runs a `codeq` command against a node and returns its output.
     ///
     /// # Errors
@@ -431,6 +517,27 @@ impl Cluster {
     pub fn get(&self, place: usize, path: &str) -> Result<Answer> {
         Ok(Client::connect(self.nodes[place].http)?.get(path)?)
     }
+}
+
+/// Sends a request, and repeats it while the response only says that the node cannot serve it now, as during an
+/// election. Repeats a request with an unknown outcome only if it is a read. `body` is null for none.
+pub(crate) fn ask_until_served(addr: SocketAddr, method: &str, path: &str, body: &Value) -> Result<Answer> {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    eventually(PATIENCE, || match harness::ask(addr, method, path, None, &body) {
+        Ok(answer) if is_unavailable(&answer) && (method == "GET" || is_definite(&answer)) => {
+            Err(anyhow!("{method} {path} returned {answer}"))
+        }
+        answer => Ok(answer),
+    })?
+}
+
+/// Whether a node could not serve a request for the moment.
+pub(crate) fn is_unavailable(answer: &Answer) -> bool {
+    [503, 504].contains(&answer.status)
+}
+
+fn is_definite(answer: &Answer) -> bool {
+    answer.json().is_ok_and(|problem| problem["definite"] == true)
 }
 
 /// Waits until `holds` returns true. `what` completes the sentence "waiting for".

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
-use harness::free_addrs;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
@@ -35,18 +34,18 @@ fn wrong_address(cluster: &mut Cluster) -> Result<()> {
     let leader = cluster.leader()?;
     let [place, _] = Cluster::others(leader);
     let (listens, announces) = cluster.peer_addrs(place);
-    let wrong = free_addrs(1)?[0];
+    let wrong = cluster.free_addrs(1)?[0];
     restart_at(cluster, place, listens, wrong)?;
     cluster.wait_until_ready(place)?;
     cluster.wait_until_whole()?;
     wait_until("the leader to report the wrong address", || {
-        Ok(seen(cluster, leader, place)?.message.contains(&wrong.to_string()))
+        let seen = seen(cluster, leader, place)?;
+        ensure!(
+            seen.address == announces.to_string(),
+            "the member announced the wrong address {wrong}; expected the old one on record, found {seen:?}"
+        );
+        Ok(seen.alive && seen.message.contains(&wrong.to_string()))
     })?;
-    let seen = seen(cluster, leader, place)?;
-    ensure!(
-        seen.alive && seen.address == announces.to_string(),
-        "the member announced the wrong address {wrong}; expected the old one on record, found {seen:?}"
-    );
     restart_at(cluster, place, listens, announces)?;
     cluster.wait_until_whole()
 }
@@ -57,7 +56,7 @@ fn one_way(cluster: &mut Cluster) -> Result<()> {
     let leader = cluster.leader()?;
     let [place, other] = Cluster::others(leader);
     let (listens, announces) = cluster.peer_addrs(place);
-    let ports = free_addrs(2)?;
+    let ports = cluster.free_addrs(2)?;
     restart_at(cluster, place, ports[0], ports[1])?;
     let address = ports[1].to_string();
     for witness in [leader, other] {
@@ -65,11 +64,13 @@ fn one_way(cluster: &mut Cluster) -> Result<()> {
             let seen = seen(cluster, witness, place)?;
             Ok(!seen.alive && seen.message.contains(&address) && seen.message.contains("connects to"))
         })?;
-        let check = cluster.get(witness, &format!("/cluster/check/quorum?node={}", NAMES[other]))?;
+        let check =
+            cluster.ask(witness, "GET", &format!("/cluster/check/quorum?node={}", NAMES[other]), &Value::Null)?;
         ensure!(check.status == 409, "{} reports that {} may stop safely: {check}", NAMES[witness], NAMES[other]);
     }
     wait_until("the node to report its unreachable address as the reason why it is not ready", || {
-        let ready = cluster.get(place, "/readyz")?;
+        // The node may not listen yet.
+        let Ok(ready) = cluster.get(place, "/readyz") else { return Ok(false) };
         Ok(ready.status == 503 && String::from_utf8_lossy(&ready.body).contains(&address))
     })?;
     restart_at(cluster, place, listens, announces)?;
@@ -78,7 +79,7 @@ fn one_way(cluster: &mut Cluster) -> Result<()> {
 
 /// All members restart with new addresses and a new list of members.
 fn all_changed(cluster: &mut Cluster) -> Result<()> {
-    let ports = free_addrs(NODES)?;
+    let ports = cluster.free_addrs(NODES)?;
     for (place, port) in ports.iter().enumerate() {
         cluster.kill(place)?;
         cluster.set_peer_addrs(place, *port, *port);
@@ -107,7 +108,7 @@ struct PeerView {
 }
 
 fn seen(cluster: &Cluster, witness: usize, place: usize) -> Result<PeerView> {
-    let node = cluster.get(witness, &format!("/cluster/nodes/{}", NAMES[place]))?.json()?;
+    let node = cluster.ask(witness, "GET", &format!("/cluster/nodes/{}", NAMES[place]), &Value::Null)?.json()?;
     let text = |value: &Value| value.as_str().map(str::to_owned).context("expected a string");
     Ok(PeerView {
         alive: node["alive"] == "alive",

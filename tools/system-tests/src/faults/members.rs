@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use base::rng::SplitMix;
-use harness::Client;
+use harness::PATIENCE;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
@@ -37,10 +37,9 @@ pub(super) fn wipe(run: &Run) -> Result<Vec<Duration>> {
             let begun = Instant::now();
             cluster.spawn(place)?;
             wait_until("the node to vote again", || {
-                // The list of members is not available while there is no leader.
-                let now = members(cluster, witness).unwrap_or_default();
+                let now = members(cluster, witness)?;
                 let voters = now.iter().filter(|member| member.is_voter).count();
-                ensure!(now.is_empty() || voters == NODES, "expected {NODES} voters, found {voters}: {now:?}");
+                ensure!(voters == NODES, "expected {NODES} voters, found {voters}: {now:?}");
                 Ok(cluster.view(place).is_some_and(|view| view.voter))
             })?;
             let after = begun.elapsed();
@@ -72,7 +71,7 @@ struct Member {
 
 /// Returns the members, as a node reports them.
 fn members(cluster: &Cluster, place: usize) -> Result<Vec<Member>> {
-    let nodes = cluster.get(place, "/cluster/nodes")?.json()?;
+    let nodes = cluster.ask(place, "GET", "/cluster/nodes", &Value::Null)?.json()?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let nodes = nodes["nodes"].as_array().context("the response has no list of members")?;
     let member =
@@ -195,8 +194,7 @@ fn come_back(cluster: &mut Cluster, place: usize) -> Result<()> {
 }
 
 fn ask(cluster: &Cluster, place: usize, method: &str, path: &str, body: &Value) -> Result<(u16, Value)> {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let answer = Client::connect(cluster.addr(place))?.send(method, path, &body)?;
+    let answer = cluster.ask(place, method, path, body)?;
     Ok((answer.status, answer.json().unwrap_or_default()))
 }
 
@@ -228,9 +226,8 @@ pub(super) fn transfers(run: &Run) -> Result<Vec<Duration>> {
             let asked = rng.below(NODES as u64) as usize;
             let mut watch = Watch::begin(shared);
             let begun = Instant::now();
-            let done = ask(cluster, asked, "POST", "/cluster/leader/transfer", &json!({ "to": NAMES[to] }))?;
+            cluster.transfer(asked, to).with_context(|| format!("round {round}"))?;
             let after = begun.elapsed();
-            ensure!(done.0 == 200 && done.1["leader"] == NAMES[to], "round {round}: the transfer returned {done:?}");
             watch.first_after(begun)?;
             gaps.add(watch.longest_gap(begun, Instant::now()));
             took.add(after);
@@ -263,7 +260,7 @@ fn pause(rng: &mut SplitMix) {
 /// lacks entries, only the former leader can win the election. It then hands over as soon as the node has caught up.
 fn stays_out(cluster: &mut Cluster) -> Result<()> {
     let former = cluster.leader()?;
-    act(cluster, former, "POST", "/cluster/leader/step-down", &json!({ "holdMs": 30_000 }))?;
+    act(cluster, former, "POST", "/cluster/leader/step-down", &json!({ "holdMs": 2 * PATIENCE.as_millis() }))?;
     let next = cluster.leader_of(&Cluster::others(former))?;
     cluster.kill(next)?;
     let third: Vec<usize> = (0..NODES).filter(|place| ![former, next].contains(place)).collect();

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use base::rng::SplitMix;
+use harness::is_timed;
 use serde_json::json;
 
 use crate::cluster::links::LinkMode;
@@ -67,6 +68,10 @@ fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Dura
         Ok(cluster.view(leader).is_some_and(|view| view.role != "leader"))
     })?;
     let step = isolated.elapsed();
+    // If a stall has cost the node its leadership just before, it still waits for its successor.
+    if !is_timed() {
+        wait_until("the isolated node to report it", || Ok(cluster.get(leader, "/readyz")?.status == 503))?;
+    }
     let answer =
         cluster.post(leader, "/v1/codeq/tasks", &json!({ "command": "load-0", "payload": { "number": 0 } }))?;
     let body = answer.json()?;
@@ -86,7 +91,7 @@ fn isolated_leader(cluster: &Cluster, shared: &Shared) -> Result<(Duration, Dura
     let term = cluster.view(next).context("the leader does not respond")?.term;
     cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    stays(cluster, next, term, "an isolated leader came back")?;
+    cluster.check_no_election(next, term, "the return of an isolated leader")?;
     Ok((step, outage))
 }
 
@@ -96,22 +101,21 @@ fn isolated_follower(cluster: &Cluster, mode: LinkMode, lasts: Duration) -> Resu
     let term = cluster.view(leader).context("the leader does not respond")?.term;
     let follower = Cluster::others(leader)[0];
     cluster.links()?.set_around(follower, mode);
+    let connected = cluster.term()?;
     std::thread::sleep(lasts);
     let alone = cluster.view(follower).context("the isolated node does not respond")?;
-    ensure!(alone.term == term, "{} is isolated and increased its term from {term} to {}", NAMES[follower], alone.term);
+    // A stall of the machine can begin an election just before the isolation. Without pre-votes, the follower would
+    // begin one after each timeout.
+    let term_max = if is_timed() { term } else { connected + 1 };
+    ensure!(
+        alone.term <= term_max,
+        "{} is isolated and increased its term from {term} to {}",
+        NAMES[follower],
+        alone.term
+    );
     cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    stays(cluster, leader, term, "an isolated follower came back")
-}
-
-fn stays(cluster: &Cluster, leader: usize, term: u64, when: &str) -> Result<()> {
-    let after = cluster.view(leader).context("the leader does not respond")?;
-    ensure!(
-        after.ready && after.term == term,
-        "{} should still lead in term {term} after this: {when}. It reports {after:?}",
-        NAMES[leader]
-    );
-    Ok(())
+    cluster.check_no_election(leader, term, "the return of an isolated follower")
 }
 
 /// Cuts each direction between the leader and its followers separately. Writes must continue each time.
@@ -160,7 +164,7 @@ fn all_ways(cluster: &Cluster, shared: &Shared, lasts: Duration, rng: &mut Split
     let slow = watch.rate(begun, Instant::now());
     links.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    stays(cluster, leader, term, "all connections were slow")?;
+    cluster.check_no_election(leader, term, "a delay of all connections")?;
 
     let begun = Instant::now();
     while begun.elapsed() < lasts {

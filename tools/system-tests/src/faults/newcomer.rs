@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use harness::is_timed;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NAMES, wait_until};
 use crate::faults::figures::{Figures, Watch};
@@ -20,12 +21,16 @@ const BEFORE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
 /// Time from the start of the new member until it is killed and restarted, in a quick run and in a full one.
 const KILLED_AFTER: [Duration; 2] = [Duration::from_millis(150), Duration::from_secs(3)];
 
+/// On a slow machine, the load can outrun the short log during each installation of a snapshot. Unless the run is
+/// timed, the load therefore creates no more tasks after this time.
+const CHASE_MAX: Duration = Duration::from_secs(15);
+
 /// Bytes per payload.
 const PAYLOAD_BYTES: usize = 100;
 
 /// Deletes the data of a follower and starts it again.
 pub(super) fn snapshot(run: &Run) -> Result<()> {
-    let mut cluster = Cluster::new(run.codeq(), "snapshot", false)?;
+    let mut cluster = Cluster::new(run.codeq(), "snapshot", false)?.steady();
     // Keep a short log, so that the node needs a snapshot.
     cluster.option("--storage-trailing-log-bytes", "1MiB");
     cluster.start_all()?;
@@ -37,6 +42,7 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
     let task = json!({ "command": "backlog", "payload": payload, "delaySeconds": 86_400 });
     fill(cluster.addr(leader), &task, tasks)?;
     println!("{tasks} tasks of {PAYLOAD_BYTES} bytes created in {:.1} s", begun.elapsed().as_secs_f64());
+    cluster.end_steady()?;
     let joins = run.under_load(&mut cluster, |cluster, shared| {
         let mut joins = Figures::default();
         for round in 1..=run.rounds(1, 3) {
@@ -55,11 +61,17 @@ pub(super) fn snapshot(run: &Run) -> Result<()> {
             std::thread::sleep(KILLED_AFTER[usize::from(!run.quick)]);
             cluster.kill(place)?;
             cluster.spawn(place)?;
-            wait_until("the new member to vote", || Ok(cluster.view(place).is_some_and(|view| view.voter)))?;
+            wait_until("the new member to vote", || {
+                if !is_timed() && begun.elapsed() > CHASE_MAX {
+                    shared.drain();
+                }
+                Ok(cluster.view(place).is_some_and(|view| view.voter))
+            })?;
+            shared.resume();
             let took = begun.elapsed();
             let during = watch.rate(begun, Instant::now());
             cluster.wait_until_ready(place)?;
-            let stats = cluster.get(place, "/v1/codeq/admin/queues/backlog?consistency=stale")?;
+            let stats = cluster.ask(place, "GET", "/v1/codeq/admin/queues/backlog?consistency=stale", &Value::Null)?;
             ensure!(stats.json()?["delayed"] == tasks, "{} votes, but does not have all tasks: {stats}", NAMES[place]);
             println!(
                 "round {round}: {} votes again after {:.1} s; {before:.0} writes/s before, {during:.0} during: {:.0} %",

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use harness::{Answer, Client};
+use harness::{Answer, Client, PATIENCE, check_duration, eventually};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NAMES};
@@ -19,7 +19,7 @@ use crate::faults::run::{Run, calm};
 const LEASE_SECONDS: u64 = 3;
 
 /// Seconds of the leases that outlast the scenario.
-const LONG_SECONDS: u64 = 120;
+const LONG_SECONDS: u64 = 3_600;
 
 /// How long the leader is paused under load: longer than an election and than the leases of the load.
 const LEADER_PAUSE: Duration = Duration::from_secs(4);
@@ -68,13 +68,7 @@ pub(super) fn pause(run: &Run) -> Result<()> {
             one.add(gap);
             cluster.resume(first)?;
             cluster.wait_until_whole()?;
-            let after = cluster.view(leader).context("the leader does not respond")?;
-            ensure!(
-                after.ready && after.term == term,
-                "{} should still lead in term {term} after the pause of {}; it reports {after:?}",
-                NAMES[leader],
-                NAMES[first]
-            );
+            cluster.check_no_election(leader, term, "the pause of a follower")?;
 
             cluster.pause(first)?;
             cluster.pause(second)?;
@@ -116,13 +110,22 @@ fn awaken(cluster: &mut Cluster) -> Result<usize> {
     create(cluster, leader, "waiting")?;
     create(cluster, leader, "lapsed")?;
     create(cluster, leader, "extended")?;
-    let extended = claim(cluster, leader, "extended", LEASE_SECONDS, 1)?;
+    let claimed = Instant::now();
+    let mut extended = claim(cluster, leader, "extended", LEASE_SECONDS, 1)?;
     let lapsed = claim(cluster, leader, "lapsed", LEASE_SECONDS, 1)?;
     cluster.pause(leader)?;
 
     cluster.leader_of(&Cluster::others(leader))?;
     let heartbeat = json!({ "leaseToken": extended.token, "extendSeconds": LONG_SECONDS });
-    done(&cluster.post(witness, &format!("/v1/codeq/tasks/{}/heartbeat", extended.id), &heartbeat)?)?;
+    let answer = cluster.ask(witness, "POST", &format!("/v1/codeq/tasks/{}/heartbeat", extended.id), &heartbeat)?;
+    let lease = Duration::from_secs(LEASE_SECONDS);
+    if answer.status == 409 && claimed.elapsed() >= lease {
+        // The election has outlasted the lease. The old leader still must not end the next grant.
+        check_duration("the election", claimed.elapsed(), lease)?;
+        extended = claim(cluster, witness, "extended", LONG_SECONDS, 2)?;
+    } else {
+        done(&answer)?;
+    }
     let held = claim(cluster, witness, "ended", LONG_SECONDS, 1)?;
     complete(cluster, witness, &held)?;
     let waiting = claim(cluster, witness, "waiting", LONG_SECONDS, 1)?;
@@ -190,7 +193,7 @@ fn ask_and(
 }
 
 fn create(cluster: &Cluster, place: usize, command: &str) -> Result<String> {
-    let answer = cluster.post(place, "/v1/codeq/tasks", &json!({ "command": command, "payload": {} }))?;
+    let answer = cluster.ask(place, "POST", "/v1/codeq/tasks", &json!({ "command": command, "payload": {} }))?;
     let body = done(&answer)?;
     Ok(body["id"].as_str().with_context(|| format!("{answer} has no id"))?.to_owned())
 }
@@ -198,7 +201,10 @@ fn create(cluster: &Cluster, place: usize, command: &str) -> Result<String> {
 /// Claims a task, waiting until there is one. Fails if its attempt is not `attempt`.
 fn claim(cluster: &Cluster, place: usize, command: &str, lease_seconds: u64, attempt: u64) -> Result<LeasedTask> {
     let body = json!({ "commands": [command], "leaseSeconds": lease_seconds, "waitSeconds": 20 });
-    let answer = cluster.post(place, "/v1/codeq/tasks/claim", &body)?;
+    let answer = eventually(PATIENCE, || match cluster.ask(place, "POST", "/v1/codeq/tasks/claim", &body) {
+        Ok(answer) if answer.status == 204 => Err(anyhow!("the queue {command} has no task")),
+        answer => Ok(answer),
+    })??;
     let task = done(&answer)?;
     ensure!(task["attempts"] == attempt, "expected attempt {attempt} of {command}, got {answer}");
     let text = |name: &str| Some(task[name].as_str()?.to_owned());
@@ -208,7 +214,7 @@ fn claim(cluster: &Cluster, place: usize, command: &str, lease_seconds: u64, att
 
 fn complete(cluster: &Cluster, place: usize, held: &LeasedTask) -> Result<()> {
     let body = json!({ "status": "COMPLETED", "result": {}, "leaseToken": held.token });
-    done(&cluster.post(place, &format!("/v1/codeq/tasks/{}/result", held.id), &body)?)?;
+    done(&cluster.ask(place, "POST", &format!("/v1/codeq/tasks/{}/result", held.id), &body)?)?;
     Ok(())
 }
 

@@ -1,10 +1,11 @@
 //! All nodes lose power at once. Each has a real file system, which drops the writes that it has not stored.
 
+use std::sync::mpsc::channel;
 use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
-use harness::install;
-use serde_json::json;
+use anyhow::{Context, Result, bail};
+use harness::{Client, PATIENCE, install};
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, NODES};
 use crate::disks::{CUTS_POWER, Disk};
@@ -15,15 +16,15 @@ use crate::faults::run::{Run, calm};
 /// Size of a node's disk, in bytes. Only the written part takes up space.
 const DISK_BYTES: u64 = 3 << 30;
 
-/// Tasks that the cluster without syncs acknowledges before each cut.
+/// Tasks that the cluster without syncs acknowledges before each cut, at least.
 const UNSYNCED_TASKS: usize = 20;
+
+/// Connections that create these tasks.
+const UNSYNCED_CONNECTIONS: usize = 8;
 
 /// The nodes that run without syncs. Of two nodes, the one that has kept more leads after a cut. A third could keep
 /// committed entries that the next leader has lost, and would stop.
 const UNSYNCED_NODES: [usize; 2] = [0, 1];
-
-/// Cuts of the cluster without syncs. One cut loses nothing if the nodes happen to sync just before it.
-const UNSYNCED_CUTS_MAX: u32 = 10;
 
 /// Cuts the power under load and checks what the nodes had acknowledged.
 pub(super) fn power_loss(run: &Run) -> Result<()> {
@@ -64,29 +65,49 @@ fn check_that_cuts_lose_unsynced_tasks(run: &Run) -> Result<()> {
         UNSYNCED_NODES.iter().try_for_each(|place| cluster.wait_until_ready(*place))
     };
     start(&mut cluster)?;
-    for _ in 0..UNSYNCED_CUTS_MAX {
+    // A cut loses nothing if the nodes happen to sync just before it.
+    let begun = Instant::now();
+    while begun.elapsed() < PATIENCE {
         let leader = cluster.leader_of(&UNSYNCED_NODES)?;
-        let mut ids = Vec::new();
-        for payload in 0..UNSYNCED_TASKS {
-            let answer =
-                cluster.post(leader, "/v1/codeq/tasks", &json!({ "command": "unsynced", "payload": payload }))?;
-            ensure!(answer.status == 202, "creating a task returned {answer}");
-            ids.push(answer.json()?["id"].as_str().context("the task has no id")?.to_owned());
-        }
-        cut(&mut cluster, &UNSYNCED_NODES, &disks)?;
+        let ids = cut_while_creating(&mut cluster, leader, &disks)?;
         start(&mut cluster)?;
         let mut lost = 0;
         for id in &ids {
-            lost += usize::from(cluster.get(leader, &format!("/v1/codeq/tasks/{id}"))?.status == 404);
+            lost +=
+                usize::from(cluster.ask(leader, "GET", &format!("/v1/codeq/tasks/{id}"), &Value::Null)?.status == 404);
         }
         if lost > 0 {
-            println!(
-                "with durability buffered, the cut lost {lost} of {UNSYNCED_TASKS} acknowledged tasks, as expected"
-            );
+            println!("with durability buffered, the cut lost {lost} of {} acknowledged tasks, as expected", ids.len());
             return Ok(());
         }
     }
-    bail!("{UNSYNCED_CUTS_MAX} cuts lost no task with durability buffered: the cut has no effect on this machine")
+    bail!("the cuts lost no task with durability buffered: they have no effect on this machine")
+}
+
+/// Cuts the power while clients create tasks, and returns the ids of the acknowledged ones. The nodes sync every 50 ms,
+/// so on a slow machine a cut after the last creation would come too late.
+fn cut_while_creating(cluster: &mut Cluster, leader: usize, disks: &[Disk]) -> Result<Vec<String>> {
+    let addr = cluster.addr(leader);
+    let (sender, acknowledged) = channel();
+    for _ in 0..UNSYNCED_CONNECTIONS {
+        let (sender, mut client) = (sender.clone(), Client::connect(addr)?);
+        // The thread ends when the node closes the connection.
+        std::thread::spawn(move || {
+            let task = json!({ "command": "unsynced", "payload": 1 }).to_string();
+            while let Ok(answer) = client.post("/v1/codeq/tasks", &task) {
+                let id = answer.json().ok().and_then(|task| Some(task["id"].as_str()?.to_owned()));
+                if id.is_some_and(|id| sender.send(id).is_err()) {
+                    return;
+                }
+            }
+        });
+    }
+    drop(sender);
+    let next = |_| acknowledged.recv_timeout(PATIENCE).context("the cluster acknowledges no task");
+    let mut ids = (0..UNSYNCED_TASKS).map(next).collect::<Result<Vec<String>>>()?;
+    cut(cluster, &UNSYNCED_NODES, disks)?;
+    ids.extend(acknowledged);
+    Ok(ids)
 }
 
 /// Ends the running nodes and drops what their disks have not stored. The disks are usable again afterwards.

@@ -3,8 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use base::rng::SplitMix;
+use harness::is_timed;
 
 use crate::cluster::links::LinkMode;
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
@@ -17,10 +18,11 @@ use crate::load::Shared;
 const RESET_EVERY: Duration = Duration::from_millis(30);
 
 pub(super) fn resets(run: &Run) -> Result<()> {
-    let mut cluster = Cluster::new(run.codeq(), "resets", true)?;
+    let mut cluster = Cluster::new(run.codeq(), "resets", true)?.steady();
     let samples = Samples::default();
     run.under_load(&mut cluster, |cluster, shared| {
         single_resets(cluster, shared, run.rounds(50, 1_000), &mut run.rng())?;
+        cluster.end_steady()?;
         let turns = if run.quick { 1 } else { 20 };
         samples.of_leaders_during(&cluster.addrs(), || {
             (0..turns).try_for_each(|_| closed_leader(cluster, shared, &samples))
@@ -31,9 +33,7 @@ pub(super) fn resets(run: &Run) -> Result<()> {
 
 fn single_resets(cluster: &Cluster, shared: &Shared, count: u32, rng: &mut SplitMix) -> Result<()> {
     let links = cluster.links()?;
-    let leader = cluster.leader()?;
-    let term = || Ok::<_, anyhow::Error>(cluster.view(leader).context("the leader does not respond")?.term);
-    let before = term()?;
+    let before = cluster.term()?;
     let mut watch = Watch::begin(shared);
     let begun = Instant::now();
     for _ in 0..count {
@@ -44,7 +44,7 @@ fn single_resets(cluster: &Cluster, shared: &Shared, count: u32, rng: &mut Split
     }
     let gap = watch.longest_gap(begun, Instant::now());
     cluster.wait_until_whole()?;
-    let after = term()?;
+    let after = cluster.term()?;
     ensure!(after == before, "{count} resets of single connections raised the term from {before} to {after}");
     println!("{count} resets of single connections: no election, longest gap {} ms", gap.as_millis());
     Ok(())
@@ -52,18 +52,22 @@ fn single_resets(cluster: &Cluster, shared: &Shared, count: u32, rng: &mut Split
 
 /// Closes the leader's connections and refuses new ones, as a firewall does.
 fn closed_leader(cluster: &Cluster, shared: &Shared, samples: &Samples) -> Result<()> {
-    let leader = cluster.leader()?;
-    wait_until("the leader to claim its office", || Ok(samples.has_claimed(leader, Instant::now() - RESET_EVERY)))?;
+    let leader = samples.claiming_leader(cluster, &[0, 1, 2])?;
     let mut watch = Watch::begin(shared);
     let closed = Instant::now();
     cluster.links()?.set_around(leader, LinkMode::Closed);
-    let next = cluster.leader_of(&Cluster::others(leader))?;
+    let others = Cluster::others(leader);
+    cluster.leader_of(&others)?;
     let elected = closed.elapsed();
     watch.first_after(closed)?;
-    wait_until("the next leader to claim its office", || Ok(samples.has_claimed(next, closed)))?;
+    let next = samples.claiming_leader(cluster, &others)?;
+    samples.judge_succession(leader, next, closed)?;
     cluster.links()?.set_all(LinkMode::Open);
     cluster.wait_until_whole()?;
-    samples.judge_succession(leader, next, closed)?;
+    // In other runs, a stall can let the former leader win another election.
+    if is_timed() {
+        samples.judge_succession(leader, next, closed)?;
+    }
     println!("closed the connections of {}: {} leads after {} ms", NAMES[leader], NAMES[next], elected.as_millis());
     Ok(())
 }

@@ -58,8 +58,7 @@ impl Run {
             wait_until_drained(addrs[0], COMMANDS)?;
             Ok(result)
         })?;
-        (0..addrs.len()).try_for_each(|place| cluster.kill(place))?;
-        cluster.start_all()?;
+        cluster.restart_all()?;
         judge(&ledger, &addrs, COMMANDS)?;
         Ok(result)
     }

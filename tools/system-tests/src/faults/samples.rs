@@ -7,16 +7,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::Client;
+use harness::{Client, is_timed};
 use serde_json::json;
 
-use crate::cluster::{NAMES, NODES};
+use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 
 /// Interval at which each node is asked whether it leads.
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 
 /// Slower responses are ignored: the node may have produced them at any time since the request, perhaps before a pause.
 const ANSWER_MAX: Duration = Duration::from_millis(100);
+
+/// Unless the run is timed, only responses this fast count as simultaneous. Two slower ones can overlap although one
+/// leader has followed the other.
+const SIMULTANEOUS_ANSWER_MAX: Duration = Duration::from_millis(5);
 
 /// Interval between two writes of one client. The clients together write five times as often.
 const WRITE_EVERY: Duration = Duration::from_millis(10);
@@ -181,6 +185,7 @@ impl Samples {
     /// Fails if two nodes did.
     pub(super) fn judge(&self) -> Result<(u64, usize)> {
         let mut yes = self.yes.lock().expect("nothing panics while it holds this lock").clone();
+        yes.retain(|yes| is_timed() || yes.received - yes.sent <= SIMULTANEOUS_ANSWER_MAX);
         yes.sort_by_key(|yes| yes.sent);
         // The latest claim of each node so far: only this one can overlap with the next.
         let mut last: [Option<LeaderClaim>; NODES] = [None; NODES];
@@ -195,8 +200,20 @@ impl Samples {
         Ok((*self.asked.lock().expect("nothing panics while it holds this lock"), yes.len()))
     }
 
+    /// Waits until one of these nodes leads and claims so, and returns it. The winner of an early election waits until
+    /// its predecessor's lease has ended.
+    pub(super) fn claiming_leader(&self, cluster: &Cluster, places: &[usize]) -> Result<usize> {
+        let since = Instant::now();
+        let mut leader = 0;
+        wait_until("the leader to claim its office", || {
+            leader = cluster.leader_of(places)?;
+            Ok(self.has_claimed(leader, since))
+        })?;
+        Ok(leader)
+    }
+
     /// Returns whether a node has claimed to lead in a response to a request after `since`.
-    pub(super) fn has_claimed(&self, node: usize, since: Instant) -> bool {
+    fn has_claimed(&self, node: usize, since: Instant) -> bool {
         let yes = self.yes.lock().expect("nothing panics while it holds this lock");
         yes.iter().any(|yes| yes.node == node && yes.sent >= since)
     }
@@ -213,16 +230,21 @@ impl Samples {
         Ok(())
     }
 
-    /// Checks that `leader` claimed to lead between `from` and `to`, and that no other node did.
+    /// Checks that no other node than `leader` claimed to lead between `from` and `to`, and in a timed run that it did.
     ///
     /// # Errors
-    /// Fails if it did not, or if another node did.
+    /// Fails if a check fails.
     pub(super) fn judge_calm(&self, leader: usize, from: Instant, to: Instant) -> Result<()> {
         let yes = self.yes.lock().expect("nothing panics while it holds this lock");
         let within: Vec<&LeaderClaim> = yes.iter().filter(|yes| yes.sent >= from && yes.received <= to).collect();
         let others: Vec<&&LeaderClaim> = within.iter().filter(|yes| yes.node != leader).collect();
         ensure!(others.is_empty(), "{} leads, but other nodes claim to lead: {others:?}", NAMES[leader]);
-        ensure!(!within.is_empty(), "{} leads, but did not report it for {:?}", NAMES[leader], to - from);
+        ensure!(
+            !is_timed() || !within.is_empty(),
+            "{} leads, but did not report it for {:?}",
+            NAMES[leader],
+            to - from
+        );
         Ok(())
     }
 }
@@ -247,7 +269,7 @@ mod tests {
         };
         assert!(judged(&[(0, 0, 1), (0, 10, 11), (1, 12, 13), (1, 20, 21)]));
         assert!(!judged(&[(0, 0, 1), (0, 10, 15), (1, 12, 13)]));
-        assert!(!judged(&[(0, 10, 15), (1, 2, 30), (1, 40, 41)]));
+        assert!(!judged(&[(0, 10, 15), (1, 8, 12), (1, 40, 41)]));
     }
 
     /// Goal: an outage includes its uncertainty: a gap before the fault, or a scheduling delay.

@@ -47,14 +47,13 @@ fn found(run: &Run, rng: &mut SplitMix, kills: u32) -> Result<Duration> {
     let begun = Instant::now();
     cluster.wait_until_whole()?;
     let took = begun.elapsed();
-    let ids = (0..NODES).map(|place| Ok(cluster.get(place, "/cluster/nodes")?.json()?["clusterId"].clone()));
+    let ids = (0..NODES)
+        .map(|place| Ok(cluster.ask(place, "GET", "/cluster/nodes", &Value::Null)?.json()?["clusterId"].clone()));
     let ids = ids.collect::<Result<Vec<Value>>>()?;
     ensure!(
         ids[0].is_string() && ids.iter().all(|id| *id == ids[0]),
         "the nodes formed more than one cluster: {ids:?}"
     );
-    // A node that keeps running would write into the folder of the next round.
-    (0..NODES).try_for_each(|place| cluster.kill(place))?;
     Ok(took)
 }
 

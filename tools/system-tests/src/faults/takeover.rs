@@ -6,10 +6,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use harness::{Client, PATIENCE};
+use harness::{Client, PATIENCE, check_duration};
 use serde_json::json;
 
-use crate::cluster::{Cluster, NAMES};
+use crate::cluster::{Cluster, NAMES, ask_until_served};
 use crate::faults::figures::Figures;
 use crate::faults::run::Run;
 
@@ -23,7 +23,7 @@ const SECONDS: (u64, u64) = (3, 4);
 /// Time from the end of a lease to the next attempt.
 const BACKOFF: Duration = Duration::from_millis(500);
 
-/// How late a task may be granted, in addition to the outage.
+/// How late a task may be granted, in addition to the outage, in a timed run.
 const LATE_MAX: Duration = Duration::from_secs(1);
 
 /// How early a task may seem to be granted, because two processes round to milliseconds.
@@ -41,7 +41,7 @@ struct Expected {
 
 /// Kills the leader and checks that every task is granted once and on time.
 pub(super) fn take_over(run: &Run) -> Result<()> {
-    let mut cluster = Cluster::new(run.codeq(), "take-over", false)?;
+    let mut cluster = Cluster::new(run.codeq(), "take-over", false)?.steady();
     cluster.start_all()?;
     let [mut outages, mut late] = [(); 2].map(|()| Figures::default());
     for round in 1..=run.rounds(1, 20) {
@@ -131,10 +131,9 @@ fn work(addrs: &[SocketAddr], expected: usize) -> Result<BTreeMap<String, Vec<Gr
                 let granted = &granted;
                 let count = &count;
                 scope.spawn(move || -> Result<()> {
-                    let mut client = Client::connect(*addr)?;
                     while count() < expected && begun.elapsed() < PATIENCE {
-                        let body = json!({ "commands": ["take-over"], "leaseSeconds": 60, "waitSeconds": 1 });
-                        let answer = client.post("/v1/codeq/tasks/claim", &body.to_string())?;
+                        let body = json!({ "commands": ["take-over"], "leaseSeconds": 600, "waitSeconds": 1 });
+                        let answer = ask_until_served(*addr, "POST", "/v1/codeq/tasks/claim", &body)?;
                         if answer.status == 204 {
                             continue;
                         }
@@ -144,7 +143,7 @@ fn work(addrs: &[SocketAddr], expected: usize) -> Result<BTreeMap<String, Vec<Gr
                         let attempt = task["attempts"].as_u64().with_context(|| format!("{answer} has no attempts"))?;
                         let id = text("id")?.to_owned();
                         let result = json!({ "status": "COMPLETED", "result": {}, "leaseToken": text("leaseToken")? });
-                        let done = client.post(&format!("/v1/codeq/tasks/{id}/result"), &result.to_string())?;
+                        let done = ask_until_served(*addr, "POST", &format!("/v1/codeq/tasks/{id}/result"), &result)?;
                         ensure!(done.status == 200, "the result of {id} was answered with {done}");
                         let mut granted = granted.lock().expect("nothing panics while it holds this lock");
                         granted.entry(id).or_default().push(Granted { came, attempt });
@@ -180,7 +179,7 @@ fn compare(
         let late = grant.came.saturating_duration_since(*due);
         // A ready task could be claimed at any time, so it has no due time.
         if *kind != "waiting" {
-            ensure!(late <= outage + LATE_MAX, "the {kind} task {id} was granted {late:?} too late");
+            check_duration(&format!("the grant of the due {kind} task {id}"), late, outage + LATE_MAX)?;
             latest = latest.max(late);
         }
     }

@@ -34,7 +34,7 @@ impl StartedBatch {
         tasks.extend((plan != Plan::Extend).then(|| batch.last_task()));
         let callback = json!({ "command": batch.queue("callback"), "payload": 1 });
         let body = json!({ "tasks": tasks, "open": plan == Plan::Extend, "callbacks": { "ended": callback } });
-        let created = clients.producer.post("/v1/codeq/batches", &body)?;
+        let created = clients.producer.post_once(&batch.name, "/v1/codeq/batches", &body)?;
         batch.path = format!("/v1/codeq/batches/{}", created["batchId"].as_str().context("the batch has no id")?);
         batch.work(clients, "first")?;
         batch.wait_for_count(clients, "completed", 1)?;
@@ -65,7 +65,7 @@ impl StartedBatch {
     fn finish(&self, clients: &Clients) -> Result<()> {
         if self.plan == Plan::Extend {
             let more = json!({ "tasks": [self.last_task()], "seal": true });
-            clients.producer.post(&format!("{}/tasks", self.path), &more)?;
+            clients.producer.post_once(&self.queue("last"), &format!("{}/tasks", self.path), &more)?;
         }
         self.work(clients, "second")?;
         let last = self.work(clients, "last")?;

@@ -1,14 +1,12 @@
 //! A client that retries as the SDKs do.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::{PATIENCE, eventually};
+use harness::{Client, PATIENCE, eventually};
 use serde_json::{Value, json};
 
-/// Time after which a request has failed. A refusal that lasts as long as the versions differ exceeds it.
-const RETRIES_MAX: Duration = Duration::from_secs(20);
+use crate::cluster::is_unavailable;
 
 /// Sends requests to the first of its servers, and repeats them at the next ones.
 #[derive(Clone)]
@@ -18,18 +16,34 @@ impl Retrying {
     /// Returns the body of the successful response; null if it has none.
     ///
     /// # Errors
-    /// Fails at an error that a client does not retry, and after [`RETRIES_MAX`].
+    /// Fails at an error that a client does not retry, and after [`PATIENCE`].
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
+        self.send_with(method, path, &[], body)
+    }
+
+    /// Sends a POST request with an idempotency key, so that a repetition has no further effect.
+    pub(crate) fn post_once(&self, key: &str, path: &str, body: &Value) -> Result<Value> {
+        self.send_with("POST", path, &[("Idempotency-Key", key)], body)
+    }
+
+    fn send_with(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut servers = self.0.iter().cycle();
-        let answer = eventually(RETRIES_MAX, || {
-            let answer = harness::ask(*servers.next().context("there is no server")?, method, path, None, &body)?;
-            ensure!(![503, 504].contains(&answer.status), "{answer}");
+        let mut sent = 0;
+        let answer = eventually(PATIENCE, || {
+            let mut client = Client::connect(*servers.next().context("there is no server")?)?;
+            sent += 1;
+            let answer = client.send_with(method, path, headers, &body)?;
+            ensure!(!is_unavailable(&answer), "{answer}");
             Ok(answer)
         });
         match answer.with_context(|| format!("{method} {path} {body}"))? {
             answer if answer.status == 204 => Ok(Value::Null),
             answer if answer.status < 300 => answer.json(),
+            // The first request may have closed the lease. The caller reads the outcome.
+            answer if answer.status == 409 && sent > 1 && (path.ends_with("/result") || path.ends_with("/nack")) => {
+                Ok(Value::Null)
+            }
             answer => bail!("{method} {path} {body} returned {answer}"),
         }
     }

@@ -8,41 +8,46 @@ use anyhow::{Context, Result, ensure};
 use harness::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
+use crate::cluster::ask_until_served;
 use crate::features::client::path_of;
 use crate::features::{Clients, expect};
 
 /// Uses a feature in the queue with the given name.
 type Feature = fn(&Clients, &str) -> Result<()>;
 
-const OF_EVERY_RELEASE: [(&str, Feature); 2] = [("annotations", annotations), ("operations", operations)];
+/// The features of a release. Each set includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Features {
+    /// Tasks, and the requests of an operator.
+    Basic,
+    /// Task options, policies, schedules, webhooks, artifacts and batches.
+    TaskOptions,
+    /// Saved state, logs, error types, and delays above the maximum of the backoff.
+    LongTasks,
+}
 
-const TASK_FEATURES: [(&str, Feature); 5] = [
-    ("options", options),
-    ("policies", policies),
-    ("schedules", schedules),
-    ("webhooks", webhooks),
-    ("artifacts", artifacts),
+impl Features {
+    /// The features of the program under test.
+    pub(crate) const ALL: Features = Features::LongTasks;
+}
+
+const FEATURES: [(&str, Features, Feature); 8] = [
+    ("annotations", Features::Basic, annotations),
+    ("operations", Features::Basic, operations),
+    ("options", Features::TaskOptions, options),
+    ("policies", Features::TaskOptions, policies),
+    ("schedules", Features::TaskOptions, schedules),
+    ("webhooks", Features::TaskOptions, webhooks),
+    ("artifacts", Features::TaskOptions, artifacts),
+    ("attempts", Features::LongTasks, attempts),
 ];
 
-/// Uses each feature that all releases have once.
+/// Uses each of the `features` once.
 ///
 /// # Errors
 /// Fails if a feature is refused or has no effect.
-pub(crate) fn check_basic(clients: &Clients) -> Result<()> {
-    check_each(&OF_EVERY_RELEASE, clients)
-}
-
-/// Uses each feature of the latest release once.
-///
-/// # Errors
-/// Fails if a feature is refused or has no effect.
-pub(crate) fn check_all(clients: &Clients) -> Result<()> {
-    check_basic(clients)?;
-    check_each(&TASK_FEATURES, clients)
-}
-
-fn check_each(features: &[(&str, Feature)], clients: &Clients) -> Result<()> {
-    features.iter().try_for_each(|(feature, check)| {
+pub(crate) fn check(features: Features, clients: &Clients) -> Result<()> {
+    FEATURES.iter().filter(|(_, since, _)| *since <= features).try_for_each(|(feature, _, check)| {
         let queue = format!("{feature}-{}", clients.name);
         check(clients, &queue).with_context(|| format!("{feature} do not work (queue {queue})"))
     })
@@ -165,7 +170,27 @@ fn artifacts(clients: &Clients, queue: &str) -> Result<()> {
         "result",
         json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] }),
     )?;
-    let file = harness::ask(clients.reader.0[0], "GET", &format!("{}/artifacts/page.txt", path_of(&task)?), None, "")?;
+    let file =
+        ask_until_served(clients.reader.0[0], "GET", &format!("{}/artifacts/page.txt", path_of(&task)?), &Value::Null)?;
     ensure!(file.status == 200 && file.text() == "hello", "the download returned {file}");
     Ok(())
+}
+
+/// What a failed attempt leaves for the next one: its saved state, its log and the type of its error.
+fn attempts(clients: &Clients, queue: &str) -> Result<()> {
+    clients.producer.create(queue, json!({ "command": queue, "payload": 1 }))?;
+    let first = clients.worker.claim(queue)?;
+    clients.worker.report(&first, "save", json!({ "state": { "line": 5_000 } }))?;
+    clients.worker.report(&first, "logs", json!({ "text": "read 5000 lines\n", "offset": 0 }))?;
+    clients.worker.report(
+        &first,
+        "nack",
+        json!({ "delaySeconds": 0, "reason": "no card", "errorType": "KeyError" }),
+    )?;
+    expect(&clients.reader.get(&path_of(&first)?)?, "/errorType", &json!("KeyError"))?;
+    let logs = clients.reader.get(&format!("{}/logs", path_of(&first)?))?;
+    ensure!(logs.to_string().contains("read 5000 lines"), "the logs lack the line of the first attempt: {logs}");
+    let second = clients.worker.claim(queue)?;
+    expect(&second, "/savedState/line", &json!(5_000))?;
+    clients.worker.complete(&second, &json!({}))
 }

@@ -99,6 +99,11 @@ impl Shared {
         self.draining.store(true, Ordering::Relaxed);
     }
 
+    /// Lets the connections create tasks again after [`Shared::drain`].
+    pub(crate) fn resume(&self) {
+        self.draining.store(false, Ordering::Relaxed);
+    }
+
     fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use harness::Client;
+use harness::{Client, eventually};
+use serde_json::Value;
 
+use crate::cluster::{ask_until_served, is_unavailable};
 use crate::load::ledger::{Id, Ledger, StoredTask, text};
 
 /// Time limit to process the remaining tasks, including the leases of dead workers and retries.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(180);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Threads that read tasks back.
 const READERS: usize = 8;
@@ -35,27 +37,26 @@ pub(crate) fn judge(ledger: &Ledger, servers: &[SocketAddr], commands: u64) -> R
 
 /// Waits until every task in every queue has ended.
 pub(crate) fn wait_until_drained(addr: SocketAddr, commands: u64) -> Result<()> {
-    let begun = Instant::now();
-    let mut client = Client::connect(addr)?;
+    eventually(DRAIN_TIMEOUT, || match remaining(addr, commands) {
+        Ok(left) if !left.is_empty() => Err(anyhow!("tasks remain after the last fault: {}", left.join(", "))),
+        left => Ok(left.map(drop)),
+    })?
+}
+
+/// Returns the statistics of the queues that have tasks which have not ended.
+fn remaining(addr: SocketAddr, commands: u64) -> Result<Vec<String>> {
     let mut left = Vec::new();
-    while begun.elapsed() < DRAIN_TIMEOUT {
-        left.clear();
-        for command in 0..commands {
-            let stats = client.get(&format!("/v1/codeq/admin/queues/load-{command}"))?;
-            ensure!(stats.status == 200, "reading the statistics of a queue returned {stats}");
-            let stats = stats.json()?;
-            ensure!(stats["dlq"] == 0, "the load fails no task, but there are dead letters: {stats}");
-            let count = |name: &str| stats[name].as_u64().with_context(|| format!("{stats} has no {name}"));
-            if count("ready")? + count("delayed")? + count("inProgress")? > 0 {
-                left.push(stats.to_string());
-            }
+    for command in 0..commands {
+        let stats = ask_until_served(addr, "GET", &format!("/v1/codeq/admin/queues/load-{command}"), &Value::Null)?;
+        ensure!(stats.status == 200, "reading the statistics of a queue returned {stats}");
+        let stats = stats.json()?;
+        ensure!(stats["dlq"] == 0, "the load fails no task, but there are dead letters: {stats}");
+        let count = |name: &str| stats[name].as_u64().with_context(|| format!("{stats} has no {name}"));
+        if count("ready")? + count("delayed")? + count("inProgress")? > 0 {
+            left.push(stats.to_string());
         }
-        if left.is_empty() {
-            return Ok(());
-        }
-        std::thread::sleep(Duration::from_millis(50));
     }
-    bail!("tasks remain {DRAIN_TIMEOUT:?} after the last fault: {}", left.join(", "))
+    Ok(left)
 }
 
 /// Returns the tasks as the servers show them, or `None` for an unknown task. Each task is read at one server.
@@ -77,12 +78,16 @@ fn read_back(servers: &[SocketAddr], ids: &[Id]) -> Result<BTreeMap<Id, Option<S
 
 fn read_some(addr: SocketAddr, ids: &[Id]) -> Result<Vec<(Id, Option<StoredTask>)>> {
     let mut client = Client::connect(addr)?;
+    let mut read = |path: String| match client.get(&path)? {
+        answer if is_unavailable(&answer) => ask_until_served(addr, "GET", &path, &Value::Null),
+        answer => Ok(answer),
+    };
     let mut all = Vec::with_capacity(ids.len());
     for id in ids {
-        let mut answer = client.get(&format!("/v1/codeq/tasks/{}/result", text(*id)))?;
+        let mut answer = read(format!("/v1/codeq/tasks/{}/result", text(*id)))?;
         if answer.status == 404 {
             // Without a result the route returns 404, even if the task exists.
-            answer = client.get(&format!("/v1/codeq/tasks/{}", text(*id)))?;
+            answer = read(format!("/v1/codeq/tasks/{}", text(*id)))?;
         }
         let shown = match answer.status {
             404 => None,

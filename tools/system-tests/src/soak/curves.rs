@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use harness::is_timed;
 use serde_json::json;
 
 use crate::features::client::Retrying;
@@ -16,14 +17,16 @@ struct Curve {
     slack: f64,
     /// With fewer rounds, the curve is only printed.
     rounds_min: usize,
+    /// Whether only a timed run checks the curve.
+    is_duration: bool,
 }
 
 /// Latency has much room and needs a median of three rounds, because the nodes share the machine with their load.
 const CURVES: [Curve; 4] = [
-    Curve { name: "memory, MiB", factor: 1.25, slack: 32.0, rounds_min: 2 },
-    Curve { name: "disk, MiB", factor: 1.25, slack: 128.0, rounds_min: 2 },
-    Curve { name: "descriptors", factor: 1.25, slack: 64.0, rounds_min: 2 },
-    Curve { name: "latency, ms", factor: 3.0, slack: 100.0, rounds_min: 9 },
+    Curve { name: "memory, MiB", factor: 1.25, slack: 32.0, rounds_min: 2, is_duration: false },
+    Curve { name: "disk, MiB", factor: 1.25, slack: 128.0, rounds_min: 2, is_duration: false },
+    Curve { name: "descriptors", factor: 1.25, slack: 64.0, rounds_min: 2, is_duration: false },
+    Curve { name: "latency, ms", factor: 3.0, slack: 100.0, rounds_min: 9, is_duration: true },
 ];
 
 /// Tasks whose median time from creation to completion is the latency.
@@ -69,7 +72,8 @@ impl Curves {
         for (column, curve) in CURVES.iter().enumerate() {
             let values: Vec<f64> = self.rounds.iter().map(|round| round[column]).collect();
             println!("{}: first {:.1}, last {:.1}", curve.name, values[0], values[values.len() - 1]);
-            rising.extend((values.len() >= curve.rounds_min && !curve.levels_off(&values)).then_some(curve.name));
+            let is_checked = values.len() >= curve.rounds_min && (!curve.is_duration || is_timed());
+            rising.extend((is_checked && !curve.levels_off(&values)).then_some(curve.name));
         }
         ensure!(rising.is_empty(), "these curves do not level off: {}", rising.join("; "));
         Ok(())

@@ -21,9 +21,10 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::cluster::NODES;
+use crate::features::Clients;
 use crate::features::batches::{Plan, StartedBatch};
 use crate::features::client::Retrying;
-use crate::features::{Clients, tasks};
+use crate::features::tasks::{self, Features};
 use crate::soak::curves::Curves;
 use crate::soak::flood::Flood;
 use crate::soak::nodes::{CappedCluster, KILLED};
@@ -102,7 +103,7 @@ fn use_features(nodes: &CappedCluster, name: &str, length: Duration) -> Result<(
     let begun = Instant::now();
     for turn in 0.. {
         let clients = Clients::new(&nodes.cluster.addrs(), turn % NODES, format!("{name}-{turn}"));
-        tasks::check_all(&clients)?;
+        tasks::check(Features::ALL, &clients)?;
         for plan in [Plan::Finish, Plan::Extend, Plan::Cancel] {
             StartedBatch::new(&clients, "soak", plan)?.end(&clients)?;
         }

@@ -22,6 +22,7 @@ use harness::check_duration;
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::features::Clients;
 use crate::features::batches::{Plan, StartedBatch};
+use crate::features::tasks::{self, Features};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
 use crate::upgrade::nodes::{Nodes, Programs, Version};
@@ -41,7 +42,7 @@ pub enum Scenario {
     Back,
 }
 
-/// The longest time for which a write may wait.
+/// The longest time for which a write may wait in a timed run.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Connections and queues of the load.
@@ -76,7 +77,7 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
         let pause = pause::longest_pause(&servers, || match scenario {
             Scenario::OldLeader => rolling(&mut nodes, &mut usage, NODES - 1),
             Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
-            Scenario::Behind => behind(&mut nodes),
+            Scenario::Behind => behind(&mut nodes, programs.release),
             Scenario::Back => back(&mut nodes, &mut usage),
         })?;
         usage.end()?;
@@ -91,8 +92,6 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
         let undecoded = nodes.count_logged(place, "invalid message")? + nodes.count_logged(place, "invalid frame")?;
         ensure!(undecoded == 0, "{name} could not decode {undecoded} messages of its peers");
     }
-    // A running node would write into its folder while that is deleted, and a repeated run would find the files.
-    (0..NODES).try_for_each(|place| nodes.cluster.kill(place))?;
     Ok(pause)
 }
 
@@ -113,20 +112,22 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
     Ok(())
 }
 
-/// An upgraded node takes snapshots from an old leader. The last old node cannot take any, and holds the gates shut
-/// until it is upgraded.
-fn behind(nodes: &mut Nodes<'_>) -> Result<()> {
+/// An upgraded node takes snapshots from an old leader. The last old node takes them from an upgraded leader if it
+/// reads their format. If not, it holds the gates shut until it is upgraded.
+fn behind(nodes: &mut Nodes<'_>, release: Release) -> Result<()> {
     nodes.lead(2)?;
     nodes.stop(0)?;
     nodes.outrun(2, 0)?;
-    nodes.start(0, Version::New)?;
-    nodes.wait_for(0)?;
-    ensure!(nodes.count_logged(0, "raft.snapshot.installed")? > 0, "{} is ready without a snapshot", NAMES[0]);
+    nodes.catch_up(0, Version::New)?;
     nodes.upgrade(1)?;
     // The node that is asked must learn from the leader who is behind.
     nodes.lead(1)?;
     nodes.stop(2)?;
     nodes.outrun(1, 2)?;
+    if release.reads_new_data() {
+        nodes.catch_up(2, Version::Old)?;
+        return nodes.upgrade(2);
+    }
     nodes.start(2, Version::Old)?;
     wait_until("the check of the quorum to name the missing snapshot", || match nodes.check_quorum(1) {
         Ok(passed) => bail!("a member is behind, but the check says {passed}"),
@@ -164,8 +165,8 @@ impl Usage {
         let begun = Instant::now();
         for (first, plan) in [Plan::Finish, Plan::Extend, Plan::Cancel].into_iter().enumerate() {
             let clients = Clients::new(&self.servers, first, format!("{}-{first}", self.states));
-            requests::check(self.release, &clients)?;
-            if self.release.has_task_features {
+            tasks::check(self.release.features, &clients)?;
+            if self.release.features >= Features::TaskOptions {
                 StartedBatch::new(&clients, "short", Plan::Finish)?.end(&clients)?;
                 self.open.push(StartedBatch::new(&clients, "long", plan)?);
             } else {

@@ -8,7 +8,8 @@ use harness::{PATIENCE, ended, eventually, printed};
 use serde_json::json;
 
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
-use crate::load;
+use crate::features::client::Retrying;
+use crate::features::tasks::Features;
 use crate::upgrade::releases::Release;
 
 /// More shards than nodes, so that forwarding and leading happen on each node.
@@ -46,7 +47,7 @@ impl<'a> Nodes<'a> {
         cluster.option("--shards", SHARDS);
         // A node that is away for a moment needs a snapshot.
         cluster.option("--storage-trailing-log-bytes", "64KiB");
-        if programs.release.has_task_features {
+        if programs.release.features >= Features::TaskOptions {
             cluster.option("--webhook-targets", "127.0.0.1/32");
         }
         cluster.start_all()?;
@@ -56,10 +57,10 @@ impl<'a> Nodes<'a> {
     /// The steps "Before you start".
     pub(super) fn back_up(&self) -> Result<()> {
         let file = self.cluster.folder().within("before-upgrade.tar").display().to_string();
-        self.codeq(0, &["wait", "--voters", "3"])?;
+        self.wait(0, &["--voters", "3"])?;
         self.codeq(0, &["snapshot", "save", &file])?;
         printed(Command::new(&self.programs.new).args(["snapshot", "verify", &file]))?;
-        self.codeq(0, &["version", "--all"]).map(drop)
+        self.check_versions()
     }
 
     /// The steps "Upgrade each node".
@@ -69,15 +70,27 @@ impl<'a> Nodes<'a> {
         self.wait_for(place)
     }
 
-    /// The steps "Go back". First shows that the old program refuses the converted directory.
+    /// The steps "Go back". A release with an older data format must refuse the converted directory, and starts with an
+    /// empty one. Any other release continues with the directory.
     pub(super) fn go_back(&mut self, place: usize) -> Result<()> {
         self.stop(place)?;
-        self.start(place, Version::Old)?;
-        let (status, log) = self.cluster.wait_until_ended(place)?;
-        ensure!(status == Some(UNREADABLE_DATA), "the old program ended with {status:?} on upgraded data:\n{log}");
-        self.cluster.wipe(place)?;
+        if !self.programs.release.reads_new_data() {
+            self.start(place, Version::Old)?;
+            let (status, log) = self.cluster.wait_until_ended(place)?;
+            ensure!(status == Some(UNREADABLE_DATA), "the old program ended with {status:?} on upgraded data:\n{log}");
+            self.cluster.wipe(place)?;
+        }
         self.start(place, Version::Old)?;
         self.wait_for(place)
+    }
+
+    /// Starts a node that the log has outrun, and checks that it catches up by a snapshot.
+    pub(super) fn catch_up(&mut self, place: usize, version: Version) -> Result<()> {
+        let installed = "raft.snapshot.installed";
+        let before = self.count_logged(place, installed)?;
+        self.start(place, version)?;
+        self.wait_for(place)?;
+        wait_until("the ready node to log its snapshot", || Ok(self.count_logged(place, installed)? > before))
     }
 
     /// Stops a node as soon as the check of the quorum allows it.
@@ -102,7 +115,12 @@ impl<'a> Nodes<'a> {
 
     /// The gate after a restart.
     pub(super) fn wait_for(&self, place: usize) -> Result<()> {
-        self.codeq(place, &["wait", "--ready", "--voters", "3"]).map(drop)
+        self.wait(place, &["--ready", "--voters", "3"])
+    }
+
+    fn wait(&self, place: usize, conditions: &[&str]) -> Result<()> {
+        let longest = format!("{}s", PATIENCE.as_secs());
+        self.codeq(place, &[&["wait", "--for", &longest], conditions].concat()).map(drop)
     }
 
     /// Makes a node the leader of all shards.
@@ -116,7 +134,9 @@ impl<'a> Nodes<'a> {
         wait_until("the stopped node to count as failed", || {
             Ok(self.cluster.get(leader, &format!("/cluster/nodes/{}", NAMES[away]))?.json()?["alive"] == "failed")
         })?;
-        load::fill(self.cluster.addr(leader), &json!({ "command": "ballast", "payload": "x".repeat(2_000) }), 300)?;
+        let ballast = json!({ "tasks": vec![json!({ "command": "ballast", "payload": "x".repeat(2_000) }); 100] });
+        let client = Retrying(vec![self.cluster.addr(leader)]);
+        (0..3).try_for_each(|_| client.post("/v1/codeq/tasks/batch", &ballast).map(drop))?;
         // The answer names the stopped node as failed.
         self.cluster.post(leader, "/cluster/snapshot/trigger", &json!({})).map(drop)
     }

@@ -6,6 +6,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use harness::{printed, root, target};
 
+use crate::features::tasks::Features;
+
 /// A released version.
 #[derive(Clone, Copy, Debug)]
 pub struct Release {
@@ -13,18 +15,27 @@ pub struct Release {
     pub version: &'static str,
     /// The short id of its commit.
     pub commit: &'static str,
-    /// Whether it has task options, policies, schedules, webhooks, artifacts and batches.
-    pub(super) has_task_features: bool,
+    /// The format of its data directories and snapshots.
+    format: u32,
+    pub(super) features: Features,
 }
 
 /// All releases, oldest first.
 pub const RELEASES: [Release; 3] = [
-    Release { version: "0.1.0", commit: "23faf58", has_task_features: false },
-    Release { version: "0.3.0", commit: "9a88e11", has_task_features: true },
-    Release { version: "0.4.0", commit: "9188b32", has_task_features: true },
+    Release { version: "0.1.0", commit: "23faf58", format: 1, features: Features::Basic },
+    Release { version: "0.3.0", commit: "9a88e11", format: 2, features: Features::TaskOptions },
+    Release { version: "0.4.0", commit: "9188b32", format: 3, features: Features::LongTasks },
 ];
 
+/// The data format that the program under test writes.
+const FORMAT: u32 = 3;
+
 impl Release {
+    /// Whether the release reads the data directories and snapshots of the program under test.
+    pub(super) fn reads_new_data(&self) -> bool {
+        self.format >= FORMAT
+    }
+
     /// Returns the path of the release's program in `folder`, by default in the build folder.
     pub fn program(&self, folder: Option<&Path>) -> PathBuf {
         folder.map_or_else(|| target().join("upgrade"), |folder| root().join(folder)).join(self.commit).join("codeq")

@@ -3,20 +3,13 @@
 use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
+use harness::{PATIENCE, eventually};
 use serde_json::json;
 
 use crate::features::client::Retrying;
-use crate::features::tasks::{artifact, check_all, check_basic};
+use crate::features::tasks::{Features, artifact};
 use crate::features::{Clients, expect};
 use crate::upgrade::releases::Release;
-
-/// Uses each feature of `release` once.
-///
-/// # Errors
-/// Fails if a feature is refused or has no effect.
-pub(super) fn check(release: Release, clients: &Clients) -> Result<()> {
-    if release.has_task_features { check_all(clients) } else { check_basic(clients) }
-}
 
 /// Label names and progress that version 0.1.0 accepts and version 0.3.0 refuses.
 pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
@@ -34,15 +27,22 @@ pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str
     let client = Retrying(vec![upgraded]);
     let created = client.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
     let task = client.claim(queue)?;
-    if release.has_task_features {
+    if release.features >= Features::TaskOptions {
         let returned = client.report(&task, "nack", json!({ "delaySeconds": 3_600 }))?;
+        if release.features >= Features::LongTasks {
+            ensure!(returned["warnings"][0].is_null(), "every member supports the delay, but it returned {returned}");
+            return Ok(());
+        }
         return expect(&returned, "/warnings/0/field", &json!("delaySeconds"));
     }
     expect(&created, "/warnings/0/field", &json!("labels"))?;
     let result = json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] });
     expect(&client.report(&task, "result", result)?, "/warnings/0/field", &json!("artifacts"))?;
-    let refused = harness::ask(upgraded, "PATCH", &format!("/v1/codeq/admin/topics/{queue}"), None, "{}")?;
-    let names_it = refused.text().contains(&format!("runs version {}", release.version));
-    ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
-    Ok(())
+    // During an election, the refusal has another reason.
+    eventually(PATIENCE, || {
+        let refused = harness::ask(upgraded, "PATCH", &format!("/v1/codeq/admin/topics/{queue}"), None, "{}")?;
+        let names_it = refused.text().contains(&format!("runs version {}", release.version));
+        ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
+        Ok(())
+    })
 }
