@@ -180,7 +180,8 @@ func finished(client *codeq.Client, operation *codeq.Operation) *codeq.Operation
 }
 
 func TestDeadLettersAndLists(t *testing.T) {
-	client, queue := realServer(t)
+	// The workers of all tests have one name, for which the server lists the agent of the latest claim.
+	client, queue := realServerAlone(t)
 	ctx, filter := context.Background(), codeq.Filter{Queues: []string{queue}}
 	worker := start(t, client, codeq.Instance("box-7"), codeq.Logger(slog.New(new(logRecorder))),
 		codeq.Consume(queue, func(context.Context, any) error { return errors.New("no paper") }))

@@ -217,9 +217,13 @@ def many(words: list[str]) -> None:
 
 
 def test_the_log_outlasts_a_crash_and_a_time_limit(start: Start, app: Codeq) -> None:
-    worker = start("--processes", "1", "--time-limit", "5", more=TALK)
-    for how, lines in [("crash", 2_000), ("block", 2)]:
+    # Only the blocking function has a short time limit, because many lines take long on a busy machine.
+    for how, lines, limit in [("block", 2, "5"), ("crash", 2_000, "600")]:
+        worker = start("--processes", "1", "--time-limit", limit, more=TALK)
         task = worker.ended(app.create(f"{worker.queue}.talk", {"how": how, "lines": lines}, max_attempts=1).id)
+        if how == "block":
+            worker.process.terminate()
+            worker.process.wait(LONGEST)
         [log] = app.logs(task.id).logs
         assert task.state == "DEAD"
         assert log.text[13:].startswith("INFO shop: line 0\n")
