@@ -343,7 +343,7 @@ async fn responses_of_a_key_server_are_limited() {
     ];
     let members = bodies.iter().map(|(path, answer, _)| {
         keys.set(path, Some(answer));
-        json!({"type": "jwks", "config": keys.config(path, &json!({"issuer": path}))})
+        json!({"type": "jwks", "config": keys.config(path, &json!({"issuer": path, "httpTimeout": "50s"}))})
     });
     let multi = json!({"providers": members.collect::<Vec<Value>>()}).to_string();
     let worker = provider("static", r#"{"token": "static", "subject": "acme", "eventTypes": ["*"]}"#);
