@@ -258,9 +258,9 @@ mod tests {
 
     /// Goal: `make help` describes every target for newcomers in one line.
     #[test]
-    fn make_tells_what_it_does() {
-        let help = output(Command::new("make").arg("help")).expect("make is installed");
-        let told: Vec<&str> = help.lines().filter_map(|line| line.split_whitespace().next()).collect();
+    fn every_target_of_make_has_a_description() {
+        let help = include_str!("../../Makefile");
+        let told: Vec<&str> = help.lines().filter_map(|line| line.split_once(" ## ")?.0.split(':').next()).collect();
         for target in ["help", "install", "run", "build", "test", "test-unit", "test-e2e", "lint", "fmt", "clean"] {
             assert!(told.contains(&target), "no line for {target}: {help}");
         }

@@ -50,6 +50,7 @@ pub(super) const CI: Tier = Tier {
             // This package is outside the workspace, so no other step checks it.
             ("manifests", "cargo tree --offline --depth 1 --manifest-path compat/cli/install/Cargo.toml"),
             ("manifests", "cargo xtask tool actionlint"),
+            ("manifests", "make help | grep '^test-unit '"),
         ]),
         TESTS,
         // With the programs of the simulator, so that cargo compiles the crates that they share once.
@@ -107,6 +108,7 @@ pub(super) const NIGHTLY: Tier = Tier {
                 "seeds",
                 "CODEQ_MODEL_SEED=$SEED CODEQ_MODEL_CASES=4000 cargo test --profile checked --workspace --test model",
             ),
+            ("seeds", "CODEQ_MODEL_SEED=$SEED CODEQ_FUZZ_SEED=$SEED cargo test --workspace --no-fail-fast"),
             ("planted", "cargo xtask planted"),
             ("fuzz", "cargo xtask fuzz"),
             ("audit", "cargo xtask tool cargo-deny --locked check advisories"),

@@ -42,7 +42,7 @@ const TESTS_USE: &[(&str, &[&str])] = &[
     // They compare it with the reference model.
     ("crates/queue", &["history", "sim"]),
     // They run on the simulated disk.
-    ("crates/storage", &["sim"]),
+    ("crates/storage", &["harness", "sim"]),
     ("crates/replica", &["sim"]),
     ("crates/cluster", &["harness", "history", "sim"]),
     // They speak gRPC as clients do, and inspect data directories as an operator does.

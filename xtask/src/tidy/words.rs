@@ -119,7 +119,7 @@ const SLEEPS_IN_TESTS: Ban = Ban {
     code: Code::Tests,
     except: &[
         ("crates/*/bad_input.rs", "the test needs a client that sends its bytes slowly"),
-        ("crates/cli/*/process.rs", "the state of another process can only be polled"),
+        ("crates/cluster/tests/it/time.rs", "its thread advances the manual clock no faster than real time"),
     ],
 };
 
