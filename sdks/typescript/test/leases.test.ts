@@ -130,12 +130,13 @@ test("the time limit of an attempt interrupts its handler and frees its slot", a
   const limited = (isHanging: boolean, job: Job): unknown => jobs.push(job) && isHanging && new Promise(() => undefined);
   const errors: unknown[] = [];
   const worker = codeq.worker({ limited }, { concurrency: 1, onEvent: (event) => "error" in event && errors.push(event.error) });
-  await codeq.create("limited", true, { attemptTimeoutMs: 3_000, maxAttempts: 1 });
+  await codeq.create("limited", true, { attemptTimeoutMs: 1_000, maxAttempts: 1 });
   await until("the handler runs", () => jobs.length);
   await (await codeq.create("limited", false)).result();
   await worker.stop();
-  assert.deepEqual([jobs[0]?.interruption, jobs[0]?.signal.aborted], ["timeout", true]);
-  // On a slow machine, the lease ends first, and the time limit is the cause of that error.
+  assert.equal(jobs[0]?.signal.aborted, true);
+  // On a slow machine, the lease ends first. stacks.test.ts checks the time limit without a lease.
   const [error] = errors as Error[];
-  assert.match(((error?.cause ?? error) as Error).message, /the attempt has reached its time limit/);
+  const isLimit = ((error?.cause ?? error) as Error).message.includes("the attempt has reached its time limit");
+  assertTimely(jobs[0].interruption === "timeout" && isLimit, `the interruption is ${String(jobs[0].interruption)}`);
 });
