@@ -6,6 +6,7 @@ WORKDIR /src
 COPY . .
 # Shown by the metric codeq_build_info: --build-arg CODEQ_COMMIT=$(git rev-parse --short=12 HEAD)
 ARG CODEQ_COMMIT=
+ENV CARGO_PROFILE_RELEASE_OPT_LEVEL=3
 RUN cargo build --release --locked -p codeq && mkdir -p /home-of-codeq/pebble /home-of-codeq/artifacts
 
 FROM gcr.io/distroless/cc-debian12:nonroot

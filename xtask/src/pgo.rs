@@ -54,12 +54,9 @@ fn build(flag: &str) -> Result<PathBuf> {
     // With a target, the flag does not apply to build scripts and macros.
     let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
     let arguments = ["build", "--release", "--package", "codeq", "--bin", "codeq", "--target", host.trim()];
-    built_with(
-        &root(),
-        &arguments,
-        "codeq",
-        &[("CARGO_ENCODED_RUSTFLAGS", flag), ("CARGO_PROFILE_RELEASE_LTO", "thin")],
-    )
+    // The time of this build does not matter, so all crates are optimised for speed.
+    let speed = [("CARGO_PROFILE_RELEASE_OPT_LEVEL", "3"), ("CARGO_PROFILE_RELEASE_LTO", "thin")];
+    built_with(&root(), &arguments, "codeq", &[("CARGO_ENCODED_RUSTFLAGS", flag), speed[0], speed[1]])
 }
 
 fn train(codeq: &Path) -> Result<()> {
