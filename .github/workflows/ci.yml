@@ -20,6 +20,13 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The changed SDKs are those that differ from main.
+          fetch-depth: 0
+      - run: rustup toolchain install
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: deploy/monitoring/test/go.mod
       - run: cargo xtask check
 
   ci:
@@ -63,9 +70,13 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install && rustup component add llvm-tools && sudo apt-get install --yes rpm
+      - run: rustup toolchain install && rustup component add llvm-tools
       - run: cargo xtask pgo
-      - run: cargo xtask dist --program target/codeq-pgo
+      - name: The tag names the version
+        run: test "$(target/codeq-pgo --version)" = "codeq ${GITHUB_REF_NAME#v}"
+      - uses: ./.github/actions/tier
+        with:
+          arguments: dist --check --program target/codeq-pgo
       - uses: actions/upload-artifact@v4
         with:
           name: codeq-${{ github.ref_name }}-${{ runner.arch }}

@@ -1,8 +1,8 @@
-//! `cargo xtask changed-sdks`: runs the quick tests of each SDK that differs from the upstream branch.
+//! `cargo xtask changed-sdks`: runs the quick tests of each SDK that differs from `main`.
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::programs::built;
 use crate::repository::{output, root};
@@ -23,8 +23,8 @@ const FOLDERS: [(&str, &str); 6] = [
 /// Fails if git fails, the program does not build, or a test fails.
 pub(crate) fn run() -> Result<()> {
     let git = |arguments: &[&str]| output(Command::new("git").args(arguments));
-    // A branch without an upstream is compared with its last commit.
-    let base = git(&["merge-base", "HEAD", "@{upstream}"]).unwrap_or_else(|_| "HEAD".into());
+    let base = git(&["merge-base", "HEAD", "origin/main"]).or_else(|_| git(&["merge-base", "HEAD", "main"]));
+    let base = base.context("this clone has no branch `main` to compare with; fetch it")?;
     let changed = git(&["diff", "--name-only", base.trim()])? + &git(&["ls-files", "--others", "--exclude-standard"])?;
     let languages = languages(&changed);
     if languages.is_empty() {

@@ -48,7 +48,7 @@ struct Arguments {
 enum Command {
     /// Run the quick checks, before a commit. Needs no root.
     Check(ci::TierArgs),
-    /// Run every check that a change must pass. Writes only build products.
+    /// Run every check that a change must pass. Needs root, and installs the programs that are missing.
     Ci(ci::TierArgs),
     /// Run the long checks, with new seeds and with bounds on durations, on an idle machine.
     Nightly(ci::NightlyArgs),
@@ -62,7 +62,7 @@ enum Command {
     Tool(tools::ToolArgs),
     /// Compile the program for macOS and for Linux on arm64, and run a task on arm64 in an emulator.
     Cross,
-    /// Run the quick tests of each SDK that differs from the upstream branch.
+    /// Run the quick tests of each SDK that differs from the branch main.
     ChangedSdks,
     /// Run real nodes under load and inject faults: killed and paused nodes, network partitions, full and lost disks.
     Faults(faults::FaultsArgs),

@@ -3,11 +3,13 @@
 //! Each bug is a patch in `tools/sim/bugs/`, named after what it breaks. The command applies it to a copy of the
 //! repository and builds that copy incrementally.
 
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use harness::Signal;
 
 use crate::programs::{built_with, target};
 use crate::repository::{output, root};
@@ -31,8 +33,11 @@ pub(crate) const BUGS: &str = "tools/sim/bugs";
 /// First seed of each search.
 const FROM: u64 = 100;
 
-/// Time limit of a search, in the format of `timeout`.
-const SEARCH_MAX: &str = "1200s";
+/// Number of seeds that one process of the simulator runs.
+const SEEDS_PER_PROCESS: u64 = 10;
+
+/// Processor time after which such a process counts as hung, in seconds. A busy machine does not use it up.
+const PROCESSOR_SECONDS_MAX: u32 = 600;
 
 /// Plants each bug in turn and prints after how many seeds the simulator finds it.
 ///
@@ -42,21 +47,13 @@ pub(crate) fn run(args: &PlantedArgs) -> Result<()> {
     let chosen = choose(&args.only)?;
     let copy = Worktree::new()?;
     println!("| bug | seeds | found by |\n|---|---|---|");
-    // The next bug is built while the simulator searches for this one.
-    let searches = std::thread::scope(|scope| {
-        let mut searches = Vec::new();
-        for patch in &chosen {
-            let sim = copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?;
-            let search = scope.spawn(move || {
-                let found = first_red(&sim, args.seeds)?;
-                let (seeds, id) = found.clone().unwrap_or((args.seeds, "nothing".into()));
-                println!("| {} | {seeds} | {id} |", name(patch));
-                anyhow::Ok((name(patch), found))
-            });
-            searches.push(search);
-        }
-        searches.into_iter().map(|search| search.join().expect("a search does not panic")).collect::<Result<Vec<_>>>()
-    })?;
+    let mut searches = Vec::new();
+    for patch in &chosen {
+        let found = first_red(&copy.build(patch, if args.unoptimised { "dev" } else { "checked" })?, args.seeds)?;
+        let (seeds, id) = found.clone().unwrap_or((args.seeds, "nothing".into()));
+        println!("| {} | {seeds} | {id} |", name(patch));
+        searches.push((name(patch), found));
+    }
     let most = searches.iter().flat_map(|(_, found)| found).map(|(seeds, _)| *seeds).max().unwrap_or(1);
     let red = first_red(&sim::build()?, most)?;
     ensure!(red.is_none(), "red without any bug: {red:?}");
@@ -85,15 +82,23 @@ fn name(patch: &Path) -> String {
 
 /// Returns the number of seeds until one fails, and the id of the violated property. A seed that hangs violates `hang`.
 fn first_red(sim: &Path, seeds: u64) -> Result<Option<(u64, String)>> {
-    let mut command = Command::new("timeout");
-    command.arg(SEARCH_MAX).arg(sim).args(["--seed", &FROM.to_string(), "--seeds", &seeds.to_string()]);
-    let ended = command.output()?;
-    let printed = String::from_utf8_lossy(&ended.stdout);
-    let red = printed.lines().find_map(|line| {
-        let (seed, rest) = line.strip_prefix("seed ")?.split_once(": ")?;
-        Some((seed.parse::<u64>().ok()? + 1 - FROM, rest.split(' ').next()?.to_owned()))
-    });
-    Ok(red.or_else(|| (ended.status.code() == Some(124)).then(|| (seeds, "hang".into()))))
+    for done in (0..seeds).step_by(SEEDS_PER_PROCESS as usize) {
+        let count = SEEDS_PER_PROCESS.min(seeds - done);
+        let mut command = Command::new("bash");
+        command.args(["-c", &format!("ulimit -S -c 0 -t {PROCESSOR_SECONDS_MAX}; exec \"$0\" \"$@\"")]).arg(sim);
+        let ended = command.args(["--seed", &(FROM + done).to_string(), "--seeds", &count.to_string()]).output()?;
+        let printed = String::from_utf8_lossy(&ended.stdout);
+        let red = printed.lines().find_map(|line| {
+            let (seed, rest) = line.strip_prefix("seed ")?.split_once(": ")?;
+            Some((seed.parse::<u64>().ok()? + 1 - FROM, rest.split(' ').next()?.to_owned()))
+        });
+        let is_hung = ended.status.signal() == Some(Signal::SIGXCPU as i32);
+        if let Some(found) = red.or_else(|| is_hung.then(|| (done + count, "hang".into()))) {
+            return Ok(Some(found));
+        }
+        ensure!(ended.status.success(), "{command:?} ended with {} and named no seed:\n{printed}", ended.status);
+    }
+    Ok(None)
 }
 
 /// A git worktree in the build folder.
@@ -129,9 +134,7 @@ impl Worktree {
         let variables = [("CARGO_INCREMENTAL", "1"), ("CARGO_PROFILE_CHECKED_CODEGEN_UNITS", "256")];
         let built = built_with(&self.0, &arguments, "sim", &variables);
         self.git(&["checkout", "--quiet", "--", "."])?;
-        let own = target().join("planted").join(name(patch));
-        std::fs::copy(built?, &own)?;
-        Ok(own)
+        built
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) struct Repository {
     /// Keys are paths relative to the root, with `/`.
     pub(crate) files: BTreeMap<String, File>,
     pub(crate) packages: Packages,
+    /// The day of the last commit, so that a commit that has passed once always passes.
     pub(crate) today: Date,
 }
 
@@ -82,7 +83,9 @@ impl Repository {
             files.insert(path.to_owned(), File::new(path, bytes)?);
         }
         ensure!(!files.is_empty(), "git lists no files; run this command in a clone of the repository");
-        Ok(Repository { files, packages: Packages::read()?, today: time::OffsetDateTime::now_utc().date() })
+        let committed = output(Command::new("git").args(["log", "-1", "--format=%ct"]))?.trim().parse()?;
+        let today = time::OffsetDateTime::from_unix_timestamp(committed)?.date();
+        Ok(Repository { files, packages: Packages::read()?, today })
     }
 
     /// Returns the path and text of every UTF-8 file whose path ends with `suffix`.

@@ -2,13 +2,16 @@ name: Run a tier
 description: Runs .ci/run as root, which the tests of disks, containers and packages need
 inputs:
   arguments:
-    description: The tier and its jobs
+    description: The command of xtask, such as a tier with its jobs
     required: true
 runs:
   using: composite
   steps:
     # Installs the pinned tools without compiling them.
     - uses: mamba-org/setup-micromamba@v2
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: deploy/monitoring/test/go.mod
     - shell: bash
       env:
         ARGUMENTS: ${{ inputs.arguments }}

@@ -48,8 +48,16 @@ pub fn install(needs: &[(&str, &str)]) -> Result<()> {
         let status = command.status().context("apt-get is not available; install the packages above")?;
         ensure!(status.success(), "apt-get {} failed", arguments.join(" "));
     }
+    require(needs).context("this system's packages are too old")
+}
+
+/// Like [`install`], but installs nothing.
+///
+/// # Errors
+/// Fails if a program is missing.
+pub fn require(needs: &[(&str, &str)]) -> Result<()> {
     for (test, packages) in needs {
-        ensure!(!is_missing(test), "`{test}` fails with this system's {packages}; install a newer version");
+        ensure!(!is_missing(test), "`{test}` fails; install a current version of {packages}");
     }
     Ok(())
 }

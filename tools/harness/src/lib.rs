@@ -7,7 +7,7 @@ mod process;
 mod server;
 mod waiting;
 
-pub use commands::{ended, install, printed};
+pub use commands::{ended, install, printed, require};
 pub use folders::{Folder, root, target};
 pub use http::{Answer, Client, Unknown, ask};
 pub use nix::sys::signal::Signal;

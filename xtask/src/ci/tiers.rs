@@ -120,7 +120,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ),
             ("load", "trap 'kill $(jobs -p)' EXIT; for _ in 1 2; do yes >/dev/null & done; cargo xtask ci"),
         ]]),
-        // The README's build, which the benchmarks measure.
+        // The README's build.
         Stage::Program { build: "cargo build --release --locked", profile: "release" },
         Stage::Lanes(&[&[
             ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),

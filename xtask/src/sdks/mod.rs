@@ -85,7 +85,7 @@ const TASKS_PER_SECOND: u32 = 20_000;
 /// # Errors
 /// Fails if a program cannot be installed or a step fails.
 pub(crate) fn run(args: &SdksArgs) -> Result<()> {
-    let chosen = choose(&args.languages)?;
+    let chosen = choose(&args.languages, if args.quick { harness::require } else { install })?;
     let program = args.program.path()?;
     // Outside the checkout, so that no tool finds the checkout's settings or packages in a parent folder.
     let outside = Folder::below(&std::env::temp_dir(), "sdks")?;
@@ -140,7 +140,7 @@ pub(crate) fn build_subjects(
         command.args(["-c", &format!("exec {}", sdk.subject)]).current_dir(folder.join(sdk.name));
         Ok((sdk.name, command))
     };
-    choose(languages)?.into_iter().map(build).collect()
+    choose(languages, install)?.into_iter().map(build).collect()
 }
 
 /// The steps that are enough for the subject.
@@ -148,15 +148,15 @@ fn build_steps(sdk: &Sdk) -> impl Iterator<Item = Step> {
     sdk.steps.iter().copied().filter(|(name, _)| ["build", "install"].contains(name))
 }
 
-/// Returns the SDKs of these languages, or all without a language, and installs the programs that they need.
-fn choose(languages: &[String]) -> Result<Vec<&'static Sdk>> {
+/// Returns the SDKs of these languages, or all without a language, and lets `provide` find their programs.
+fn choose(languages: &[String], provide: fn(&[(&str, &str)]) -> Result<()>) -> Result<Vec<&'static Sdk>> {
     let names = || SDKS.iter().map(|sdk| sdk.name);
     if let Some(unknown) = languages.iter().find(|name| !names().any(|known| known == *name)) {
         bail!("unknown language {unknown}; expected one of {}", names().collect::<Vec<_>>().join(", "));
     }
     let is_chosen = |sdk: &&Sdk| languages.is_empty() || languages.iter().any(|name| name == sdk.name);
     let chosen: Vec<&Sdk> = SDKS.iter().filter(is_chosen).collect();
-    install(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
+    provide(&chosen.iter().flat_map(|sdk| sdk.needs).copied().collect::<Vec<_>>())?;
     Ok(chosen)
 }
 
