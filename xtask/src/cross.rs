@@ -44,7 +44,9 @@ pub(crate) fn run() -> Result<()> {
         Ok(())
     };
     zigbuild("clippy", MACOS, &["--package", "system", "--", "--deny", "warnings"])?;
-    zigbuild("check", MACOS, &["--package", "codeq"])?;
+    // The C code of the allocator includes a header of that SDK. This setting skips its build script.
+    let without_allocator = format!("target.{MACOS}.mimalloc.rustc-link-lib=[]");
+    zigbuild("check", MACOS, &["--package", "codeq", "--config", &without_allocator])?;
     zigbuild("zigbuild", ARM64, &["--package", "codeq"])?;
     first_task(&built.join(ARM64).join("debug/codeq"))
 }
