@@ -77,7 +77,8 @@ fn alarms_have_the_kinds_of_the_release() {
         AlarmKind::KeysAway => "keys-away",
     });
     let later = ["data-damaged", "memory-low", "memory-critical"];
-    assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &later].concat());
+    let latest = ["disk-hung", "log-incomplete", "cluster-time", "link-broken", "duty-failed", "output-blocked"];
+    assert_eq!(Vec::from_iter(cluster::alarm_names()), [&names[..], &later, &latest].concat());
 }
 
 #[test]

@@ -12,7 +12,7 @@
 //! | `webhooks` | sends results and notifications |
 //! | `backups` | writes backups at an interval, on the leader of the first shard |
 //! | `memory` | measures the memory of the process, for its budget |
-//! | `local` | reloads files, fetches the keys of issuers, updates the live figures, and sends traces |
+//! | `local` | reloads files, fetches keys of issuers, watches the log output, updates live figures, sends traces |
 //!
 //! The first five work for the shards that this node leads. They keep their progress in the replicated state, so the
 //! next leader continues where the previous one stopped, and stopping one at any point loses nothing. Between two turns

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{AuthSettings, KeyFetcher};
-use cluster::AlarmKind;
+use cluster::{AlarmKind, ProgramAlarm};
 use config::reload::Reload;
 use observe::charts::Archivist;
 use observe::live::Sampler;
+use observe::log_output;
 use observe::traces::Exporter;
 use service::shards::Node;
 
@@ -15,6 +16,9 @@ use crate::runner::Duty;
 
 /// Interval between checks for changed files.
 const FILES_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval between checks of the log output.
+const OUTPUT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reloads the files that have changed. The node has an alarm while a certificate is not valid yet or expires soon.
 pub(super) struct FileWatch {
@@ -57,6 +61,43 @@ impl IssuerKeys {
 impl Duty for IssuerKeys {
     async fn run(&mut self) {
         self.fetcher.run(|text| self.node.set_alarm(AlarmKind::KeysAway, text)).await;
+    }
+}
+
+/// Raises an alarm while the log output is blocked, and afterwards logs how many lines are missing.
+pub(super) struct OutputWatch {
+    node: Node,
+    /// Number of dropped lines that were logged.
+    logged: usize,
+}
+
+impl OutputWatch {
+    pub(super) fn new(node: &Node) -> OutputWatch {
+        OutputWatch { node: node.clone(), logged: 0 }
+    }
+}
+
+impl Duty for OutputWatch {
+    async fn run(&mut self) {
+        loop {
+            tokio::time::sleep(OUTPUT_INTERVAL).await;
+            let dropped = log_output::dropped() - self.logged;
+            let text = log_output::blocked_for().map(|waited| {
+                let seconds = waited.as_secs();
+                format!(
+                    "nobody has read standard error for {seconds} s, {dropped} lines dropped; check the log collector"
+                )
+            });
+            if text.is_none() && dropped > 0 {
+                tracing::warn!(
+                    event = "log.dropped",
+                    lines = dropped,
+                    "dropped {dropped} log lines: the output was blocked"
+                );
+                self.logged += dropped;
+            }
+            self.node.set_program_alarm(ProgramAlarm::OutputBlocked, text);
+        }
     }
 }
 

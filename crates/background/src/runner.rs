@@ -1,24 +1,82 @@
-//! Runs duties in a thread, and stops them.
+//! Runs duties in a thread, starts them again after a panic, and stops them.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::pin::Pin;
+use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
+use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::LocalSet;
+
+/// Pause before a duty starts again after a panic. It doubles from the first value to the last.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+
+/// A duty has recovered once it has run this long without a panic.
+const RECOVERED_AFTER: Duration = Duration::from_secs(600);
 
 /// Work that continues for as long as the server runs.
 pub(super) trait Duty: Send + 'static {
     /// Does the work. At the stop, the future is dropped wherever it waits. It must not block, because that delays the
-    /// other duties of its thread, and the stop.
+    /// other duties of its thread, and the stop. After a panic, it is called again.
     async fn run(&mut self);
 
     /// Does what must be done after `run` and before the thread ends. It must limit its own time.
     async fn finish(&mut self) {}
 }
 
+/// The duties that have panicked and not yet recovered.
+pub(super) struct Failures {
+    names: Mutex<BTreeSet<&'static str>>,
+    /// Raises the alarm with this text, or clears it.
+    alarm: Box<dyn Fn(Option<String>) + Send + Sync>,
+}
+
+impl Failures {
+    pub(super) fn new(alarm: impl Fn(Option<String>) + Send + Sync + 'static) -> Arc<Failures> {
+        Arc::new(Failures { names: Mutex::default(), alarm: Box::new(alarm) })
+    }
+
+    fn set(&self, name: &'static str, has_failed: bool) {
+        let mut names = self.names.lock();
+        if if has_failed { names.insert(name) } else { names.remove(name) } {
+            let all = names.iter().copied().collect::<Vec<_>>().join(", ");
+            (self.alarm)((!all.is_empty()).then(|| {
+                format!("{all} failed with an internal error and was started again; report the panic in the log")
+            }));
+        }
+    }
+}
+
+/// Runs a duty until it returns.
+async fn persist<D: Duty>(duty: &mut D, failures: &Failures) {
+    let name = std::any::type_name::<D>();
+    let mut pause = PAUSES.0;
+    loop {
+        let mut run = pin!(AssertUnwindSafe(duty.run()).catch_unwind());
+        let outcome = match tokio::time::timeout(RECOVERED_AFTER, &mut run).await {
+            Ok(outcome) => outcome,
+            Err(_) => {
+                failures.set(name, false);
+                pause = PAUSES.0;
+                run.await
+            }
+        };
+        if outcome.is_ok() {
+            return;
+        }
+        failures.set(name, true);
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSES.1);
+    }
+}
+
 /// Starts a duty, which ends when the channel is closed.
-type Start = Box<dyn FnOnce(watch::Receiver<()>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
+type Start = Box<dyn FnOnce(watch::Receiver<()>, Arc<Failures>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
 /// A thread with its duties, before its start.
 pub(super) struct Runner {
@@ -32,14 +90,14 @@ impl Runner {
         Runner { name, duties: Vec::new() }
     }
 
-    /// Adds a duty. It is a task of its own, so its panic does not end the others.
+    /// Adds a duty.
     pub(super) fn with(mut self, mut duty: impl Duty) -> Runner {
-        self.duties.push(Box::new(move |mut stop| {
+        self.duties.push(Box::new(move |mut stop, failures| {
             Box::pin(async move {
                 tokio::select! {
                     biased;
                     _ = stop.changed() => {}
-                    () = duty.run() => {}
+                    () = persist(&mut duty, &failures) => {}
                 }
                 duty.finish().await;
             })
@@ -51,13 +109,13 @@ impl Runner {
     ///
     /// # Errors
     /// The operating system cannot create a thread or a runtime.
-    pub(super) fn start(self) -> io::Result<Running> {
+    pub(super) fn start(self, failures: Arc<Failures>) -> io::Result<Running> {
         let (stop, stopped) = watch::channel(());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let run = move || {
             let tasks = LocalSet::new();
             for start in self.duties {
-                tasks.spawn_local(start(stopped.clone()));
+                tasks.spawn_local(start(stopped.clone(), failures.clone()));
             }
             runtime.block_on(tasks);
             // A name look-up or the write of a backup can block for a long time.
@@ -108,23 +166,42 @@ mod tests {
         }
     }
 
-    struct Broken;
+    /// Panics at its first run, and reports the second one.
+    struct Broken {
+        has_run: bool,
+        steps: Sender<String>,
+    }
 
     impl Duty for Broken {
         async fn run(&mut self) {
-            panic!("a bug in a duty");
+            assert!(std::mem::replace(&mut self.has_run, true), "a bug in a duty");
+            self.steps.send("running again".into()).expect("the test listens");
+            std::future::pending().await
         }
     }
 
-    /// Goal: a duty outlives the panic of its neighbour. The stop waits for its last work, but not for a blocked call.
+    /// Goal: the stop waits for the last work of a duty, but not for a blocked call.
     #[test]
     fn a_stop_interrupts_a_duty_and_waits_until_it_has_finished() {
         let (steps, reported) = channel();
         let (_release, call) = channel();
-        let runner = Runner::new("duties").with(Broken).with(Stuck { steps, call: Some(call) });
-        let running = runner.start().expect("a thread starts");
+        let runner = Runner::new("duties").with(Stuck { steps, call: Some(call) });
+        let running = runner.start(Failures::new(drop)).expect("a thread starts");
         assert_eq!(reported.recv(), Ok("running"));
         drop(running);
         assert_eq!(reported.try_recv(), Ok("finished"));
+    }
+
+    /// Goal: a duty that panics runs again, and an alarm names it until it has recovered.
+    #[tokio::test(start_paused = true)]
+    async fn a_duty_that_panics_is_restarted_with_an_alarm() {
+        let (steps, reported) = channel();
+        let alarms = steps.clone();
+        let failures = Failures::new(move |text| alarms.send(text.unwrap_or("cleared".into())).unwrap());
+        let mut duty = Broken { has_run: false, steps };
+        tokio::time::timeout(2 * RECOVERED_AFTER, persist(&mut duty, &failures)).await.expect_err("it goes on");
+        let steps: Vec<String> = reported.try_iter().collect();
+        assert!(steps[0].contains("Broken failed with an internal error"), "{steps:?}");
+        assert_eq!(steps[1..], ["running again", "cleared"]);
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use auth::rate_limits::RateLimits;
+use cluster::ProgramAlarm;
 use config::reload::Reload;
 use observe::charts::Archivist;
 use observe::live::Sampler;
@@ -15,10 +16,10 @@ use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
 use crate::bulk::BulkSteps;
 use crate::busy_workers::BusyWorkers;
-use crate::local::{FileWatch, IssuerKeys};
+use crate::local::{FileWatch, IssuerKeys, OutputWatch};
 use crate::memory::{MemoryWatch, Shed};
 use crate::outbox::Outbox;
-use crate::runner::{Runner, Running};
+use crate::runner::{Failures, Runner, Running};
 use crate::schedules::ScheduleSteps;
 use crate::signals::Signals;
 use crate::webhooks::{Courier, Dispatcher, Keeper};
@@ -95,11 +96,13 @@ impl Background {
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),
             FileWatch::new(reload, node).map(|duty| Runner::new("codeq-reload").with(duty)),
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),
-            Some(Runner::new("codeq-live").with(sampler).with(busy_workers)),
+            Some(Runner::new("codeq-live").with(sampler).with(busy_workers).with(OutputWatch::new(node))),
             // It stops after the sampler, whose last second it writes.
             Some(Runner::new("codeq-charts").with(archivist)),
         ];
-        Ok(Background { _of_node: start_all(of_node)?, of_leader: start_all(of_leader)? })
+        let node = node.clone();
+        let failures = Failures::new(move |text| node.set_program_alarm(ProgramAlarm::DutyFailed, text));
+        Ok(Background { _of_node: start_all(of_node, &failures)?, of_leader: start_all(of_leader, &failures)? })
     }
 
     /// Stops the duties of a leader, before the node hands over its shards. The next leader repeats what is in
@@ -109,6 +112,6 @@ impl Background {
     }
 }
 
-fn start_all(runners: impl IntoIterator<Item = Option<Runner>>) -> io::Result<Vec<Running>> {
-    runners.into_iter().flatten().map(Runner::start).collect()
+fn start_all(runners: impl IntoIterator<Item = Option<Runner>>, failures: &Arc<Failures>) -> io::Result<Vec<Running>> {
+    runners.into_iter().flatten().map(|runner| runner.start(failures.clone())).collect()
 }

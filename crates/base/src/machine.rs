@@ -6,7 +6,7 @@
 use crate::channel::{Channels, Delivered};
 use crate::codec::Malformed;
 use crate::rows::{Changes, RowSource, Schema, Unreadable};
-use crate::{Incarnation, Index, LeaseTime, ScheduleTime, ShardId, Stamps, Term};
+use crate::{Incarnation, Index, LeaseTime, Millis, ScheduleTime, ShardId, Stamps, Term};
 
 /// The shard and the cluster that a state machine serves.
 #[derive(Clone, Copy, Debug)]
@@ -211,6 +211,21 @@ pub trait StateMachine: Sized + Send + 'static {
 
     /// Appends to `operation` the operation that a new leader proposes first. Returns false if there is none.
     fn opening(&self, operation: &mut Vec<u8>) -> bool {
+        let _ = operation;
+        false
+    }
+
+    /// Appends to `operation` the operation that a node without other members proposes before its schedule clock
+    /// makes a large `step`. The node's clock may be wrong, so the step should not cause deletions. Returns false if
+    /// there is no such operation.
+    fn before_unconfirmed_step(&self, step: Millis, operation: &mut Vec<u8>) -> bool {
+        let _ = (step, operation);
+        false
+    }
+
+    /// Returns whether an operation sets the schedule clock to that of its entry, even if that is earlier. The leader
+    /// then stamps this entry and the later ones with the time of the majority.
+    fn resets_time(operation: &[u8]) -> bool {
         let _ = operation;
         false
     }

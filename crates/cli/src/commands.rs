@@ -180,7 +180,7 @@ pub(crate) enum Command {
     /// Inspect stored data and collect diagnostics.
     #[command(subcommand, after_help = "Example:\n  codeq debug db check")]
     Debug(debug::DebugCommand),
-    /// Show cluster events and elections.
+    /// Show cluster events and elections, or reset the cluster's time.
     #[command(subcommand, after_help = "Example:\n  codeq cluster timeline --last 1")]
     Cluster(history::ClusterCommand),
     /// Stream the log of a server, at any level.

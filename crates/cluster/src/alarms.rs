@@ -21,9 +21,10 @@ pub enum AlarmKind {
     /// Free disk space is below `disk_critical`. The member gives up leadership, and accepts no new log entries while
     /// the other members form a quorum.
     SpaceCritical = 2,
-    /// Disk syncs take longer than one second. The member gives up leadership for some time.
+    /// Disk syncs take longer than one second, or several times longer than those of a majority of the voters. The
+    /// member leaves the leadership to a faster majority.
     SlowStorage = 3,
-    /// The wall clock of a member differs from the leader's by more than one second.
+    /// The wall clock of the member differs from the time of the majority by more than one second.
     ClockSkew = 4,
     /// The leader has created no backup for two backup intervals.
     BackupOld = 5,
@@ -71,6 +72,16 @@ impl AlarmKind {
     }
 }
 
+/// An alarm about the program that runs the node, see [`crate::Handle::set_program_alarm`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ProgramAlarm {
+    /// Background work has failed with an internal error, and was started again.
+    DutyFailed,
+    /// The program cannot write its log output.
+    OutputBlocked,
+}
+
 /// Any alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Alarm {
@@ -81,8 +92,17 @@ pub(crate) enum Alarm {
     /// The member's memory is near its budget.
     MemoryLow,
     /// The member's memory does not suffice for more state. Every replica holds the whole state, so one such member
-    /// makes the cluster refuse new tasks.
+    /// makes the cluster refuse new tasks, unless it needs far more memory than the others.
     MemoryCritical,
+    /// The member's disk does not respond.
+    DiskHung,
+    /// Files of the member's log are missing or were shortened.
+    LogIncomplete,
+    /// The schedule clock of a shard that the member leads differs from the time of the majority.
+    ClusterTime,
+    /// The member has no working connection with another one, which is running.
+    LinkBroken,
+    Program(ProgramAlarm),
 }
 
 impl From<AlarmKind> for Alarm {
@@ -92,12 +112,28 @@ impl From<AlarmKind> for Alarm {
 }
 
 impl Alarm {
+    /// The alarms that have neither an [`AlarmKind`] nor a field in [`Findings`].
+    pub(crate) const LATER: [Alarm; 6] = [
+        Alarm::DiskHung,
+        Alarm::LogIncomplete,
+        Alarm::ClusterTime,
+        Alarm::LinkBroken,
+        Alarm::Program(ProgramAlarm::DutyFailed),
+        Alarm::Program(ProgramAlarm::OutputBlocked),
+    ];
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Alarm::Kind(kind) => kind.name(),
             Alarm::Damaged => "data-damaged",
             Alarm::MemoryLow => "memory-low",
             Alarm::MemoryCritical => "memory-critical",
+            Alarm::DiskHung => "disk-hung",
+            Alarm::LogIncomplete => "log-incomplete",
+            Alarm::ClusterTime => "cluster-time",
+            Alarm::LinkBroken => "link-broken",
+            Alarm::Program(ProgramAlarm::DutyFailed) => "duty-failed",
+            Alarm::Program(ProgramAlarm::OutputBlocked) => "output-blocked",
         }
     }
 
@@ -108,6 +144,12 @@ impl Alarm {
             Alarm::Damaged => 10,
             Alarm::MemoryLow => 11,
             Alarm::MemoryCritical => 12,
+            Alarm::DiskHung => 13,
+            Alarm::LogIncomplete => 14,
+            Alarm::ClusterTime => 15,
+            Alarm::LinkBroken => 16,
+            Alarm::Program(ProgramAlarm::DutyFailed) => 17,
+            Alarm::Program(ProgramAlarm::OutputBlocked) => 18,
         }
     }
 
@@ -130,8 +172,8 @@ impl Alarm {
 
 /// Returns the names of all alarms that [`crate::view::Inspection::alarms`] can list.
 pub fn alarm_names() -> impl Iterator<Item = &'static str> {
-    let later = [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical];
-    AlarmKind::ALL.into_iter().map(Alarm::Kind).chain(later).map(Alarm::name)
+    let found = [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical];
+    AlarmKind::ALL.into_iter().map(Alarm::Kind).chain(found).chain(Alarm::LATER).map(Alarm::name)
 }
 
 struct Raised {
@@ -146,15 +188,16 @@ pub(crate) struct Alarms {
 }
 
 impl Alarms {
-    /// Raises the alarm `kind` with `text`, updates its text, or clears it if `text` is `None`.
-    pub(crate) fn set(&self, kind: impl Into<Alarm>, text: Option<String>, now: Mono, events: &Events) {
+    /// Raises the alarm `kind` with `text`, updates its text, or clears it if `text` is `None`. Returns whether it was
+    /// raised or cleared.
+    pub(crate) fn set(&self, kind: impl Into<Alarm>, text: Option<String>, now: Mono, events: &Events) -> bool {
         let kind = kind.into();
         let mut raised = self.raised.lock();
         let draft = match (text, raised.get_mut(&kind)) {
-            (None, None) => return,
+            (None, None) => return false,
             (Some(text), Some(raised)) => {
                 raised.text = text;
-                return;
+                return false;
             }
             (Some(text), None) => {
                 raised.insert(kind, Raised { text: text.clone(), since: now });
@@ -167,6 +210,7 @@ impl Alarms {
         };
         drop(raised);
         events.emit(draft.with("kind", kind.name()));
+        true
     }
 
     pub(crate) fn is_raised(&self, kind: impl Into<Alarm>) -> bool {

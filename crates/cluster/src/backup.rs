@@ -201,7 +201,7 @@ impl<S: StateMachine> Handle<S> {
             incarnation: cluster.incarnation,
             node: self.identity().node.clone(),
             local,
-            made_at: self.state.clock.now().wall,
+            made_at: self.state.time(),
         };
         let taken = tokio::task::spawn_blocking(move || take(cut, &state.damage, &origin));
         let (manifest, backup) = taken.await.map_err(|_| NoBackup::NotRunning)?.map_err(NoBackup::Failed)?;

@@ -16,7 +16,6 @@ use replica::node::JOBS_MAX;
 use replica::{Job, Jobs, NodeControl, transfer};
 use storage::StorageError;
 use storage::checkpoint::{Checkpoint, Snapshots};
-use storage::disk::Disk;
 use tokio::sync::Semaphore;
 
 use crate::damage::Damage;
@@ -27,20 +26,20 @@ use crate::staging;
 pub(crate) use reclaiming::Reclaimer;
 
 /// The queue of jobs from the loop.
-pub(crate) struct Background<D: Disk> {
-    sender: Sender<Job<D>>,
+pub(crate) struct Background {
+    sender: Sender<Job>,
     /// Number of jobs in the queue.
     waiting: Arc<AtomicUsize>,
 }
 
-impl<D: Disk> Background<D> {
+impl Background {
     /// Starts the thread. It ends when the value is dropped.
     pub(crate) fn start<S: StateMachine>(
         checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
         inbox: Arc<Inbox<S>>,
         damage: Arc<Damage>,
         reclaimer: Reclaimer,
-    ) -> std::io::Result<(Background<D>, std::thread::JoinHandle<()>)> {
+    ) -> std::io::Result<(Background, std::thread::JoinHandle<()>)> {
         let (sender, receiver) = channel();
         let waiting = Arc::new(AtomicUsize::new(0));
         let counted = waiting.clone();
@@ -52,26 +51,26 @@ impl<D: Disk> Background<D> {
         Ok((Background { sender, waiting }, thread))
     }
 
-    fn send(&self, job: Job<D>) -> Result<(), Job<D>> {
+    fn send(&self, job: Job) -> Result<(), Job> {
         self.waiting.fetch_add(1, Ordering::SeqCst);
         self.sender.send(job).map_err(|SendError(job)| job)
     }
 }
 
-impl<D: Disk> Jobs<D> for Background<D> {
-    fn try_queue(&mut self, job: Job<D>) -> Result<(), Job<D>> {
+impl Jobs for Background {
+    fn try_queue(&mut self, job: Job) -> Result<(), Job> {
         if self.waiting.load(Ordering::SeqCst) < JOBS_MAX { self.send(job) } else { Err(job) }
     }
 
-    fn queue(&mut self, job: Job<D>) {
+    fn queue(&mut self, job: Job) {
         // The thread has ended: the job is dropped, and the reason is on its way to the loop.
         let _ = self.send(job);
     }
 }
 
-fn run<S: StateMachine, D: Disk>(
+fn run<S: StateMachine>(
     mut checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
-    jobs: &Receiver<Job<D>>,
+    jobs: &Receiver<Job>,
     waiting: &AtomicUsize,
     inbox: &Inbox<S>,
     damage: &Damage,
@@ -131,7 +130,7 @@ fn run<S: StateMachine, D: Disk>(
                 inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
             }
             Job::Drop(garbage) => drop(garbage),
-            Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job.run()?)),
+            Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job()?)),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Counters and histograms of a node.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use storage::wal::WalStats;
 
 use crate::events::counts::ElectionCounts;
 use crate::histogram::Histogram;
@@ -38,6 +40,14 @@ pub struct Counters {
     pub sync_time: Histogram,
     /// Operations in each entry proposed on this node.
     pub batch_operations: Histogram,
+}
+
+impl Counters {
+    pub(crate) fn on_logged(&self, stats: &WalStats) {
+        self.log_syncs.store(stats.syncs, Ordering::Relaxed);
+        self.log_bytes.store(stats.bytes, Ordering::Relaxed);
+        self.log_size.store(stats.size, Ordering::Relaxed);
+    }
 }
 
 impl Default for Counters {

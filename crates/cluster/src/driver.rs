@@ -1,11 +1,9 @@
 //! The loop: the thread that runs a node's replica.
 //!
-//! Each turn takes the queued requests, runs the replica, sends the replies, and then writes and syncs the log.
-//! Requests that arrive during the sync form the next turn's batch, so the batch size needs no timer. The replies of a
-//! turn are sent before the next sync begins.
+//! Each turn takes the queued requests, runs the replica, passes its writes to the thread of the log, and sends the
+//! replies. It waits for nothing else. The writes of the turns during a sync share the next one.
 
-mod rebuilding;
-mod rebuilds;
+mod illness;
 mod recall;
 mod reporting;
 
@@ -13,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::Sender;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
@@ -22,26 +22,25 @@ use replica::leadership::{Promotion, RECORDS};
 use replica::node::Done;
 use replica::recall::Recall;
 use replica::{
-    Event, Halt, Installed, Members, Message, Node, NodeControl, Now, RestoreStep, Role, RunnerConfig, Transition,
+    Event, Halt, Installed, LogJob, LogWriter, Logged, Members, Message, Node, NodeControl, Now, RestoreStep, Role,
+    RunnerConfig, Transition,
 };
+use storage::StorageError;
 use storage::checkpoint::RowReader;
 use storage::disk::Disk;
 use storage::identity::Identity;
 
-use crate::actions::HOLD;
-use crate::alarms::AlarmKind;
+use crate::alarms::{Alarm, AlarmKind};
 use crate::checkpoints::{Background, Reclaimer};
-use crate::conditions::disk::{Slowness, full_disks, steps_back};
 use crate::config::{Durability, LoopHooks, NodeConfig, Observe};
-use crate::driver::rebuilds::Rebuilds;
 use crate::driver::recall::{Recalled, refuse_requests};
 use crate::errors::NodeError;
 use crate::events::counts::Candidacies;
 use crate::events::elections::Elections;
 use crate::events::{Draft, Level};
-use crate::health::Report;
 use crate::inbox::{Control, Saved};
 use crate::open::{Opened, lost_log, open};
+use crate::peer::reporting::announce;
 use crate::peer::snapshots;
 use crate::readers::{Fail, READERS};
 use crate::replies::{Replies, ReplyTo};
@@ -53,6 +52,10 @@ use crate::status::{NodeStatus, Stage};
 
 /// Longest sleep of the loop, so that its last turn shows whether it is alive.
 const SLEEP_MAX: Duration = Duration::from_millis(1_000);
+
+/// Time from the start of a job of the log during which requests do not wake the loop. A fast disk is done by then, so
+/// the requests form one batch. On a slow disk, reads wait no longer than this.
+const DOZE_MAX: Duration = Duration::from_millis(2);
 
 /// The leader aborts a restore after this time without a report from the node that runs it.
 const SILENCE_MAX: Millis = Millis(10_000);
@@ -67,6 +70,8 @@ pub(crate) struct Start<S: StateMachine> {
     pub(crate) founding: Option<Proposal>,
     /// The cluster was founded just now.
     pub(crate) fresh: bool,
+    /// The data directory still holds an incomplete log of an earlier identity, see [`crate::incomplete`].
+    pub(crate) succeeds: bool,
 }
 
 /// What a node starts again with after it has left its own cluster to join another one.
@@ -84,18 +89,22 @@ struct HandingOver {
     why: &'static str,
 }
 
-pub(crate) struct Driver<S: StateMachine, D: Disk> {
+pub(crate) struct Driver<S: StateMachine> {
     /// The data directory; `None`: the data is in memory.
     folder: Option<PathBuf>,
     config: NodeConfig,
     state: Arc<State<S>>,
     prepare: Box<dyn Fn(&mut S) + Send>,
     observe: Observe<S>,
-    slowness: Slowness,
     /// When the node that runs the current restore last reported.
     restore_heard: Mono,
-    node: Node<S, ReplyTo<S>, D>,
-    background: Background<D>,
+    node: Node<S, ReplyTo<S>>,
+    background: Background,
+    log: Sender<LogJob>,
+    /// When the job of the log in progress began.
+    logging_since: Option<Instant>,
+    /// The threads of the log and of the checkpoints.
+    threads: [JoinHandle<()>; 2],
     /// Entries proposed here and not committed yet, by shard, with the time of the proposal.
     proposed: BTreeMap<ShardId, VecDeque<(Index, Instant)>>,
     /// Replies of this turn by lane.
@@ -113,15 +122,22 @@ pub(crate) struct Driver<S: StateMachine, D: Disk> {
     /// Groups whose configuration was logged.
     configured: BTreeSet<ShardId>,
     recall: Recalled,
-    rebuilds: Rebuilds,
+    /// The shards whose damage was reported.
+    damaged: BTreeSet<ShardId>,
+    /// Files of the log are missing. The node stops with this error after a last checkpoint.
+    incomplete: Option<StorageError>,
     stopping: bool,
 }
 
-impl<S: StateMachine, D: Disk> Driver<S, D> {
+impl<S: StateMachine> Driver<S> {
     /// Opens the node's data and runs the node until it stops. Returns `Some` if the node leaves its cluster for
-    /// another one.
-    pub(crate) fn run(disk: D, folder: Option<&Path>, start: Start<S>) -> Result<Option<RestartState<S>>, NodeError> {
-        let Start { config, state, hooks, identity, founding, fresh } = start;
+    /// another one. `disks`: see [`open`].
+    pub(crate) fn run<D: Disk>(
+        disks: [D; 2],
+        folder: Option<&Path>,
+        start: Start<S>,
+    ) -> Result<Option<RestartState<S>>, NodeError> {
+        let Start { config, state, hooks, identity, founding, fresh, .. } = start;
         let LoopHooks { prepare, observe } = hooks;
         let progress = |text: String| {
             state.status.send_modify(|status| status.stage = Stage::Starting(text));
@@ -129,7 +145,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         // In memory, segments can be small: pre-zeroed segments only speed up syncs.
         let segment_bytes = if folder.is_some() { config.segment_bytes } else { config.segment_bytes.min(4 << 20) };
         let Opened { wal, mut shards, checkpoints, readers, snapshots } =
-            open::<S, D>(disk, folder, &identity, founding.as_ref(), segment_bytes, progress)?;
+            open::<S, D>(disks, folder, &identity, founding.as_ref(), segment_bytes, progress)?;
         for (shard, restored) in &shards {
             state.shown.set(*shard, restored.index, state.clock.now().mono);
         }
@@ -141,11 +157,10 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         state.copies.begin(snapshots);
         let now = state.clock.now();
         let leads_first = fresh && founding.is_some_and(|founding| founding.first == identity.node);
-        let node = Node::new(node_config(&config, identity.incarnation.0), now, shards, wal, leads_first)
+        let node = Node::new(node_config(&config, identity.incarnation.0), now, shards, leads_first)
             .map_err(|(shard, lost)| lost_log(folder, shard, lost))?;
-        let failed = |cause| {
-            NodeError::Storage(storage::StorageError::Failed { doing: "start", file: "a thread".into(), cause })
-        };
+        let failed =
+            |cause| NodeError::Storage(StorageError::Failed { doing: "start", file: "a thread".into(), cause });
         let inbox = state.inbox.clone();
         let damage = state.damage.clone();
         let fail: Fail = Arc::new(move |failure| {
@@ -160,7 +175,9 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         let watched = state.clone();
         let is_low = Box::new(move || watched.alarms.is_raised(AlarmKind::SpaceLow));
         let reclaimer = Reclaimer::new(&config, is_low);
-        let (background, thread) =
+        state.counters.on_logged(&wal.stats());
+        let (log, log_thread) = crate::log::start(LogWriter::new(wal), state.inbox.clone()).map_err(failed)?;
+        let (background, checkpoint_thread) =
             Background::start(checkpoints, state.inbox.clone(), state.damage.clone(), reclaimer).map_err(failed)?;
         let scrub = Scrub::start(state.clone(), state.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
@@ -169,10 +186,12 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
             state,
             prepare,
             observe,
-            slowness: Slowness::default(),
             restore_heard: now.mono,
             node,
             background,
+            log,
+            logging_since: None,
+            threads: [log_thread, checkpoint_thread],
             proposed: BTreeMap::new(),
             replies: Vec::new(),
             leader_since: BTreeMap::new(),
@@ -183,7 +202,8 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
             asked_over: BTreeSet::new(),
             configured: BTreeSet::new(),
             recall: Recalled::default(),
-            rebuilds: Rebuilds::default(),
+            damaged: BTreeSet::new(),
+            incomplete: None,
             stopping: false,
         };
         let records = driver.node.runner.replica.members(RECORDS);
@@ -201,26 +221,31 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         for shard in driver.node.runner.replica.shards() {
             let status = driver.node.runner.replica.leader(shard);
             let members = driver.node.runner.replica.members(shard).clone();
-            driver.state.routes.set(shard, status);
+            driver.state.routes.set(shard, status, now.mono);
             driver.remember_elections(shard);
             driver.log_start(shard);
             if shard == RECORDS {
                 driver.state.follow(members);
             }
         }
+        driver.state.repeat_reports();
         driver.node.lead_first(now, driver.state.is_up());
         driver.publish(Stage::Running);
         let outcome = driver.turns();
         let gives_up = matches!(outcome, Ok(Some(_)));
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
         *driver.state.rows.lock() = None;
-        let Driver { config, state, prepare, observe, node, background, .. } = driver;
-        drop((scrub, node, background));
-        let ended = thread.join();
+        let Driver { config, state, prepare, observe, node, background, log, threads, incomplete, .. } = driver;
+        drop((scrub, node, background, log));
+        let ended = threads.map(JoinHandle::join);
+        let failure = state.inbox.end_of_loop();
+        // Whatever else has failed then is a consequence.
+        incomplete.map_or(Ok(()), |incomplete| Err(NodeError::Storage(incomplete)))?;
         let recall = outcome?;
-        ended.map_err(|_| NodeError::Panicked)?;
+        failure.map_or(Ok(()), |failure| Err(NodeError::Storage(failure)))?;
+        ended.into_iter().try_for_each(|ended| ended.map_err(|_| NodeError::Panicked))?;
         let hooks = LoopHooks { prepare, observe };
-        let start = Start { config, state, hooks, identity, founding: None, fresh: false };
+        let start = Start { config, state, hooks, identity, founding: None, fresh: false, succeeds: false };
         Ok(recall.map(|recall| RestartState { start, recall }))
     }
 
@@ -228,8 +253,15 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
     fn turns(&mut self) -> Result<Option<Recall>, NodeError> {
         loop {
             let now = self.state.clock.now();
-            self.tick(now);
+            // A thread that ends with an error has queued it by now.
+            let has_lost_thread = self.threads.iter().any(JoinHandle::is_finished);
             self.take_controls(now)?;
+            if has_lost_thread {
+                return Err(NodeError::Panicked);
+            }
+            // The acknowledgements that waited for a sync must not wait for this turn too.
+            self.send_messages();
+            self.tick(now);
             if let Some(recall) = self.follow_recall(now) {
                 return Ok(Some(recall));
             }
@@ -248,21 +280,23 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
                 Halt::Fault(fault) => NodeError::Fault(fault),
                 Halt::Lost(shard, lost) => lost_log(self.folder.as_deref(), shard, lost),
             })?;
+            self.write_log(now);
             self.swap();
             self.measure(begun, applied_before);
             self.state.counters.turns.fetch_add(1, Ordering::Relaxed);
             self.follow_transitions(now);
             self.hand_out_replies();
             self.send_messages();
-            self.write_log(now)?;
             // A node that leads nothing stops after one round of checkpoints. If it waited for a checkpoint of all
             // entries, a constant stream of new ones would keep it from stopping.
             let saves_last = self.stopping && (self.leads() || !self.node.runner.has_saved_since_stop());
             self.node.runner.checkpoint(now, saves_last, &mut self.background);
             if self.is_done() {
-                return self.finish().map(|()| None);
+                // If the thread has ended, it has queued the reason.
+                let _ = self.log.send(self.node.runner.finish());
+                return Ok(None);
             }
-            self.sleep_if_idle()?;
+            self.sleep_if_idle();
         }
     }
 
@@ -290,13 +324,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         if !self.node.is_tick_due(now) {
             return;
         }
-        let is_full = self.state.alarms.is_raised(AlarmKind::SpaceCritical);
-        let is_damaged = self.follow_damage(now);
-        self.node.leadership.bar(is_full || is_damaged);
-        self.node.runner.replica.set_full(&full_disks(&self.state));
-        self.node.runner.replica.step_back(is_full && steps_back(&self.state));
-        self.node.runner.replica.trim_logs(self.state.is_short_of_memory.load(Ordering::Relaxed));
-        self.node.tick(now, self.state.is_up());
+        self.examine(now);
         self.abort_silent_restore(now);
         self.log_status(now);
         self.publish(self.stage());
@@ -345,10 +373,6 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
     /// Sends the messages of this turn together.
     fn send_messages(&mut self) {
         let messages = std::mem::take(&mut self.node.runner.effects.messages);
-        self.send(messages);
-    }
-
-    fn send(&mut self, messages: Vec<(ShardId, Message)>) {
         if self.state.is_alone || messages.is_empty() {
             return;
         }
@@ -370,38 +394,39 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
     fn take_controls(&mut self, now: Now) -> Result<(), NodeError> {
         while let Some(control) = self.state.inbox.pop_control() {
             match control {
-                Control::Node(control) => {
-                    self.take(now, control)?;
-                }
+                Control::Node(control) => drop(self.take(now, control)),
+                Control::Logged(logged, took) => self.on_logged(now, logged, took),
                 Control::Recalled(recall) => self.recall.heard = Some(*recall),
                 Control::Transfer(shard, to) => {
                     self.asked_over.insert(shard);
                     self.node.runner.on_event(now, Event::Transfer { shard, to });
                 }
-                Control::Installed(shard, machine, readers) => self.on_installed(now, shard, machine, readers)?,
+                Control::Installed(shard, machine, readers) => self.on_installed(now, shard, machine, readers),
                 Control::StillRestoring(id) => {
                     if self.node.runner.replica.members(RECORDS).restores().last == Some(id) {
                         self.restore_heard = now.mono;
                     }
                 }
                 Control::Restored(shard, machine, members, readers) => {
-                    self.on_restored(now, shard, machine, members, readers)?;
+                    self.on_restored(now, shard, machine, members, readers);
                 }
-                Control::Stop if !self.stopping => {
-                    self.stopping = true;
-                    self.take(now, NodeControl::Drain)?;
-                    self.publish(Stage::Draining);
-                }
-                Control::Stop => {}
-                Control::Saved(saved) => self.on_saved(now, &saved)?,
+                Control::Stop => self.stop(now),
+                Control::Saved(saved) => self.on_saved(now, &saved),
                 Control::Failed(failure) => return Err(NodeError::Storage(failure)),
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, now: Now, control: NodeControl<S, ReplyTo<S>>) -> Result<Option<Done>, NodeError> {
-        self.node.take(now, control, &self.prepare, &mut self.background).map_err(NodeError::Storage)
+    fn take(&mut self, now: Now, control: NodeControl<S, ReplyTo<S>>) -> Option<Done> {
+        self.node.take(now, control, &self.prepare, &mut self.background)
+    }
+
+    fn stop(&mut self, now: Now) {
+        if !std::mem::replace(&mut self.stopping, true) {
+            self.take(now, NodeControl::Drain);
+            self.publish(Stage::Draining);
+        }
     }
 
     fn follow_recall(&mut self, now: Now) -> Option<Recall> {
@@ -443,7 +468,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
     }
 
     fn take_requests(&mut self, now: Now) {
-        if self.recall.halted.is_some() {
+        if self.recall.halted.is_some() || self.incomplete.is_some() {
             return refuse_requests(&self.state);
         }
         for number in 0..self.config.shards {
@@ -467,7 +492,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
                         if leader != 0 {
                             self.state.counters.leader_changes.fetch_add(1, Ordering::Relaxed);
                         }
-                        self.state.routes.set(shard, leader);
+                        self.state.routes.set(shard, leader, now.mono);
                         self.next_status = now.mono;
                     }
                     Transition::Ready { shard, term, index, resumed, counted, notice } => {
@@ -490,6 +515,7 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
                         let record = self.elections.on_first_write(now, shard, term, last);
                         self.record(now, shard, record);
                     }
+                    Transition::Stepped { shard, by } => self.log_step(shard, by),
                     Transition::Elections { shard, .. } => self.remember_elections(shard),
                     Transition::Members { shard, members } => {
                         self.log_configuration(shard);
@@ -517,25 +543,29 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         self.state.hand_out(self.node.runner.effects.replies.drain(..), &mut self.replies);
     }
 
-    fn write_log(&mut self, now: Now) -> Result<(), NodeError> {
-        let begun = Instant::now();
-        let (entries, syncs) = self.node.runner.write(now).map_err(NodeError::Storage)?;
-        let messages = self.node.runner.keep(now).map_err(NodeError::Storage)?;
-        if syncs {
-            self.state.counters.sync_time.record_duration(begun.elapsed());
-            self.log_slow(begun.elapsed());
-            self.watch_sync(now, begun.elapsed());
+    fn write_log(&mut self, now: Now) {
+        if let Some(job) = self.node.runner.write(now) {
+            self.logging_since = Some(Instant::now());
+            // If the thread has ended, the next turn notices it.
+            let _ = self.log.send(job);
         }
-        self.send(messages);
-        if entries > 0 || syncs {
-            let stats = self.node.runner.wal().stats();
-            let counters = &self.state.counters;
-            counters.entries.fetch_add(entries as u64, Ordering::Relaxed);
-            counters.log_syncs.store(stats.syncs, Ordering::Relaxed);
-            counters.log_bytes.store(stats.bytes, Ordering::Relaxed);
-            counters.log_size.store(stats.size, Ordering::Relaxed);
+    }
+
+    fn on_logged(&mut self, now: Now, mut logged: Logged, took: Duration) {
+        self.logging_since = None;
+        self.state.counters.entries.fetch_add(logged.entries as u64, Ordering::Relaxed);
+        self.state.counters.on_logged(&logged.stats);
+        if logged.has_synced {
+            self.state.counters.sync_time.record_duration(took);
+            self.log_slow(took);
         }
-        Ok(())
+        if let Some(incomplete) = logged.incomplete.take() {
+            // The state in memory is complete, so a last checkpoint keeps all that was applied.
+            announce(&self.state, Alarm::LogIncomplete, Some(incomplete.to_string()));
+            self.incomplete = Some(incomplete);
+            self.stop(now);
+        }
+        self.take(now, NodeControl::Logged(logged, Millis(took.as_millis() as u64)));
     }
 
     /// Installs the staged parts of a backup that the log has committed.
@@ -564,58 +594,30 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         machine: Box<S>,
         members: Box<Members>,
         readers: [Box<dyn RowReader>; READERS],
-    ) -> Result<(), NodeError> {
+    ) {
         if let Some(rows) = &*self.state.rows.lock() {
             rows.replace(shard, readers);
         }
         self.on_replaced(shard);
-        let Some(Done::Restored(index)) = self.take(now, NodeControl::Restored(shard, machine, members))? else {
-            return Ok(());
+        let Some(Done::Restored(index)) = self.take(now, NodeControl::Restored(shard, machine, members)) else {
+            return;
         };
         self.note_shown(shard);
         let (term, role) = self.term_and_role(shard);
         let text = format!("shard {shard} was restored from a backup, at entry {index}");
         let restored = Draft::new(Level::Info, "raft.restored", text).with("index", index.0);
         self.state.events.emit(restored.of(shard, term, role));
-        Ok(())
     }
 
-    /// Raises the alarm for a slow disk, and hands over the leaderships if another voter has a faster one.
-    fn watch_sync(&mut self, now: Now, took: Duration) {
-        let took = Millis(took.as_millis() as u64);
-        let is_slow = self.slowness.on_sync(now.mono, took);
-        let was_slow = self.state.alarms.is_raised(AlarmKind::SlowStorage);
-        if is_slow == was_slow {
-            return;
-        }
-        let text = is_slow.then(|| format!("syncs of the log take longer than 1 s; the last one took {} ms", took.0));
-        self.state.alarms.set(AlarmKind::SlowStorage, text, now.mono, &self.state.events);
-        if !is_slow {
-            return;
-        }
-        let reports = self.state.reports();
-        let voters = &self.node.runner.replica.members(RECORDS).configuration.voters;
-        let is_fast = |report: &Report| !report.has(AlarmKind::SlowStorage);
-        if reports.iter().any(|(id, (_, report))| voters.contains(id) && is_fast(report)) {
-            self.node.leadership.stay_out(now, HOLD);
-        }
-    }
-
-    fn on_installed(
-        &mut self,
-        now: Now,
-        shard: ShardId,
-        machine: Box<S>,
-        readers: [Box<dyn RowReader>; READERS],
-    ) -> Result<(), NodeError> {
+    fn on_installed(&mut self, now: Now, shard: ShardId, machine: Box<S>, readers: [Box<dyn RowReader>; READERS]) {
         if let Some(rows) = &*self.state.rows.lock() {
             rows.replace(shard, readers);
         }
         self.on_replaced(shard);
         let Some(Done::Installed(Installed { index, term, took })) =
-            self.take(now, NodeControl::Installed(shard, machine))?
+            self.take(now, NodeControl::Installed(shard, machine))
         else {
-            return Ok(());
+            return;
         };
         self.note_shown(shard);
         let installed =
@@ -625,7 +627,6 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
                 .with("durationMs", took.0);
         let (own_term, role) = self.term_and_role(shard);
         self.state.events.emit(installed.of(shard, own_term, role));
-        Ok(())
     }
 
     /// Publishes the index that readers of a shard's checkpoint see.
@@ -635,18 +636,17 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         }
     }
 
-    fn on_saved(&mut self, now: Now, saved: &Saved) -> Result<(), NodeError> {
+    fn on_saved(&mut self, now: Now, saved: &Saved) {
         let Saved { shard, index, took } = *saved;
-        let done = self.take(now, NodeControl::Saved(shard, index))?;
+        let done = self.take(now, NodeControl::Saved(shard, index));
         self.note_shown(shard);
-        let Some(Done::Saved) = done else { return Ok(()) };
+        let Some(Done::Saved) = done else { return };
         self.state.counters.checkpoint_time.record_duration(took);
         let taken = Draft::new(Level::Debug, "raft.snapshot.taken", format!("checkpoint at {index}"))
             .with("index", index.0)
             .with("durationMs", took.as_millis() as u64);
         let (term, role) = self.term_and_role(shard);
         self.state.events.emit(taken.of(shard, term, role).unkept());
-        Ok(())
     }
 
     fn stage(&self) -> Stage {
@@ -696,20 +696,15 @@ impl<S: StateMachine, D: Disk> Driver<S, D> {
         (all_saved || self.node.runner.has_saved_since_stop()) && self.state.inbox.has_no_requests()
     }
 
-    fn finish(&mut self) -> Result<(), NodeError> {
-        self.node.runner.finish().map_err(NodeError::Storage)
-    }
-
     /// Sleeps until the next deadline or event if there is nothing to do.
-    fn sleep_if_idle(&mut self) -> Result<(), NodeError> {
+    fn sleep_if_idle(&mut self) {
         let now = self.state.clock.now();
-        let Some(wakeup) = self.node.next_wakeup(now).filter(|_| self.state.inbox.is_empty()) else { return Ok(()) };
-        let idle = wakeup - now.mono;
-        if idle > Millis(0) {
-            self.node.runner.settle().map_err(NodeError::Storage)?;
-            self.state.inbox.sleep(idle.to_std().min(SLEEP_MAX));
+        let Some(wakeup) = self.node.next_wakeup(now).filter(|wakeup| *wakeup > now.mono) else { return };
+        let idle = (wakeup - now.mono).to_std().min(SLEEP_MAX);
+        match self.logging_since.and_then(|since| DOZE_MAX.checked_sub(since.elapsed())) {
+            Some(left) => self.state.inbox.doze(idle.min(left)),
+            None => self.state.inbox.sleep(idle),
         }
-        Ok(())
     }
 }
 
@@ -736,5 +731,6 @@ fn node_config(config: &NodeConfig, id: u64) -> replica::node::NodeConfig {
             .peers
             .as_ref()
             .map_or(Promotion::default(), |peers| Promotion { lag: peers.promote_lag, after: peers.promote_after }),
+        report_interval: config.peers.as_ref().map(|peers| peers.health_interval).unwrap_or_default(),
     }
 }

@@ -6,24 +6,26 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::machine::StateMachine;
-use base::{Millis, Mono, Position, ShardId};
+use base::{Millis, Mono, Position, ScheduleTime, ShardId};
 use replica::{Elections, Member, Members, NodeControl, ShardStatus};
 use storage::identity::Identity;
 use tokio::sync::watch;
 
 use crate::actions::{Actor, AdminAction};
-use crate::alarms::AlarmKind;
+use crate::alarms::{Alarm, AlarmKind, ProgramAlarm};
 use crate::conditions::disk::{steps_back, who_lacks_room};
 use crate::conditions::memory::{Memory, check_memory};
 use crate::config::NodeConfig;
 use crate::counters::{Counters, DamageCounters};
 use crate::events::cursor::Cursor;
 use crate::events::{Draft, Event, Level, timeline};
+use crate::health::TURN_MAX;
 use crate::http::view::{About, Inspection};
 use crate::inbox::Control;
 use crate::peer::collecting::collect;
 use crate::peer::hearing::Heard;
 use crate::peer::meeting::introduce;
+use crate::peer::reporting::announce;
 use crate::replies::{Lane, LaneId, Queue};
 use crate::state::State;
 use crate::status::{Cluster, NodeStatus, Stage};
@@ -103,12 +105,30 @@ impl<S: StateMachine> Handle<S> {
         let status = self.state.status.borrow();
         let running = status.stage == Stage::Running && !status.shards.is_empty();
         let has_caught_up = self.state.shards_behind.lock().is_empty();
-        running && has_caught_up && status.shards.iter().all(|shard| self.serves(shard))
+        let works = self.state.clock.monotonic() - status.at <= TURN_MAX && !self.state.is_hung(self.state.me);
+        running && works && has_caught_up && status.shards.iter().all(|shard| self.serves(shard))
     }
 
     /// Raises an alarm of this node, or clears it.
     pub fn set_alarm(&self, kind: AlarmKind, text: Option<String>) {
         self.state.alarms.set(kind, text, self.state.clock.now().mono, &self.state.events);
+    }
+
+    /// Raises an alarm about the program that runs this node, or clears it.
+    pub fn set_program_alarm(&self, alarm: ProgramAlarm, text: Option<String>) {
+        announce(&self.state, Alarm::Program(alarm), text);
+    }
+
+    /// The wall time on which a majority of the voters agrees. It is this node's unless that differs by more than a
+    /// second.
+    pub fn time(&self) -> ScheduleTime {
+        self.state.time()
+    }
+
+    /// How far the schedule clock is ahead of [`Handle::time`] in milliseconds: the largest difference among the shards
+    /// that this node leads.
+    pub fn schedule_ahead(&self) -> Option<i64> {
+        self.state.observed.lock().schedule_ahead
     }
 
     /// The name of a member that is short of disk space, so that new tasks must be refused; `None`: no such member.
@@ -169,8 +189,11 @@ impl<S: StateMachine> Handle<S> {
         members.observed.unreported =
             links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
         members.observed.shards_behind.clone_from(&self.state.shards_behind.lock());
-        members.observed.findings = self.state.reported_findings();
-        members.observed.findings.insert(self.state.me, self.state.findings());
+        for (id, diagnosis) in self.state.diagnoses().into_iter().chain([(self.state.me, self.state.diagnosis())]) {
+            let alarms = diagnosis.alarms.into_iter().map(|(alarm, text, age)| (alarm.name(), text, age));
+            members.observed.alarms.insert(id, alarms.collect());
+            members.observed.findings.insert(id, diagnosis.findings);
+        }
         Inspection {
             id: self.state.me,
             name: self.identity.node.clone(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base::codec::{Malformed, Reader, Write};
 use base::{Incarnation, Index, Millis, ScheduleTime, ShardId, Term};
 use replica::observations::Findings;
+use replica::triage::Vitals;
 use replica::{Configuration, Member, Progress, ShardStatus};
 
 use crate::alarms::{Alarm, AlarmKind};
@@ -25,6 +26,9 @@ const BEHIND: u8 = u8::MAX;
 
 /// Maximum number of entries that a healthy member may be behind.
 pub(crate) const LAG_MAX: u64 = 10_000;
+
+/// Longest time between two turns of the main loop. After a longer one, the loop counts as blocked.
+pub(crate) const TURN_MAX: Millis = Millis(2_000);
 
 /// Number of report intervals after which a report is outdated.
 const LATE: u64 = 2;
@@ -90,6 +94,24 @@ pub struct Missing {
     pub why: String,
 }
 
+/// The parts of a health report that are not in [`Report`]. Programs construct that type, so it gets no new fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Diagnosis {
+    pub(crate) findings: Findings,
+    /// The active alarms of [`Alarm::LATER`], with text and age.
+    pub(crate) alarms: Vec<(Alarm, String, Millis)>,
+    /// The typical duration of the latest syncs of the log.
+    pub(crate) sync: Option<Millis>,
+    /// Memory in use, in bytes.
+    pub(crate) memory: Option<u64>,
+}
+
+impl Diagnosis {
+    pub(crate) fn is_hung(&self) -> bool {
+        self.alarms.iter().any(|(alarm, ..)| *alarm == Alarm::DiskHung)
+    }
+}
+
 /// The parts of a report on which other members base decisions. A change is reported at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Urgent {
@@ -110,8 +132,23 @@ impl Report {
         self.alarms.iter().any(|(kind, ..)| *kind == alarm)
     }
 
-    /// Encodes the parts of the report and of the findings that a member of version `receiver` reads.
-    pub(crate) fn encode(&self, findings: &Findings, receiver: Version) -> Vec<u8> {
+    /// What the replica needs to know about the member.
+    pub(crate) fn vitals(&self, diagnosis: &Diagnosis) -> Vitals {
+        // Version 0.4 reports only this measure of its syncs.
+        let slowest = self.measured.sync_p99_micros.map(|micros| Millis(micros / 1_000));
+        Vitals {
+            wall: self.wall,
+            sync: diagnosis.sync.or(slowest),
+            is_slow: self.has(AlarmKind::SlowStorage),
+            is_hung: diagnosis.is_hung(),
+            is_full: self.has(AlarmKind::SpaceCritical),
+            is_damaged: diagnosis.findings.damage.is_some(),
+        }
+    }
+
+    /// Encodes the parts of the report and of the diagnosis that a member of version `receiver` reads.
+    pub(crate) fn encode(&self, diagnosis: &Diagnosis, receiver: Version) -> Vec<u8> {
+        let findings = &diagnosis.findings;
         let mut bytes = Vec::new();
         bytes.put_bytes(self.build.as_bytes());
         bytes.put_u16(self.protocol);
@@ -126,7 +163,8 @@ impl Report {
         bytes.put_bytes(self.zone.as_bytes());
         bytes.put_varint(self.wall.0);
         bytes.put_varint(self.free_bytes);
-        let alarms: Vec<_> = Alarm::active(&self.alarms, Some(findings)).collect();
+        let later = diagnosis.alarms.iter().map(|(alarm, text, age)| (*alarm, text, *age));
+        let alarms: Vec<_> = Alarm::active(&self.alarms, Some(findings)).chain(later).collect();
         bytes.put_varint((alarms.len() + self.missing.len() + findings.behind.len()) as u64);
         for (alarm, text, since) in alarms {
             bytes.put_u8(alarm.number());
@@ -153,11 +191,13 @@ impl Report {
         more.put_option(self.measured.checkpoint_bytes);
         more.put_option(self.measured.sync_p99_micros);
         more.put_bytes(&self.notes[..self.notes.len().min(NOTES_BYTES_MAX)]);
+        more.put_option(diagnosis.sync.map(|sync| sync.0));
+        more.put_option(diagnosis.memory);
         bytes.put_bytes(&more);
         bytes
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<(Report, Findings), Malformed> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<(Report, Diagnosis), Malformed> {
         let mut reader = Reader::new(bytes);
         let build = reader.text()?.to_owned();
         let protocol = reader.u16()?;
@@ -172,7 +212,8 @@ impl Report {
         let free_bytes = reader.varint()?;
         let mut alarms = Vec::new();
         let mut missing = Vec::new();
-        let mut findings = Findings::default();
+        let mut diagnosis = Diagnosis::default();
+        let findings = &mut diagnosis.findings;
         for _ in 0..count(&mut reader)? {
             let kind = reader.u8()?;
             let text = reader.text()?.to_owned();
@@ -194,6 +235,8 @@ impl Report {
                     *found = Some((text.clone(), Millis(since)));
                 }
             }
+            let later = Alarm::LATER.into_iter().find(|alarm| alarm.number() == kind);
+            diagnosis.alarms.extend(later.map(|alarm| (alarm, text.clone(), Millis(since))));
             // Skips alarms of newer versions.
             alarms.extend(AlarmKind::of_number(kind).map(|kind| (kind, text, Millis(since))));
         }
@@ -205,6 +248,9 @@ impl Report {
             let mut more = Reader::new(reader.bytes()?);
             measured = Measured { checkpoint_bytes: more.option()?, sync_p99_micros: more.option()? };
             notes = more.bytes()?;
+            if !more.is_empty() {
+                (diagnosis.sync, diagnosis.memory) = (more.option()?.map(Millis), more.option()?);
+            }
         }
         // Newer versions may append fields.
         let report = Report {
@@ -225,7 +271,7 @@ impl Report {
             measured,
             notes: notes.into(),
         };
-        Ok((report, findings))
+        Ok((report, diagnosis))
     }
 }
 
@@ -233,10 +279,12 @@ fn count(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     reader.varint().and_then(|count| if count <= LIST_MAX { Ok(count) } else { Err(Malformed) })
 }
 
-/// Returns [`Findings::behind`] of the member `me`. `progress`: that of the shards that it leads.
+/// Returns [`Findings::behind`] of the member `me`. `progress`: that of the shards that it leads. The loop computes
+/// all these values, so they count only while its `last_turn` is recent.
 pub(crate) fn behind(
     me: u64,
     stage: &Stage,
+    last_turn: Millis,
     shards: &[ShardStatus],
     shards_behind: &BTreeSet<ShardId>,
     progress: &BTreeMap<ShardId, Vec<Progress>>,
@@ -253,6 +301,7 @@ pub(crate) fn behind(
     let own = match stage {
         Stage::Starting(_) | Stage::Unjoined(_) => Some("still starting".into()),
         Stage::Draining | Stage::Stopped => Some("shutting down".into()),
+        Stage::Running if last_turn > TURN_MAX => Some("blocked: its main loop does not run".into()),
         Stage::Running => (!late.is_empty()).then(|| format!("not caught up in shard {}", late.join(", "))),
     };
     let waiting =
@@ -308,14 +357,17 @@ mod tests {
             memory_low: Some(("61 of 100 MiB".into(), Millis(5))),
             memory_critical: Some(("71 of 100 MiB".into(), Millis(6))),
         };
-        let bytes = report.encode(&findings, REPORT_MEASUREMENTS);
-        let whole = Ok((report.clone(), findings.clone()));
+        let alarms = Alarm::LATER.map(|alarm| (alarm, alarm.name().to_owned(), Millis(7))).to_vec();
+        let diagnosis = Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30) };
+        let bytes = report.encode(&diagnosis, REPORT_MEASUREMENTS);
+        let whole = Ok((report.clone(), diagnosis.clone()));
         assert_eq!(Report::decode(&bytes), whole);
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later), whole, "a newer version may append fields");
         let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
-        let for_first_release = report.encode(&findings, (0, 1));
-        let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, findings);
+        let for_first_release = report.encode(&diagnosis, (0, 1));
+        let diagnosis = Diagnosis { sync: None, memory: None, ..diagnosis };
+        let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, diagnosis);
         assert_eq!(Report::decode(&for_first_release).as_ref(), Ok(&older));
         assert!(Report::decode(&for_first_release[..for_first_release.len() - 1]).is_err(), "it has nothing appended");
         assert_eq!(read.collect::<Vec<_>>(), [older], "only the report of an older version is shorter");

@@ -4,7 +4,7 @@
 //! are empty; a thread that queues something wakes it.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -13,12 +13,17 @@ use base::{Index, ShardId};
 use crossbeam_queue::{ArrayQueue, SegQueue};
 use replica::node::MESSAGES_MAX;
 use replica::recall::Recall;
-use replica::{Event, Members, Message, NodeControl, RestoreId};
+use replica::{Event, Logged, Members, Message, NodeControl, RestoreId};
 use storage::StorageError;
 use storage::checkpoint::RowReader;
 
 use crate::readers::READERS;
 use crate::replies::ReplyTo;
+
+/// States of the loop. While it dozes, requests do not wake it.
+const AWAKE: u8 = 0;
+const DOZING: u8 = 1;
+const ASLEEP: u8 = 2;
 
 /// A checkpoint is durable, or shown.
 pub(crate) struct Saved {
@@ -38,7 +43,9 @@ pub(crate) enum Control<S: StateMachine> {
     Restored(ShardId, Box<S>, Box<Members>, [Box<dyn RowReader>; READERS]),
     /// A checkpoint is durable, or shown.
     Saved(Saved),
-    /// Writing a checkpoint or a file has failed, or data on disk is damaged.
+    /// A job of the log has ended after this time.
+    Logged(Logged, Duration),
+    /// Writing the log, a checkpoint or a file has failed, or data on disk is damaged.
     Failed(StorageError),
     /// Another cluster has this node's name among its members.
     Recalled(Box<Recall>),
@@ -68,7 +75,7 @@ pub(crate) struct Inbox<S: StateMachine> {
     /// From other members.
     messages: ArrayQueue<(ShardId, Message)>,
     control: SegQueue<Control<S>>,
-    asleep: AtomicBool,
+    rest: AtomicU8,
     owner: OnceLock<Thread>,
 }
 
@@ -79,7 +86,7 @@ impl<S: StateMachine> Inbox<S> {
             shards: (0..shards).map(|_| ArrayQueue::new(depth)).collect(),
             messages: ArrayQueue::new(MESSAGES_MAX),
             control: SegQueue::new(),
-            asleep: AtomicBool::new(false),
+            rest: AtomicU8::new(AWAKE),
             owner: OnceLock::new(),
         }
     }
@@ -90,8 +97,8 @@ impl<S: StateMachine> Inbox<S> {
     /// The shard does not exist.
     pub(crate) fn push(&self, shard: ShardId, event: Event<S, ReplyTo<S>>) -> bool {
         let taken = self.shards[usize::from(shard.0)].push(event).is_ok();
-        if taken {
-            self.wake();
+        if taken && self.rest.compare_exchange(ASLEEP, AWAKE, Ordering::SeqCst, Ordering::SeqCst).is_ok() {
+            self.unpark();
         }
         taken
     }
@@ -122,11 +129,13 @@ impl<S: StateMachine> Inbox<S> {
 
     /// Wakes the loop if it sleeps.
     pub(crate) fn wake(&self) {
-        if self.asleep.swap(false, Ordering::SeqCst)
-            && let Some(owner) = self.owner.get()
-        {
-            owner.unpark();
+        if self.rest.swap(AWAKE, Ordering::SeqCst) != AWAKE {
+            self.unpark();
         }
+    }
+
+    fn unpark(&self) {
+        self.owner.get().into_iter().for_each(Thread::unpark);
     }
 
     pub(crate) fn pop(&self, shard: ShardId) -> Option<Event<S, ReplyTo<S>>> {
@@ -151,6 +160,20 @@ impl<S: StateMachine> Inbox<S> {
         self.shards.iter().map(ArrayQueue::len).sum()
     }
 
+    /// Drops the commands for a loop that has ended, except the one to stop: another loop may follow. Returns the first
+    /// failure among them.
+    pub(crate) fn end_of_loop(&self) -> Option<StorageError> {
+        let mut failure = None;
+        for control in (0..self.control.len()).filter_map(|_| self.control.pop()) {
+            match control {
+                Control::Failed(failed) => failure = failure.or(Some(failed)),
+                Control::Stop => self.control.push(Control::Stop),
+                _ => {}
+            }
+        }
+        failure
+    }
+
     /// The loop's thread calls this once, before it sleeps for the first time.
     pub(crate) fn own(&self) {
         let first = self.owner.set(std::thread::current());
@@ -159,11 +182,20 @@ impl<S: StateMachine> Inbox<S> {
 
     /// Sleeps until a thread queues something, at most `longest`.
     pub(crate) fn sleep(&self, longest: Duration) {
-        self.asleep.store(true, Ordering::SeqCst);
-        // A thread may have queued something before it could see the flag.
-        if self.is_empty() {
+        self.park(ASLEEP, longest);
+    }
+
+    /// Sleeps like [`Inbox::sleep`], but lets requests gather meanwhile.
+    pub(crate) fn doze(&self, longest: Duration) {
+        self.park(DOZING, longest);
+    }
+
+    fn park(&self, rest: u8, longest: Duration) {
+        self.rest.store(rest, Ordering::SeqCst);
+        // A thread may have queued something before it could see the state.
+        if self.control.is_empty() && self.messages.is_empty() && (rest == DOZING || self.has_no_requests()) {
             std::thread::park_timeout(longest);
         }
-        self.asleep.store(false, Ordering::SeqCst);
+        self.rest.store(AWAKE, Ordering::SeqCst);
     }
 }

@@ -7,17 +7,17 @@
 //! docs/use/clustering-library.md is the introduction, and examples/hello-cluster is a complete program.
 //!
 //! A node owns a data directory and runs N shards. One thread, the main loop, runs the replica: it takes queued
-//! requests, proposes them, writes the log, syncs once per batch, applies entries and sends replies. Further threads
-//! write checkpoints (one), read single rows from them (one), scan them (two), scrub them (one) and run the peer
-//! connections (one). No call blocks an async runtime: clients await replies as futures.
+//! requests, proposes them, applies entries and sends replies. Further threads write and sync the log (one), write
+//! checkpoints (one), read single rows from them (one), scan them (two), scrub them (one) and run the peer connections
+//! (one). No call blocks an async runtime: clients await replies as futures.
 //!
 //! Reading order: `builder` and `simple` (entry points for an application), `handle` and `calls` (requests to a node),
 //! `state` (data shared between threads), `driver` (the main loop), then its parts: `inbox` (requests from other
-//! threads), `replies`, `checkpoints`, `rows` and `scans` (work of other threads). Clusters: [`forming`] and `founding`
-//! (forming a cluster), `peer` (connections), `routes` (current leaders), `conditions` (monitoring), `operate` and
-//! `perform` (administrative actions), [`http`] (status and health over HTTP), [`events`] (event log and election
-//! history). Data safety: `damage`, `scrub`, [`backup`], `consistency`, `kept`, `restoring`, [`recovery`] and
-//! [`salvage`]. Diagnostics: [`bundle`].
+//! threads), `replies`, `log`, `checkpoints`, `rows` and `scans` (work of other threads). Clusters: [`forming`] and
+//! `founding` (forming a cluster), `peer` (connections), `routes` (current leaders), `conditions` (monitoring),
+//! `operate` and `perform` (administrative actions), [`http`] (status and health over HTTP), [`events`] (event log and
+//! election history). Data safety: `damage`, `scrub`, `incomplete`, [`backup`], `consistency`, `kept`, `restoring`,
+//! [`recovery`] and [`salvage`]. Diagnostics: [`bundle`].
 //!
 //! Modules import each other in one direction: modules with plain values (`config`, `status`, `actions`, `health`) do
 //! not import `state`, `state` does not import the modules that work on it, and only `builder` imports `node`, which
@@ -49,7 +49,9 @@ mod health;
 mod histogram;
 pub mod http;
 mod inbox;
+mod incomplete;
 mod kept;
+mod log;
 mod node;
 mod open;
 mod operate;
@@ -75,7 +77,7 @@ mod trial;
 mod versions;
 
 pub use actions::{Actor, AdminAction, Done, HOLD, Refused, Retired, Right, TRANSFER_MAX, Target};
-pub use alarms::{AlarmKind, alarm_names};
+pub use alarms::{AlarmKind, ProgramAlarm, alarm_names};
 /// Messages between shards, for a [`StateMachine`] that sends them.
 pub use base::channel;
 pub use base::machine::{Admission, Effects, EntryInfo, NextDue, ShardInfo, StateMachine, UnknownOperation, WaitKey};

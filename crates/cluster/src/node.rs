@@ -13,6 +13,7 @@ use storage::disk::{MemoryDisk, RealDisk};
 use storage::identity::DataDir;
 use tokio::sync::oneshot;
 
+use crate::alarms::Alarm;
 use crate::conditions::disk::SpaceLimits;
 use crate::conditions::{Watch, watch_members};
 use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig};
@@ -23,6 +24,7 @@ use crate::founding::{accept, accepted, discard_data, identify, join, leave, ran
 use crate::handle::Handle;
 use crate::http::view::About;
 use crate::inbox::Control;
+use crate::incomplete::{prepare_succession, succeed};
 use crate::peer::Peers;
 use crate::peer::forming::{find_cluster, own_greeting};
 use crate::peer::hearing::Joined;
@@ -73,6 +75,12 @@ impl<S: StateMachine> Node<S> {
             )));
         }
         let mut founding = accepted(directory.as_deref()).map_err(StartError::Storage)?;
+        let mut incomplete = None;
+        if let (Some(directory), Some(peers)) = (&directory, &mut config.peers) {
+            incomplete = prepare_succession::<S>(directory, &mut identity, peers).map_err(StartError::Storage)?;
+            founding.take_if(|_| incomplete.is_some());
+        }
+        let succeeds = incomplete.is_some();
         let me = Member {
             id: identity.incarnation.0,
             name: identity.node.clone(),
@@ -123,6 +131,7 @@ impl<S: StateMachine> Node<S> {
         greeting.cluster = (identity.cluster != 0).then_some(ClusterId(identity.cluster));
         let folder = directory.as_deref().map(DataDir::path);
         let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered, interval));
+        state.alarms.set(Alarm::LogIncomplete, incomplete, clock.monotonic(), &state.events);
         let peers = match (listener, &config.peers) {
             (Some(listener), Some(peers)) => {
                 let answer = |state, what, body| Box::pin(services::answer(state, what, body)) as _;
@@ -146,7 +155,7 @@ impl<S: StateMachine> Node<S> {
             let limits = SpaceLimits { low: config.disk_low, critical: config.disk_critical };
             // Without this thread, the disk is not monitored; everything else works.
             let watch = Watch::start(state.clone(), directory.as_deref().map(DataDir::path), limits);
-            let start = Start { config, state: state.clone(), hooks, identity, founding, fresh: false };
+            let start = Start { config, state: state.clone(), hooks, identity, founding, fresh: false, succeeds };
             let mut outcome = run_node(&directory, start);
             if let Err(NodeError::Storage(failure)) = &outcome {
                 let mut failed = Draft::new(Level::Error, "storage.failed", failure.to_string());
@@ -211,10 +220,10 @@ fn run_node<S: StateMachine>(directory: &Option<Arc<DataDir>>, mut start: Start<
         }
         start.state.belong_to(&start.identity);
         let ended = match directory {
-            None => Driver::<S, MemoryDisk>::run(MemoryDisk::default(), None, start),
+            None => Driver::run::<MemoryDisk>(Default::default(), None, start),
             Some(directory) => {
                 let disk = directory.log_disk().map_err(NodeError::Storage)?;
-                Driver::<S, RealDisk>::run(disk, Some(directory.path()), start)
+                Driver::run([disk, RealDisk::new(directory.path())], Some(directory.path()), start)
             }
         };
         match ended? {
@@ -238,6 +247,9 @@ fn meet_cluster<S: StateMachine>(directory: &Option<Arc<DataDir>>, start: &mut S
         Joined::Founded(proposal) => (proposal.cluster, proposal.incarnation),
         Joined::Admitted(cluster) => (cluster.id, cluster.incarnation),
     };
+    if let Some(directory) = directory.as_deref().filter(|_| start.succeeds) {
+        start.state.events.emit(succeed(directory, start.state.clock.wall()).map_err(NodeError::Storage)?);
+    }
     start.identity = join(directory.as_deref(), &start.identity, cluster, incarnation).map_err(NodeError::Storage)?;
     match joined {
         Joined::Founded(proposal) => {
@@ -270,7 +282,8 @@ fn give_up_cluster<S: StateMachine>(
     );
     start.state.events.emit(Draft::new(Level::Warn, "raft.recalled", text).with("by", &*recall.by));
     start.state.belong_to(&start.identity);
-    (0..start.identity.shards).for_each(|shard| start.state.routes.set(ShardId(shard), 0));
+    let now = start.state.clock.monotonic();
+    (0..start.identity.shards).for_each(|shard| start.state.routes.set(ShardId(shard), 0, now));
     start.state.status.send_modify(|status| {
         *status = NodeStatus::new(Stage::Unjoined("waiting to be admitted".into()), status.at);
     });

@@ -30,9 +30,10 @@ pub(crate) struct Opened<S, D: Disk> {
     pub(crate) snapshots: BTreeMap<ShardId, Arc<dyn Snapshots>>,
 }
 
-/// Opens log and checkpoints, and restores every shard's state.
+/// Opens log and checkpoints, and restores every shard's state. The disks are the folder of the log and the data
+/// directory.
 pub(crate) fn open<S: StateMachine, D: Disk>(
-    disk: D,
+    [disk, directory]: [D; 2],
     folder: Option<&Path>,
     identity: &Identity,
     founding: Option<&Proposal>,
@@ -40,8 +41,8 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
     mut progress: impl FnMut(String),
 ) -> Result<Opened<S, D>, NodeError> {
     progress("reading the log".into());
-    let (wal, mut recovered) = Wal::open(disk, Options { first_segment_bytes: FIRST_SEGMENT_BYTES, segment_bytes })
-        .map_err(NodeError::Storage)?;
+    let options = Options { first_segment_bytes: FIRST_SEGMENT_BYTES, segment_bytes };
+    let (wal, mut recovered) = Wal::open(disk, identity.log_extent(directory), options).map_err(NodeError::Storage)?;
     if recovered.torn_bytes > 0 {
         tracing::info!(
             event = "storage.tail_cut",

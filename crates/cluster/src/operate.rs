@@ -149,8 +149,8 @@ impl<S: StateMachine> Handle<S> {
         self.act(Action::StepDown { hold }).await
     }
 
-    /// The quorum numbers of the cluster if this member stopped, as this node knows them. A member that is behind or
-    /// has damaged data does not count as available.
+    /// The quorum numbers of the cluster if this member stopped, as this node knows them. A member that is behind, has
+    /// damaged data or a hung disk does not count as available, and of two that cannot reach each other only one does.
     ///
     /// # Errors
     /// The member does not exist, or this node has no groups yet.
@@ -165,7 +165,8 @@ impl<S: StateMachine> Handle<S> {
         // Until a change of the voters has ended, the former voters need their quorum too. Group 0 changes last.
         let former = &look.members.configuration.voters_outgoing;
         groups.extend((!former.is_empty()).then(|| (RECORDS, former.clone())));
-        Ok(after(&groups, Step::Stop(member.id), |id| look.is_fit(id)))
+        let reliable = look.reliable(Some(member.id));
+        Ok(after(&groups, Step::Stop(member.id), |id| reliable.contains(&id)))
     }
 
     fn in_cluster(&self) -> Result<(), Refused> {
@@ -197,7 +198,7 @@ impl<S: StateMachine> Handle<S> {
         self.in_cluster()?;
         let authority = self.state.peers.tls.as_ref().and_then(|tls| tls.fingerprints().first().copied());
         let secret = JoinSecret::new(authority);
-        let at = self.state.clock.now().wall;
+        let at = self.state.time();
         let token = JoinToken {
             id: secret.id(),
             key: secret.key(),
@@ -220,7 +221,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// The join tokens that this node knows, and the current time, for their expiry.
     pub fn tokens(&self) -> (Vec<JoinToken>, ScheduleTime) {
-        (self.state.members().tokens().iter().cloned().collect(), self.state.clock.now().wall)
+        (self.state.members().tokens().iter().cloned().collect(), self.state.time())
     }
 
     /// The settings with which a new node joins this cluster.

@@ -286,7 +286,7 @@ async fn change<S: StateMachine>(state: &Arc<State<S>>, change: MemberChange) ->
 
 /// Keeps a learner of group 0, which this node leads, from becoming a voter by itself.
 async fn keep_from_voting<S: StateMachine>(state: &Arc<State<S>>, learner: Member) -> Result<Position, Refused> {
-    let admission = Joining { token: None, at: state.clock.now().wall, replica: true };
+    let admission = Joining { token: None, at: state.time(), replica: true };
     until_done(state, |client| Event::Admit { changes: Vec::new(), newcomer: learner.clone(), admission, client }).await
 }
 
@@ -443,7 +443,7 @@ async fn step_down<S: StateMachine>(state: &Arc<State<S>>, hold: Millis) -> Resu
 /// Creates or revokes a token on the leader of group 0.
 async fn perform_token<S: StateMachine>(state: &State<S>, step: &TokenStep) -> Result<Done, Refused> {
     // The leader's clock decides when a token expires.
-    let at = state.clock.now().wall;
+    let at = state.time();
     let members = state.members();
     let step = match step {
         TokenStep::Create { .. } if members.tokens().is_full(at) => {

@@ -154,6 +154,8 @@ pub struct Survivor {
     /// Where its data is: the directory itself, or the copy that an interrupted recovery has left.
     data: PathBuf,
     log: Option<Recovered>,
+    /// What the log lacks.
+    lacks: Option<String>,
     /// Set if a recovery drops damaged rows.
     mend: Option<Mend>,
 }
@@ -203,10 +205,19 @@ impl Survivor {
             return Err(StorageError::Foreign { directory: path.display().to_string(), what });
         };
         let directory = DataDir::open(path)?;
-        let log = match copy {
-            Some(copy) => look(&RealDisk::new(copy.join("wal"))),
-            None => look(&directory.log_disk()?),
+        let log_disk = match copy {
+            Some(copy) => RealDisk::new(copy.join("wal")),
+            None => directory.log_disk()?,
         };
+        let lacks = identity.log_extent(RealDisk::new(&data)).missing(&log_disk)?;
+        let mut log = look(&log_disk);
+        if lacks.is_some() {
+            // Of an incomplete log, only the parts count that continue the checkpoints.
+            let mut usable = log.unwrap_or_default();
+            let all = usable.clone();
+            usable.shards.retain(|shard, _| inspect_group::<S>(&data, *shard, Some(&all), None).problem.is_none());
+            log = Ok(usable);
+        }
         let problem = log.as_ref().err().map(ToString::to_string);
         let log = log.ok();
         let group = |shard: ShardId| {
@@ -217,7 +228,13 @@ impl Survivor {
             group
         };
         let groups = (0..identity.shards).map(ShardId).map(group).collect();
-        Ok(Survivor { identity, groups, directory, data, log, mend })
+        Ok(Survivor { identity, groups, directory, data, log, lacks, mend })
+    }
+
+    /// A sentence about what the log lacks, if files of it were deleted or shortened.
+    pub fn incomplete_log(&self) -> Option<String> {
+        let (path, lacks) = (self.path().display(), self.lacks.as_ref()?);
+        Some(format!("the log in {path} is incomplete ({lacks}), so it may lack acknowledged operations"))
     }
 
     /// The path of the directory.
@@ -357,7 +374,8 @@ pub fn recover_with_losses<S: StateMachine>(
         data.clone()
     };
     let mut staged = Vec::new();
-    let mut losses = Vec::new();
+    let used = survivors.iter().enumerate().filter(|(number, _)| sources.contains(number));
+    let mut losses: Vec<String> = used.filter_map(|(_, survivor)| survivor.incomplete_log()).collect();
     for (shard, source) in (0..).map(ShardId).zip(sources) {
         let to = directory.path().join(format!("recovered-{shard}.sqlite"));
         // An earlier attempt may have left this file.

@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use base::machine::StateMachine;
-use base::{Incarnation, Millis, Mono, ShardId};
+use base::{Incarnation, Millis, Mono, ScheduleTime, ShardId};
 use parking_lot::Mutex;
 use replica::forming::{ClusterId, Greeting};
 use replica::observations::Findings;
+use replica::time::Agreement;
+use replica::triage::DiskHealth;
 use replica::{Elections, Event, Member, Members, NodeControl, Reply, Unavailable, Wait};
 use storage::identity::Identity;
 use storage::space::Space;
@@ -25,7 +27,7 @@ use crate::config::{Compensate, Data, NodeConfig, PeerConfig};
 use crate::counters::{Counters, DamageCounters};
 use crate::damage::Damage;
 use crate::events::{Draft, Events, Level};
-use crate::health::{Measured, Report, behind, is_late};
+use crate::health::{Diagnosis, Measured, Report, behind, is_late};
 use crate::inbox::Inbox;
 use crate::peer::handshake::Refusal;
 use crate::peer::hearing::Hearing;
@@ -41,6 +43,18 @@ use crate::versions::Versions;
 
 /// Returns the diagnostics of a node for [`crate::bundle`]: file names and contents.
 pub(crate) type Describe = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Vec<(String, Vec<u8>)>> + Send>> + Send + Sync>;
+
+/// A member needs far more memory than another one if it needs more than this multiple.
+const BLOATED_BY: u64 = 2;
+
+/// What the loop has observed at its last tick.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Observed {
+    pub(crate) disk: DiskHealth,
+    pub(crate) agreement: Agreement,
+    /// See [`replica::Replica::schedule_ahead`].
+    pub(crate) schedule_ahead: Option<i64>,
+}
 
 pub(crate) struct State<S: StateMachine> {
     pub(crate) clock: Clock,
@@ -69,7 +83,7 @@ pub(crate) struct State<S: StateMachine> {
     changes: watch::Sender<u64>,
     pub(crate) links: Links<S>,
     /// The last health report of each member, and when it arrived.
-    reports: Mutex<BTreeMap<u64, (Mono, Report, Findings)>>,
+    reports: Mutex<BTreeMap<u64, (Mono, Report, Diagnosis)>>,
     /// How far the members' clocks are ahead of this node's, in milliseconds.
     skews: Mutex<BTreeMap<u64, i64>>,
     /// The versions of the other members.
@@ -90,6 +104,9 @@ pub(crate) struct State<S: StateMachine> {
     may_lack_memory: AtomicBool,
     /// This node must free memory, although the cluster refuses new tasks already.
     pub(crate) is_short_of_memory: AtomicBool,
+    /// Memory in use at the last measurement, in bytes; 0: not measured.
+    pub(crate) memory_used: AtomicU64,
+    pub(crate) observed: Mutex<Observed>,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
     /// Other measurements of the disk at the last check.
@@ -170,6 +187,8 @@ impl<S: StateMachine> State<S> {
             lacks_room: AtomicBool::new(false),
             may_lack_memory: AtomicBool::new(false),
             is_short_of_memory: AtomicBool::new(false),
+            memory_used: AtomicU64::new(0),
+            observed: Mutex::default(),
             space: Mutex::default(),
             measured: Mutex::default(),
             staging: Staging::new(directory),
@@ -227,6 +246,12 @@ impl<S: StateMachine> State<S> {
     pub(crate) fn leave_cluster(&self, greeting: Greeting) {
         *self.members.lock() = Members::default();
         *self.own.lock() = greeting;
+    }
+
+    /// The time on which the voters agree, or this node's wall time while it knows no better.
+    pub(crate) fn time(&self) -> ScheduleTime {
+        let now = self.clock.now();
+        self.observed.lock().agreement.time(now).unwrap_or(now.wall)
     }
 
     pub(crate) fn greeting(&self) -> Greeting {
@@ -328,24 +353,67 @@ impl<S: StateMachine> State<S> {
         reports.iter().map(|(id, (at, report, _))| (*id, (now - *at, report.clone()))).collect()
     }
 
-    /// The findings in the last health report of each other member.
-    pub(crate) fn reported_findings(&self) -> BTreeMap<u64, Findings> {
-        self.reports.lock().iter().map(|(id, (_, _, findings))| (*id, findings.clone())).collect()
+    /// The diagnosis in the last health report of each other member.
+    pub(crate) fn diagnoses(&self) -> BTreeMap<u64, Diagnosis> {
+        self.reports.lock().iter().map(|(id, (_, _, diagnosis))| (*id, diagnosis.clone())).collect()
     }
 
-    /// This node's findings.
-    pub(crate) fn findings(&self) -> Findings {
+    /// Passes the last health reports to a loop that has just started.
+    pub(crate) fn repeat_reports(&self) {
+        for (id, (at, report, diagnosis)) in self.reports.lock().iter() {
+            self.inbox.control(NodeControl::Reported(*id, *at, report.vitals(diagnosis)));
+        }
+    }
+
+    /// This node's diagnosis.
+    pub(crate) fn diagnosis(&self) -> Diagnosis {
         let now = self.clock.now().mono;
         let [damage, memory_low, memory_critical] =
             [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical].map(|alarm| self.alarms.get(alarm, now));
+        let active = |alarm| self.alarms.get(alarm, now).map(|(text, age)| (alarm, text, age));
         let status = self.status.borrow();
         let shards_behind = self.shards_behind.lock();
-        let behind = behind(self.me, &status.stage, &status.shards, &shards_behind, &status.progress);
-        Findings { behind, damage, memory_low, memory_critical }
+        let last_turn = now - status.at;
+        let mut behind = behind(self.me, &status.stage, last_turn, &status.shards, &shards_behind, &status.progress);
+        if self.alarms.is_raised(Alarm::DiskHung) {
+            // Members of version 0.4 do not know the alarm.
+            behind.insert(0, (self.me, "blocked by its disk".into()));
+        }
+        Diagnosis {
+            findings: Findings { behind, damage, memory_low, memory_critical },
+            alarms: Alarm::LATER.into_iter().filter_map(active).collect(),
+            sync: self.observed.lock().disk.sync,
+            memory: self.memory(),
+        }
     }
 
-    /// A member with the alarm `memory-critical`. An outdated report does not count, so a member that has stopped does
-    /// not block the others.
+    /// Whether the disk of a member does not respond, as far as this node knows.
+    pub(crate) fn is_hung(&self, id: u64) -> bool {
+        match id == self.me {
+            true => self.alarms.is_raised(Alarm::DiskHung),
+            false => self.reports.lock().get(&id).is_some_and(|(_, _, diagnosis)| diagnosis.is_hung()),
+        }
+    }
+
+    fn memory(&self) -> Option<u64> {
+        Some(self.memory_used.load(Ordering::Relaxed)).filter(|used| *used > 0)
+    }
+
+    /// Whether this node's memory is almost full, although a majority of the voters needs far less.
+    pub(crate) fn is_bloated(&self) -> bool {
+        self.alarms.is_raised(Alarm::MemoryCritical) && self.exceeds_majority(self.memory(), &self.reports.lock())
+    }
+
+    /// Whether `used` bytes are far more than a majority of the voters needs. All members hold the same state, so the
+    /// rest has a cause that only this member has.
+    fn exceeds_majority(&self, used: Option<u64>, reports: &BTreeMap<u64, (Mono, Report, Diagnosis)>) -> bool {
+        let memory_of = |id: u64| if id == self.me { self.memory() } else { reports.get(&id)?.2.memory };
+        let needs_less = |id: u64| memory_of(id).zip(used).is_some_and(|(other, used)| other < used / BLOATED_BY);
+        self.members.lock().configuration.is_majority(needs_less)
+    }
+
+    /// A member with the alarm `memory-critical`. Another member does not count if its report is outdated, or if it is
+    /// a follower that is ill: it must not stop the others.
     pub(crate) fn who_lacks_memory(&self) -> Option<u64> {
         // Called for every new task.
         if !self.may_lack_memory.load(Ordering::Relaxed) {
@@ -354,10 +422,12 @@ impl<S: StateMachine> State<S> {
         let now = self.clock.now().mono;
         let is_me = |_: &u64| self.alarms.is_raised(Alarm::MemoryCritical);
         let reports = self.reports.lock();
-        let lacks = |(at, _, findings): &(Mono, Report, Findings)| {
-            findings.memory_critical.is_some() && !is_late(now.max(*at) - *at, self.peers.health_interval)
+        let lacks = |id: u64, (at, _, diagnosis): &(Mono, Report, Diagnosis)| {
+            let is_ill = || diagnosis.is_hung() || self.exceeds_majority(diagnosis.memory, &reports);
+            let counts = || !is_late(now - *at, self.peers.health_interval) && (self.routes.leads(id) || !is_ill());
+            diagnosis.findings.memory_critical.is_some() && counts()
         };
-        let other = || reports.iter().find(|(_, reported)| lacks(reported)).map(|(id, _)| *id);
+        let other = || reports.iter().find(|(id, reported)| lacks(**id, reported)).map(|(id, _)| *id);
         let who = Some(self.me).filter(is_me).or_else(other);
         self.may_lack_memory.store(who.is_some(), Ordering::Relaxed);
         who
@@ -370,7 +440,7 @@ impl<S: StateMachine> State<S> {
     }
 
     /// Stores a member's health report. Reports of other nodes are dropped once the members are known.
-    pub(crate) fn on_report(&self, from: u64, report: Report, findings: Findings) {
+    pub(crate) fn on_report(&self, from: u64, report: Report, diagnosis: Diagnosis) {
         let members = self.members();
         let own = self.greeting().me;
         for moved in &report.moved {
@@ -385,10 +455,12 @@ impl<S: StateMachine> State<S> {
             }
         }
         let mut reports = self.reports.lock();
-        self.may_lack_memory.fetch_or(findings.memory_critical.is_some(), Ordering::Relaxed);
+        let now = self.clock.now();
+        self.may_lack_memory.fetch_or(diagnosis.findings.memory_critical.is_some(), Ordering::Relaxed);
+        self.inbox.control(NodeControl::Reported(from, now.mono, report.vitals(&diagnosis)));
         if members.iter().next().is_none() {
             // This node has not loaded its members yet. The next report can take long.
-            reports.insert(from, (self.clock.now().mono, report, findings));
+            reports.insert(from, (now.mono, report, diagnosis));
             return;
         }
         reports.retain(|id, _| members.get(*id).is_some());
@@ -396,7 +468,6 @@ impl<S: StateMachine> State<S> {
         if report.has(AlarmKind::SpaceLow) {
             self.lacks_room.store(true, Ordering::Relaxed);
         }
-        let now = self.clock.now();
         let applied = report.applied.first().copied().unwrap_or_default();
         let draft =
             Draft::new(Level::Debug, "cluster.health.report", format!("received a health report from {}", member.name))
@@ -407,7 +478,7 @@ impl<S: StateMachine> State<S> {
         let mut skews = self.skews.lock();
         skews.retain(|id, _| members.get(*id).is_some());
         skews.insert(from, report.wall.0 as i64 - now.wall.0 as i64);
-        reports.insert(from, (now.mono, report, findings));
+        reports.insert(from, (now.mono, report, diagnosis));
         drop((skews, reports));
         self.compare_versions();
     }

@@ -1,7 +1,10 @@
 //! One Raft group.
 
 mod early;
+mod guards;
+mod reads;
 mod snapshots;
+mod syncs;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,6 +21,7 @@ use crate::events::{EventRecorder, GroupEvent, MessageSummary, Trigger};
 use crate::log::Log;
 use crate::role::Role;
 use crate::timeouts::{TimeoutInputs, election_ticks};
+use crate::unsynced::Unsynced;
 use crate::vacancy::EarlyElection;
 
 /// Configuration of a group.
@@ -92,7 +96,8 @@ pub struct Work {
     pub hard_state: Option<HardState>,
     /// Write these to the log.
     pub entries: Vec<Entry>,
-    /// Send these only after `hard_state` and `entries` are synced.
+    /// Send these only after `hard_state`, `entries` and all earlier writes are synced, and after the call of
+    /// [`Group::on_synced`].
     pub messages_after_sync: Vec<Message>,
     /// Committed entries to apply, in order. They are durable on a majority.
     pub committed: Vec<Entry>,
@@ -153,7 +158,7 @@ pub struct Progress {
     pub replicating: bool,
     /// Index of the snapshot that the member is waiting for.
     pub snapshot: Option<Index>,
-    /// Whether the member's disk is full, see [`Group::set_full`]. Such a member should not lead.
+    /// Whether the member's disk is full or does not respond, see [`Group::set_full`]. Such a member should not lead.
     pub full: bool,
 }
 
@@ -187,6 +192,11 @@ pub struct Group {
     /// Whether the last request for a snapshot came from [`Group::want_snapshot`].
     wants_snapshot: bool,
     early: EarlyElection,
+    unsynced: Unsynced,
+    /// Number of contexts of reads that this group has marked.
+    read_serial: u64,
+    /// Number of ticks for which this node has led since it applied its own removal.
+    removed_ticks: usize,
 }
 
 impl Group {
@@ -244,6 +254,7 @@ impl Group {
         let node = RawNode::new(&raft_config, log, &silent).expect("the configuration has been checked");
         let last_role = StateRole::Follower;
         let mut group = Group {
+            unsynced: Unsynced::new(&node),
             node,
             config,
             campaigns: 0,
@@ -260,6 +271,8 @@ impl Group {
             lost: None,
             wants_snapshot: false,
             early: EarlyElection::default(),
+            read_serial: 0,
+            removed_ticks: 0,
         };
         group.tame_timeout();
         Ok(group)
@@ -267,12 +280,13 @@ impl Group {
 
     /// Performs one tick of consensus time.
     ///
-    /// Does nothing while a snapshot is being installed, because a node without a state cannot lead.
+    /// Does nothing while this node must not campaign, as during the installation of a snapshot.
     pub fn tick(&mut self) {
-        if self.is_installing() {
+        if self.must_not_campaign() {
             return;
         }
         self.ticks += 1;
+        self.step_down_if_removed();
         self.record_active_members();
         self.leave_it_to_others();
         self.watched(&Trigger::Tick, |node| {
@@ -331,7 +345,7 @@ impl Group {
         self.tame_timeout();
     }
 
-    /// Sets the members with full disks. Call it with every tick.
+    /// Sets the members whose disks are full or do not respond. Call it with every tick.
     ///
     /// A leader sends these members no entries and no snapshots while the other active voters have a quorum without
     /// them. They still vote and confirm reads. When a member has space again, or is needed for a quorum, the leader
@@ -382,60 +396,14 @@ impl Group {
     }
 
     /// Handles a message from another member. Ignores messages that do not match the group's state, as Raft requires.
-    pub fn step(&mut self, message: Message) {
-        if message.0.get_msg_type() == MessageType::MsgTimeoutNow && self.is_installing() {
-            return;
-        }
-        // A leader that has removed itself keeps leading until the other members know about it, but commits nothing
-        // more: the `raft` crate requires the leader to be a member when it commits.
-        let raft = &self.node.raft;
-        let counts = message.0.get_msg_type() == MessageType::MsgAppendResponse && raft.state == StateRole::Leader;
-        if counts && raft.prs().get(self.config.id).is_none() {
-            return;
-        }
-        if message.0.get_msg_type() == MessageType::MsgReadIndex && self.has_left_one_voter() {
-            return;
-        }
-        let raft = &self.node.raft;
-        // After a request, the `raft` crate installs any snapshot from the commit index on, and drops the whole log. A
-        // leader may send a copy that it made earlier, which lacks entries that this member has acknowledged.
-        if message.snapshot().is_some_and(|snapshot| snapshot.index.0 < raft.pending_request_snapshot) {
-            return;
-        }
-        // A leader never sends a commit index beyond this member's acknowledged entries. The `raft` crate panics if the
-        // log is shorter.
-        let heartbeat = message.0.get_msg_type() == MessageType::MsgHeartbeat && message.0.term >= raft.term;
-        if heartbeat && message.0.commit > raft.raft_log.last_index() {
-            let last = Index(raft.raft_log.last_index());
-            let committed = Index(message.0.commit);
-            self.lost = Some(LostLog::Short { last, committed });
-            return;
-        }
-        if let Some(index) = self.replaced_by(&message.0) {
-            self.lost = Some(LostLog::Replaced { index });
-            return;
-        }
-        if !self.screen(&message.0) {
+    pub fn step(&mut self, mut message: Message) {
+        if !self.guard(&mut message.0) || !self.mark_read(&mut message.0) || !self.screen(&message.0) {
             return;
         }
         self.follow_withdrawal(&message.0);
         // The only errors are for messages from unknown members and for local messages. Both are ignored.
         let summary = MessageSummary::of(&message.0, &self.node);
         self.watched(&Trigger::Step(summary), |node| drop(node.step(message.0)));
-    }
-
-    /// Returns a committed entry that a leader's message contradicts. The `raft` crate would acknowledge the message,
-    /// and this member would continue with another state than the leader.
-    fn replaced_by(&self, message: &raft::eraftpb::Message) -> Option<Index> {
-        let log = &self.node.raft.raft_log;
-        if message.get_msg_type() != MessageType::MsgAppend || message.term < self.node.raft.term {
-            return None;
-        }
-        let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
-        let sent = [(message.index, message.log_term)].into_iter().chain(entries);
-        let mut committed = sent.take_while(|(index, _)| *index <= log.committed);
-        let differs = |(index, term): &(u64, u64)| index + 1 >= log.first_index() && !log.match_term(*index, *term);
-        committed.find(differs).map(|(index, _)| Index(index))
     }
 
     /// Returns acknowledged entries that this member no longer has. The damage was not detectable when the log was
@@ -446,19 +414,11 @@ impl Group {
 
     /// Campaigns without waiting for the timeout. Use it when no other node can lead, such as in a group of one.
     pub fn campaign(&mut self) {
-        if self.is_installing() {
+        if self.must_not_campaign() {
             return;
         }
         // The only error is for local messages from outside, which does not apply here.
         self.watched(&Trigger::Campaign, |node| drop(node.campaign()));
-    }
-
-    /// Returns whether a snapshot has replaced the log and [`Group::on_applied`] was not called for it yet. Before a
-    /// campaign, the `raft` crate searches committed entries that are not applied for changes of members. Those entries
-    /// no longer exist.
-    fn is_installing(&self) -> bool {
-        let log = &self.node.raft.raft_log;
-        log.applied + 1 < log.first_index()
     }
 
     fn watched(&mut self, trigger: &Trigger, call: impl FnOnce(&mut RawNode<Log>)) {
@@ -554,32 +514,6 @@ impl Group {
         self.tame_timeout();
     }
 
-    /// Requests a confirmation of the commit index from a quorum, through the leader. The result is in [`Work::reads`]
-    /// with the same context. Messages can be lost, so repeat the request after a while.
-    ///
-    /// # Errors
-    /// No leader is known, or this node leads but has not committed an entry of its term yet.
-    pub fn confirm_read(&mut self, context: Vec<u8>) -> Result<(), NotLeader> {
-        let raft = &self.node.raft;
-        let asks = match raft.state {
-            StateRole::Leader => raft.commit_to_current_term() && !self.has_left_one_voter(),
-            _ => raft.leader_id != 0,
-        };
-        if !asks {
-            return Err(NotLeader);
-        }
-        self.node.read_index(context);
-        Ok(())
-    }
-
-    /// Returns whether this node leads but another member is the only voter and may lead already. The `raft` crate
-    /// assumes that the leader is the sole voter of such a group, and confirms reads without asking it.
-    fn has_left_one_voter(&self) -> bool {
-        let raft = &self.node.raft;
-        let voters = raft.prs().conf().voters().ids();
-        raft.state == StateRole::Leader && voters.len() == 1 && !voters.contains(self.config.id)
-    }
-
     /// Returns whether this node leads, is the only voter, and has committed an entry of its term. Its reads then need
     /// no confirmation.
     pub fn is_alone(&self) -> bool {
@@ -597,14 +531,17 @@ impl Group {
     /// Returns the pending work. This group's log already contains the entries. [`Group::on_synced`] marks them as
     /// durable.
     pub fn work(&mut self) -> Work {
+        self.unmark_reads();
+        let mut messages = self.take_passing();
         if !self.node.has_ready() {
-            return Work::default();
+            return Work { messages, ..Work::default() };
         }
         self.choose_spared();
         let mut ready = self.node.ready();
-        let mut messages = travelling(ready.take_messages());
+        let ticket = Ticket(ready.number());
+        messages.extend(travelling(ready.take_messages()));
         let unsent = self.spare(&mut messages);
-        let messages_after_sync = travelling(ready.take_persisted_messages());
+        let mut messages_after_sync = travelling(ready.take_persisted_messages());
         let hard_state =
             ready.hs().map(|state| HardState { term: Term(state.term), vote: state.vote, commit: Index(state.commit) });
         let reads = ready.take_read_states().into_iter().map(|read| (read.request_ctx, Index(read.index))).collect();
@@ -614,9 +551,15 @@ impl Group {
         if let Some(snapshot) = &snapshot {
             self.node.mut_store().install(snapshot.clone());
         }
+        self.unsynced.add(&self.node, ticket.0, &entries);
+        // A sole voter leads before its term is durable. If it announced that and then lost the term, it would lead the
+        // same term again with other entries.
+        if !self.unsynced.is_vote_durable(&self.node) {
+            messages_after_sync.append(&mut messages);
+        }
         self.node.mut_store().append(&entries);
         let work = Work {
-            ticket: Some(Ticket(ready.number())),
+            ticket: Some(ticket),
             messages,
             snapshot,
             hard_state,
@@ -630,12 +573,6 @@ impl Group {
             self.on_snapshot_sent(member, false);
         }
         work
-    }
-
-    /// Marks all writes up to `ticket` as durable.
-    pub fn on_synced(&mut self, ticket: Ticket) {
-        self.node.on_persist_ready(ticket.0);
-        self.tame_timeout();
     }
 
     /// Marks all entries up to `index` as applied.

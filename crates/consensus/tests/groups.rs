@@ -1,5 +1,7 @@
 //! Tests of groups: three members in one thread that exchange encoded messages, and groups of one member.
 
+mod guards;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use base::log::{Entry, HardState};

@@ -48,6 +48,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
         cluster::views::routes(),
         cluster::history::routes(),
         cluster::members::routes(),
+        cluster::time::routes(),
         cluster::backups::routes(),
         cluster::tokens::routes(),
         cluster::bundle::routes(),

@@ -97,6 +97,10 @@ families! {
         "Memory that counts against the budget: the anonymous memory of the process, resident or swapped.";
     MEMORY_BUDGET Gauge "codeq_memory_budget_bytes" []
         "The memory budget. New tasks are refused above 70 % of it. Absent if it is disabled.";
+    LOG_LINES_DROPPED Counter "codeq_log_lines_dropped_total" []
+        "Log lines that were dropped, because standard error did not take them in time.";
+    SCHEDULE_AHEAD Gauge "codeq_schedule_clock_ahead_seconds" []
+        "How far the cluster's time is ahead of the clocks of most voters; negative if it is behind. Only on leaders.";
     CONNECTIONS Gauge "codeq_connections" [] "Open connections of clients, for HTTP and gRPC.";
     CONNECTIONS_MAX Gauge "codeq_connections_max" []
         "Number of connections at which further ones wait: http.maxConnections, or what the open files allow.";

@@ -14,6 +14,7 @@
 //! | [`feed`] | the latest task events | event streams |
 //! | [`workers`] | the last requests of each worker | the list of workers |
 //! | [`log_lines`](mod@log_lines) | the latest log lines | clients that follow the log |
+//! | [`log_output`] | the log lines that are not written yet | standard error |
 //!
 //! All of it belongs to one node and has a limit. Only the charts survive a restart. This crate reads the node, and
 //! proposes nothing.
@@ -26,6 +27,7 @@ pub mod families;
 pub mod feed;
 pub mod live;
 pub mod log_lines;
+pub mod log_output;
 pub mod metrics;
 mod observer;
 pub mod resources;

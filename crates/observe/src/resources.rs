@@ -1,4 +1,5 @@
-//! The metrics of what a server can run out of: memory, file descriptors, connections and disk space.
+//! The metrics of what a server can run out of: memory, file descriptors, connections, disk space and room for
+//! log lines. Also those of its time.
 
 use cluster::Handle;
 use config::settings::Settings;
@@ -18,13 +19,18 @@ pub fn render_resources(out: &mut String, node: &Handle<QueueMachine>, settings:
         (&families::DISK_SIZE, disk.map(|(_, size)| size)),
         (&families::CONNECTIONS, Some(connections as u64)),
         (&families::CONNECTIONS_MAX, Some(settings.http.connections_max as u64)),
+        (&families::LOG_LINES_DROPPED, Some(crate::log_output::dropped() as u64)),
         (&families::RESIDENT_MEMORY, memory.map(|memory| memory.resident)),
         (&families::VIRTUAL_MEMORY, memory.map(|memory| memory.mapped)),
         (&families::OPEN_FDS, system::open_descriptors()),
         (&families::MAX_FDS, system::descriptor_limit()),
     ];
     let values = amounts.into_iter().map(|(family, amount)| (family, amount.map(|amount| amount as f64)));
-    for (family, value) in values.chain([(&families::CPU, Some(system::processor_time().as_secs_f64()))]) {
+    let times = [
+        (&families::CPU, Some(system::processor_time().as_secs_f64())),
+        (&families::SCHEDULE_AHEAD, node.schedule_ahead().map(|ahead| ahead as f64 / 1e3)),
+    ];
+    for (family, value) in values.chain(times) {
         if let Some(value) = value {
             head(out, family);
             line(out, family, &[], value);

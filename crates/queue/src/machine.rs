@@ -162,6 +162,17 @@ impl QueueMachine {
                 store.configure(*policy);
                 Ok(Outcome::Configured)
             }
+            Op::PostponeDeletion(by) => {
+                store.postpone_deletion(*by);
+                observers.batches.postpone_deletion(*by);
+                Ok(Outcome::Done)
+            }
+            Op::ResetTime => {
+                store.reset_time();
+                observers.batches.on_time_reset(store.clocks().schedule);
+                schedules.on_time_reset(&mut store.context());
+                Ok(Outcome::Done)
+            }
 
             Op::BulkStart(op) => bulk.start(op, &mut TaskControl::new(store, observers)),
             Op::BulkStep(op) => bulk.step(op, &mut TaskControl::new(store, observers)),
@@ -297,6 +308,18 @@ impl StateMachine for QueueMachine {
             codec::encode(&Op::Configure(own), operation);
         }
         differs
+    }
+
+    fn before_unconfirmed_step(&self, step: Millis, operation: &mut Vec<u8>) -> bool {
+        let keeps_something = !self.store.ended().slices.is_empty() || self.features.observers.batches.has_closed();
+        if keeps_something {
+            codec::encode(&Op::PostponeDeletion(step), operation);
+        }
+        keeps_something
+    }
+
+    fn resets_time(operation: &[u8]) -> bool {
+        codec::resets_time(operation)
     }
 
     fn admit(&self, operation: &[u8], keys: &mut Vec<WaitKey>) -> Admission<Outcome> {

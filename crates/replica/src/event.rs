@@ -306,6 +306,13 @@ pub struct AfterSync {
     pub(crate) messages: Vec<(ShardId, Message)>,
 }
 
+impl AfterSync {
+    pub(crate) fn append(&mut self, later: AfterSync) {
+        self.tickets.extend(later.tickets);
+        self.messages.extend(later.messages);
+    }
+}
+
 /// A change of state for the log and for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transition {
@@ -341,6 +348,13 @@ pub enum Transition {
         /// When operations were last applied before the previous leader was lost. `None` if none were applied since the
         /// start.
         last: Option<Mono>,
+    },
+    /// The schedule clock has made a large step that no other member can confirm, so deletions are postponed.
+    Stepped {
+        /// The group.
+        shard: ShardId,
+        /// The length of the step.
+        by: Millis,
     },
     /// An election was recorded. All replicas have the same records.
     Elections {

@@ -6,16 +6,16 @@
 //! a slow operation arrives as an event.
 //!
 //! Reading order: [`event`] defines the input and output. `shard` joins the parts, each of which is one file: `batch`
-//! forms entries, `stamp` keeps the clocks, `writes` orders the writes to the log, `deadlines` computes the next
-//! wakeup, `waiters` holds requests open, `reads` confirms linearizable reads, `members` keeps the members of a group,
-//! and `elections` its elections. `runner` joins a replica with its log and its checkpoints, and defines the order of
-//! the steps in a turn. `cut` chooses the states for a backup. `reopen` reads a shard's state at start. [`node`]
-//! combines all of them for the server and the simulator. [`forming`] founds a cluster, [`first_election`] starts its
-//! first election, [`leadership`] distributes the leaders, and [`admission`] admits members. [`whereabouts`] chooses
-//! the address of a member. [`recall`] handles a node that another cluster lists as its member. [`transfer`] sends and
-//! receives snapshots in pieces, and `replies` encodes replies for other nodes. `restores` replaces all data with a
-//! backup. `replay` applies entries without a group. [`observations`] holds what a node knows about the fitness of
-//! members.
+//! forms entries, `stamp` keeps the clocks, [`time`] finds the time of the majority, `writes` orders the writes to the
+//! log, `deadlines` computes the next wakeup, `waiters` holds requests open, `reads` confirms linearizable reads,
+//! `members` keeps the members of a group, and `elections` its elections. `runner` joins a replica with its `log` and
+//! its checkpoints, and defines the order of the steps in a turn. `cut` chooses the states for a backup. `reopen` reads
+//! a shard's state at start. [`node`] combines all of them for the server and the simulator. [`forming`] founds a
+//! cluster, [`first_election`] starts its first election, [`leadership`] distributes the leaders, [`triage`] deals
+//! with ill members, and [`admission`] admits members. [`whereabouts`] chooses the address of a member. [`recall`]
+//! handles a node that another cluster lists as its member. [`transfer`] sends and receives snapshots in pieces, and
+//! `replies` encodes replies for other nodes. `restores` replaces all data with a backup. `replay` applies entries
+//! without a group. [`observations`] holds what a node knows about the fitness of members.
 
 pub mod admission;
 mod batch;
@@ -28,6 +28,7 @@ pub mod event;
 pub mod first_election;
 pub mod forming;
 pub mod leadership;
+mod log;
 pub mod members;
 pub mod node;
 pub mod observations;
@@ -41,8 +42,10 @@ pub mod restores;
 mod runner;
 mod shard;
 mod stamp;
+pub mod time;
 pub mod tokens;
 pub mod transfer;
+pub mod triage;
 mod waiters;
 pub mod whereabouts;
 mod writes;
@@ -59,6 +62,7 @@ pub use event::{
     AfterSync, Client, Effects, Event, Freshness, Install, MustSync, Now, Reply, ShardStatus, Swap, Transition,
     Unavailable, Wait, Write,
 };
+pub use log::{LogJob, LogWriter, Logged, MakeSpare};
 pub use members::{Member, Members};
 pub use node::{Node, NodeControl};
 pub use reopen::{first_checkpoint, lost_log, restore};

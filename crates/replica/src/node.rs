@@ -1,23 +1,25 @@
-//! A node as a value: a [`Runner`] with the logic for ticks, the first election, the choice of leaders, and all inputs
-//! besides client requests. The server runs it with a thread, a clock and sockets. The simulator runs it with a seed.
+//! A node as a value: a [`Runner`] with the logic for ticks, the first election, the choice of leaders, illnesses,
+//! and all inputs besides client requests. The server runs it with threads, a clock and sockets. The simulator runs it
+//! with a seed.
 
 use std::collections::BTreeMap;
 
 use base::machine::StateMachine;
 use base::{Index, Millis, Mono, ShardId};
 use consensus::LostLog;
-use storage::StorageError;
-use storage::disk::Disk;
-use storage::wal::{Spare, Wal};
+use storage::wal::Spare;
 
 use crate::config::ReplicaConfig;
 use crate::cut::OnCut;
 use crate::event::{Client, Event, Now};
 use crate::first_election::FirstElection;
 use crate::leadership::{Leadership, Promotion};
+use crate::log::Logged;
 use crate::members::{Member, Members};
 use crate::replica::{Replica, RestoreShard};
 use crate::runner::{Arrived, Installed, Jobs, OnSaved, OnShown, Runner, RunnerConfig};
+use crate::time::WallClocks;
+use crate::triage::{Backlog, Condition, DiskHealth, Triage, Vitals};
 
 /// Maximum number of consensus messages that wait for a node. Further messages are dropped, as on an overloaded
 /// network.
@@ -28,6 +30,9 @@ pub const JOBS_MAX: usize = 8;
 
 /// Maximum length of a tick of consensus time.
 const TICK_MAX: Millis = Millis(50);
+
+/// Number of intervals between reports for which the wall time in one counts.
+const REPORTS_MISSED_MAX: u64 = 3;
 
 /// Configuration of a node.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +61,8 @@ pub struct NodeConfig {
     pub runner: RunnerConfig,
     /// When learners become voters.
     pub promotion: Promotion,
+    /// Longest time between two reports of a member's [`Vitals`].
+    pub report_interval: Millis,
 }
 
 /// The inputs of a node, besides client requests and consensus messages.
@@ -66,6 +73,10 @@ pub enum NodeControl<S: StateMachine, C> {
     Arrived(Box<Arrived>),
     /// A member has sent its current record.
     Heard(Member),
+    /// A member's report has arrived at this time.
+    Reported(u64, Mono, Vitals),
+    /// A job of the log has ended after this time.
+    Logged(Logged, Millis),
     /// Transfer the leadership of all groups, and avoid leading for this time.
     StepDown(Millis),
     /// Do not rebalance the groups for a while.
@@ -101,20 +112,22 @@ pub enum Done {
 }
 
 /// A replica with its log, its checkpoints and its part in choosing leaders.
-pub struct Node<S: StateMachine, C, D: Disk> {
+pub struct Node<S: StateMachine, C> {
     /// The replica with its log and its checkpoints.
-    pub runner: Runner<S, C, D>,
+    pub runner: Runner<S, C>,
     /// The node's part in choosing leaders.
     pub leadership: Leadership,
     me: u64,
     tick: Millis,
     next_tick: Mono,
     first_election: FirstElection,
+    triage: Triage,
+    clocks: WallClocks,
 }
 
-impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
-    /// Returns a node that continues from the restored state and writes to the log `wal`. `leads_first` is set if the
-    /// node has proposed its new cluster.
+impl<S: StateMachine, C: Client> Node<S, C> {
+    /// Returns a node that continues from the restored state. `leads_first` is set if the node has proposed its new
+    /// cluster.
     ///
     /// # Errors
     /// A shard's log lacks entries.
@@ -122,13 +135,10 @@ impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
         config: NodeConfig,
         now: Now,
         shards: BTreeMap<ShardId, RestoreShard<S>>,
-        mut wal: Wal<D>,
         leads_first: bool,
-    ) -> Result<Node<S, C, D>, (ShardId, LostLog)> {
+    ) -> Result<Node<S, C>, (ShardId, LostLog)> {
         let tick = config.heartbeat.min(TICK_MAX);
-        for (shard, restored) in &shards {
-            restored.follow(*shard, &mut wal);
-        }
+        let restarts = shards.iter().filter_map(|(shard, restored)| restored.restart(*shard)).collect();
         // A checkpoint that was found may be one that was shown to readers and not synced, which a loss of power
         // undoes. The log can free entries only after this process has made a checkpoint durable itself.
         let kept_from = shards.keys().map(|shard| (*shard, Index::default())).collect();
@@ -144,18 +154,23 @@ impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
             leader_wait: config.leader_wait,
             trailing_bytes: config.trailing_bytes,
         };
-        let replica = Replica::new(replica, shards)?;
+        let mut runner = Runner::new(config.runner, now, Replica::new(replica, shards)?, kept_from);
+        runner.effects.writes = restarts;
+        let clocks = WallClocks::new(Millis(config.report_interval.0.saturating_mul(REPORTS_MISSED_MAX)));
+        runner.replica.agree(now, &clocks);
         let first_election = match leads_first {
             true => FirstElection::until(now.mono + config.election_timeout),
             false => FirstElection::default(),
         };
         Ok(Node {
-            runner: Runner::new(config.runner, now, replica, wal, kept_from),
+            runner,
             leadership: Leadership::new(config.promotion),
             me: config.id,
             tick,
             next_tick: now.mono + tick,
             first_election,
+            triage: Triage::new(config.id, config.election_timeout),
+            clocks,
         })
     }
 
@@ -169,13 +184,26 @@ impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
         now.mono >= self.next_tick
     }
 
-    /// Performs a tick. `is_up` returns whether the member with this id, other than this node, can be reached.
-    pub fn tick(&mut self, now: Now, is_up: impl Fn(u64) -> bool) {
+    /// Performs a tick.
+    pub fn tick(&mut self, now: Now, condition: &Condition) {
         // After a pause this performs only one tick, because the node could not act during the others.
         self.next_tick = now.mono + self.tick;
-        self.runner.replica.stay_out(self.leadership.is_out(now));
+        let Runner { replica, effects, log, .. } = &mut self.runner;
+        replica.agree(now, &self.clocks);
+        let (ticks, bytes) = log.tick();
+        // A write that has seen one tick may have just begun.
+        let backlog = Backlog { waited: Millis(self.tick.0 * ticks), bytes: if ticks > 1 { bytes } else { 0 } };
+        if self.triage.tick(now, condition, &backlog, replica, &mut self.leadership) {
+            replica.give_up_proposals(effects);
+        }
+        replica.stay_out(self.leadership.is_out(now));
         self.runner.on_event(now, Event::Tick);
-        self.lead_first(now, is_up);
+        self.lead_first(now, |id| condition.present.contains(&id));
+    }
+
+    /// Returns the state of the disk at the last tick.
+    pub fn disk(&self) -> DiskHealth {
+        self.triage.disk()
     }
 
     /// Campaigns for the first time in a new cluster, if this node has proposed the cluster.
@@ -184,20 +212,28 @@ impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
     }
 
     /// Handles an input. Returns the result of a completed job.
-    ///
-    /// # Errors
-    /// The disk failed. The node must stop.
     pub fn take(
         &mut self,
         now: Now,
         control: NodeControl<S, C>,
         prepare: impl Fn(&mut S),
-        jobs: &mut impl Jobs<D>,
-    ) -> Result<Option<Done>, StorageError> {
+        jobs: &mut impl Jobs,
+    ) -> Option<Done> {
         match control {
             NodeControl::Event(event) => self.runner.on_event(now, event),
             NodeControl::Arrived(arrived) => self.runner.on_arrived(now, arrived),
             NodeControl::Heard(member) => self.leadership.heard(member),
+            NodeControl::Reported(member, at, vitals) => {
+                self.triage.on_report(member, vitals);
+                self.clocks.on_report(member, at, vitals.wall);
+                self.runner.replica.agree(now, &self.clocks);
+            }
+            NodeControl::Logged(logged, took) => {
+                if logged.has_synced {
+                    self.triage.on_sync(took);
+                }
+                self.runner.logged(logged, jobs);
+            }
             NodeControl::StepDown(hold) => self.leadership.stay_out(now, hold),
             NodeControl::Settle => self.leadership.settle(now),
             NodeControl::Drain => {
@@ -208,20 +244,20 @@ impl<S: StateMachine, C: Client, D: Disk> Node<S, C, D> {
             NodeControl::Cut(done) => self.runner.request_cut(done),
             NodeControl::Show(done) => self.runner.request_show(done),
             NodeControl::Saved(shard, index) => {
-                let is_durable = self.runner.saved(shard, index, jobs)?;
-                return Ok(Some(if is_durable { Done::Saved } else { Done::Shown }));
+                let is_durable = self.runner.saved(shard, index, jobs);
+                return Some(if is_durable { Done::Saved } else { Done::Shown });
             }
             NodeControl::Installed(shard, mut machine) => {
                 prepare(&mut machine);
-                return Ok(Some(Done::Installed(self.runner.installed(now, shard, *machine))));
+                return Some(Done::Installed(self.runner.installed(now, shard, *machine)));
             }
             NodeControl::Restored(shard, mut machine, members) => {
                 prepare(&mut machine);
-                return Ok(Some(Done::Restored(self.runner.restored(now, shard, *machine, *members)?)));
+                return Some(Done::Restored(self.runner.restored(now, shard, *machine, *members)));
             }
             NodeControl::Spare(spare) => self.runner.add_spare(spare),
         }
-        Ok(None)
+        None
     }
 
     /// Performs due changes of leaders and members. Returns the changed records of members, or `None` if there was

@@ -14,6 +14,8 @@ pub struct Observations {
     pub unreported: BTreeSet<u64>,
     /// This node's findings, and those in the last health report of each other member.
     pub findings: BTreeMap<u64, Findings>,
+    /// The alarms of each member that are newer than its [`Findings`]: name, text and age.
+    pub alarms: BTreeMap<u64, Vec<(&'static str, String, Millis)>>,
 }
 
 /// What a member has found out about itself and about its followers.

@@ -108,13 +108,15 @@ impl<R> Reads<R> {
         now - self.asked >= time
     }
 
-    /// Returns the context of the last round if it is unconfirmed and should be repeated. `applied_term` is the term of
-    /// the last applied entry: a new leader answers from its first entry on, and its predecessor no more.
+    /// Returns a new context for the unconfirmed rounds, if the request should be repeated. No context is used twice,
+    /// because a leader of an earlier release would count old responses for it. `applied_term` is the term of the last
+    /// applied entry: a new leader answers from its first entry on, and its predecessor no more.
     pub(crate) fn repeat_round(&mut self, now: Mono, applied_term: Term) -> Option<Vec<u8>> {
         let has_new_leader = std::mem::replace(&mut self.term, applied_term) != applied_term;
         let is_due = has_new_leader || now - self.asked >= RETRY_INTERVAL;
-        let lost = self.rounds.last().filter(|round| round.index.is_none() && is_due)?;
-        let number = lost.number;
+        self.rounds.last().filter(|round| round.index.is_none() && is_due)?;
+        let number = self.next_number;
+        self.next_number += 1;
         self.asked = now;
         Some(self.context(number))
     }
@@ -126,7 +128,7 @@ impl<R> Reads<R> {
         context
     }
 
-    /// Marks the round of `context` and all earlier rounds as confirmed.
+    /// Marks the rounds that had begun when `context` was made as confirmed.
     pub(crate) fn on_confirmed(&mut self, context: &[u8], index: Index) {
         let mut reader = Reader::new(context);
         let (Ok(process), Ok(number)) = (reader.u64(), reader.u64()) else {
@@ -259,13 +261,14 @@ mod tests {
         reads.gather(Mono(300), 2);
         assert_eq!(reads.next_deadline(), Some(Mono(300)));
         assert_eq!(reads.repeat_round(Mono(199), Term(0)), None);
-        assert_eq!(reads.repeat_round(Mono(200), Term(0)), Some(first.clone()));
+        let second = reads.repeat_round(Mono(200), Term(0)).expect("it is due");
         assert_eq!(reads.repeat_round(Mono(201), Term(0)), None);
-        assert_eq!(reads.repeat_round(Mono(202), Term(1)), Some(first.clone()), "a new leader is asked at once");
+        let third = reads.repeat_round(Mono(202), Term(1)).expect("a new leader is asked at once");
+        assert!(first != second && second != third && third != first);
         assert_eq!(reads.take_late(Mono(300)), [Late::Unconfirmed(2)]);
         assert_eq!(reads.take_late(LATER), [Late::Unconfirmed(1)]);
-        reads.on_confirmed(&first, Index(1));
-        assert!(reads.take_ready(Index(1)).is_empty());
+        reads.on_confirmed(&third, Index(1));
+        assert!(reads.take_ready(Index(1)).is_empty() && !reads.has_open_round());
         assert_eq!(reads.next_deadline(), None);
     }
 }

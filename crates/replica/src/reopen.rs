@@ -6,9 +6,9 @@ use base::{Index, ShardId, Term};
 use consensus::LostLog;
 use storage::StorageError;
 use storage::checkpoint::{Checkpoint, Meta};
-use storage::disk::Disk;
-use storage::wal::{ShardLog, Wal};
+use storage::wal::ShardLog;
 
+use crate::event::Write;
 use crate::forming::{ClusterId, Proposal};
 use crate::members::Members;
 use crate::replica::RestoreShard;
@@ -70,12 +70,10 @@ pub fn restore<S: StateMachine>(
 }
 
 impl<S> RestoreShard<S> {
-    /// Prepares the log for entries that follow the checkpoint.
-    pub(crate) fn follow<D: Disk>(&self, shard: ShardId, wal: &mut Wal<D>) {
-        // The process that installed a snapshot may have stopped before it wrote the restart record.
-        if !self.log_leads_here {
-            wal.restart(shard, self.index, self.term);
-        }
+    /// Returns the write that prepares the log for entries that follow the checkpoint. The process that installed a
+    /// snapshot may have stopped before it.
+    pub(crate) fn restart(&self, shard: ShardId) -> Option<Write> {
+        (!self.log_leads_here).then_some(Write::Restart(shard, self.index, self.term))
     }
 }
 
@@ -86,10 +84,15 @@ pub fn lost_log(file: String, shard: base::ShardId, lost: LostLog) -> StorageErr
         LostLog::Short { last, committed } => {
             format!("the log of shard {shard} ends at entry {last}, but entry {committed} was committed")
         }
-        LostLog::Replaced { index } => format!(
-            "the leader of shard {shard} has another entry in place of the committed entry {index}: most members have \
-             lost acknowledged writes, as after a power failure with storage.durability: buffered"
-        ),
+        LostLog::Replaced { index } => {
+            let what = format!(
+                "the leader of shard {shard} lacks the committed entry {index}: the members that elected it have lost \
+                 acknowledged writes, as after a rollback of their disks, or a power failure with storage.durability: \
+                 buffered. This node may hold the only copy: keep its data directory, stop all nodes and run `codeq \
+                 recover plan` on each"
+            );
+            return StorageError::Foreign { directory: file, what };
+        }
     };
     StorageError::Damaged { file, offset: None, what }
 }

@@ -12,6 +12,7 @@ use crate::config::ReplicaConfig;
 use crate::event::{AfterSync, Client, Effects, Event, Now, ShardStatus};
 use crate::members::{Members, encode_note};
 use crate::shard::{Halt, ReadRequest, Shard, Start};
+use crate::time::{Agreement, WallClocks};
 
 /// The group that records restores.
 const RECORDS: ShardId = ShardId(0);
@@ -186,10 +187,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
 
     /// Sets whether this node waits for a snapshot of `shard` in place of a damaged checkpoint, see
     /// [`Group::want_snapshot`]. Call it with every tick.
-    ///
-    /// # Panics
-    /// The node does not have the shard.
-    pub fn want_snapshot(&mut self, shard: ShardId, is_wanted: bool) {
+    pub(crate) fn want_snapshot(&mut self, shard: ShardId, is_wanted: bool) {
         let shard = self.shard_mut(shard);
         let is_wanted = is_wanted && !shard.status().installing;
         shard.group_mut().want_snapshot(is_wanted);
@@ -220,15 +218,41 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.values_mut().for_each(|shard| shard.group_mut().stay_out(out));
     }
 
-    /// Sets the members with full disks, see [`Group::set_full`]. Call it with every tick.
-    pub fn set_full(&mut self, full: &BTreeSet<u64>) {
+    /// Sets the members whose disks are full or hung, see [`Group::set_full`]. Call it with every tick.
+    pub(crate) fn set_full(&mut self, full: &BTreeSet<u64>) {
         self.shards.values_mut().for_each(|shard| shard.group_mut().set_full(full));
     }
 
-    /// Sets whether this node's disk is full while the other voters suffice. If so, it refuses linearizable queries in
-    /// groups that it does not lead, because it does not store new entries.
-    pub fn step_back(&mut self, steps_back: bool) {
+    /// Sets whether this node stores no entries while the other voters suffice. If so, it refuses linearizable queries
+    /// in groups that it does not lead.
+    pub(crate) fn step_back(&mut self, steps_back: bool) {
         self.shards.values_mut().for_each(|shard| shard.step_back(steps_back));
+    }
+
+    /// See [`Group::set_congested`].
+    pub(crate) fn set_congested(&mut self, is_congested: bool) {
+        self.shards.values_mut().for_each(|shard| shard.group_mut().set_congested(is_congested));
+    }
+
+    /// Ends the requests that wait for this node's disk in the groups that it no longer leads.
+    pub(crate) fn give_up_proposals(&mut self, fx: &mut Effects<S, C>) {
+        self.shards.values_mut().filter(|shard| !shard.leads()).for_each(|shard| shard.give_up_proposals(fx));
+    }
+
+    /// Follows the clocks of the voters. Call it with every tick and every report.
+    pub(crate) fn agree(&mut self, now: Now, clocks: &WallClocks) {
+        self.shards.values_mut().for_each(|shard| shard.agree(now, clocks));
+    }
+
+    /// Returns the time on which the voters of group 0 agree.
+    pub fn agreement(&self) -> Agreement {
+        self.shard(RECORDS).agreement()
+    }
+
+    /// Returns how far the schedule clock is ahead of the agreed time in milliseconds: the largest difference among the
+    /// shards that this node leads.
+    pub fn schedule_ahead(&mut self, now: Now) -> Option<i64> {
+        self.shards.values_mut().filter_map(|shard| shard.schedule_ahead(now)).max_by_key(|ahead| ahead.unsigned_abs())
     }
 
     /// Campaigns in every group without waiting for a timeout. The first leader of a new cluster does this.
@@ -307,7 +331,7 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
 
     /// Drops the saved entries that all members have received since the last checkpoint. A node that is short of
     /// memory also keeps no more for a slow member than for an absent one. Call it with every tick.
-    pub fn trim_logs(&mut self, is_short_of_memory: bool) {
+    pub(crate) fn trim_logs(&mut self, is_short_of_memory: bool) {
         self.shards.values_mut().for_each(|shard| shard.trim_log(is_short_of_memory));
     }
 

@@ -1,10 +1,10 @@
 //! Runs a replica with its log and its checkpoints, in turns.
 //!
-//! This module defines the order of the steps. A driver provides a disk, a clock and a thread for slow jobs. In each
-//! turn it calls [`Runner::begin`], [`Runner::write`], [`Runner::keep`] and [`Runner::checkpoint`], in this order. The
-//! driver sends the messages, replies and transitions in [`Runner::effects`] after `begin` and before `write`. Messages
-//! that depend on durable writes come from `keep`, after the sync. A crash between any two steps loses no acknowledged
-//! write.
+//! This module defines the order of the steps. A driver provides a clock, a thread for the log and one for slow jobs.
+//! In each turn it calls [`Runner::begin`], [`Runner::write`] and [`Runner::checkpoint`], in this order, and sends the
+//! messages, replies and transitions in [`Runner::effects`] after `write`. No step waits for the disk. Messages that
+//! depend on durable writes appear in the effects after [`Runner::logged`]. A crash between any two steps loses no
+//! acknowledged write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,13 +12,12 @@ use std::path::PathBuf;
 use base::machine::{ShardInfo, StateMachine};
 use base::rows::Changes;
 use base::{Index, Millis, Mono, ShardId, Term};
-use storage::StorageError;
 use storage::checkpoint::{Meta, Staged};
-use storage::disk::Disk;
-use storage::wal::{Spare, SpareJob, Wal};
+use storage::wal::Spare;
 
 use crate::cut::{CutSearch, Holds, OnCut};
-use crate::event::{Client, Effects, Event, MustSync, Now, Swap, Write};
+use crate::event::{AfterSync, Client, Effects, Event, Now, Swap};
+use crate::log::{LogJob, LogQueue, Logged, MakeSpare};
 use crate::members::Members;
 use crate::replica::Replica;
 use crate::shard::Halt;
@@ -43,7 +42,7 @@ pub struct RunnerConfig {
 }
 
 /// Slow work that runs on another thread. Jobs run in order.
-pub enum Job<D: Disk> {
+pub enum Job {
     /// Write changes to the current checkpoint.
     Write(ShardId, Changes),
     /// Make the changes durable, then call [`Runner::saved`].
@@ -58,19 +57,19 @@ pub enum Job<D: Disk> {
     /// Drop a value that takes long to drop.
     Drop(Box<dyn Send>),
     /// Create a spare file for the log, then call [`Runner::add_spare`].
-    MakeSpare(SpareJob<D>),
+    MakeSpare(MakeSpare),
 }
 
 /// A queue of [`Job`]s.
-pub trait Jobs<D: Disk> {
+pub trait Jobs {
     /// Adds a job if the queue has room.
     ///
     /// # Errors
     /// The queue is full. The job is returned.
-    fn try_queue(&mut self, job: Job<D>) -> Result<(), Job<D>>;
+    fn try_queue(&mut self, job: Job) -> Result<(), Job>;
 
     /// Adds a job, even if the queue is full. There are only a few such jobs for each shard.
-    fn queue(&mut self, job: Job<D>);
+    fn queue(&mut self, job: Job);
 }
 
 /// A snapshot that was received and verified. Consensus decides whether to accept it.
@@ -146,23 +145,22 @@ struct Installing {
 }
 
 /// A replica with its log and its checkpoints.
-pub struct Runner<S: StateMachine, C, D: Disk> {
+pub struct Runner<S: StateMachine, C> {
     config: RunnerConfig,
     /// The replica.
     pub replica: Replica<S, C>,
     /// The replica's output. A driver takes the replies, messages, transitions, signals and proposals after
-    /// [`Runner::begin`].
+    /// [`Runner::write`].
     pub effects: Effects<S, C>,
-    wal: Wal<D>,
+    pub(crate) log: LogQueue,
+    /// Bytes that were written to the log since it was opened.
+    log_bytes: u64,
     /// Snapshots that consensus may accept in this turn.
     arrived: BTreeMap<ShardId, Box<Arrived>>,
     /// Snapshots that are being installed.
     installing: BTreeMap<ShardId, Installing>,
     /// Shards whose staged files are being installed.
     swapping: BTreeSet<ShardId>,
-    /// Which writes of this turn must be durable.
-    must_sync: MustSync,
-    last_sync: Mono,
     /// The shards that the current round of checkpoints has not saved yet.
     to_save: Vec<ShardId>,
     saving: Option<Saving>,
@@ -190,15 +188,9 @@ pub struct Runner<S: StateMachine, C, D: Disk> {
     saved_since_stop: bool,
 }
 
-impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
-    /// Returns a replica that writes to this log. The log must keep the entries of each shard from `kept_from` on.
-    pub fn new(
-        config: RunnerConfig,
-        now: Now,
-        replica: Replica<S, C>,
-        wal: Wal<D>,
-        kept_from: BTreeMap<ShardId, Index>,
-    ) -> Runner<S, C, D> {
+impl<S: StateMachine, C: Client> Runner<S, C> {
+    /// Returns the runner of a replica. The log must keep the entries of each shard from `kept_from` on.
+    pub fn new(config: RunnerConfig, now: Now, replica: Replica<S, C>, kept_from: BTreeMap<ShardId, Index>) -> Self {
         let shown = replica.shards().into_iter().map(|shard| (shard, (replica.applied(shard), now.mono))).collect();
         Runner {
             config,
@@ -208,12 +200,11 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             show_from: now.mono,
             shown,
             effects: Effects::default(),
-            wal,
+            log: LogQueue::new(config.buffered, now.mono),
+            log_bytes: 0,
             arrived: BTreeMap::new(),
             installing: BTreeMap::new(),
             swapping: BTreeSet::new(),
-            must_sync: MustSync::Nothing,
-            last_sync: now.mono,
             to_save: Vec::new(),
             saving: None,
             search: None,
@@ -226,11 +217,6 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             kept_from,
             saved_since_stop: false,
         }
-    }
-
-    /// Returns the log.
-    pub fn wal(&self) -> &Wal<D> {
-        &self.wal
     }
 
     // Between turns.
@@ -275,7 +261,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
 
     /// Adds a file that [`Job::MakeSpare`] has created.
     pub fn add_spare(&mut self, spare: Spare) {
-        self.wal.add_spare(spare);
+        self.log.add_spare(spare);
     }
 
     // A turn.
@@ -287,7 +273,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     ///
     /// # Panics
     /// Consensus accepted a snapshot that has not arrived.
-    pub fn begin(&mut self, now: Now, seeds: impl FnMut() -> [u8; 16], jobs: &mut impl Jobs<D>) -> Result<(), Halt> {
+    pub fn begin(&mut self, now: Now, seeds: impl FnMut() -> [u8; 16], jobs: &mut impl Jobs) -> Result<(), Halt> {
         self.replica.poll(now, seeds, &mut self.effects)?;
         if let Some(search) = &self.search {
             search.advance(now, &mut self.replica, &mut self.effects)?;
@@ -297,7 +283,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     }
 
     /// Installs the snapshots that consensus has accepted.
-    fn install(&mut self, now: Now, jobs: &mut impl Jobs<D>) {
+    fn install(&mut self, now: Now, jobs: &mut impl Jobs) {
         for install in std::mem::take(&mut self.effects.installs) {
             let shard = install.shard;
             let arrived = self.arrived.remove(&shard).expect("consensus accepts what has arrived");
@@ -313,7 +299,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     }
 
     /// Installs a staged file as the shard's checkpoint, as [`Effects::swaps`] requests.
-    pub fn swap(&mut self, swap: Swap, file: PathBuf, jobs: &mut impl Jobs<D>) {
+    pub fn swap(&mut self, swap: Swap, file: PathBuf, jobs: &mut impl Jobs) {
         self.unload(swap.shard, jobs);
         self.swapping.insert(swap.shard);
         jobs.queue(Job::Restore(file, Box::new(swap)));
@@ -321,7 +307,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
 
     /// Drops the state of a shard that is being replaced, and cancels its save. The current round waits for the
     /// replacement, which is also a checkpoint.
-    fn unload(&mut self, shard: ShardId, jobs: &mut impl Jobs<D>) {
+    fn unload(&mut self, shard: ShardId, jobs: &mut impl Jobs) {
         jobs.queue(Job::Drop(Box::new(self.replica.unload(shard, &mut self.effects))));
         self.frozen.remove(&shard);
         if self.saving.take_if(|saving| saving.shard == shard).is_some() {
@@ -329,62 +315,32 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
         }
     }
 
-    /// Writes the entries and hard states of this turn to the log. Returns the number of entries, and whether
-    /// [`Runner::keep`] must sync.
-    ///
-    /// # Errors
-    /// The disk failed. The node must stop.
-    pub fn write(&mut self, now: Now) -> Result<(usize, bool), StorageError> {
-        let mut entries = 0;
-        for write in self.effects.writes.drain(..) {
-            match write {
-                Write::Entry(shard, entry) => {
-                    entries += 1;
-                    self.wal.append(shard, entry);
-                }
-                Write::HardState(shard, state) => self.wal.append_hard_state(shard, state),
-                Write::Restart(shard, index, term) => self.wal.restart(shard, index, term),
-            }
-        }
-        self.must_sync = std::mem::take(&mut self.effects.must_sync);
-        if self.must_sync > MustSync::Nothing {
-            self.wal.flush(false)?;
-        }
-        Ok((entries, self.syncs(now)))
+    /// Queues the writes of this turn. Returns a job for the [`crate::LogWriter`] if one is due and the last one has
+    /// ended.
+    pub fn write(&mut self, now: Now) -> Option<LogJob> {
+        let Effects { writes, must_sync, after_sync, .. } = &mut self.effects;
+        let free = self.log.add(now.mono, writes, std::mem::take(must_sync), std::mem::take(after_sync));
+        self.on_synced(free);
+        self.log.next_job(now.mono)
     }
 
-    fn syncs(&self, now: Now) -> bool {
-        match self.config.buffered {
-            None => self.must_sync > MustSync::Nothing,
-            Some(interval) => self.must_sync == MustSync::Vote || now.mono - self.last_sync >= interval,
-        }
+    /// Handles the end of the job from [`Runner::write`].
+    pub fn logged(&mut self, logged: Logged, jobs: &mut impl Jobs) {
+        self.log_bytes = logged.stats.bytes;
+        logged.make_spare.into_iter().for_each(|job| jobs.queue(Job::MakeSpare(job)));
+        let free = self.log.on_logged();
+        self.on_synced(free);
     }
 
-    /// Syncs the log if messages depend on it. Returns the messages that can be sent.
-    ///
-    /// # Errors
-    /// The disk failed. The node must stop.
-    pub fn keep(&mut self, now: Now) -> Result<Vec<(ShardId, Message)>, StorageError> {
-        if self.syncs(now) {
-            self.last_sync = now.mono;
-            self.wal.flush(true)?;
+    fn on_synced(&mut self, free: Option<AfterSync>) {
+        if let Some(after_sync) = free {
+            self.effects.messages.extend(self.replica.on_synced(after_sync));
         }
-        self.must_sync = MustSync::Nothing;
-        let after_sync = std::mem::take(&mut self.effects.after_sync);
-        Ok(self.replica.on_synced(after_sync))
     }
 
     /// Begins a due round of checkpoints, and continues the current one. A node that is stopping writes a last round of
     /// all shards.
-    ///
-    /// # Panics
-    /// Never, because a job queue returns a refused job unchanged.
-    pub fn checkpoint(&mut self, now: Now, stopping: bool, jobs: &mut impl Jobs<D>) {
-        if let Some(job) = self.wal.spare_job()
-            && let Err(Job::MakeSpare(job)) = jobs.try_queue(Job::MakeSpare(job))
-        {
-            self.wal.give_back(job);
-        }
+    pub fn checkpoint(&mut self, now: Now, stopping: bool, jobs: &mut impl Jobs) {
         if !self.is_saving() {
             self.end_round(now);
             if self.holds.is_empty() {
@@ -406,7 +362,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     /// Returns whether so much waits behind the checkpoint in progress that operations must wait too. A checkpoint
     /// needs its changes in memory, and twice on the disk.
     fn is_outrun(&self) -> bool {
-        let written = self.wal.stats().bytes - self.log_bytes_at_checkpoint;
+        let written = self.log_bytes - self.log_bytes_at_checkpoint;
         let written_max = (self.config.checkpoint_log_bytes / 2).saturating_mul(3).max(STALL_BYTES_MIN);
         self.saving.is_some() && (written >= written_max || self.replica.is_save_overdue())
     }
@@ -414,13 +370,11 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     /// Begins a round of checkpoints if one is due or requested.
     fn maybe_begin_round(&mut self, now: Now, stopping: bool) {
         let is_requested = !self.callbacks[0].saves.is_empty() || !self.callbacks[0].cuts.is_empty();
-        let written = self.wal.stats().bytes - self.log_bytes_at_checkpoint;
+        let written = self.log_bytes - self.log_bytes_at_checkpoint;
         let due = now.mono - self.last_checkpoint >= self.config.checkpoint_interval;
         let wanted = self.replica.wants_checkpoint();
         let worth = due || wanted || written >= self.config.checkpoint_log_bytes || stopping;
-        // An entry can be applied without another write. If it adds a member, that member waits for this round.
-        let is_awaited = wanted && self.replica.applied_entries() != self.applied_at_checkpoint;
-        self.is_durable = is_requested || is_awaited || (written > 0 && worth);
+        self.is_durable = is_requested || (worth && self.has_unsaved());
         if self.is_durable {
             self.last_checkpoint = now.mono;
             self.log_bytes_at_checkpoint += written;
@@ -440,6 +394,11 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
             }
         }
         self.round_since = now.mono;
+    }
+
+    /// Returns whether anything was written or applied since the last durable round began.
+    fn has_unsaved(&self) -> bool {
+        self.log_bytes != self.log_bytes_at_checkpoint || self.replica.applied_entries() != self.applied_at_checkpoint
     }
 
     /// Freezes the shards whose states the search for a cut has chosen.
@@ -491,7 +450,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     }
 
     /// Collects some rows of the current checkpoint and adds them to the job queue.
-    fn collect(&mut self, jobs: &mut impl Jobs<D>) {
+    fn collect(&mut self, jobs: &mut impl Jobs) {
         let Some(saving) = &mut self.saving else { return };
         if saving.committed {
             return;
@@ -518,21 +477,18 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
 
     /// Handles a checkpoint that is durable or visible. Returns false if it is not durable, or if a snapshot has
     /// replaced it.
-    ///
-    /// # Errors
-    /// The disk failed. The node must stop.
-    pub fn saved(&mut self, shard: ShardId, index: Index, jobs: &mut impl Jobs<D>) -> Result<bool, StorageError> {
+    pub fn saved(&mut self, shard: ShardId, index: Index, jobs: &mut impl Jobs) -> bool {
         let of_this = |saving: &mut Saving| saving.shard == shard && saving.meta.index == index;
-        let Some(saving) = self.saving.take_if(of_this) else { return Ok(false) };
+        let Some(saving) = self.saving.take_if(of_this) else { return false };
         self.shown.insert(shard, (index, saving.at));
         let garbage = if self.is_durable { self.replica.saved(shard) } else { self.replica.shown(shard) };
         jobs.queue(Job::Drop(garbage));
         if !self.is_durable {
-            return Ok(false);
+            return false;
         }
         self.kept_from.insert(shard, index.next());
-        self.wal.release(&self.kept_from)?;
-        Ok(true)
+        self.log.release(&self.kept_from);
+        true
     }
 
     /// Completes the installation of a snapshot, whose state is `machine`.
@@ -552,19 +508,16 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
     /// Completes the installation of a staged file, whose checkpoint has this state and these members. Returns its
     /// index.
     ///
-    /// # Errors
-    /// The disk failed. The node must stop.
-    ///
     /// # Panics
     /// No staged file of the shard is being installed.
-    pub fn restored(&mut self, now: Now, shard: ShardId, machine: S, members: Members) -> Result<Index, StorageError> {
+    pub fn restored(&mut self, now: Now, shard: ShardId, machine: S, members: Members) -> Index {
         assert!(self.swapping.remove(&shard), "it was being restored");
         self.replica.restored(now, shard, machine, members, &mut self.effects);
         let index = self.replica.applied(shard);
         self.replaced(now, shard, index);
         self.kept_from.insert(shard, index.next());
-        self.wal.release(&self.kept_from)?;
-        Ok(index)
+        self.log.release(&self.kept_from);
+        index
     }
 
     /// Records that another checkpoint has replaced the shard's. Readers see it, and it counts for the current round.
@@ -587,7 +540,7 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
 
     /// Returns whether the last round of checkpoints covers all writes.
     pub fn has_saved_all(&self) -> bool {
-        self.wal.stats().bytes == self.log_bytes_at_checkpoint
+        self.log.is_idle() && !self.has_unsaved()
     }
 
     /// Returns whether a round of checkpoints has begun since the node was asked to stop.
@@ -595,20 +548,8 @@ impl<S: StateMachine, C: Client, D: Disk> Runner<S, C, D> {
         self.saved_since_stop
     }
 
-    /// Records in the log how far it is synced. Call it when the node is idle.
-    ///
-    /// # Errors
-    /// The disk failed. The node must stop.
-    pub fn settle(&mut self) -> Result<(), StorageError> {
-        self.wal.settle()
-    }
-
-    /// Makes all writes durable before the node stops.
-    ///
-    /// # Errors
-    /// The disk failed.
-    pub fn finish(&mut self) -> Result<(), StorageError> {
-        self.wal.flush(true)?;
-        self.wal.settle()
+    /// Returns the last job of the log, which makes all writes durable. It may follow one that is in progress.
+    pub fn finish(&mut self) -> LogJob {
+        self.log.last_job()
     }
 }

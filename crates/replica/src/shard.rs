@@ -10,7 +10,7 @@ use base::limits::{
 };
 use base::log::{Entry, HardState};
 use base::machine::{Admission, Effects as MachineEffects, EntryInfo, StateMachine, WaitKey};
-use base::{Index, Mono, Position, ShardId, Stamps, Term};
+use base::{Index, Millis, Mono, Position, ShardId, Stamps, Term};
 use consensus::codec::{ELECTION, MEMBERS, OPERATIONS, RESTORE, TOKEN};
 use consensus::{
     Group, LostLog, MemberChange, Message, Progress, Refused, Role, SnapshotOf, Status, Ticket, decode_changes,
@@ -28,11 +28,15 @@ use crate::members::{Members, decode_note};
 use crate::reads::{Late, Reads};
 use crate::restores::{RestoreStep, Restores};
 use crate::stamp::Stamper;
+use crate::time::{Agreement, WallClocks};
 use crate::tokens::{Joining, TokenStep};
 use crate::waiters::{WaitTarget, Waiter, Waiters};
 use crate::writes::in_order;
 
 const IS_LOADED: &str = "a shard uses no state while it loads another one";
+
+/// Longest step of the schedule clock that a node without other members makes without postponing deletions.
+const UNCONFIRMED_STEP_MAX: Millis = Millis(3_600_000);
 
 /// A committed entry that this build cannot apply. The node must stop, because its state would differ from that of the
 /// other members.
@@ -135,6 +139,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     waiters: Waiters<S::Query, S::Outcome, C>,
     reads: Reads<UnconfirmedReply<S, C>>,
     catch_up: CatchUp,
+    agreement: Agreement,
     /// Set while this node leads and accepts writes.
     stamper: Option<Stamper>,
     /// The machine's opening operation is not proposed yet, in this term or since a restore.
@@ -171,8 +176,8 @@ pub(crate) struct Shard<S: StateMachine, C> {
     frozen: Option<SnapshotOf>,
     checkpoint: Index,
     draining: bool,
-    /// This node's disk is full and the other voters suffice. As a follower it lacks new entries, so it refuses
-    /// linearizable queries.
+    /// This node's disk is full or hung, and the other voters suffice. As a follower it lacks new entries, so it
+    /// refuses linearizable queries.
     steps_back: bool,
     skipped: u64,
     /// When operations were last applied.
@@ -203,6 +208,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             waiters: Waiters::default(),
             reads: Reads::new(config.seed),
             catch_up: CatchUp::default(),
+            agreement: Agreement::default(),
             stamper: None,
             must_open: false,
             status,
@@ -240,6 +246,33 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(crate) fn step_back(&mut self, steps_back: bool) {
         self.steps_back = steps_back;
+    }
+
+    /// Follows the clocks of the voters.
+    pub(crate) fn agree(&mut self, now: Now, clocks: &WallClocks) {
+        let was_settled = self.agreement.is_settled();
+        self.agreement.update(now, self.config.id, &self.members.configuration.voters, clocks);
+        let agreed = self.agreed(now);
+        // The term began with the time of a majority that included a slow clock.
+        if let Some(stamper) = self.stamper.as_mut().filter(|_| !was_settled && self.agreement.is_settled()) {
+            stamper.step_forward(agreed);
+        }
+    }
+
+    pub(crate) fn agreement(&self) -> Agreement {
+        self.agreement
+    }
+
+    /// Returns how far the schedule clock is ahead of the agreed time in milliseconds, if this node leads.
+    pub(crate) fn schedule_ahead(&mut self, now: Now) -> Option<i64> {
+        let agreed = self.agreed(now);
+        let schedule = self.stamper.as_mut()?.stamp(agreed).schedule.max(self.applied_stamps.schedule);
+        Some(schedule.0 as i64 - agreed.wall.0 as i64)
+    }
+
+    /// Returns `now` with the wall time on which the voters agree. A leader stamps nothing before it knows that time.
+    fn agreed(&self, now: Now) -> Now {
+        Now { wall: self.agreement.time(now).unwrap_or_default(), ..now }
     }
 
     pub(crate) fn machine(&self) -> Option<&S> {
@@ -342,6 +375,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             match self.loaded().admit(operation, &mut keys) {
                 // The log decides about the others too.
                 Admission::Propose => break,
+                _ if self.lags() => break,
                 Admission::Refuse(outcome) => refused.push(outcome),
                 Admission::Nothing(outcome) => nothing = Some(outcome),
             }
@@ -374,9 +408,19 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 if self.batch.len_of(originator) >= WAITING_PER_ORIGINATOR {
                     return refuse(fx, client, Unavailable::Overloaded);
                 }
+                if operations.iter().next().is_some_and(S::resets_time) {
+                    let agreed = self.agreed(now);
+                    self.stamper.iter_mut().for_each(|stamper| stamper.reset(agreed));
+                }
                 self.batch.push(originator, operations, Pending { client: Some(client), count, retry });
             }
         }
+    }
+
+    /// Returns whether followers may have applied entries that this leader has not, because its own sync is slower.
+    /// Its state then decides no request.
+    fn lags(&self) -> bool {
+        self.status.commit > self.applied
     }
 
     /// Proposes a request with one of the next entries.
@@ -593,7 +637,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.catch_up.update(now.mono, current_at);
         self.wake(now, fx);
         self.give_up_late(now, fx);
-        match self.open(seeds) {
+        match self.open(now, seeds, fx) {
             Ok(()) => self.propose(now, seeds, fx),
             Err(refused) => {
                 let unproposed: Vec<_> = self.batch.drain().collect();
@@ -631,7 +675,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         if self.is_swapping() || self.group.is_transferring() {
             return None;
         }
-        let present = self.stamper.as_mut()?.stamp(now);
+        let agreed = self.agreed(now);
+        let present = self.stamper.as_mut()?.stamp(agreed);
         let clocks = Clocks { proposed: self.proposed_stamps, applied: self.applied_stamps, present };
         // Consensus refuses the proposals of a leader that has applied its own removal. Its successor handles what is
         // due.
@@ -650,9 +695,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         while self.installing.is_none() && self.group.has_work() {
             let work = self.group.work();
             let shard = self.id;
-            let messages = work.messages.into_iter().map(|message| (shard, message));
+            fx.messages.extend(work.messages.into_iter().map(|message| (shard, message)));
             if let Some(snapshot) = work.snapshot {
-                fx.messages.extend(messages);
                 self.begin_install(snapshot, work.ticket, work.hard_state, work.entries, work.messages_after_sync, fx);
                 return Ok(());
             }
@@ -669,13 +713,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
             fx.writes.extend(in_order(shard, work.hard_state, work.entries));
             fx.after_sync.tickets.extend(work.ticket.map(|ticket| (shard, ticket)));
-            // A sole voter becomes the leader in the same turn as it enters its new term. If it announced that and then
-            // lost the term, it would lead the same term again with other entries.
-            if fx.must_sync == MustSync::Vote {
-                fx.after_sync.messages.extend(messages);
-            } else {
-                fx.messages.extend(messages);
-            }
             let after_sync = work.messages_after_sync.into_iter().map(|message| (shard, message));
             fx.after_sync.messages.extend(after_sync);
             for (context, index) in work.reads {
@@ -808,7 +845,6 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let position = self.position();
         let machine = self.machine.as_mut().expect(IS_LOADED);
         machine.begin_entry(&header, &mut effects);
-        self.applied_stamps = machine.stamps();
         self.heard = Some(now.mono);
         let mut all = operations(rest);
         let mut again = Vec::new();
@@ -838,6 +874,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         for operation in all {
             machine.follow(operation.map_err(|_| fault)?, &mut effects).map_err(|_| fault)?;
         }
+        self.applied_stamps = machine.stamps();
         fx.signals = effects.signals;
         for key in effects.woken {
             self.waiters.signal(key);
@@ -915,8 +952,9 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         // The node has applied its own first entry and thus all earlier ones: it can continue the stamps, and its reads
         // are current.
-        if leads && self.stamper.is_none() && self.applied_term == status.term && self.machine.is_some() {
-            self.start_leading(now, fx);
+        let is_current = self.applied_term == status.term && self.machine.is_some();
+        if leads && self.stamper.is_none() && is_current && self.agreement.time(now).is_some() {
+            self.start_leading(self.agreed(now), fx);
         }
     }
 
@@ -1020,7 +1058,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             let reply = match waiter.target {
                 WaitTarget::Work { operations, nothing } => {
                     let operation = operations.iter().next().expect("what waits has an operation");
-                    if !matches!(self.loaded().admit(operation, &mut Vec::new()), Admission::Nothing(_)) {
+                    if self.lags() || !matches!(self.loaded().admit(operation, &mut Vec::new()), Admission::Nothing(_))
+                    {
                         // The available work may go to an earlier request, so the log decides.
                         self.propose_soon(operations, Pending { client: Some(client), count: 1, retry: None });
                         continue;
@@ -1038,9 +1077,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         // Only a leader can determine the result of the operations that this node proposed while it led.
         if self.leaderless_since.is_some_and(|since| now.mono - since >= LEADERLESS_MAX) {
-            let proposals = self.proposals.iter_mut();
-            let requests: Vec<_> = proposals.flat_map(|entry| std::mem::take(&mut entry.requests)).collect();
-            self.fail(requests, Unavailable::Unknown, fx);
+            self.give_up_proposals(fx);
         }
         for late in self.reads.take_late(now.mono) {
             match late {
@@ -1048,6 +1085,13 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 Late::Behind(reply) => refuse(fx, reply.into_client(), Unavailable::TooStale),
             }
         }
+    }
+
+    /// Ends the requests that this node proposed while it led. It cannot learn their results in time.
+    pub(crate) fn give_up_proposals(&mut self, fx: &mut Effects<S, C>) {
+        let proposals = self.proposals.iter_mut();
+        let requests: Vec<_> = proposals.flat_map(|entry| std::mem::take(&mut entry.requests)).collect();
+        self.fail(requests, Unavailable::Unknown, fx);
     }
 
     /// Returns when the waiting operations may be proposed, if there are any: as soon as no earlier proposal is in
@@ -1062,18 +1106,28 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         (!self.batch.is_empty() && self.stamper.is_some() && !self.is_swapping() && has_room).then_some(held_until)
     }
 
-    /// Proposes the machine's opening operation before all others. Its entry repeats the last stamps, because an entry
-    /// first applies what is due, and that would follow the settings which the operation replaces.
-    fn open(&mut self, seeds: &mut impl FnMut() -> [u8; 16]) -> Result<(), Refused> {
+    /// Proposes the machine's opening operations before all others. Their entry repeats the last stamps, because an
+    /// entry first applies what is due, and that would follow the settings which the operations replace.
+    fn open(&mut self, now: Now, seeds: &mut impl FnMut() -> [u8; 16], fx: &mut Effects<S, C>) -> Result<(), Refused> {
         if !self.must_open || self.stamper.is_none() || self.is_swapping() {
             return Ok(());
         }
-        let mut operation = Vec::new();
-        if self.loaded().opening(&mut operation) {
+        let (mut opening, mut postponing) = (Vec::new(), Vec::new());
+        let opens = self.loaded().opening(&mut opening);
+        let step = self.agreed(now).wall - self.applied_stamps.schedule;
+        let is_unconfirmed = step > UNCONFIRMED_STEP_MAX && self.members.configuration.members().len() == 1;
+        let postpones = is_unconfirmed && self.loaded().before_unconfirmed_step(step, &mut postponing);
+        if opens || postpones {
             let (term, index) = (self.status.term, self.group.status().last.next());
             let mut entry = Vec::new();
             put_header(&EntryInfo { term, index, stamps: self.applied_stamps, seed: seeds() }, &mut entry);
-            entry.put_bytes(&operation);
+            if opens {
+                entry.put_bytes(&opening);
+            }
+            if postpones {
+                entry.put_bytes(&postponing);
+                fx.transitions.push(Transition::Stepped { shard: self.id, by: step });
+            }
             self.group.propose(term, entry)?;
             // An entry without operations follows. It applies what is due under the new settings.
             self.propose_soon(Operations::default(), Pending { client: None, count: 0, retry: None });
@@ -1089,9 +1143,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         }
         let due = self.batch.is_empty() && self.next_proposal(now).is_some_and(|moment| moment <= now.mono);
         let next_batch = self.next_batch().is_some_and(|moment| moment <= now.mono);
-        let Some(stamper) = &mut self.stamper else { return };
+        let agreed = self.agreed(now);
+        let Some(stamps) = self.stamper.as_mut().map(|stamper| stamper.stamp(agreed)) else { return };
         let term = self.status.term;
-        let mut header = EntryInfo { term, index: self.group.status().last, stamps: stamper.stamp(now), seed: [0; 16] };
+        let mut header = EntryInfo { term, index: self.group.status().last, stamps, seed: [0; 16] };
         let mut entries = 0;
         if self.batch.is_shared() {
             self.shared_until = now.mono + SHARED_FOR;
@@ -1161,7 +1216,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     pub(crate) fn saved(&mut self) -> Box<dyn Send> {
         let frozen = self.frozen.take().expect("a save is in progress");
         self.checkpoint = frozen.index;
-        self.group.saved(frozen, self.config.trailing_bytes);
+        // Consensus counts a snapshot as applied only after its sync. It has dropped the entries already.
+        if self.installed.is_none() {
+            self.group.saved(frozen, self.config.trailing_bytes);
+        }
         self.loaded_mut().saved()
     }
 
@@ -1258,7 +1316,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.heard = Some(now.mono);
         // The clocks continue from their values in the backup.
         if self.stamper.is_some() {
-            self.stamper = Some(Stamper::begin_term(self.applied_stamps, now.mono, now));
+            self.stamper = Some(Stamper::begin_term(self.applied_stamps, now.mono, self.agreed(now)));
             self.must_open = true;
         }
         self.group.on_applied(index);

@@ -1,8 +1,9 @@
 //! The two clocks whose values a leader stamps on entries.
 //!
 //! The lease clock measures elapsed time. A new leader continues from the last value that it knows, and never reads its
-//! wall clock. The schedule clock follows the wall clock at a rate of 0.9 to 1.1, so that a jump of the wall clock
-//! becomes a slow drift. The first entry of a term may step forward, which accounts for the time of an outage.
+//! wall clock. The schedule clock follows the wall time at a rate of 0.9 to 1.1, so that a jump becomes a slow drift.
+//! The first entry of a term may step forward, which accounts for the time of an outage. The wall time here is the one
+//! on which the voters agree, see [`crate::time`].
 
 use base::{LeaseTime, Millis, Mono, ScheduleTime, Stamps};
 
@@ -29,7 +30,19 @@ impl Stamper {
         Stamper { lease: (lease, now.mono), schedule: (schedule, now.mono), last }
     }
 
-    /// Returns the current values of the clocks. They never decrease.
+    /// Lets the schedule clock step forward to the wall time, as at the beginning of a term.
+    pub(crate) fn step_forward(&mut self, now: Now) {
+        let schedule = self.stamp(now).schedule.max(now.wall);
+        self.schedule = (schedule, now.mono);
+    }
+
+    /// Sets the schedule clock to the wall time, even if that is earlier.
+    pub(crate) fn reset(&mut self, now: Now) {
+        self.schedule = (now.wall, now.mono);
+        self.last.schedule = now.wall;
+    }
+
+    /// Returns the current values of the clocks. They decrease only by a reset.
     pub(crate) fn stamp(&mut self, now: Now) -> Stamps {
         let (lease, since) = self.lease;
         let lease = lease + (now.mono - since);

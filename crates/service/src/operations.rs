@@ -336,6 +336,11 @@ pub fn resume<'a>(tenant: &'a str, command: &'a str) -> Proposal<'a, ()> {
     Proposal::new(Op::Resume { tenant, command }, done)
 }
 
+/// Sets the schedule clock of a shard to the time on which the voters agree.
+pub fn reset_time() -> Proposal<'static, ()> {
+    Proposal::new(Op::ResetTime, done)
+}
+
 /// The outcome of [`set_policy`].
 #[derive(Debug)]
 pub enum PolicyChange {

@@ -66,9 +66,9 @@ impl Shards {
         self.clock.monotonic()
     }
 
-    /// Returns the wall time. It follows the node's, which tests can advance.
+    /// Returns the wall time on which the voters agree. It follows the node's clock, which tests can advance.
     pub fn now(&self) -> ScheduleTime {
-        self.clock.wall()
+        self.node.time()
     }
 
     /// Returns the time limit of a proposal.

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use base::ShardId;
 
 use crate::StorageError;
-use crate::identity::{DataDir, LOCK, RECOVERING};
+use crate::identity::{DataDir, FOUNDING, IDENTITY, LOCK, LOG, RECOVERING};
+use crate::wal::EXTENT;
 
 /// Returns the path of a shard's checkpoint in a data directory.
 pub fn checkpoint_file(directory: &Path, shard: ShardId) -> PathBuf {
@@ -69,6 +70,42 @@ impl DataDir {
             File::open(self.path())?.sync_all()
         };
         copy().map_err(|cause| StorageError::failed("copy the data directory to", &to.display().to_string(), cause))?;
+        Ok(to)
+    }
+
+    /// Moves the log and the checkpoints into the folder `folder` inside the directory, durably. The folder becomes a
+    /// data directory with the same identity. Needs no disk space.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn move_aside(&self, folder: &str) -> Result<PathBuf, StorageError> {
+        let to = self.path().join(folder);
+        let shift = || -> io::Result<()> {
+            DirBuilder::new().recursive(true).mode(0o700).create(to.join(LOG))?;
+            // The log's folder stays, because it may be a mount point or a link.
+            for segment in std::fs::read_dir(self.path().join(LOG))? {
+                let segment = segment?;
+                let target = to.join(LOG).join(segment.file_name());
+                if segment.file_type()?.is_file() && std::fs::rename(segment.path(), &target).is_err() {
+                    copy_file(&segment.path(), &target)?;
+                    remove(&segment.path())?;
+                }
+            }
+            for entry in std::fs::read_dir(self.path())? {
+                let entry = entry?;
+                match &*entry.file_name().to_string_lossy() {
+                    // The originals keep this member from starting until the directory has another identity.
+                    name @ (IDENTITY | EXTENT) => copy_file(&entry.path(), &to.join(name))?,
+                    name if name == FOUNDING || name.starts_with("shard-") => {
+                        std::fs::rename(entry.path(), to.join(name))?;
+                    }
+                    _ => {}
+                }
+            }
+            let folders = [to.join(LOG), to.clone(), self.path().join(LOG), self.path().to_owned()];
+            folders.iter().try_for_each(|folder| File::open(folder)?.sync_all())
+        };
+        shift().map_err(|cause| StorageError::failed("move the data to", &to.display().to_string(), cause))?;
         Ok(to)
     }
 

@@ -98,7 +98,8 @@ impl fmt::Display for StorageError {
                 }
                 write!(
                     f,
-                    ": {what}; move this data directory aside and restore it from a backup or from the other nodes"
+                    ": {what}; keep this data directory. If the other nodes work, move it aside and start with an \
+                     empty one; otherwise run `codeq recover plan`, or restore a backup"
                 )
             }
             StorageError::Locked { file, holder } => {

@@ -11,18 +11,20 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use base::checksum::crc32c;
+use base::rng::mix_all;
 use base::{Incarnation, ScheduleTime};
 
 use crate::StorageError;
-use crate::disk::RealDisk;
+use crate::disk::{Disk, RealDisk};
+use crate::wal::ExtentFile;
 
-const IDENTITY: &str = "identity";
-const FOUNDING: &str = "founding";
+pub(crate) const IDENTITY: &str = "identity";
+pub(crate) const FOUNDING: &str = "founding";
 const RETIRED: &str = "retired";
 pub(crate) const LOCK: &str = "lock";
 /// The file that names the folder with the old content during a recovery.
 pub(crate) const RECOVERING: &str = "recovering";
-const LOG: &str = "wal";
+pub(crate) const LOG: &str = "wal";
 const FORMAT: u64 = 1;
 
 /// The identity of a data directory. All fields are fixed when the directory is created, except the cluster, which is
@@ -43,6 +45,14 @@ pub struct Identity {
     pub provider: String,
     /// Creation time.
     pub created_at: ScheduleTime,
+}
+
+impl Identity {
+    /// Returns the file that records the extent of this member's log, in its data directory.
+    pub fn log_extent<D: Disk>(&self, directory: D) -> ExtentFile<D> {
+        let owner = mix_all(&[self.incarnation.0, self.cluster as u64, (self.cluster >> 64) as u64]);
+        ExtentFile::new(directory, owner)
+    }
 }
 
 /// Returns the identity of a data directory without locking it. Returns `None` if the directory is new or does not

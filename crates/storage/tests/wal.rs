@@ -8,7 +8,8 @@ use base::{Index, ShardId, Term};
 use bytes::Bytes;
 use sim::disk::{SimDisk, Survival};
 use storage::StorageError;
-use storage::wal::{Options, Recovered, Wal};
+use storage::disk::Disk;
+use storage::wal::{ExtentFile, Options, Recovered, Wal};
 
 const SMALL: Options = Options { first_segment_bytes: 16 << 10, segment_bytes: 16 << 10 };
 /// Larger than the log of any test.
@@ -19,8 +20,13 @@ fn entry(index: u64, data: &[u8]) -> Entry {
     Entry { index: Index(index), term: Term(1), data: Bytes::copy_from_slice(data) }
 }
 
+/// An empty record of the extent, so that the segments alone decide.
+fn no_extent() -> ExtentFile<SimDisk> {
+    ExtentFile::new(SimDisk::default(), 1)
+}
+
 fn open(disk: &SimDisk, options: Options) -> (Wal<SimDisk>, Recovered) {
-    Wal::open(disk.clone(), options).expect("the log opens")
+    Wal::open(disk.clone(), no_extent(), options).expect("the log opens")
 }
 
 /// Returns the indexes of the entries in a shard's log.
@@ -30,7 +36,7 @@ fn indexes(recovered: &Recovered, shard: u16) -> Vec<u64> {
 }
 
 fn damage(disk: &SimDisk) -> (String, Option<u64>) {
-    match Wal::open(disk.clone(), LARGE).map(|_| ()) {
+    match Wal::open(disk.clone(), no_extent(), LARGE).map(|_| ()) {
         Err(StorageError::Damaged { file, offset, .. }) => (file, offset),
         other => panic!("the damage was not noticed: {other:?}"),
     }
@@ -119,7 +125,7 @@ fn a_log_that_does_not_lead_to_the_checkpoint_must_begin_anew() {
             }
             wal.append(ShardId(0), next.clone());
             wal.flush(true).expect("it is written");
-            let entries = Wal::open(copy, LARGE).map(|(_, mut recovered)| {
+            let entries = Wal::open(copy, no_extent(), LARGE).map(|(_, mut recovered)| {
                 let log = recovered.shards.entry(ShardId(0)).or_default();
                 log.drop_until(snapshot, term).then(|| log.entries.clone())
             });
@@ -298,7 +304,7 @@ fn a_hard_state_that_waits_shows_what_was_synced_before_it() {
     wal.settle().expect("it is written");
     drop(wal);
     disk.flip_bit(FIRST, 512 + 300, 0);
-    let opened = Wal::open(disk, LARGE).map(|(_, recovered)| recovered);
+    let opened = Wal::open(disk, no_extent(), LARGE).map(|(_, recovered)| recovered);
     assert!(matches!(opened, Err(StorageError::Damaged { .. })), "{opened:?}");
 }
 
@@ -365,7 +371,7 @@ fn a_flipped_bit_below_a_later_mark_is_damage() {
         copy_files(&disk, &copy);
         let offset = rng.below(512 + 512 + 10 * 1024);
         copy.flip_bit(FIRST, offset, rng.below(8) as u8);
-        let opened = Wal::open(copy.clone(), LARGE).map(|(_, recovered)| recovered);
+        let opened = Wal::open(copy.clone(), no_extent(), LARGE).map(|(_, recovered)| recovered);
         match opened {
             Err(StorageError::Damaged { file, .. }) => assert_eq!(file, format!("sim/{FIRST}")),
             // Recovery does not read bytes without a checksum: the rest of the header's sector, and the padding of the
@@ -398,7 +404,6 @@ fn a_missing_segment_is_damage() {
         wal.append(ShardId(0), entry(index, &[1; 1000]));
         wal.flush(true).expect("it is written");
     }
-    use storage::disk::Disk;
     disk.remove("wal-0000000000000002.log").expect("it exists");
     let (file, _) = damage(&disk);
     assert_eq!(file, "sim/wal-0000000000000002.log");
@@ -463,7 +468,6 @@ fn segments_covered_by_checkpoints_are_recycled_and_their_old_records_never_read
 /// otherwise. It reads back with segments of all sizes, and a restart continues with the size of the last one.
 #[test]
 fn segments_grow_with_the_load() {
-    use storage::disk::Disk;
     let options = Options { first_segment_bytes: 4 << 10, segment_bytes: 64 << 10 };
     let disk = SimDisk::default();
     let (mut wal, _) = open(&disk, options);
@@ -579,7 +583,6 @@ fn copy_files(from: &SimDisk, to: &SimDisk) {
 /// Goal: a log whose segments must become smaller, such as on a small disk, removes its large spare file.
 #[test]
 fn a_spare_file_above_the_segment_size_is_removed() {
-    use storage::disk::Disk;
     let disk = SimDisk::default();
     let (mut wal, _) = open(&disk, LARGE);
     wal.append(ShardId(0), entry(2, &vec![7; 200 << 10]));
@@ -588,4 +591,76 @@ fn a_spare_file_above_the_segment_size_is_removed() {
     let (wal, _) = open(&disk, SMALL);
     assert_eq!(wal.stats().size, LARGE.segment_bytes + SMALL.segment_bytes);
     assert_eq!(disk.list().expect("it is listed").len(), 2);
+}
+
+/// Returns a log whose segments 2 to 4 are needed, and its extent.
+fn log_with_extent() -> (SimDisk, ExtentFile<SimDisk>) {
+    let (disk, extent) = (SimDisk::default(), ExtentFile::new(SimDisk::default(), 1));
+    for index in 1..=4 {
+        let (mut wal, _) = Wal::open(disk.clone(), extent.clone(), LARGE).expect("the log opens");
+        wal.append_hard_state(ShardId(0), HardState { term: Term(1), vote: 1, commit: Index(0) });
+        wal.append(ShardId(0), entry(index, b"entry"));
+        wal.flush(true).expect("the disk works");
+        wal.release(&BTreeMap::from([(ShardId(0), Index(2))])).expect("the disk works");
+        wal.probe().and_then(|()| wal.check_files()).expect("nothing is missing");
+    }
+    (disk, extent)
+}
+
+/// Goal: the loss of any needed segment, or of the end of the last one, keeps the log from opening, and is named.
+#[test]
+fn an_incomplete_log_does_not_open() {
+    let name = |sequence: u64| format!("wal-{sequence:016x}.log");
+    let check = |harm: &dyn Fn(&SimDisk), expected: String| {
+        let (disk, extent) = log_with_extent();
+        harm(&disk);
+        let before = disk.lengths();
+        let refusal = Wal::open(disk.clone(), extent, LARGE).map(drop).expect_err("it is incomplete").to_string();
+        assert!(refusal.contains("the log is incomplete") && refusal.contains(&expected), "{refusal}");
+        assert_eq!(disk.lengths(), before, "nothing is changed");
+    };
+    for lost in 2..=4 {
+        check(&|disk| disk.remove(&name(lost)).unwrap(), format!("{} is missing", name(lost)));
+    }
+    let remove_all = |disk: &SimDisk| disk.list().unwrap().iter().for_each(|name| disk.remove(name).unwrap());
+    check(&remove_all, format!("{} is missing", name(2)));
+    for length in [0, 600, (256 << 10) - 1] {
+        check(&|disk| disk.truncate(&name(4), length), format!("to {length} bytes"));
+    }
+    check(&|disk| disk.overwrite(&name(4), 0, &[0; 4 << 10]), "was overwritten".into());
+}
+
+/// Goal: the extent does not count after a release without it has continued the log, or for another owner.
+#[test]
+fn an_outdated_extent_does_not_count() {
+    let (disk, extent) = log_with_extent();
+    let (mut older_release, _) = open(&disk, LARGE);
+    older_release.release(&BTreeMap::from([(ShardId(0), Index(5))])).expect("the disk works");
+    assert_eq!(extent.missing(&disk).expect("the disk works"), None);
+
+    let folder = SimDisk::default();
+    drop(Wal::open(SimDisk::default(), ExtentFile::new(folder.clone(), 1), LARGE).expect("the log opens"));
+    let lacks = |owner| ExtentFile::new(folder.clone(), owner).missing(&SimDisk::default()).unwrap().is_some();
+    assert_eq!([lacks(1), lacks(2)], [true, false]);
+}
+
+/// Goal: no failures of the disk during two starts, followed by a power failure, make a whole log seem incomplete.
+#[test]
+fn failed_starts_leave_a_complete_log() {
+    let mut rng = SplitMix::new(1);
+    for _ in 0..300 {
+        let (disk, extent) = log_with_extent();
+        for _ in 0..2 {
+            let left = Some(rng.below(8));
+            if rng.one_in(2) {
+                disk.state().syncs_left = left;
+            } else {
+                disk.state().writes_left = left;
+            }
+            drop(Wal::open(disk.clone(), extent.clone(), LARGE));
+            disk.kill(&mut rng);
+        }
+        disk.lose_power(Survival::ALL[rng.below(5) as usize], &mut rng);
+        assert_eq!(extent.missing(&disk).expect("the disk works"), None);
+    }
 }

@@ -10,7 +10,7 @@ use base::{Incarnation, Index, ShardId};
 use queue::QueueMachine;
 use storage::backup::{Backup, Content};
 use storage::disk::{Disk, DiskFile, MemoryDisk};
-use storage::wal::{Options, Wal, look};
+use storage::wal::{ExtentFile, Options, Wal, look};
 
 /// The first segment of a log.
 const SEGMENT: &str = "wal-0000000000000001.log";
@@ -40,8 +40,9 @@ pub(crate) fn read_log(bytes: &[u8]) {
         let file = disk.create(SEGMENT).expect("memory has room");
         file.write_at(&segment, 0).expect("memory has room");
         let Ok(seen) = look(&disk) else { continue };
-        let (wal, opened) = Wal::open(disk.clone(), Options { first_segment_bytes: 4 << 10, segment_bytes: 4 << 10 })
-            .expect("it was read before");
+        let options = Options { first_segment_bytes: 4 << 10, segment_bytes: 4 << 10 };
+        let extent = ExtentFile::new(MemoryDisk::default(), 1);
+        let (wal, opened) = Wal::open(disk.clone(), extent, options).expect("it was read before");
         drop(wal);
         assert_eq!(seen, opened);
         let again = look(&disk).expect("a log that was opened can be read");

@@ -20,6 +20,7 @@ mod rules;
 mod schedules;
 mod sessions;
 mod state;
+mod time;
 
 use std::collections::BTreeSet;
 
@@ -58,6 +59,7 @@ impl Model {
         self.expired = 0;
         self.lease = self.lease.max(lease);
         self.schedule = self.schedule.max(schedule);
+        self.stamped = schedule;
         let mut expired = Vec::new();
         self.ended_pauses = self.end_pauses();
         let opened = self.open_rates(self.due_per_entry - self.ended_pauses);
@@ -133,6 +135,8 @@ impl Model {
                 self.policy = **policy;
                 Ok(Answer::Configured)
             }
+            Call::PostponeDeletion(by) => Ok(self.postpone_deletion(*by)),
+            Call::ResetTime => Ok(self.reset_time()),
             Call::Read { tenant, task, .. } => Ok(match self.view(*task).filter(|view| view.tenant == *tenant) {
                 Some(view) => Answer::Found(Box::new(view)),
                 None => Answer::Missing,
@@ -437,10 +441,18 @@ impl Model {
         let lease = self.lease;
         let schedule = self.schedule;
         let kind = if state == State::Cancelled { State::Failed } else { state };
-        let open = self.slices.iter().rposition(|slice| slice.kind == kind && schedule < slice.closes);
+        let is_open = |slice: &Slice| slice.kind == kind && slice.drops.is_none() && schedule < slice.closes;
+        let open = self.slices.iter().rposition(is_open);
         let place = open.unwrap_or_else(|| {
             let closes = schedule.saturating_add((self.kept(kind) / 16).max(1_000));
-            self.slices.push(Slice { number: self.next_slice, kind, closes, last_keyed: None, members: Vec::new() });
+            self.slices.push(Slice {
+                number: self.next_slice,
+                kind,
+                closes,
+                drops: None,
+                last_keyed: None,
+                members: Vec::new(),
+            });
             self.next_slice += 1;
             self.slices.len() - 1
         });
@@ -448,7 +460,7 @@ impl Model {
         let slice = &mut self.slices[place];
         slice.members.push(key);
         if keyed {
-            slice.last_keyed = Some(lease);
+            slice.last_keyed = slice.last_keyed.max(Some(lease));
         }
         let slice = slice.number;
         let at = self.index;
@@ -504,7 +516,7 @@ impl Model {
         let schedule = self.schedule;
         let window = self.policy.idempotency_window;
         let over = |model: &Model, slice: &Slice| {
-            slice.closes.saturating_add(model.kept(slice.kind)) <= schedule
+            model.end_of(slice) <= schedule
                 && slice.last_keyed.is_none_or(|last| last.saturating_add(window) <= lease)
                 && !model.is_held(slice.number)
         };

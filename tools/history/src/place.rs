@@ -242,6 +242,8 @@ fn is_the_servers(call: &[u8]) -> bool {
     matches!(
         decode(call),
         Call::Configure(_)
+            | Call::PostponeDeletion(_)
+            | Call::ResetTime
             | Call::BulkStep(_)
             | Call::Callback(_)
             | Call::Schedule(_)

@@ -358,6 +358,10 @@ pub enum Call {
     },
     /// Change the policy. Only the server requests it, so there is no `op` line.
     Configure(Box<Policy>),
+    /// Delay deletions before a step of this many ms. There is no `op` line.
+    PostponeDeletion(u64),
+    /// Set the schedule clock to that of the entry. There is no `op` line.
+    ResetTime,
     /// Read a task.
     Read {
         /// The tenant.

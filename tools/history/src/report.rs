@@ -126,6 +126,8 @@ fn task_of(call: &Call) -> Option<Task> {
         Call::Create(_)
         | Call::Claim(_)
         | Call::Configure(_)
+        | Call::PostponeDeletion(_)
+        | Call::ResetTime
         | Call::Stats { .. }
         | Call::Pause { .. }
         | Call::Resume { .. }

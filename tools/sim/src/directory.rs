@@ -1,6 +1,6 @@
 //! The data directory of a node, and what the simulator has seen written to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use base::ScheduleTime;
@@ -13,6 +13,7 @@ use replica::RestoreId;
 use replica::RestoreShard;
 use replica::forming::{ClusterId, Proposal};
 use storage::checkpoint::{Checkpoint, MemoryCheckpoint, Meta, RowReader};
+use storage::wal::ExtentFile;
 
 use crate::checkpoint::SimCheckpoint;
 use crate::disk::SimDisk;
@@ -22,6 +23,8 @@ use crate::disk::SimDisk;
 pub(crate) struct WrittenLog {
     /// Entries by index, and whether each is durable. No entry is durable without the ones before it.
     pub entries: BTreeMap<u64, (Entry, bool)>,
+    /// The last entry that the job of the log in progress makes durable, and its term of the hard state.
+    pub in_job: (u64, u64),
     /// The last entry that a durable checkpoint covers.
     pub checkpoint: u64,
     /// The last entry that any process of this data directory has applied.
@@ -89,13 +92,17 @@ pub(crate) struct Directory {
     pub id: u64,
     pub accepted: Option<Proposal>,
     pub cluster: Option<(ClusterId, Incarnation)>,
+    /// The folder of the log, and the one with its extent.
     pub disk: SimDisk,
+    pub root: SimDisk,
     pub checkpoints: BTreeMap<ShardId, SimCheckpoint>,
     /// Parts of a backup that can replace checkpoints.
     pub staged: BTreeMap<ShardId, (RestoreId, MemoryCheckpoint)>,
     pub written: BTreeMap<ShardId, WrittenLog>,
     /// When its data was damaged. The process may refuse to start.
     pub damaged: Option<u64>,
+    /// The shards whose checkpoints the node knows to be damaged. Their rows can still be read.
+    pub rotten: BTreeSet<ShardId>,
     /// It replaces a lost one.
     pub replaces: bool,
     /// The last process stopped because the disk was full.
@@ -110,6 +117,10 @@ impl Directory {
     /// An empty directory with a new id.
     pub(crate) fn new(rng: &mut SplitMix) -> Directory {
         Directory { id: rng.next_u64().max(1), ..Directory::default() }
+    }
+
+    pub(crate) fn extent(&self) -> ExtentFile<SimDisk> {
+        ExtentFile::new(self.root.clone(), self.id)
     }
 
     pub(crate) fn log(&mut self, shard: ShardId) -> &mut WrittenLog {

@@ -166,6 +166,17 @@ impl SimDisk {
         }
     }
 
+    /// Cuts a file at rest to this length.
+    ///
+    /// # Panics
+    /// There is no such file.
+    pub fn truncate(&self, name: &str, length: u64) {
+        let state = self.state();
+        let image = &mut *lock(&state.names[name]);
+        let kept = image.cached[..length as usize].to_vec();
+        *image = Image { durable: kept.clone(), cached: kept, ..Image::default() };
+    }
+
     /// Returns the bytes of a file as a process reads them.
     ///
     /// # Panics

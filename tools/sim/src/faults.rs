@@ -3,8 +3,8 @@
 
 use base::rng::SplitMix;
 use history::record::{Event, Line};
-use replica::MemberChange;
 use replica::leadership::RECORDS;
+use replica::{Configuration, MemberChange};
 
 use crate::directory::{Directory, WrittenLog};
 use crate::options::FAULTS;
@@ -44,7 +44,8 @@ impl World {
     /// Performs a line, whose words are drawn for each node.
     pub(crate) fn inject(&mut self, line: &str) {
         let words: Vec<&str> = line.split(' ').collect();
-        for n in self.nodes_of(words[1]) {
+        let nodes = draw(&mut self.faults.rng, words[1]);
+        for n in self.nodes_of(&nodes) {
             let drawn: Vec<String> = words.iter().map(|word| draw(&mut self.faults.rng, word)).collect();
             let mut words: Vec<&str> = drawn.iter().map(String::as_str).collect();
             let name = self.nodes[n].name.clone();
@@ -80,6 +81,21 @@ impl World {
             let sound = group.voters.iter().filter(is_sound).count();
             !group.is_changing() && 2 * sound > group.voters.len() + usize::from(votes_soon)
         })
+    }
+
+    /// The rule for a loss that the node notices, after which it never votes again: in every shard, the other voters
+    /// have a majority and are undamaged. They may lack entries that only this node and one of them have.
+    pub(crate) fn may_lose(&self, n: usize) -> bool {
+        let is_sound = |id: &&u64| {
+            let other = self.node_of(**id).filter(|other| *other != n).map(|other| &self.nodes[other].directory);
+            let is_complete = |other: &Directory| other.extent().missing(&other.disk).is_ok_and(|lack| lack.is_none());
+            other.is_some_and(|other| other.damaged.is_none() && is_complete(other))
+        };
+        let has_majority = |group: &Configuration| {
+            let sound = group.voters.iter().filter(is_sound).count();
+            !group.is_changing() && group.learners.is_empty() && sound > 1 && sound + 1 >= group.voters.len()
+        };
+        self.faults.leaving.is_empty() && self.shards().all(|shard| self.group(shard).is_some_and(has_majority))
     }
 
     /// Whether a node votes, and the other voters of every group have a majority without it: they are running,
@@ -174,14 +190,16 @@ impl World {
     pub(crate) fn empty(&mut self, n: usize) {
         self.kill(n);
         let node = &mut self.nodes[n];
-        node.directory = Directory { replaces: true, ..Directory::new(&mut self.rng) };
+        let lost =
+            std::mem::replace(&mut node.directory, Directory { replaces: true, ..Directory::new(&mut self.rng) });
+        self.observed.lost_logs.insert(lost.id, lost.written);
         node.address.begin_anew(false);
     }
 
-    /// Ends all faults after the last pause. From then on clients only finish their work.
+    /// Ends all faults after the last pause or hang. From then on clients only finish their work.
     pub(crate) fn heal(&mut self) {
         self.quiet = true;
-        self.run_until(self.nodes.iter().map(|node| node.paused_until).max().unwrap_or_default());
+        self.run_until(self.nodes.iter().map(|node| node.paused_until.max(node.hung_until)).max().unwrap_or_default());
         self.healed = Some(self.time);
         self.is_scripted = false;
         self.trace(|| "all faults are healed".into());

@@ -9,17 +9,21 @@ use base::codec::Reader;
 use base::log::Entry;
 use base::machine::{NextDue, StateMachine};
 use base::rng::mix_all;
-use base::{Position, ShardId, Stamps};
+use base::{Position, ShardId, Stamps, Term};
 use consensus::codec::MEMBERS;
 use queue::{Answer, Query, QueueMachine};
 use replica::{Role, ShardStatus};
 
+use crate::clock::EPOCH_MS;
 use crate::observed::{Committed, FIRST_ENTRY, Progress};
 use crate::process::Replica;
 use crate::world::World;
 
 /// Maximum number of entries that a leader commits before it has applied a change of members.
 const UNAPPLIED_MAX: u64 = 20;
+
+/// The schedule clock may be ahead by this share of the true time in percent, for drift, and by this time in ms.
+const AHEAD_MAX: (u64, u64) = (6, 2_000);
 
 /// First bytes of encoded consensus messages.
 const APPEND_RESPONSE: u8 = 2;
@@ -38,6 +42,7 @@ impl World {
         for status in self.replica(n).map(Replica::status).unwrap_or_default() {
             self.check_leader(n, &status);
             self.check_lease(n, &status);
+            self.check_confirmed(n, &status);
             self.check_bounds(n, &status);
             let shard = status.shard;
             let applied = status.applied.0;
@@ -116,6 +121,25 @@ impl World {
         }
     }
 
+    /// R10: a round of reads is confirmed only by responses that a majority has sent since the round began.
+    fn check_confirmed(&mut self, n: usize, status: &ShardStatus) {
+        let (shard, term) = (status.shard, status.consensus.term);
+        let Some(begun) = status.confirmed else { return };
+        let before = self.observed.confirmed.insert((n, shard), (term, begun));
+        let configuration = &self.replica(n).expect("it is running").members(shard).configuration;
+        // A leader may show a round of an earlier term. A change of members changes the majority.
+        let is_new = before.is_some_and(|(led, last)| led == term && last < begun);
+        let changed = self.observed.change_before(shard, status.consensus.last.0 + 1);
+        let is_stable = status.applied.0 > changed + UNAPPLIED_MAX;
+        let has_responded = |id: u64| {
+            let responded = self.observed.responded.get(&(n, shard, id));
+            id == self.nodes[n].directory.id || responded.is_some_and(|responded| *responded >= (term, begun))
+        };
+        if is_new && is_stable && !configuration.is_majority(has_responded) {
+            self.blame("R10", n, (shard, status.applied.0), "confirms reads with responses that are older than they");
+        }
+    }
+
     /// Whether a node would report that it leads, with the server's longest default lease.
     fn has_lease(&self, n: usize, status: &ShardStatus) -> bool {
         let now = self.nodes[n].clock.now(self.time).mono;
@@ -186,7 +210,8 @@ impl World {
         let Some(term) = self.observed.entry(shard, index).map(|entry| entry.term) else { return };
         let has = |id| {
             let written = self.node_of(id).and_then(|other| self.nodes[other].directory.written.get(&shard));
-            written.is_some_and(|written| written.has_durably(index, term))
+            let lost = || self.observed.lost_logs.get(&id)?.get(&shard);
+            written.or_else(lost).is_some_and(|written| written.has_durably(index, term))
         };
         let is_held = |change: u64| {
             let voters = self.observed.configurations.get(&(shard, change));
@@ -202,7 +227,7 @@ impl World {
         }
     }
 
-    /// I5: equal logs make equal states. I8: see above.
+    /// I5: equal logs make equal states. I8: see above. T1: one wrong clock does not move the schedule clock.
     fn check_state(&mut self, n: usize, status: &ShardStatus) {
         let at = (status.shard, status.applied.0);
         if status.skipped > 0 {
@@ -210,6 +235,10 @@ impl World {
         }
         let Some(machine) = self.process(n).machine(at.0) else { return };
         let (state, past) = (hash(machine), past_deadline(machine.next_due(), machine.stamps()));
+        let (schedule, passed) = (machine.stamps().schedule.0, self.time / 1_000);
+        if schedule > EPOCH_MS + passed + passed * AHEAD_MAX.0 / 100 + AHEAD_MAX.1 + self.faults.jumped {
+            return self.blame("T1", n, at, &format!("is {} ms ahead of the true time", schedule - EPOCH_MS - passed));
+        }
         if let Some(time) = past {
             let entries = self.observed.past_deadlines.entry((at.0, time)).or_default();
             entries.insert(at.1);
@@ -225,7 +254,7 @@ impl World {
         }
     }
 
-    /// I2: messages are sent after the sync of what they promise. Checks the log after the sync of a turn.
+    /// I2: messages are sent after the sync of what they promise. Checks the log after the sync of a job.
     pub(crate) fn check_synced(&mut self, n: usize) {
         let directory = &mut self.nodes[n].directory;
         if let Some(name) = directory.disk.unsynced("wal-") {
@@ -233,23 +262,27 @@ impl World {
         }
         directory.sealed = true;
         for written in directory.written.values_mut() {
-            written.durable_term = written.term;
-            let entries = written.entries.values_mut().rev();
+            let (last, term) = written.in_job;
+            written.durable_term = term;
+            let entries = written.entries.range_mut(..=last).map(|(_, entry)| entry).rev();
             entries.take_while(|(_, durable)| !*durable).for_each(|(_, durable)| *durable = true);
         }
     }
 
     /// I2: see above. Checks a consensus message before it is sent.
-    pub(crate) fn check_sent(&mut self, n: usize, shard: ShardId, bytes: &[u8]) {
+    pub(crate) fn check_sent(&mut self, n: usize, to: usize, shard: ShardId, bytes: &[u8]) {
         let Some(MessageHead { kind, term, index, rejects }) = MessageHead::read(bytes) else { return };
         if !matches!(kind, APPEND_RESPONSE | VOTE | VOTE_RESPONSE | HEARTBEAT_RESPONSE) {
             return;
         }
+        if let Some(leader) = self.nodes[to].process().filter(|_| kind == HEARTBEAT_RESPONSE) {
+            self.observed.responded.insert((to, shard, self.nodes[n].directory.id), (Term(term), leader.last_turn));
+        }
         let written = self.nodes[n].directory.log(shard);
         written.promised = written.promised.max(term);
-        // In one turn, a node can acknowledge an entry in an earlier term and replace it in a later one. The leader of
-        // the later term has all committed entries, so this answer cannot commit the replaced one.
-        let acknowledges = kind == APPEND_RESPONSE && term == written.durable_term && !rejects;
+        // During one sync, a node can acknowledge an entry in an earlier term and replace it in a later one. The leader
+        // of the later term has all committed entries, so this answer cannot commit the replaced one.
+        let acknowledges = kind == APPEND_RESPONSE && term == written.term && !rejects;
         let is_durable =
             index <= written.checkpoint || written.entries.get(&index).is_some_and(|(_, durable)| *durable);
         if term > written.durable_term {

@@ -8,7 +8,7 @@
 //!    and `drivers` and [`batches`] do the work of leaders beside the log. `meeting` brings nodes together.
 //! 3. `clients` send each `request`, and `edge` takes it through the cluster.
 //! 4. `network`, [`disk`], `checkpoint` and `clock` replace the environment.
-//! 5. `faults` is the nemesis, which speaks the language of [`script`].
+//! 5. `faults` is the nemesis, which speaks the language of [`script`]. `illness` has the faults of nodes that run on.
 //! 6. `invariants` compares every step with what `observed` has recorded.
 //! 7. [`run`] performs a run. [`record`] and `export` translate it for the judge, and `restores` restores a backup
 //!    after it.
@@ -24,6 +24,7 @@ mod drivers;
 mod edge;
 mod export;
 mod faults;
+mod illness;
 mod invariants;
 mod link;
 mod meeting;

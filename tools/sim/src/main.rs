@@ -65,7 +65,7 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     batch-repeated-late batch-expired-resident batch-expired-dormant batch-limit-Tasks batch-limit-Bytes \
     batch-limit-TenantBatches batch-limit-TenantTasks batch-limit-TenantBytes batch-limit-AfterAll \
     batch-limit-Depth batch-grown batch-child batch-parent-ended batch-page batch-behind \
-    elected-early schedule-ended";
+    elected-early schedule-ended reported-hung reported-slow incomplete-log rebuilt";
 
 /// The seeds that once failed.
 const REGRESSIONS: &str = include_str!("../regressions.txt");

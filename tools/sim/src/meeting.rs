@@ -252,8 +252,8 @@ impl World {
     /// A node asks for admission. Every second one needs a join token, which its operator creates. Some are replicas.
     fn on_asked(&mut self, from: usize, n: usize, newcomer: Member) {
         let Some((cluster, incarnation)) = self.nodes[n].directory.cluster else { return };
-        let at = self.nodes[n].clock.now(self.time).wall;
         let Some(replica) = self.replica(n) else { return };
+        let Some(at) = replica.agreement().time(self.nodes[n].clock.now(self.time)) else { return };
         let members = replica.members(RECORDS);
         if replica.leader(RECORDS) != self.nodes[n].directory.id {
             return;

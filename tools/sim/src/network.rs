@@ -98,7 +98,7 @@ impl World {
                 Some(to) => {
                     let mut bytes = Vec::with_capacity(message.size());
                     message.encode(&mut bytes);
-                    self.check_sent(n, shard, &bytes);
+                    self.check_sent(n, to, shard, &bytes);
                     self.fold(&[4, n as u64, to as u64, u64::from(shard.0), u64::from(crc32c(0, &bytes))]);
                     frames.entry(to).or_default().push((shard, bytes.into()));
                 }
@@ -229,6 +229,7 @@ impl World {
             return self.stop(from, &"it was removed from the cluster");
         }
         self.links[from][to].up = true;
+        self.report(from, to);
         self.wake(from);
     }
 
@@ -279,20 +280,23 @@ impl World {
         });
     }
 
-    /// Breaks the connections between two nodes, and refuses new ones.
-    pub(crate) fn reject(&mut self, one: usize, other: usize, length: u64) {
-        for (from, to) in [(one, other), (other, one)] {
-            let link = &mut self.links[from][to];
-            link.refused_until = link.refused_until.max(self.time + length);
-            self.reset(from, to);
-        }
+    /// Breaks the connection from one node to another, and refuses new ones.
+    pub(crate) fn reject(&mut self, from: usize, to: usize, length: u64) {
+        let link = &mut self.links[from][to];
+        link.refused_until = link.refused_until.max(self.time + length);
+        self.reset(from, to);
+    }
+
+    /// Holds the packets from one node to another, and then delivers them. Neither node notices.
+    pub(crate) fn hold(&mut self, from: usize, to: usize, length: u64) {
+        let link = &mut self.links[from][to];
+        link.blocked_until = link.blocked_until.max(self.time + length);
     }
 
     /// Blocks the way from one node to another. Nodes notice a long netsplit and close their connections.
     pub(crate) fn block(&mut self, from: usize, to: usize, length: u64) {
         let noticed = 500_000 + self.rng.below(NOTICED_MAX - 500_000);
-        let link = &mut self.links[from][to];
-        link.blocked_until = link.blocked_until.max(self.time + length);
+        self.hold(from, to, length);
         if length > noticed {
             self.reset_after(from, to, noticed);
             if self.rng.one_in(2) {

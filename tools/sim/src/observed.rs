@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::log::Entry;
-use base::{Incarnation, ShardId, Term};
+use base::{Incarnation, Mono, ShardId, Term};
 use consensus::Configuration;
 
 use crate::directory::WrittenLog;
@@ -36,6 +36,13 @@ pub(crate) struct Observations {
     pub progress: BTreeMap<(usize, ShardId), Progress>,
     /// By node: term and commit index of a leader.
     pub leading: BTreeMap<(usize, ShardId), (Term, u64)>,
+    /// What data directories had acknowledged before they were lost, by id. A leader may still count it.
+    pub lost_logs: BTreeMap<u64, BTreeMap<ShardId, WrittenLog>>,
+    /// By leader and id of a member: the term of the member's last response to a heartbeat, and the leader's monotonic
+    /// time when that response was sent.
+    pub responded: BTreeMap<(usize, ShardId, u64), (Term, Mono)>,
+    /// By node: the term of a leader, and the start of its last confirmed round.
+    pub confirmed: BTreeMap<(usize, ShardId), (Term, Mono)>,
 }
 
 /// A committed entry.

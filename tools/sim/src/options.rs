@@ -203,7 +203,7 @@ const fn fault(option: &'static str, class: &'static str, mean_ms: RangeInclusiv
     Fault { option, class, mean_ms, line }
 }
 
-pub(crate) const FAULTS: [Fault; 23] = [
+pub(crate) const FAULTS: [Fault; 30] = [
     fault("reset_ms", "resets", 500..=30_000, "reset|reset|reset|half-open some"),
     fault("reject_ms", "resets", 10_000..=120_000, "reject some 10..5000ms"),
     fault("cut_ms", "netsplits", 10_000..=120_000, "cut|cut|mute|deaf some 100..30000ms"),
@@ -227,6 +227,13 @@ pub(crate) const FAULTS: [Fault; 23] = [
     fault("transfer_ms", "transfers", 5_000..=120_000, "transfer all"),
     fault("save_ms", "saves", 1_000..=30_000, "save some"),
     fault("overload_ms", "overload", 30_000..=120_000, "overload some 1..8s"),
+    fault("hang_ms", "slow-disk", 30_000..=200_000, "hang some|leader 1..40s"),
+    fault("lasting_slow_disk_ms", "slow-disk", 60_000..=300_000, "slow-disk some|leader 15..60s 100..500ms"),
+    fault("wrong_clock_ms", "clocks", 20_000..=120_000, "wrong-clock some 36000..86400000s back|forth|forth"),
+    fault("shorten_ms", "wipes", 40_000..=200_000, "shorten dispensable cut|cut|last|all"),
+    fault("rot_ms", "bit-flips", 20_000..=120_000, "rot some"),
+    fault("hold_ms", "netsplits", 2_000..=60_000, "hold some 100..5000ms"),
+    fault("one_way_ms", "netsplits", 10_000..=120_000, "one-way some 100..30000ms"),
 ];
 
 impl Options {

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 
-use base::ShardId;
 use base::machine::StateMachine;
 use base::rng::SplitMix;
+use base::{Mono, ShardId};
 use queue::bulk::BulkId;
 use queue::{Answer, Query, QueueMachine};
 use replica::forming::{ClusterId, Forming};
 use replica::node::JOBS_MAX;
 use replica::transfer::{SnapshotReceiver, SnapshotSender};
+use replica::triage::Vitals;
 use replica::whereabouts::Whereabouts;
-use replica::{Event, Job, Jobs, Message, NodeControl};
+use replica::{Event, Job, Jobs, LogWriter, Message, NodeControl};
 
 use crate::address::AddressSettings;
 use crate::clock::Clock;
@@ -47,12 +48,12 @@ pub(crate) type ReplicaEvent = Event<QueueMachine, Caller>;
 /// The jobs that wait, and the step of the first one if it is running.
 #[derive(Default)]
 pub(crate) struct JobQueue {
-    pub waiting: VecDeque<Job<SimDisk>>,
+    pub waiting: VecDeque<Job>,
     pub running: Option<&'static str>,
 }
 
-impl Jobs<SimDisk> for JobQueue {
-    fn try_queue(&mut self, job: Job<SimDisk>) -> Result<(), Job<SimDisk>> {
+impl Jobs for JobQueue {
+    fn try_queue(&mut self, job: Job) -> Result<(), Job> {
         if self.waiting.len() >= JOBS_MAX {
             return Err(job);
         }
@@ -60,14 +61,14 @@ impl Jobs<SimDisk> for JobQueue {
         Ok(())
     }
 
-    fn queue(&mut self, job: Job<SimDisk>) {
+    fn queue(&mut self, job: Job) {
         self.waiting.push_back(job);
     }
 }
 
 /// The process of a member.
 pub(crate) struct Process {
-    pub node: replica::Node<QueueMachine, Caller, SimDisk>,
+    pub node: replica::Node<QueueMachine, Caller>,
     pub seeds: SplitMix,
     /// Addresses of other nodes in its settings.
     pub addresses: Vec<String>,
@@ -80,8 +81,14 @@ pub(crate) struct Process {
     /// Bulk operations that it runs.
     pub running_bulk: BTreeSet<(ShardId, BulkId)>,
     pub jobs: JobQueue,
-    /// The sync of the current turn is in progress.
-    pub syncing: bool,
+    /// What the thread of the log has in a server.
+    pub log: LogWriter<SimDisk>,
+    /// When the job of the log in progress began.
+    pub logging_since: Option<u64>,
+    /// The flags of its last report, and when the next one is due.
+    pub reported: (Vitals, u64),
+    /// Its monotonic time at its last turn.
+    pub last_turn: Mono,
     /// When the next turn begins.
     pub turn_at: Option<u64>,
     /// When the current turn ends.
@@ -185,6 +192,8 @@ pub(crate) struct Node {
     pub slow: Slowdown,
     /// Additional time of a sync, µs.
     pub slow_disk: Slowdown,
+    /// Its disk does not respond until then.
+    pub hung_until: u64,
     /// The process is to be killed in its next such step.
     pub dies_at: String,
     /// The power is to fail soon after the next process has made its first checkpoint durable, but not all.

@@ -9,6 +9,7 @@
 //! repeat 10 … end                repeats the lines between
 //! expect reached K02             must be reached by the end;    expect stopped a;    expect log 65536: maximum size
 //! expect led 4                   this many shards have a leader now;    expect elections 2: at most, so far
+//! expect follows a               it leads no shard now;    expect time 2s: the schedule clocks are off by at most this
 //! ```
 //!
 //! All other lines have a verb, a node, and the parameters of the verb:
@@ -20,13 +21,18 @@
 //! pause a 3s · suspend a 3s      the process pauses; its monotonic clock stops, too
 //! slow a 3s 20                   its processor is slower by this factor
 //! slow-disk a 3s 100ms           its syncs take longer
+//! hang a 30s                     its disk does not respond;    rot a: it finds a checkpoint damaged
+//! shorten a cut                  the end of its log is cut off;    last, all: the last or all segments are deleted
 //! fail a sync 3                  a sync or write of its disk fails after three others
 //! full a 3s · flip a · wipe a    its disk is full; a bit of its log flips; it loses its disk
 //! cut a 2s                       blocks all packets;    mute: those from the node;    deaf: those to the node
 //! split a 2s                     separates two halves of the cluster, of which only `a` reaches both
 //! reset a · half-open a          one of its connections breaks, or only one side notices that it has broken
 //! reject a 2s                    a firewall breaks its connections and refuses new ones
+//! one-way a 2s                   it cannot connect to one other node;    one-way a 2s b: to that node
+//! hold a 2s                      its packets to one other node wait, and then arrive;    hold a 2s b: to that node
 //! jump a 3600s forth             moves the wall clock;    back: into the past
+//! wrong-clock a 864000s forth    the same, but the cluster's time must not follow;    reset-time a: as an operator
 //! move a · misplace a            stops it, and changes its address, or lets it announce a wrong one
 //! join n4 · remove a             changes the members;    transfer a: it transfers the groups that it leads
 //! save a · overload a 3s         it makes its checkpoints durable; clients send more requests
@@ -34,12 +40,15 @@
 //!
 //! A node is `leader`, `follower` (the first running node that does not lead), `n1` and so on, or a name. `all` and
 //! `down` are several nodes. A line with a leader waits until there is one. The nemesis draws nodes: `some`, `sound`
-//! (the damage rule allows to damage it), `spare` (a voter that can leave) and `idle` (not a member).
+//! (the damage rule allows to damage it), `dispensable` (the others have a majority and every committed entry), `spare`
+//! (a voter that can leave) and `idle` (not a member).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::machine::StateMachine;
 use replica::leadership::RECORDS;
 
+use crate::clock::EPOCH_MS;
 use crate::disk::Survival;
 use crate::observed::Committed;
 use crate::options::Options;
@@ -133,7 +142,9 @@ impl<'a> Script<'a> {
             "expect" => self.expect(word(words, 1)?, word(words, 2)?)?,
             _ => {
                 let nodes = self.nodes(word(words, 1)?)?;
-                nodes.into_iter().try_for_each(|n| self.world.perform(n, words))?;
+                let named = words.iter().map(|word| self.names.get(word).map_or(*word, String::as_str));
+                let words: Vec<&str> = named.collect();
+                nodes.into_iter().try_for_each(|n| self.world.perform(n, &words))?;
             }
         }
         Ok(())
@@ -149,6 +160,15 @@ impl<'a> Script<'a> {
             "led" => {
                 let led = self.world.shards().filter_map(|shard| self.world.leader(shard));
                 led.count() as u64 == number(&[of], 0)?
+            }
+            "follows" => self.nodes(of)?.into_iter().all(|n| self.world.led(n).is_empty()),
+            "time" => {
+                let (world, off_max) = (&self.world, number(&[of], 0)? / 1_000);
+                let clock = |shard| Some(world.leading(shard)?.machine(shard)?.stamps().schedule.0);
+                let off = |clock: u64| clock.abs_diff(EPOCH_MS + world.time / 1_000);
+                let offs: Vec<_> = world.shards().map(|shard| clock(shard).map(off)).collect();
+                let are_right = offs.iter().all(|off| off.is_some_and(|off| off <= off_max));
+                return are_right.then_some(()).ok_or_else(|| format!("the clocks are off by {offs:?} ms"));
             }
             "elections" => self.world.observed.leaders.len() as u64 <= number(&[of], 0)?,
             "log" => {
@@ -189,6 +209,7 @@ impl World {
             "follower" => running.into_iter().filter(|n| leader.is_some_and(|leader| leader != *n)).take(1).collect(),
             "some" => running,
             "sound" => running.into_iter().filter(|n| self.may_damage(*n)).collect(),
+            "dispensable" => running.into_iter().filter(|n| self.may_lose(*n)).collect(),
             "spare" => nodes.map(|(n, _)| n).filter(|n| self.can_spare(*n)).collect(),
             "idle" => {
                 nodes.filter(|(n, node)| matches!(node.state, State::Down) && !has_data(*n)).map(|(n, _)| n).collect()
@@ -230,6 +251,9 @@ impl World {
                 node.directory.disk.state().is_full = true;
                 self.after(length()?, move |world| world.nodes[n].directory.disk.state().is_full = false);
             }
+            "hang" => node.hung_until = node.hung_until.max(time + length()?),
+            "rot" => self.rot(n)?,
+            "shorten" => self.shorten(n, word(words, 2)?)?,
             "flip" => self.flip(n),
             "wipe" => {
                 self.empty(n);
@@ -265,11 +289,30 @@ impl World {
             }
             "reject" => {
                 let length = length()?;
-                (0..count).filter(|other| *other != n).for_each(|other| self.reject(n, other, length));
+                for other in (0..count).filter(|other| *other != n) {
+                    self.reject(n, other, length);
+                    self.reject(other, n, length);
+                }
+            }
+            "one-way" | "hold" => {
+                let other = self.nodes_of(words.get(3).unwrap_or(&"some")).pop().filter(|other| *other != n);
+                let act = if words[0] == "hold" { World::hold } else { World::reject };
+                act(self, n, other.ok_or("there is no other node")?, length()?);
+            }
+            "wrong-clock" => {
+                let ms = (length()? / 1_000) as i64;
+                self.set_wrong_clock(n, if word(words, 3)? == "back" { -ms } else { ms })?;
+            }
+            "reset-time" => {
+                for shard in self.shards() {
+                    self.propose_op(self.leader(shard).unwrap_or(n), shard, &queue::Op::ResetTime);
+                }
             }
             "jump" => {
                 let ms = (length()? / 1_000) as i64;
-                node.clock.jumped += if word(words, 3)? == "back" { -ms } else { ms };
+                let is_back = word(words, 3)? == "back";
+                node.clock.jumped += if is_back { -ms } else { ms };
+                self.faults.jumped += if is_back { 0 } else { ms as u64 };
                 let is_leased = self.led(n).into_iter().any(|led| self.process(n).has_leases(led));
                 self.reach_if(&[(is_leased, "K19")]);
             }
@@ -277,6 +320,9 @@ impl World {
             "misplace" => self.misplace(n)?,
             "remove" => {
                 let id = node.directory.id;
+                if self.faults.wrong_clock.is_some() {
+                    return Err("the remaining voters may be too few to outvote a wrong clock".into());
+                }
                 self.faults.leaving.insert(id);
                 let leader = self.leader(RECORDS).ok_or("there is no leader")?;
                 self.remove(leader, id);

@@ -13,13 +13,15 @@ use replica::forming::{Forming, Greeting, Plan, Proposal};
 use replica::leadership::{Promotion, RECORDS};
 use replica::node::NodeConfig;
 use replica::transfer::SnapshotReceiver;
-use replica::{RestoreShard, RunnerConfig, first_checkpoint};
+use replica::triage::Vitals;
+use replica::{LogWriter, RestoreShard, RunnerConfig, first_checkpoint};
 use storage::checkpoint::Checkpoint;
 use storage::wal::{Options as WalOptions, Wal};
 
 use crate::checkpoint::SimCheckpoint;
 use crate::disk::Survival;
 use crate::drivers::DUTIES;
+use crate::illness::REPORT_INTERVAL;
 use crate::observed::FIRST_ENTRY;
 use crate::options::Options;
 use crate::process::{Inbox, JobQueue, Process, State};
@@ -72,6 +74,7 @@ fn node_config(id: u64, seed: u64, options: &Options) -> NodeConfig {
             buffered: None,
         },
         promotion: Promotion { lag: 20, after: Millis(500) },
+        report_interval: REPORT_INTERVAL,
     }
 }
 
@@ -104,10 +107,11 @@ impl World {
     /// Starts a process on a node, unless one is running.
     pub(crate) fn start(&mut self, n: usize) {
         let time = self.time;
-        let node = &mut self.nodes[n];
-        if !matches!(node.state, State::Down) {
+        if !matches!(self.nodes[n].state, State::Down) {
             return;
         }
+        self.replace_incomplete(n);
+        let node = &mut self.nodes[n];
         node.epoch += 1;
         node.clock.restart(time);
         node.has_stopped = false;
@@ -161,6 +165,7 @@ impl World {
         let (cluster, incarnation) = directory.cluster.expect("a member has a cluster");
         let (wal, mut recovered) = Wal::open(
             directory.disk.clone(),
+            directory.extent(),
             WalOptions { first_segment_bytes: options.segment_bytes / 4, segment_bytes: options.segment_bytes },
         )?;
         let first = first_checkpoint(directory.accepted.as_ref(), cluster);
@@ -207,7 +212,7 @@ impl World {
         let config = node_config(id, self.rng.next_u64(), &self.options);
         let now = self.nodes[n].clock.now(self.time);
         let leads_first = is_new && founding.is_some_and(|founding| founding.first == self.nodes[n].name);
-        let node = replica::Node::new(config, now, shards, wal, leads_first)
+        let node = replica::Node::new(config, now, shards, leads_first)
             .map_err(|(shard, lost)| replica::lost_log("its log".into(), shard, lost))?;
         let mut process = Process {
             node,
@@ -219,7 +224,10 @@ impl World {
             whereabouts: BTreeMap::new(),
             running_bulk: BTreeSet::new(),
             jobs: JobQueue::default(),
-            syncing: false,
+            log: LogWriter::new(wal),
+            logging_since: None,
+            reported: (Vitals::default(), 0),
+            last_turn: now.mono,
             turn_at: None,
             busy_until: self.time,
             turns_without_sleep: 0,
@@ -254,6 +262,7 @@ impl World {
         self.nodes[n].is_off = true;
         let directory = &mut self.nodes[n].directory;
         directory.disk.lose_power(survival, &mut self.rng);
+        directory.root.lose_power(survival, &mut self.rng);
         let lose = |undone, file: &mut SimCheckpoint| file.lose_power(survival, &mut self.rng) | undone;
         let undone = directory.checkpoints.values_mut().fold(false, lose);
         self.reach_if(&[(undone, "K27")]);
@@ -262,7 +271,7 @@ impl World {
     /// Ends a process: its connections break, and the results of its requests are unknown.
     fn end_process(&mut self, n: usize) {
         if let Some(process) = self.nodes[n].process() {
-            let steps = [process.syncing.then_some("K06-write"), process.jobs.running];
+            let steps = [process.logging_since.map(|_| "K06-write"), process.jobs.running];
             steps.into_iter().flatten().for_each(|step| self.reach(step));
         }
         let node = &mut self.nodes[n];

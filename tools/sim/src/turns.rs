@@ -1,12 +1,13 @@
-//! The loop of a process: its turns, and the jobs that a server performs on another thread.
+//! The loop of a process: its turns, and the jobs that a server performs on other threads.
 
 use std::error::Error;
 use std::mem::take;
 
+use base::Millis;
 use base::machine::ShardInfo;
 use replica::restores::settle;
 use replica::transfer::load;
-use replica::{EventKind, GroupEvent, Halt, Job, Now, Transition, Write};
+use replica::{EventKind, GroupEvent, Halt, Job, LogJob, Now, Transition, Write};
 use storage::checkpoint::Checkpoint;
 
 use crate::checkpoint::stage;
@@ -32,7 +33,7 @@ impl World {
 
     fn turn_by(&mut self, n: usize, time: u64) {
         let now = self.time;
-        let Some(process) = self.nodes[n].process_mut().filter(|process| !process.syncing) else { return };
+        let Some(process) = self.nodes[n].process_mut() else { return };
         let at = time.max(process.busy_until);
         if process.turn_at.is_none_or(|planned| at < planned) {
             process.turn_at = Some(at);
@@ -49,11 +50,12 @@ impl World {
         let cost = 15 * self.slowness(n);
         let now = self.nodes[n].clock.now(time);
         let process = self.process(n);
-        // An earlier turn may have replaced this one. The end of a sync plans a new one.
-        if process.turn_at.take_if(|at| *at <= time).is_none() || process.syncing {
+        // An earlier turn may have replaced this one.
+        if process.turn_at.take_if(|at| *at <= time).is_none() {
             return;
         }
         process.busy_until = time + cost;
+        process.last_turn = now.mono;
         if let Err(why) = self.turn(n, now) {
             self.stop(n, &why);
         }
@@ -64,26 +66,59 @@ impl World {
         if self.violation.is_some() {
             return Ok(());
         }
+        let process = self.process(n);
+        process.node.runner.checkpoint(now, false, &mut process.jobs);
+        for event in process.inbox.take_signalled() {
+            event(self);
+        }
+        self.begin_job(n);
+        self.rest(n)
+    }
+
+    /// Writes the records of a job of the log. Turns continue until its sync ends.
+    fn begin_logging(&mut self, n: usize, job: LogJob) -> Result<(), Box<dyn Error>> {
         let Node { state: State::Running(process), directory, slow_disk, .. } = &mut self.nodes[n] else {
             return Ok(());
         };
-        let written = process.node.runner.write(now);
-        directory.log_grew_to(process.node.runner.wal().stats().bytes);
-        let (_, syncs) = written?;
-        process.syncing = syncs;
-        if !syncs {
-            return self.end_turn(n, now);
+        let mean = if job.syncs { self.options.sync_us + slow_disk.at(self.time).unwrap_or(0) } else { 20 };
+        for log in directory.written.values_mut() {
+            log.in_job = (log.entries.keys().next_back().copied().unwrap_or_default(), log.term);
         }
-        let slow = slow_disk.at(self.time).unwrap_or(0);
-        let length = self.duration(n, self.options.sync_us + slow);
-        self.after_on(n, length, move |world| {
-            let now = world.nodes[n].clock.now(world.time);
-            if let Err(why) = world.end_turn(n, now) {
-                world.stop(n, &why);
-            }
-        });
+        process.logging_since = Some(self.time);
+        let written = process.log.write(job);
+        directory.log_grew_to(process.log.stats().bytes);
+        written?;
+        let length = self.duration(n, mean);
+        self.after_disk(n, length, move |world| world.end_logging(n));
         self.die_in(n, "K06-write", length);
         Ok(())
+    }
+
+    fn end_logging(&mut self, n: usize) -> Result<(), Box<dyn Error>> {
+        let time = self.time;
+        let process = self.process(n);
+        let took = Millis((time - process.logging_since.unwrap_or(time)) / 1_000);
+        let logged = process.log.sync()?;
+        process.logging_since = None;
+        if let Some(incomplete) = &logged.incomplete {
+            self.violate("I4", format!("n{} misses files that nobody has touched: {incomplete}", n + 1));
+        }
+        if logged.has_synced {
+            self.check_synced(n);
+        }
+        self.control(n, Control::Logged(logged, took));
+        Ok(())
+    }
+
+    /// Plans the end of a step that needs the disk. A hung disk delays it. The node stops if the step fails.
+    fn after_disk(
+        &mut self,
+        n: usize,
+        length: u64,
+        end: impl FnOnce(&mut World) -> Result<(), Box<dyn Error>> + 'static,
+    ) {
+        let hung = self.nodes[n].hung_until.saturating_sub(self.time);
+        self.after_on(n, hung + length, move |world| end(world).unwrap_or_else(|why| world.stop(n, &why)));
     }
 
     /// Draws the time of a step with this mean time.
@@ -102,15 +137,14 @@ impl World {
     }
 
     fn begin_turn(&mut self, n: usize, now: Now) -> Result<(), Box<dyn Error>> {
+        let condition = self.process(n).node.is_tick_due(now).then(|| self.condition(n));
         let options = &self.options;
-        let links = &self.links[n];
-        let ids = &self.ids;
         let State::Running(process) = &mut self.nodes[n].state else { return Ok(()) };
-        if process.node.is_tick_due(now) {
-            process.node.tick(now, |id| ids.get(&id).is_some_and(|other| links[*other].up));
-        }
         while let Some(control) = process.inbox.controls.pop_front() {
-            process.node.take(now, control, |machine| prepare(options, machine), &mut process.jobs)?;
+            process.node.take(now, control, |machine| prepare(options, machine), &mut process.jobs);
+        }
+        if let Some(condition) = &condition {
+            process.node.tick(now, condition);
         }
         while let Some((shard, message)) = process.inbox.messages.pop_front() {
             process.node.runner.on_event(now, replica::Event::Message { shard, message });
@@ -131,6 +165,10 @@ impl World {
         };
         let begun = process.node.runner.begin(now, seed, &mut process.jobs);
         begun.map_err(|halt| self.halt(n, halt))?;
+        self.note_writes(n);
+        if let Some(job) = self.process(n).node.runner.write(now) {
+            self.begin_logging(n, job)?;
+        }
         self.swap(n);
         let process = self.process(n);
         let effects = &mut process.node.runner.effects;
@@ -139,6 +177,7 @@ impl World {
         let replies = take(&mut effects.replies);
         let messages = take(&mut effects.messages);
         let mut members_changed = false;
+        let mut has_stepped = false;
         let mut early = Vec::new();
         for transition in take(&mut effects.transitions) {
             match transition {
@@ -147,13 +186,14 @@ impl World {
                     process.inbox.routes.insert(shard, leader);
                 }
                 Transition::Members { .. } => members_changed = true,
+                Transition::Stepped { .. } => has_stepped = true,
                 Transition::Group { shard, group_event: GroupEvent { term, event_kind: EventKind::Won(won), .. } } => {
                     early.extend(won.is_early.then_some((shard, term)));
                 }
                 _ => {}
             }
         }
-        self.reach_if(&[(!early.is_empty(), "elected-early")]);
+        self.reach_if(&[(!early.is_empty(), "elected-early"), (has_stepped, "deletion-postponed")]);
         self.observed.early.extend(early);
         if members_changed {
             self.forget_staged(n);
@@ -162,8 +202,11 @@ impl World {
                 self.reset(other, n);
             }
         }
-        self.note_writes(n);
         self.check_process(n);
+        if condition.is_some() {
+            self.check_hung(n);
+            self.report_if_due(n);
+        }
         for (caller, reply) in replies {
             self.on_reply(n, &caller, reply);
         }
@@ -194,6 +237,7 @@ impl World {
                 Write::Entry(shard, entry) => {
                     let log = directory.log(*shard);
                     log.proven_index = log.proven_index.min(entry.index.0 - 1);
+                    log.in_job.0 = log.in_job.0.min(entry.index.0 - 1);
                     log.entries.split_off(&entry.index.0);
                     log.entries.insert(entry.index.0, (entry.clone(), false));
                 }
@@ -201,26 +245,11 @@ impl World {
                 Write::Restart(shard, index, _) => {
                     let log = directory.log(*shard);
                     log.entries.clear();
+                    log.in_job.0 = 0;
                     log.checkpoint = index.0;
                 }
             }
         }
-    }
-
-    fn end_turn(&mut self, n: usize, now: Now) -> Result<(), Box<dyn Error>> {
-        let syncs = take(&mut self.process(n).syncing);
-        let messages = self.process(n).node.runner.keep(now)?;
-        if syncs {
-            self.check_synced(n);
-        }
-        self.send_messages(n, messages);
-        let process = self.process(n);
-        process.node.runner.checkpoint(now, false, &mut process.jobs);
-        for event in process.inbox.take_signalled() {
-            event(self);
-        }
-        self.begin_job(n);
-        self.rest(n)
     }
 
     /// Plans the next turn.
@@ -238,10 +267,12 @@ impl World {
             return Ok(());
         };
         process.turns_without_sleep = 0;
-        let settled = process.node.runner.settle();
-        let log_bytes = process.node.runner.wal().stats().bytes;
-        self.nodes[n].directory.log_grew_to(log_bytes);
-        settled?;
+        if process.logging_since.is_none() {
+            let settled = process.log.settle();
+            let log_bytes = process.log.stats().bytes;
+            self.nodes[n].directory.log_grew_to(log_bytes);
+            settled?;
+        }
         // Clocks have whole milliseconds and drift by up to 1 %. A turn that is too early only sleeps again.
         self.turn_by(n, time + 100 + (wakeup - now.mono).0 * 1_010);
         Ok(())
@@ -265,12 +296,11 @@ impl World {
         };
         process.jobs.running = Some(step);
         let length = self.duration(n, mean);
-        self.after_on(n, length, move |world| match world.do_job(n) {
-            Ok(()) => {
-                world.begin_job(n);
-                world.wake(n);
-            }
-            Err(why) => world.stop(n, &why),
+        self.after_disk(n, length, move |world| {
+            world.do_job(n)?;
+            world.begin_job(n);
+            world.wake(n);
+            Ok(())
         });
         self.die_in(n, step, length);
     }
@@ -314,7 +344,8 @@ impl World {
                 if log.entries.get(&index).is_some_and(|(entry, _)| entry.term != term) {
                     log.entries.clear();
                 }
-                self.reach_if(&[(differs, "K05")]);
+                let is_rebuilt = directory.rotten.remove(&shard);
+                self.reach_if(&[(differs, "K05"), (is_rebuilt, "rebuilt")]);
                 (Control::Installed(shard, Box::new(machine)), "installed")
             }
             Job::Restore(_, swap) => {
@@ -323,11 +354,12 @@ impl World {
                 let mut staged = stage(&part)?;
                 let machine = load(ShardInfo { shard: swap.shard, incarnation: swap.id.incarnation }, &mut staged)?;
                 directory.checkpoint(swap.shard).install(staged)?;
+                directory.rotten.remove(&swap.shard);
                 let log = directory.log(swap.shard);
                 log.checkpoint = log.checkpoint.max(swap.index.0);
                 (Control::Restored(swap.shard, Box::new(machine), Box::new(members)), "swapped")
             }
-            Job::MakeSpare(job) => (Control::Spare(job.run()?), "spare"),
+            Job::MakeSpare(job) => (Control::Spare(job()?), "spare"),
         };
         self.control(n, control);
         self.reach(mark);

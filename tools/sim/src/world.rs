@@ -47,6 +47,10 @@ pub(crate) struct Faults {
     pub(crate) rng: SplitMix,
     /// Members that are being removed. Some groups may still count their votes.
     pub(crate) leaving: BTreeSet<u64>,
+    /// The node whose clock is wrong by far.
+    pub(crate) wrong_clock: Option<usize>,
+    /// Sum of the other jumps of wall clocks into the future, in ms. They may hit a majority.
+    pub(crate) jumped: u64,
 }
 
 /// See the module's documentation. Times are in µs.
@@ -114,7 +118,12 @@ impl World {
             observed: Observations::default(),
             requests: BTreeMap::new(),
             clients: Clients::new(seed, &options),
-            faults: Faults { rng: SplitMix::new(mix_all(&[seed, 3])), leaving: BTreeSet::new() },
+            faults: Faults {
+                rng: SplitMix::new(mix_all(&[seed, 3])),
+                leaving: BTreeSet::new(),
+                wrong_clock: None,
+                jumped: 0,
+            },
             names: Names::default(),
             lines: Vec::new(),
             violation: None,

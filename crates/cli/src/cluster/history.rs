@@ -6,6 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 
 use crate::cluster::json::{parse, text};
+use crate::cluster::time::reset_time;
 use crate::cluster::timeline::draw_all;
 use crate::output;
 use crate::output::table::columns_from;
@@ -23,6 +24,9 @@ pub(crate) enum ClusterCommand {
     /// Draw a timeline of each election.
     #[command(after_help = "Example:\n  codeq cluster timeline --last 1")]
     Timeline(HistoryArgs),
+    /// Set the cluster's time to that of most voters, after wrong clocks have moved it. Correct the clocks first.
+    #[command(after_help = "Example:\n  codeq cluster reset-time")]
+    ResetTime(EndpointArgs),
 }
 
 #[derive(Args)]
@@ -66,9 +70,10 @@ enum OutputFormat {
     Json,
 }
 
-/// Prints the history of a cluster.
+/// Runs a command of `codeq cluster`.
 pub(crate) fn cluster(command: &ClusterCommand) -> ExitCode {
     match command {
+        ClusterCommand::ResetTime(endpoint) => reset_time(endpoint),
         ClusterCommand::Events(args) if args.follow => args.follow("/cluster/events", |event| vec![line(event)]),
         ClusterCommand::Elections(args) if args.follow => {
             let mut is_first = true;

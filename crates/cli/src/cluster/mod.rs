@@ -24,6 +24,7 @@ pub(crate) mod membership;
 pub(crate) mod monitor;
 pub(crate) mod snapshot;
 pub(crate) mod status;
+mod time;
 mod timeline;
 pub(crate) mod token;
 pub(crate) mod wait;

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt::{self, Write as _};
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write as _};
 use std::sync::Arc;
 
 use config::{LogFormat, LogSettings};
@@ -22,7 +22,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Layer, reload};
 
 use crate::output;
-use crate::output::escape::escaped_line;
+use crate::output::escape::{escaped, escaped_line};
 
 /// The log of this process.
 #[derive(Clone)]
@@ -33,6 +33,8 @@ pub(crate) struct Log {
     is_brief: bool,
     /// Replaces the filter.
     set: Arc<dyn Fn(Targets) -> Result<(), String> + Send + Sync>,
+    /// Queues a line for standard error.
+    put: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
 impl Log {
@@ -42,7 +44,8 @@ impl Log {
         let format = settings.format.unwrap_or(if is_terminal { LogFormat::Text } else { LogFormat::Json });
         let filter = filter(settings, is_terminal);
         let registry = tracing_subscriber::registry().with(MonitorLayer.with_filter(MonitorFilter));
-        let layer = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        let writer = observe::log_output::start();
+        let layer = tracing_subscriber::fmt::layer().with_writer(writer.clone());
         let (filter, handle) = reload::Layer::new(filter);
         match format {
             LogFormat::Text => {
@@ -58,6 +61,8 @@ impl Log {
             is_terminal,
             is_brief,
             set: Arc::new(move |filter| handle.reload(filter).map_err(|error| error.to_string())),
+            // The writer counts a line that it drops, and never fails.
+            put: Arc::new(move |line| drop(writer.clone().write_all(format!("{line}\n").as_bytes()))),
         }
     }
 
@@ -78,7 +83,7 @@ impl Log {
     /// Logs the reason why the process ends.
     pub(crate) fn fatal(&self, why: &impl fmt::Display) {
         match self.format {
-            LogFormat::Text => output::note(&format!("error: {why}")),
+            LogFormat::Text => (self.put)(&escaped(&format!("error: {why}"))),
             LogFormat::Json => tracing::error!(target: "codeq::logs", event = "server.failed", "{why}"),
         }
     }

@@ -92,6 +92,7 @@ fn plan(args: &PlanArgs) -> ExitCode {
             ]
         }));
         output::data(&columns(&rows).join("\n"));
+        survivor.incomplete_log().iter().for_each(|text| output::data(text));
     }
     let named = |number: usize| survivors[number].path().display().to_string();
     match offline::choose(&survivors) {

@@ -1,13 +1,16 @@
-//! Detects connections that work in one direction only, and members whose health reports have stopped.
+//! Detects connections that work in one direction only or not at all, and members whose health reports have stopped.
 
 use std::collections::BTreeMap;
 
 use base::machine::StateMachine;
 use base::{Millis, Mono};
 
+use crate::alarms::Alarm;
+use crate::conditions::members::fresh_reports;
 use crate::events::reminders::{Notification, Reminder};
 use crate::events::{Draft, Level};
 use crate::health::is_late;
+use crate::peer::reporting::announce;
 use crate::state::State;
 use crate::status::Trouble;
 
@@ -42,6 +45,30 @@ impl OneWay {
         }
         self.0.retain(|id, _| text(id).is_some());
         drafts
+    }
+}
+
+/// The members that are running but not present for this node, each with the start of that condition.
+#[derive(Default)]
+pub(super) struct BrokenLinks(BTreeMap<u64, Mono>);
+
+impl BrokenLinks {
+    /// Sets the alarm. A member is running if it has a connection in one direction, or if a third member reaches it.
+    pub(super) fn check<S: StateMachine>(&mut self, state: &State<S>, now: Mono, troubles: &BTreeMap<u64, Trouble>) {
+        let mut missing = state.missing();
+        if !missing.is_empty() {
+            let mut reports = fresh_reports(state);
+            reports.retain(|id, _| missing.iter().all(|missed| missed.id != *id));
+            let is_reached = |id| reports.values().any(|report| report.missing.iter().all(|missed| missed.id != id));
+            missing.retain(|one| matches!(troubles.get(&one.id), Some(Trouble::OneWay(_))) || is_reached(one.id));
+        }
+        self.0.retain(|id, _| missing.iter().any(|missed| missed.id == *id));
+        missing.retain(|missed| now - *self.0.entry(missed.id).or_insert(now) >= LOG_AFTER);
+        let text = missing.first().map(|missed| {
+            let why = if missed.why.is_empty() { "nothing arrives from it" } else { &missed.why };
+            format!("the link with {} is broken ({why}); check the network and its address", state.name(missed.id))
+        });
+        announce(state, Alarm::LinkBroken, text);
     }
 }
 

@@ -1,13 +1,12 @@
 //! Monitors disks: free space on this node and on other members, and the duration of syncs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use base::machine::StateMachine;
-use base::{Millis, Mono};
 use replica::Configuration;
 use storage::space::{Space, keep, release, space, used};
 
@@ -195,45 +194,15 @@ fn lacking(configuration: &Configuration, has_room: &BTreeMap<u64, bool>) -> Opt
     (!suffices).then_some(lacking)
 }
 
-/// The members with a full disk, according to the last health report of each, however old.
-pub(crate) fn full_disks<S: StateMachine>(state: &State<S>) -> BTreeSet<u64> {
-    let own = state.alarms.is_raised(AlarmKind::SpaceCritical).then_some(state.me);
-    let is_full = |report: &Report| report.has(AlarmKind::SpaceCritical);
-    state.reports().into_iter().filter(|(_, (_, report))| is_full(report)).map(|(id, _)| id).chain(own).collect()
-}
-
 /// Whether this member stops storing new entries when its disk is full: the other members must form a quorum.
 pub(crate) fn steps_back<S: StateMachine>(state: &State<S>) -> bool {
     others_suffice(&state.members().configuration, &state.reports(), state.peers.health_interval)
 }
 
-/// Longest duration of a normal sync.
-pub(crate) const SYNC_MAX: Millis = Millis(1_000);
-
-/// Time with only slow syncs after which the disk counts as slow.
-const SLOW_MAX: Millis = Millis(5_000);
-
-/// Detects a slow disk from the duration of its syncs.
-#[derive(Debug, Default)]
-pub(crate) struct Slowness {
-    /// Start of the first of the current series of slow syncs.
-    since: Option<Mono>,
-}
-
-impl Slowness {
-    /// Records a sync that started at `begun` and took `took`. Returns whether the disk is slow.
-    pub(crate) fn on_sync(&mut self, begun: Mono, took: Millis) -> bool {
-        if took <= SYNC_MAX {
-            self.since = None;
-            return false;
-        }
-        let since = *self.since.get_or_insert(begun);
-        begun + took - since >= SLOW_MAX
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use base::Millis;
+
     use super::*;
 
     /// Goal: an alarm is raised below the limit and cleared at 2 % above it. A limit of 0 raises no alarm.
@@ -298,14 +267,5 @@ mod tests {
         let low = Report { alarms: vec![(AlarmKind::SpaceLow, String::new(), Millis(0))], ..Report::default() };
         let has_room = rooms([2, 3].into_iter(), &BTreeMap::from([(3, low)]));
         assert_eq!(has_room, BTreeMap::from([(2, true), (3, false)]));
-    }
-
-    /// Goal: a disk counts as slow after five seconds of slow syncs. A fast sync restarts the time.
-    #[test]
-    fn a_disk_is_slow_when_all_syncs_are() {
-        let mut slowness = Slowness::default();
-        let mut at = |begun: u64, took: u64| slowness.on_sync(Mono(begun), Millis(took));
-        assert_eq!([at(0, 1_500), at(1_500, 10), at(2_000, 2_000), at(4_000, 2_900)], [false; 4]);
-        assert!(at(6_900, 1_100) && !at(9_000, 3));
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use base::machine::StateMachine;
 use base::{Incarnation, Index, Millis, Mono, ShardId, Term};
 use replica::leadership::RECORDS;
+use replica::time::SKEW_MAX;
 use replica::{Members, Progress, Role};
 
 use crate::alarms::AlarmKind;
@@ -24,9 +25,6 @@ const JOINING_MAX: Millis = Millis(5_000);
 
 /// Time after which a learner that is not promoted raises an alarm.
 const LEARNING_MAX: Millis = Millis(300_000);
-
-/// Largest clock difference that is not reported.
-const SKEW_MAX: Millis = Millis(1_000);
 
 /// A group that this node leads.
 #[derive(Clone, Debug)]
@@ -273,7 +271,7 @@ pub(super) fn judge_as_leader<S: StateMachine>(state: &State<S>, learners: &mut 
     let now = state.clock.now().mono;
     if state.routes.leader(RECORDS) != state.me {
         learners.clear();
-        for kind in [AlarmKind::ClockSkew, AlarmKind::VersionMix, AlarmKind::LearnerStuck] {
+        for kind in [AlarmKind::VersionMix, AlarmKind::LearnerStuck] {
             state.alarms.set(kind, None, now, &state.events);
         }
         return;
@@ -285,10 +283,6 @@ pub(super) fn judge_as_leader<S: StateMachine>(state: &State<S>, learners: &mut 
     let mixed =
         other.map(|(id, report)| format!("{} runs version {}, the leader runs {BUILD}", name(*id), report.build));
     state.alarms.set(AlarmKind::VersionMix, mixed, now, &state.events);
-    let skewed =
-        state.skews().into_iter().find(|(id, ahead)| reports.contains_key(id) && ahead.unsigned_abs() > SKEW_MAX.0);
-    let skewed = skewed.map(|(id, ahead)| format!("the clock of {} is {} the leader's", name(id), differs(ahead)));
-    state.alarms.set(AlarmKind::ClockSkew, skewed, now, &state.events);
     let learning = |id: &u64| members.configuration.learners.contains(id) && !members.is_demoted(*id);
     learners.retain(|id, _| learning(id));
     for id in members.configuration.learners.iter().filter(|id| learning(id)) {

@@ -40,6 +40,7 @@ impl Memory {
 /// Raises or clears the alarms for memory, and reports a change to the other members at once.
 pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     let now = state.clock.now().mono;
+    state.memory_used.store(memory.used, Ordering::Relaxed);
     state.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
     let mut has_changed = false;
     for (alarm, percent, effect) in [

@@ -18,7 +18,7 @@ use base::machine::StateMachine;
 use tokio::time::interval;
 
 use crate::alarms::AlarmKind;
-use crate::conditions::contacts::{OneWay, log_silent};
+use crate::conditions::contacts::{BrokenLinks, OneWay, log_silent};
 use crate::conditions::disk::{SpaceLimits, Syncs, check_disk, wait_for_check, who_lacks_room};
 use crate::conditions::members::{ClusterSample, judge_as_leader};
 use crate::peer::reporting::{report_changes, report_to_all};
@@ -38,6 +38,7 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
     let mut look = interval(POLL_INTERVAL);
     let mut silent = BTreeMap::new();
     let mut one_way = OneWay::default();
+    let mut broken = BrokenLinks::default();
     let mut status = state.status.subscribe();
     let mut members = members::MemberMonitor::default();
     loop {
@@ -56,7 +57,9 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
         } else {
             report_changes(&state);
         }
-        let mut drafts = one_way.check(now, &state.own_troubles(now), |id| state.name(id));
+        let troubles = state.own_troubles(now);
+        broken.check(&state, now, &troubles);
+        let mut drafts = one_way.check(now, &troubles, |id| state.name(id));
         if is_due {
             log_silent(&state, now, &mut silent);
         } else if state.status.borrow().stage == Stage::Running {

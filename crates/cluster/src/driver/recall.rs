@@ -6,7 +6,6 @@ use base::machine::StateMachine;
 use replica::leadership::RECORDS;
 use replica::recall::{Recall, Verdict};
 use replica::{Event, Node, Now, Unavailable};
-use storage::disk::Disk;
 
 use crate::events::{Draft, Level};
 use crate::replies::ReplyTo;
@@ -28,10 +27,10 @@ pub(super) struct Recalled {
 impl Recalled {
     /// Returns the other cluster if this node must join it now: no client has stored data here, and no request is in
     /// progress.
-    pub(super) fn follow<S: StateMachine, D: Disk>(
+    pub(super) fn follow<S: StateMachine>(
         &mut self,
         now: Now,
-        node: &mut Node<S, ReplyTo<S>, D>,
+        node: &mut Node<S, ReplyTo<S>>,
         state: &State<S>,
     ) -> Option<Recall> {
         let recall = self.heard.take().filter(|_| self.halted.is_none())?;
@@ -71,7 +70,7 @@ impl Recalled {
 }
 
 /// Whether no client has ever stored anything in this node's cluster.
-fn is_untouched<S: StateMachine, D: Disk>(node: &Node<S, ReplyTo<S>, D>) -> bool {
+fn is_untouched<S: StateMachine>(node: &Node<S, ReplyTo<S>>) -> bool {
     let replica = &node.runner.replica;
     let shards = replica.shards();
     replica.members(RECORDS).tokens().iter().next().is_none()
@@ -79,7 +78,7 @@ fn is_untouched<S: StateMachine, D: Disk>(node: &Node<S, ReplyTo<S>, D>) -> bool
 }
 
 /// Whether all accepted requests are applied.
-fn is_settled<S: StateMachine, D: Disk>(node: &Node<S, ReplyTo<S>, D>) -> bool {
+fn is_settled<S: StateMachine>(node: &Node<S, ReplyTo<S>>) -> bool {
     let is_applied = |shard: &replica::ShardStatus| shard.applied == shard.consensus.last;
     node.runner.replica.is_idle() && node.runner.replica.status().iter().all(is_applied)
 }

@@ -5,16 +5,15 @@ use std::time::Duration;
 use base::machine::StateMachine;
 use base::{Incarnation, Index, Millis, ShardId, Term};
 use replica::leadership::RECORDS;
+use replica::triage::SYNC_MAX;
 use replica::{Election, Event, EventKind, GroupEvent, Members, Now, Role};
-use storage::disk::Disk;
 
-use crate::conditions::disk::SYNC_MAX;
 use crate::driver::{Driver, HandingOver};
 use crate::events::members::changes;
 use crate::events::raft::{EventContext, configuration, handed_over, why};
 use crate::events::{Draft, Level, role_name};
 
-impl<S: StateMachine, D: Disk> Driver<S, D> {
+impl<S: StateMachine> Driver<S> {
     /// Why this node transfers the leadership of a group, or would do so now.
     fn reason(&self, now: Now, shard: ShardId) -> &'static str {
         let records = self.node.runner.replica.members(RECORDS);

@@ -35,7 +35,7 @@ use serde::Serialize;
 
 use crate::alarms::AlarmKind;
 use crate::handle::Handle;
-use crate::health::{LAG_MAX, others_suffice};
+use crate::health::{LAG_MAX, TURN_MAX, others_suffice};
 pub use crate::http::answers::HttpAnswer;
 pub use crate::http::elections::{
     ElectionView, ElectionsView, EventView, TimelineView, ToldView, VoteView, event_json,
@@ -64,7 +64,7 @@ pub fn answer(
 ) -> Option<HttpAnswer> {
     match path {
         "/healthz" => return Some(HttpAnswer::plain(200, "ok")),
-        "/livez" => return Some(live(&inspection.stage, inspection.last_turn)),
+        "/livez" => return Some(liveness(inspection)),
         _ => {}
     }
     let Some(rest) = path.strip_prefix("/readyz") else { return get(path, inspection, lease) };
@@ -103,9 +103,11 @@ pub async fn status_of_all<S: StateMachine>(handle: &Handle<S>, lease: Millis) -
     HttpAnswer { missing, ..HttpAnswer::json(200, &StatusOfAllView(pages)) }
 }
 
-/// Longest time between two iterations of the main loop. A longer pause means that the disk does not respond or the
-/// machine is frozen.
-const TURN_MAX: Millis = Millis(2_000);
+/// Answers `/livez` like [`live`], and with 503 while the disk does not respond.
+pub fn liveness(inspection: &Inspection) -> HttpAnswer {
+    let hung = inspection.hung_disk(inspection.id).map(|text| HttpAnswer::plain(503, text.clone()));
+    hung.unwrap_or_else(|| live(&inspection.stage, inspection.last_turn))
+}
 
 /// Answers `/livez`: 200 if the main loop runs and the storage has not failed. Leadership has no influence.
 /// `last_turn`: time since the last iteration of the main loop.
@@ -260,6 +262,7 @@ pub fn checks(inspection: &Inspection, draining: bool) -> Vec<Check> {
         Stage::Stopped => Some("the node has stopped".into()),
         Stage::Unjoined(_) | Stage::Running | Stage::Draining => steps_back(inspection)
             .then(|| "disk full; this member accepts no new log entries".into())
+            .or_else(|| inspection.hung_disk(inspection.id).cloned())
             .or_else(|| inspection.avoidable_damage()),
     };
     let draining = (draining || inspection.stage == Stage::Draining).then(|| "the server is shutting down".into());
@@ -284,6 +287,8 @@ pub fn checks(inspection: &Inspection, draining: bool) -> Vec<Check> {
         unreached.map(|shard| shard.shard.to_string()).collect(),
         "leader unreachable or not yet accepting writes in shard",
     );
+    let apart = |id| format!("no contact with {} yet, although the leader reaches it", inspection.name_of(id));
+    let contact = contact.or_else(|| inspection.never_reached().map(apart));
     // While a member catches up, its own commit index is too low to show the lag. The health reports of other members
     // show it.
     let lacks = |shard: &ShardStatus| inspection.known(shard.shard).saturating_sub(shard.applied.0);

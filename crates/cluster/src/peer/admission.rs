@@ -84,8 +84,7 @@ pub(crate) async fn admit<S: StateMachine>(
     if members.get(newcomer.id).is_some() {
         return Ok(cluster);
     }
-    let admission =
-        Joining { token: asked.token.map(|(id, _)| id), at: state.clock.now().wall, replica: asked.replica };
+    let admission = Joining { token: asked.token.map(|(id, _)| id), at: state.time(), replica: asked.replica };
     check_token(&members, asked, &admission, hellos)?;
     let changes = judge(&state.peers, &members, &newcomer, asked.token.is_some(), state.is_up())?;
     let (sender, reply) = oneshot::channel();

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use base::Mono;
 use base::codec::{Malformed, Reader};
 use base::machine::StateMachine;
+use base::{Millis, Mono};
 use bytes::Bytes;
 use replica::transfer::Receipt;
 use replica::{Event, Member, NodeControl, Reply, Unavailable};
@@ -45,8 +45,8 @@ const FIND_LAST: Duration = Duration::from_secs(10);
 const PING_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
-/// After this silence, clients stop waiting for a former leader once another member leads.
-const SILENCE_OF_A_LEADER_MAX: Duration = Duration::from_secs(1);
+/// Longest time for which clients wait for a former leader. One that is well answers within a round trip and a sync.
+const FORMER_LEADER_MAX: Millis = Millis(1_000);
 
 /// Keeps a connection to every other member.
 pub(super) async fn dial_members<S: StateMachine>(state: Arc<State<S>>) {
@@ -278,25 +278,26 @@ async fn talk<S: StateMachine>(
     tokio::select! {
         ended = receive => ended,
         ended = send(link, started) => ended,
-        never = give_up_silent(state, link, &answered) => never,
+        never = give_up_former(state, link, &answered) => never,
     }
 }
 
-/// Answers `Unknown` to clients whose requests were sent to a member that has been silent on this connection and no
-/// longer leads their shard. The member may be paused or cut off for a long time, while the clients can continue with
-/// the new leader. Frames on the member's own connection do not count, because the member may not receive anything.
-async fn give_up_silent<S: StateMachine>(state: &State<S>, link: &Link<S>, answered: &AtomicU64) -> ! {
+/// Answers `Unknown` to clients whose requests were sent to a member that no longer leads their shard, and is late with
+/// its answers. It may be paused, cut off or hung for a long time, while the clients can continue with the new leader.
+async fn give_up_former<S: StateMachine>(state: &State<S>, link: &Link<S>, answered: &AtomicU64) -> ! {
+    let election_timeout = Millis(state.contact_max.0 / 2);
+    let patience = election_timeout.min(FORMER_LEADER_MAX);
     let mut look = interval(PING_INTERVAL);
     loop {
         look.tick().await;
-        let silent_for =
-            Duration::from_millis(state.clock.monotonic().0.saturating_sub(answered.load(Ordering::Relaxed)));
-        if silent_for < SILENCE_OF_A_LEADER_MAX {
-            continue;
-        }
+        let now = state.clock.monotonic();
+        let is_silent = now - Mono(answered.load(Ordering::Relaxed)) >= FORMER_LEADER_MAX;
         let routes = &state.routes;
-        let given_up = link.give_up(|shard| ![0, link.id].contains(&routes.leader(shard)));
-        state.refuse(given_up.into_iter().map(|client| (client, Unavailable::Unknown)));
+        let is_late = |shard| is_silent || now - routes.since(shard) >= patience;
+        let given_up = link.give_up(|shard| ![0, link.id].contains(&routes.leader(shard)) && is_late(shard));
+        if !given_up.is_empty() {
+            state.refuse(given_up.into_iter().map(|client| (client, Unavailable::Unknown)));
+        }
     }
 }
 

@@ -12,7 +12,6 @@ use base::machine::StateMachine;
 use base::{Millis, Mono, ShardId};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use replica::observations::Findings;
 use replica::transfer::Receipt;
 use replica::whereabouts::Whereabouts;
 use replica::{Member, Message, Operations, Unavailable};
@@ -21,7 +20,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::actions::{Action, Actor, Done, Refused, decode_outcome};
-use crate::health::{Report, Urgent};
+use crate::health::{Diagnosis, Report, Urgent};
 use crate::peer::outgoing::{Outbox, SocketWriter};
 use crate::peer::requests::{RequestKind, Waiting};
 use crate::peer::since::ALWAYS;
@@ -402,12 +401,12 @@ impl<S: StateMachine> Link<S> {
     }
 
     /// Queues a health report, if the member can be reached.
-    pub(crate) fn put_report(&self, report: &Report, findings: &Findings) {
+    pub(crate) fn put_report(&self, report: &Report, diagnosis: &Diagnosis) {
         if self.is_up() {
             // Both steps under one lock: `reported` must describe the report that is sent last.
             let mut reported = self.reported.lock();
-            *reported = (Urgent::new(&report.missing, &findings.behind), self.version());
-            self.outbox().report = Some(report.encode(findings, reported.1.unwrap_or(ALWAYS)));
+            *reported = (Urgent::new(&report.missing, &diagnosis.findings.behind), self.version());
+            self.outbox().report = Some(report.encode(diagnosis, reported.1.unwrap_or(ALWAYS)));
             self.wake.notify_one();
         }
     }

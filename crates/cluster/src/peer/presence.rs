@@ -6,7 +6,7 @@
 //! others never arrive. A node knows its own connections; the leader's health reports list the members that the leader
 //! cannot reach.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::machine::StateMachine;
 use base::{Millis, Mono};
@@ -39,7 +39,14 @@ impl<S: StateMachine> State<S> {
     /// Whether a change of the members or of the leader may rely on a member. One that has died stays present for a
     /// moment after its connection has ended.
     pub(crate) fn is_available(&self, id: u64) -> bool {
-        self.is_present(id) && (id == self.me || self.contacts().get(&id).is_some_and(|contact| contact.connected))
+        let is_connected = || id == self.me || self.contacts().get(&id).is_some_and(|contact| contact.connected);
+        self.is_present(id) && is_connected() && !self.is_hung(id)
+    }
+
+    /// The other members that are present and connected.
+    pub(crate) fn present(&self) -> BTreeSet<u64> {
+        let is_present = |contact: &Contact| contact.connected && contact.is_present(self.contact_max);
+        self.contacts().into_iter().filter(|(_, contact)| is_present(contact)).map(|(id, _)| id).collect()
     }
 
     /// Lets the groups that a member leads elect another leader, if the member has closed all connections.

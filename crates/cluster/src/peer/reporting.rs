@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use base::machine::StateMachine;
 use base::{Mono, Term};
 
+use crate::alarms::Alarm;
 use crate::health::{Report, Urgent};
 use crate::peer::links::Link;
 use crate::peer::wire::PROTOCOL;
@@ -39,18 +40,25 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
 
 /// Sends this node's health report to one member.
 pub(crate) fn report_to<S: StateMachine>(state: &State<S>, link: &Link<S>) {
-    link.put_report(&report(state), &state.findings());
+    link.put_report(&report(state), &state.diagnosis());
 }
 
 /// Sends this node's health report to every connected member.
 pub(crate) fn report_to_all<S: StateMachine>(state: &State<S>) {
     let report = report(state);
-    let findings = state.findings();
-    state.links.all().iter().for_each(|link| link.put_report(&report, &findings));
+    let diagnosis = state.diagnosis();
+    state.links.all().iter().for_each(|link| link.put_report(&report, &diagnosis));
 }
 
 /// Sends this node's health report to the members whose last one is outdated in an [`Urgent`] part.
 pub(crate) fn report_changes<S: StateMachine>(state: &State<S>) {
-    let urgent = Urgent::new(&state.missing(), &state.findings().behind);
+    let urgent = Urgent::new(&state.missing(), &state.diagnosis().findings.behind);
     state.links.all().iter().filter(|link| link.lacks_report(&urgent)).for_each(|link| report_to(state, link));
+}
+
+/// Raises an alarm of this node, or clears it if there is no `text`. Tells the other members about a change at once.
+pub(crate) fn announce<S: StateMachine>(state: &State<S>, alarm: impl Into<Alarm>, text: Option<String>) {
+    if state.alarms.set(alarm, text, state.clock.monotonic(), &state.events) {
+        report_to_all(state);
+    }
 }

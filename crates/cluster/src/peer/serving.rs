@@ -284,12 +284,12 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
 }
 
 fn take_report<S: StateMachine>(state: &State<S>, from: u64, body: &[u8]) -> Result<(), Failure> {
-    let (report, findings) = Report::decode(body)?;
+    let (report, diagnosis) = Report::decode(body)?;
     let version = parse(&report.build);
     if let Some(receive) = state.on_notes.get() {
         receive(&report.notes);
     }
-    state.on_report(from, report, findings);
+    state.on_report(from, report, diagnosis);
     if let Some(link) = state.links.get(from) {
         link.on_reported(version);
     }

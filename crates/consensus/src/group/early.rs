@@ -43,7 +43,7 @@ impl Group {
     }
 
     fn is_eligible(&self) -> bool {
-        self.node.raft.promotable() && !self.out && !self.is_installing()
+        self.node.raft.promotable() && !self.out && !self.must_not_campaign()
     }
 
     /// Begins or repeats the pre-vote during a vacancy. A member that had not noticed the vacancy has ignored it.

@@ -7,5 +7,6 @@ pub(crate) mod history;
 pub(crate) mod members;
 pub(crate) mod page;
 pub(crate) mod status;
+pub(crate) mod time;
 pub(crate) mod tokens;
 pub(crate) mod views;

@@ -51,10 +51,10 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Reports whether the process is alive: its event loop runs, and its storage has not failed. Does not depend on a
-/// leader.
+/// Reports whether the process is alive: its event loop runs, and its storage has not failed or hung. Does not depend
+/// on a leader.
 fn liveness(node: &Node) -> Reply {
-    Reply::from(cluster::http::live(&node.stage(), node.last_turn()))
+    Reply::from(cluster::http::liveness(&node.inspect()))
 }
 
 /// Reports whether this node can serve requests, with one line per check. `only` selects a single check.

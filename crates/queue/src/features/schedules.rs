@@ -130,6 +130,18 @@ impl Schedules {
         Ok(Outcome::Done)
     }
 
+    /// Lets the schedules that a clock has moved into the future continue from now. A leader finds their next slots.
+    pub(crate) fn on_time_reset(&mut self, ctx: &mut Context<'_>) {
+        let now = ctx.clocks.schedule;
+        let is_ahead = |schedule: &TaskSchedule| schedule.next.due().is_some_and(|time| time > now);
+        let ahead: Vec<u64> = self.all.iter().filter(|(_, schedule)| is_ahead(schedule)).map(|(row, _)| *row).collect();
+        for row in ahead {
+            let schedule = self.take(row);
+            self.put_schedule(row, TaskSchedule { next: Next::After(now), ..schedule }, ctx.index);
+        }
+        ctx.signal(Signal::Schedules);
+    }
+
     /// Stores a changed schedule under a new version.
     fn put_schedule(&mut self, row: u64, schedule: TaskSchedule, entry: Index) {
         let version = TaskKey::new(entry, 0).0.max(schedule.version + 1);

@@ -64,6 +64,8 @@ const LOG: u8 = 38;
 const SCHEDULE: u8 = 40;
 const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
+const POSTPONE_DELETION: u8 = 43;
+const RESET_TIME: u8 = 44;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -280,7 +282,17 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(CONFIGURE);
             policy.encode(bytes);
         }
+        Op::PostponeDeletion(by) => {
+            bytes.put_u8(POSTPONE_DELETION);
+            bytes.put_varint(by.0);
+        }
+        Op::ResetTime => bytes.put_u8(RESET_TIME),
     }
+}
+
+/// Returns whether an encoded operation is [`Op::ResetTime`].
+pub(crate) fn resets_time(bytes: &[u8]) -> bool {
+    bytes == [RESET_TIME]
 }
 
 /// Decodes the output of [`encode`].
@@ -390,6 +402,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         BATCH => Op::Batch(BatchOp::decode(r)?),
         OUTBOX => Op::Outbox(OutboxOp::decode(r)?),
         CONFIGURE => Op::Configure(Policy::decode(r)?),
+        POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
+        RESET_TIME => Op::ResetTime,
         _ => return Err(Malformed),
     };
     reader.finish()?;
@@ -431,7 +445,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {
-        CONFIGURE | OUTBOX => return None,
+        CONFIGURE | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };
             return Some(resend.tenant);

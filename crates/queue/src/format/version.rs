@@ -28,8 +28,11 @@ pub const V0_3: Version = (0, 3);
 /// Version 0.4.
 pub const V0_4: Version = (0, 4);
 
+/// Version 0.5.
+pub const V0_5: Version = (0, 5);
+
 /// The version that can apply every operation.
-pub const NEWEST: Version = V0_4;
+pub const NEWEST: Version = V0_5;
 
 /// Returns the latest of the versions whose fields are set.
 fn latest<const N: usize>(fields: [(bool, Version); N]) -> Version {
@@ -67,6 +70,7 @@ impl Op<'_> {
             | Op::ReportWithDetails { .. }
             | Op::SetQuota { .. }
             | Op::DeleteQueue { .. } => V0_4,
+            Op::PostponeDeletion(_) | Op::ResetTime => V0_5,
             Op::Create(create) => create.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),

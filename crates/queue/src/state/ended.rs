@@ -20,10 +20,11 @@ pub(crate) struct Slice {
     pub(crate) table: TableId,
     /// From this time on, no further task enters the slice.
     pub(crate) closes: ScheduleTime,
-    /// When the slice is deleted, for tasks of queues with a retention time of their own. `closes` then has the same
-    /// value.
+    /// When the slice is deleted, for tasks of queues with a retention time of their own, and after a reset of the
+    /// clock. `closes` is then no earlier.
     pub(crate) drops: Option<ScheduleTime>,
-    /// The end time of the last task with an idempotency key. Such a task is kept until its key expires.
+    /// The end time of the last task with an idempotency key. Such a task is kept until its key expires. A step of the
+    /// schedule clock can set a later time.
     pub(crate) last_keyed: Option<LeaseTime>,
     /// The tasks in the slice that can be redriven.
     pub(crate) redrivable: Vec<u64>,

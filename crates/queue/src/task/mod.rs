@@ -11,7 +11,7 @@
 //! | `queues`, `quotas` | the creation and deletion of queues, and the room of each tenant |
 //! | `ready`, `selection`, `keys` | the order in which workers get tasks |
 //! | `limits`, `tenants`, `paces`, `pause` | what keeps a ready task from starting |
-//! | `idempotency`, `sessions`, `retention` | what outlives a task |
+//! | `idempotency`, `sessions`, `retention`, `time` | what outlives a task, also across steps of the clock |
 //! | `rows`, `save`, `restore` | the checkpoint |
 
 pub(crate) mod context;
@@ -35,3 +35,4 @@ pub(crate) mod selection;
 pub(crate) mod sessions;
 pub(crate) mod store;
 pub(crate) mod tenants;
+pub(crate) mod time;

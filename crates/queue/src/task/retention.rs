@@ -33,7 +33,7 @@ const OWN_SLICES_MAX: usize = 100;
 const SLICE_MIN: Millis = Millis(1_000);
 
 /// Returns the length of the slices of a retention time.
-fn length(kept: Millis) -> Millis {
+pub(super) fn length(kept: Millis) -> Millis {
     Millis(kept.0 / SLICES_PER_RETENTION).max(SLICE_MIN)
 }
 

@@ -209,6 +209,11 @@ pub enum Op<'a> {
     Outbox(OutboxOp<'a>),
     /// Replaces the cluster-wide settings with those of the leader.
     Configure(Policy),
+    /// Delays the deletion of what has ended, because the schedule clock is about to make a step of this length that no
+    /// other node confirms.
+    PostponeDeletion(Millis),
+    /// Sets the schedule clock to that of the entry, even if that is earlier.
+    ResetTime,
 }
 
 /// A worker's request for tasks.
@@ -405,10 +410,11 @@ impl Originator {
             | Op::SetPolicy(_)
             | Op::SetQuota { .. }
             | Op::DeleteQueue { .. }
+            | Op::ResetTime
             | Op::LimitTenant { .. } => Actor::Admin,
             Op::Schedule(op) => op.actor(),
             Op::Batch(op) => op.actor(),
-            Op::Callback(_) | Op::Outbox(_) | Op::Configure(_) => Actor::System,
+            Op::Callback(_) | Op::Outbox(_) | Op::Configure(_) | Op::PostponeDeletion(_) => Actor::System,
         };
         Originator { actor, operation: None }
     }

@@ -198,7 +198,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Callback(op) => !matches!(op, CallbackOp::Resend(_)),
         Op::Schedule(op) => matches!(op, ScheduleOp::Step(_)),
         Op::Batch(op) => !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. }),
-        _ => matches!(op, Op::Configure(_) | Op::Outbox(_)),
+        _ => matches!(op, Op::Configure(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
 
@@ -424,6 +424,8 @@ fn operations() {
         },
         Op::Claim(Claim { instance: "host-7", records_instances: true, ..claim }),
         Op::Log { lease: lease(Credential::Token(token)), offset: Some(300), text: "a line\n" },
+        Op::PostponeDeletion(Millis(864_000_000)),
+        Op::ResetTime,
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {

@@ -9,6 +9,7 @@ use base::{Index, ScheduleTime, Stamps, Term};
 use consensus::Message;
 
 use super::*;
+use crate::time::WallClocks;
 use crate::{Event, Member, Members, Operations, ReplicaConfig, RestoreShard};
 
 const SENDER: ShardId = ShardId(0);
@@ -134,6 +135,9 @@ impl Cluster {
     fn new() -> Cluster {
         let mut cluster =
             Cluster { replicas: (1..=3).map(replica).collect(), under_way: Vec::new(), delayed: Vec::new() };
+        let mut clocks = WallClocks::new(Millis(1_000));
+        (1..=3).for_each(|id| clocks.on_report(id, NOW.mono, NOW.wall));
+        cluster.replicas.iter_mut().for_each(|replica| replica.agree(NOW, &clocks));
         cluster.replicas[LEADER].campaign();
         cluster.settle();
         cluster

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use base::Millis;
 use config::settings::Settings;
+use harness::until;
 use queue::policy::Retention;
 use serde_json::json;
 
@@ -78,5 +79,44 @@ async fn a_restore_keeps_the_retention_of_the_leader() {
     let path = format!("/cluster/snapshot?confirm={}", cluster.as_str().expect("the cluster has an id"));
     server.client().send("PUT", &path, Some(&backup)).await.expect(200);
     assert_eq!(statuses(&server.client(), &ids).await, [200; 4]);
+    server.stop().await;
+}
+
+/// Goal: a single node that starts once with a wrong date deletes nothing, and a reset brings its time back.
+#[tokio::test]
+async fn a_start_with_a_wrong_date_deletes_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Running::start(settings_in(directory.path())).await;
+    let ids = end_tasks(&server.client()).await;
+    server.stop().await;
+
+    let settings = settings_in(directory.path());
+    settings.node.clock.advance(Millis::from_secs(3650 * DAY));
+    let server = Running::start(settings).await;
+    assert_eq!(statuses(&server.client(), &ids).await, [200; 4]);
+    server.stop().await;
+
+    let settings = settings_in(directory.path());
+    let clock = settings.node.clock.clone();
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let alarms = async || client.get("/cluster/alarms").await.expect(200).to_string();
+    until("the alarm", alarms, |alarms| alarms.contains("3650 days ahead")).await;
+    client.send("POST", "/cluster/time/reset", None).await.expect(200);
+    until("the end of the alarm", alarms, |alarms| !alarms.contains("cluster-time")).await;
+    let run_at = api::time::Time((clock.wall() + Millis::from_secs(1800)).0);
+    client.create(json!({"command": "later", "payload": 1, "runAt": run_at})).await;
+    assert_eq!(client.post("/tasks/claim", json!({"commands": ["later"]})).await.status, 204);
+    assert_eq!(statuses(&client, &ids).await, [200; 4]);
+
+    // The tasks are deleted at their usual time.
+    server.stop().await;
+    let settings = settings_in(directory.path());
+    let clock = settings.node.clock.clone();
+    let server = Running::start(settings).await;
+    let client = server.client();
+    assert_eq!(statuses(&client, &ids).await, [200; 4]);
+    clock.advance(Millis::from_secs(60 * DAY));
+    until("the deletion", async || statuses(&client, &ids).await, |statuses| *statuses == [404; 4]).await;
     server.stop().await;
 }

@@ -152,6 +152,7 @@ const ROUTES: &[(Group, &str)] = &[
     (Operator, "POST /cluster/leader/step-down"),
     (Operator, "POST /cluster/leader/transfer"),
     (Operator, "POST /cluster/leave"),
+    (Operator, "POST /cluster/time/reset"),
     (Operator, "POST /cluster/members"),
     (Operator, "DELETE /cluster/members/{node}"),
     (Operator, "POST /cluster/members/{node}/demote"),

@@ -17,10 +17,14 @@
 //!    invalid.
 //! 6. Every segment begins with the hard state of every shard, so older segments can be freed.
 //! 7. After a failed write or sync, the log accepts no further writes.
+//! 8. The [`ExtentFile`] names a segment before its first record is written, and until it is freed.
 
+mod extent;
 mod record;
 mod recover;
 mod writer;
 
+pub(crate) use extent::EXTENT;
+pub use extent::ExtentFile;
 pub use recover::{Recovered, ShardLog, look};
 pub use writer::{Options, Spare, SpareJob, Wal, WalStats};

@@ -6,6 +6,7 @@ use base::{Index, ShardId, Term};
 
 use crate::StorageError;
 use crate::disk::{Disk, DiskFile};
+use crate::wal::extent::{Extent, ExtentFile};
 use crate::wal::record::{
     RECORD_HEADER, SECTOR, SegmentHeader, next_sector, put_entry, put_hard_state, put_mark, put_restart,
 };
@@ -83,6 +84,7 @@ enum Waiting {
 /// The write-ahead log of a node. See the module's documentation.
 pub struct Wal<D: Disk> {
     disk: D,
+    extent: ExtentFile<D>,
     options: Options,
     segments: Vec<Segment>,
     file: D::File,
@@ -111,8 +113,9 @@ impl<D: Disk> Wal<D> {
     /// Opens the log, or creates one. Each call begins a new segment, so that no record is written after a torn tail.
     ///
     /// # Errors
-    /// The disk failed, or the log is damaged.
-    pub fn open(disk: D, options: Options) -> Result<(Wal<D>, Recovered), StorageError> {
+    /// The disk failed, or the log is damaged or incomplete.
+    pub fn open(disk: D, extent: ExtentFile<D>, options: Options) -> Result<(Wal<D>, Recovered), StorageError> {
+        extent.check(&disk)?;
         let (recovered, mut found) = recover(&disk)?;
         // A last segment without records becomes a spare file, and its sequence number is used again.
         let unused = found.pop_if(|last| last.end == 0);
@@ -138,6 +141,8 @@ impl<D: Disk> Wal<D> {
         let sequence = found.last().map_or(1, |last| last.sequence + 1);
         let previous_end = found.last().map_or(0, |last| last.end);
         if let Some(unused) = unused {
+            let ends = found.first().zip(found.last());
+            extent.write(ends.map(|(a, z)| Extent { first: a.sequence, last: z.sequence, last_bytes: z.length }))?;
             let spare = name_of(SPARE_PREFIX, next_spare);
             next_spare += 1;
             disk.rename(&unused.name, &spare)
@@ -155,6 +160,7 @@ impl<D: Disk> Wal<D> {
         let (segment, file) = begin_segment(&disk, &spare, sequence, previous_end)?;
         let mut wal = Wal {
             disk,
+            extent,
             options,
             segments,
             file,
@@ -173,6 +179,8 @@ impl<D: Disk> Wal<D> {
             failed: false,
         };
         wal.segments.push(segment);
+        wal.record_extent(0)?;
+        wal.extent.sync_name()?;
         wal.waiting.extend(wal.all_hard_states());
         wal.flush(true)?;
         Ok((wal, recovered))
@@ -298,11 +306,41 @@ impl<D: Disk> Wal<D> {
         };
         let (segment, file) = begin_segment(&self.disk, &spare, self.sequence() + 1, self.record_end)?;
         self.segments.push(segment);
+        self.record_extent(0)?;
         self.file = file;
         self.end = SECTOR;
         self.record_end = SECTOR;
         self.synced = SECTOR;
         self.mark_due = false;
+        Ok(())
+    }
+
+    /// Records that the log needs its segments, except the first `free` ones.
+    fn record_extent(&self, free: usize) -> Result<(), StorageError> {
+        let last = self.segment();
+        let first = self.segments[free].sequence;
+        self.extent.write(Some(Extent { first, last: last.sequence, last_bytes: last.length }))
+    }
+
+    /// Checks that no other program has deleted or shortened files of the log.
+    ///
+    /// # Errors
+    /// The log is incomplete, or the disk failed.
+    pub fn check_files(&self) -> Result<(), StorageError> {
+        self.extent.check(&self.disk)
+    }
+
+    /// Writes and syncs a sector behind the log, which shows whether the disk of an idle node responds.
+    ///
+    /// # Errors
+    /// The disk failed. All later calls fail too.
+    pub fn probe(&mut self) -> Result<(), StorageError> {
+        self.flush(false)?;
+        let room = (self.segment().length - self.end).min(SECTOR) as usize;
+        let probed = self.file.write_at(&[0; SECTOR as usize][..room], self.end).and_then(|()| self.file.sync());
+        self.failed = probed.is_err();
+        probed.map_err(|cause| StorageError::failed("sync", &self.describe(), cause))?;
+        self.synced = self.end;
         Ok(())
     }
 
@@ -335,6 +373,7 @@ impl<D: Disk> Wal<D> {
         if self.synced == SECTOR {
             self.flush(true)?;
         }
+        self.record_extent(free)?;
         // A file smaller than the last segment is of no use to a log that has grown.
         let recycled = self.options.limit(self.segment().length)..=self.options.segment_bytes;
         for segment in self.segments.drain(..free) {
@@ -363,11 +402,6 @@ impl<D: Disk> Wal<D> {
         let name = name_of(SPARE_PREFIX, self.next_spare);
         self.next_spare += 1;
         Some(SpareJob { disk: self.disk.clone(), name, length: self.next_length() })
-    }
-
-    /// Returns a job that did not run. [`Wal::spare_job`] then offers a new one.
-    pub fn give_back(&mut self, _job: SpareJob<D>) {
-        self.spare_pending = false;
     }
 
     /// Adds the result of a [`SpareJob`].
@@ -434,6 +468,8 @@ fn begin_segment<D: Disk>(
     let file = disk.open(&name).map_err(failed("open"))?;
     let header = SegmentHeader { sequence, previous_end }.encode();
     file.write_at(&header, 0).map_err(failed("write"))?;
+    // The extent records the length, which is not durable if an earlier process failed to sync the spare file.
+    file.write_at(&[0; SECTOR as usize], spare.length - SECTOR).map_err(failed("write"))?;
     file.sync().map_err(failed("sync"))?;
     disk.sync_names().map_err(failed("sync the name of"))?;
     Ok((Segment { sequence, name, length: spare.length, last: BTreeMap::new() }, file))

@@ -95,6 +95,16 @@ pub struct ActionDone {
     pub note: String,
 }
 
+/// The cluster's time was reset.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TimeReset {
+    /// Always true.
+    pub ok: bool,
+    /// The cluster's time now.
+    pub time: crate::time::Time,
+}
+
 /// A node that has become a member.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

@@ -51,6 +51,17 @@ pub(crate) fn run(
     inputs: Option<Inputs>,
     ready: impl FnOnce(&Server),
 ) -> ExitCode {
+    let status = run_logged(configuration, log, inputs, ready);
+    observe::log_output::finish();
+    status
+}
+
+fn run_logged(
+    configuration: &Configuration,
+    log: &Log,
+    inputs: Option<Inputs>,
+    ready: impl FnOnce(&Server),
+) -> ExitCode {
     // Huge pages would increase the memory for an idle stream from 30 to 45 KiB.
     system::disable_huge_pages();
     release_memory_regularly();

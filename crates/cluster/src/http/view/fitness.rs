@@ -1,8 +1,11 @@
-//! Which reachable members the cluster cannot rely on: those that are behind, and those with damaged data. Readiness,
-//! the health of members and the check before a stop all use this module, so they agree.
+//! On which members the cluster can rely. Readiness, the health of members, the fault tolerance and the check before a
+//! stop all use this module, so they agree.
+
+use std::collections::BTreeSet;
 
 use replica::observations::Findings;
 
+use crate::alarms::Alarm;
 use crate::health::{behind, is_late};
 use crate::http::view::inspection::Inspection;
 
@@ -10,7 +13,8 @@ impl Inspection {
     /// Why the member `id` is behind, as the end of a sentence that begins with "the member is". The member knows
     /// whether it has caught up, and the leader of a shard knows whether it needs a snapshot.
     pub fn why_behind(&self, id: u64) -> Option<String> {
-        let own = behind(self.id, &self.stage, &self.shards, &self.members.observed.shards_behind, &self.progress);
+        let shards_behind = &self.members.observed.shards_behind;
+        let own = behind(self.id, &self.stage, self.last_turn, &self.shards, shards_behind, &self.progress);
         let reported =
             self.findings_about(id).flat_map(|(from, findings)| findings.behind.iter().map(move |one| (from, one)));
         let known = own.iter().map(|one| (self.id, one)).chain(reported).filter(|(_, (member, _))| *member == id);
@@ -26,7 +30,53 @@ impl Inspection {
         };
         let connecting =
             || self.members.observed.unreported.contains(&id).then(|| "not connected in both directions".into());
-        is_damaged.then(|| "its data is damaged".into()).or_else(|| self.why_behind(id)).or_else(connecting)
+        let hung = self.hung_disk(id).map(|_| "its disk does not respond".into());
+        let damaged = is_damaged.then(|| "its data is damaged".into());
+        hung.or(damaged).or_else(|| self.why_behind(id)).or_else(connecting)
+    }
+
+    /// The text of a member's alarm for a hung disk.
+    pub(crate) fn hung_disk(&self, id: u64) -> Option<&String> {
+        let alarms = self.members.observed.alarms.get(&id)?;
+        alarms.iter().find(|(name, ..)| *name == Alarm::DiskHung.name()).map(|(_, text, _)| text)
+    }
+
+    /// The pairs of members that are both reachable, but have no working connections with each other. Each pair has
+    /// the lower id first.
+    pub(super) fn broken_links(&self) -> BTreeSet<(u64, u64)> {
+        let reporters = self.current_reporters().filter(|id| self.is_there(*id));
+        let missed = reporters.flat_map(|from| self.reports[&from].1.missing.iter().map(move |to| (from, to.id)));
+        missed.filter(|(_, to)| self.is_there(*to)).map(|(from, to)| (from.min(to), from.max(to))).collect()
+    }
+
+    /// The members that could form a quorum now, without the member `except`: they are fit, and all voters among them
+    /// reach each other.
+    pub(crate) fn reliable(&self, except: Option<u64>) -> BTreeSet<u64> {
+        let members = self.members.iter().map(|member| member.id).chain([self.id]);
+        let mut reliable: BTreeSet<u64> = members.filter(|id| Some(*id) != except && self.is_fit(*id)).collect();
+        let counts = |id: &u64| reliable.contains(id) && !self.members.configuration.learners.contains(id);
+        let mut broken = self.broken_links();
+        broken.retain(|(one, other)| counts(one) && counts(other));
+        let ends = |broken: &BTreeSet<(u64, u64)>| broken.iter().flat_map(|(one, other)| [*one, *other]).collect();
+        // The member with the most broken links goes first.
+        loop {
+            let ends: Vec<u64> = ends(&broken);
+            let Some(worst) = ends.iter().max_by_key(|id| ends.iter().filter(|end| end == id).count()) else {
+                return reliable;
+            };
+            reliable.remove(worst);
+            broken.retain(|(one, other)| one != worst && other != worst);
+        }
+    }
+
+    /// A voter that the leader reaches, but with which this process has never had contact. A restart of the leader
+    /// would then leave the two without a quorum.
+    pub(crate) fn never_reached(&self) -> Option<u64> {
+        let leader =
+            self.current_reporters().find(|id| self.first().is_some_and(|first| first.consensus.leader == *id))?;
+        let is_missed = |id: &u64| self.reports[&leader].1.missing.iter().any(|missing| missing.id == *id);
+        let is_unheard = |id: &u64| *id != self.id && self.contacts.get(id).is_some_and(|one| one.heard.is_none());
+        self.members.configuration.voters.iter().copied().find(|id| is_unheard(id) && !is_missed(id))
     }
 
     /// Whether the member `id` could take part in a quorum now, without delaying writes.

@@ -35,7 +35,8 @@ pub struct HealthView {
 pub struct MemberHealth {
     /// Its name.
     pub name: String,
-    /// Whether the member is reachable, sends health reports, has caught up and has no damaged data.
+    /// Whether the member reaches all others, sends health reports, has caught up, and has a working disk with intact
+    /// data.
     pub healthy: bool,
     /// State of the member as a sentence.
     pub message: String,
@@ -111,8 +112,11 @@ impl Inspection {
         let mut alarms = Vec::new();
         for (id, member, of_kinds, age) in reported.chain([(self.id, self.name.clone(), &self.alarms, Millis(0))]) {
             let active = Alarm::active(of_kinds, self.members.observed.findings.get(&id));
-            alarms.extend(active.map(|(alarm, text, since)| AlarmView {
-                kind: alarm.name(),
+            let active = active.map(|(alarm, text, since)| (alarm.name(), text, since));
+            let later = self.members.observed.alarms.get(&id).into_iter().flatten();
+            let later = later.map(|(name, text, since)| (*name, text, *since));
+            alarms.extend(active.chain(later).map(|(kind, text, since)| AlarmView {
+                kind,
                 member: member.clone(),
                 text: text.clone(),
                 since_ms: (since + age).0,

@@ -57,7 +57,8 @@ pub struct NodeView {
     pub http_addr: String,
     /// URL under which clients reach the node.
     pub public_url: String,
-    /// Whether the member is reachable, sends health reports, has caught up and has no damaged data.
+    /// Whether the member reaches all others, sends health reports, has caught up, and has a working disk with intact
+    /// data.
     pub healthy: bool,
     /// Age of the member's last health report. Absent for this node.
     pub last_report_ms: Option<u64>,
@@ -183,7 +184,9 @@ impl Inspection {
         };
         let (age, report) = self.reports.get(&id).map(|(age, report)| (*age, report)).unzip();
         let is_late = age.is_some_and(|age| is_late(age, self.report_interval));
-        let unfit = self.why_unfit(id);
+        let apart = |(one, other): (u64, u64)| [(one, other), (other, one)].into_iter().find(|(end, _)| *end == id);
+        let apart = || self.broken_links().into_iter().find_map(apart).map(|(_, other)| self.name_of(other));
+        let unfit = self.why_unfit(id).or_else(|| Some(format!("not connected with {}", apart()?)));
         let message = match (&self.stage, status, lag, &unfit) {
             (Stage::Unjoined(what), "unjoined", ..) => format!("not a member of a cluster yet: {what}"),
             (_, "failed", ..) => self.absence(id, &contact),

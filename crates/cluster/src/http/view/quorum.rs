@@ -16,8 +16,8 @@ pub struct QuorumView {
     pub needed: usize,
     /// Number of reachable voters.
     pub reachable: usize,
-    /// Number of further voters that may fail without loss of the quorum. Voters that are behind or damaged do not
-    /// count.
+    /// Number of further voters that may fail without loss of the quorum. Voters that are behind, damaged or hung do
+    /// not count, and of two that cannot reach each other only one does.
     pub failure_tolerance: usize,
     /// The same as a sentence.
     pub summary: String,
@@ -34,7 +34,8 @@ impl Inspection {
         };
         let reachable = voters.iter().filter(|id| self.is_there(**id)).count();
         let needed = if voters.is_empty() { 0 } else { voters.len() / 2 + 1 };
-        let unfit = voters.iter().filter(|id| self.is_there(**id) && self.why_unfit(**id).is_some()).count();
+        let reliable = self.reliable(None);
+        let unfit = voters.iter().filter(|id| self.is_there(**id) && !reliable.contains(id)).count();
         let failure_tolerance = (reachable - unfit).saturating_sub(needed);
         let voters = voters.len();
         let summary = match (voters, reachable >= needed) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Millis, ShardId};
 use replica::{Members, Progress, Role, ShardStatus};
 
-use crate::health::{Measured, Report};
+use crate::health::{Measured, Missing, Report};
 use crate::http::view::health::IF_FOR_GOOD;
 use crate::http::view::inspection::{About, Inspection};
 use crate::status::{Cluster, Contact, Stage, Trouble};
@@ -192,6 +192,41 @@ fn a_member_that_is_reached_one_way_is_not_present() {
     elsewhere.troubles = BTreeMap::from([(3, Trouble::Address("does not answer at x:1".into()))]);
     assert_eq!((elsewhere.health().status, elsewhere.quorum().failure_tolerance), ("healthy", 1));
     assert_eq!(elsewhere.nodes().nodes[2].message, "reachable, but does not answer at x:1");
+}
+
+/// Goal: a member with a hung disk, or with a loop that does not run, is not ready and does not count.
+#[test]
+fn a_member_that_makes_no_progress_does_not_count() {
+    let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
+    let hung = vec![("disk-hung", "a write has not returned".to_owned(), Millis(0))];
+    report(&mut inspection, 3, Findings::default());
+    inspection.members.observed.alarms.insert(3, hung.clone());
+    let reasons = ["c: reachable, but its disk does not respond", "c: disk-hung: a write has not returned"];
+    assert_eq!(inspection.health().reasons, reasons);
+    assert_eq!((inspection.reliable(Some(2)), inspection.quorum().failure_tolerance), ([1].into(), 0));
+    inspection.members.observed.alarms = BTreeMap::from([(1, hung)]);
+    inspection.last_turn = Millis(2_001);
+    let failed = ["storage: a write has not returned", "lag: blocked: its main loop does not run"];
+    assert_eq!(failed_checks(&inspection), failed);
+}
+
+/// Goal: while two followers cannot reach each other, either of them may stop, but the leader may not. The one that
+/// has just started is not ready.
+#[test]
+fn the_links_between_the_remaining_voters_count() {
+    let mut leader = cluster_of_three(1, [Some(10), Some(10)]);
+    let missing = vec![Missing { id: 3, ..Missing::default() }];
+    leader.reports.insert(2, (Millis(10), Report { missing, ..Report::default() }));
+    assert_eq!([1, 2, 3].map(|stopped| leader.reliable(Some(stopped)).len()), [1, 2, 2]);
+    assert_eq!(leader.quorum().failure_tolerance, 0);
+    let reasons = ["b: reachable, but not connected with c", "c: reachable, but not connected with b"];
+    assert_eq!(leader.health().reasons, reasons);
+
+    let mut started = cluster_of_three(2, [Some(10), None]);
+    report(&mut started, 2, Findings::default());
+    assert_eq!(failed_checks(&started), ["contact: no contact with c yet, although the leader reaches it"]);
+    started.reports.insert(2, leader.reports[&2].clone());
+    assert!(failed_checks(&started).is_empty(), "c is down");
 }
 
 /// Goal: a failed member that was replaced but not removed lowers the fault tolerance, and its message names the

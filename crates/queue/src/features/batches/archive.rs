@@ -191,6 +191,16 @@ impl Archive {
         self.slices.front().map_or(self.next_slice, |(number, _)| *number)
     }
 
+    /// Returns when each slice of closed batches closes, oldest first.
+    pub(super) fn slice_times(&mut self) -> impl Iterator<Item = &mut ScheduleTime> {
+        self.slices.iter_mut().map(|(_, closes)| closes)
+    }
+
+    /// Returns whether closed batches are kept.
+    pub(super) fn has_slices(&self) -> bool {
+        !self.slices.is_empty()
+    }
+
     /// Deletes the closed batches whose time is over.
     pub(super) fn drop_slices(&mut self, now: ScheduleTime, kept_for: Millis) {
         while let Some((number, _)) = self.slices.front().copied().filter(|(_, closes)| *closes + kept_for <= now) {

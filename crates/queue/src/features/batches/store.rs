@@ -218,6 +218,21 @@ impl Batches {
         }
     }
 
+    /// Returns whether closed batches are kept.
+    pub(crate) fn has_closed(&self) -> bool {
+        self.archive.has_slices()
+    }
+
+    /// Keeps the batches that have closed so far for `by` longer.
+    pub(crate) fn postpone_deletion(&mut self, by: Millis) {
+        self.archive.slice_times().for_each(|closes| *closes = *closes + by);
+    }
+
+    /// Keeps batches that seem to have closed after `now` as if they had closed now.
+    pub(crate) fn on_time_reset(&mut self, now: ScheduleTime) {
+        self.archive.slice_times().for_each(|closes| *closes = now.min(*closes));
+    }
+
     /// Returns the batches after the id `after` that can expire.
     pub(crate) fn idle_page(&self, after: Option<BatchId>, now: ScheduleTime) -> IdlePage {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);

@@ -27,6 +27,8 @@ pub struct Model {
     pub(crate) expired: u32,
     pub(crate) lease: u64,
     pub(crate) schedule: u64,
+    /// The schedule stamp of the current entry, which may be earlier than the clock.
+    pub(crate) stamped: u64,
     pub(crate) tasks: BTreeMap<u64, StoredTask>,
     /// Ready tasks by queue and priority, in the order in which they became ready.
     pub(crate) ready: BTreeMap<(Queue, u8), BTreeMap<u64, u64>>,
@@ -185,6 +187,8 @@ pub(crate) struct Slice {
     pub(crate) kind: State,
     /// Time on the schedule clock after which no more tasks are added to the slice.
     pub(crate) closes: u64,
+    /// Time on the schedule clock at which the slice is deleted, if a reset of that clock has set one.
+    pub(crate) drops: Option<u64>,
     /// Time on the lease clock when the last task with an idempotency key was added. The slice is kept at least as long
     /// as that key.
     pub(crate) last_keyed: Option<u64>,
@@ -213,6 +217,7 @@ impl Model {
             expired: 0,
             lease: 0,
             schedule: 0,
+            stamped: 0,
             tasks: BTreeMap::new(),
             ready: BTreeMap::new(),
             next_place: 1,

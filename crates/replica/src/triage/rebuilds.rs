@@ -1,32 +1,53 @@
 //! When a member with a damaged checkpoint may wait for a snapshot, and for how long.
+//!
+//! The member keeps its identity, its votes and its log until the snapshot is installed, and consensus accepts only a
+//! snapshot that covers the whole log. So the member forgets nothing that it has acknowledged. While it waits for the
+//! snapshot, it stores no new entries; so it waits only while the other members can commit without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Millis, Mono, ShardId};
-use replica::Configuration;
+use consensus::Configuration;
 
 /// A member waits this long for a snapshot, plus the time for its checkpoints at [`BYTES_PER_MS_MIN`].
-pub(super) const ATTEMPT_MIN: Millis = Millis(60_000);
-pub(super) const BYTES_PER_MS_MIN: u64 = 4 << 10;
+const ATTEMPT_MIN: Millis = Millis(60_000);
+const BYTES_PER_MS_MIN: u64 = 4 << 10;
 
 /// Time between two attempts, in which the member catches up with the log.
 const ATTEMPT_PAUSE: Millis = Millis(10_000);
 
-/// The damage that the loop has reported, by shard.
+/// The attempts of the damaged shards.
 #[derive(Default)]
-pub(super) struct Rebuilds(pub(super) BTreeMap<ShardId, Attempts>);
+pub(super) struct Rebuilds(BTreeMap<ShardId, Attempts>);
+
+impl Rebuilds {
+    /// Returns whether a shard waits for a snapshot now. `may_wait`: it is damaged, and the others can spare it.
+    pub(super) fn is_on(&mut self, now: Mono, shard: ShardId, may_wait: bool, checkpoint_bytes: u64) -> bool {
+        if may_wait {
+            let limit = Millis(ATTEMPT_MIN.0 + checkpoint_bytes / BYTES_PER_MS_MIN);
+            return self.0.entry(shard).or_default().is_on(now, limit);
+        }
+        self.0.entry(shard).and_modify(|attempts| attempts.since = None);
+        false
+    }
+
+    /// Forgets the attempts of shards that are intact again.
+    pub(super) fn retain(&mut self, damaged: &BTreeSet<ShardId>) {
+        self.0.retain(|shard, _| damaged.contains(shard));
+    }
+}
 
 /// The attempts to get a snapshot. The leader may be unable to send one, and this member to store it.
 #[derive(Default)]
-pub(super) struct Attempts {
+struct Attempts {
     /// Start of the current attempt.
-    pub(super) since: Option<Mono>,
+    since: Option<Mono>,
     failed: u32,
 }
 
 impl Attempts {
     /// Returns whether an attempt runs now. The first one lasts for `limit`, each later one twice as long as the last.
-    pub(super) fn is_on(&mut self, now: Mono, limit: Millis) -> bool {
+    fn is_on(&mut self, now: Mono, limit: Millis) -> bool {
         let since = *self.since.get_or_insert(now);
         if now >= since && now - since >= Millis(limit.0 << self.failed.min(10)) {
             (self.since, self.failed) = (Some(now + ATTEMPT_PAUSE), self.failed + 1);
@@ -35,7 +56,7 @@ impl Attempts {
     }
 }
 
-/// The other members that are present and have disk space, according to their health reports.
+/// The other members that are present and can store entries, according to their health reports.
 #[derive(Default)]
 pub(super) struct Others {
     pub(super) intact: BTreeSet<u64>,

@@ -1,0 +1,57 @@
+//! Steps of the schedule clock. None deletes an ended task at once.
+
+use base::{LeaseTime, Millis};
+
+use crate::format::tables::table_of;
+use crate::state::ended::kept_for;
+use crate::task::retention::length;
+use crate::task::store::TaskStore;
+use crate::types::task_state::State;
+
+/// Longest time for which deletion waits after a step, on the lease clock. It lets an operator correct the time.
+const WAIT_MAX: Millis = Millis(24 * 3_600_000);
+
+/// Number of slices above which deletion does not wait. A node that runs only briefly between many long outages would
+/// otherwise collect thousands.
+const SLICES_MAX: usize = 1_000;
+
+impl TaskStore {
+    /// Prepares a step forward. A slice that it would bring near its end is kept for the rest of its time, up to
+    /// [`WAIT_MAX`]. That time passes on the lease clock, like the window of an idempotency key.
+    pub(crate) fn postpone_deletion(&mut self, step: Millis) {
+        let now = self.clocks;
+        if self.ended.slices.len() > SLICES_MAX {
+            return;
+        }
+        for slice in &mut self.ended.slices {
+            let rest = slice.ends(&self.policy.retention) - now.schedule;
+            if (1..=step.0.saturating_add(WAIT_MAX.0)).contains(&rest.0) {
+                let until = now.lease + rest.min(WAIT_MAX);
+                let keyed = LeaseTime(until.0.saturating_sub(self.policy.idempotency_window.0));
+                slice.last_keyed = slice.last_keyed.max(Some(keyed));
+                self.saves.slices = true;
+            }
+        }
+    }
+
+    /// Sets the schedule clock to that of the entry. Tasks that seem to have ended later are kept as if they had ended
+    /// now.
+    pub(crate) fn reset_time(&mut self) {
+        let now = self.entry.stamps.schedule;
+        self.clocks.schedule = now;
+        for state in [State::Completed, State::Failed, State::Dead] {
+            let table = table_of(state);
+            let general = kept_for(table, &self.policy.retention);
+            let policies = self.tasks.queues.iter().filter_map(|queue| queue.limiter.as_ref());
+            let longest = policies.filter_map(|own| own.view.policy.kept_for(state)).fold(general, Millis::max);
+            for slice in self.ended.slices.iter_mut().filter(|slice| slice.table == table) {
+                let kept = if slice.drops.is_some() { longest } else { general };
+                let latest = now + length(kept) + kept;
+                if slice.ends(&self.policy.retention) > latest {
+                    slice.drops = Some(latest);
+                    self.saves.slices = true;
+                }
+            }
+        }
+    }
+}
