@@ -40,6 +40,7 @@ faults! {
     members: Members,
     transfers: Transfers,
     idle: Idle,
+    illnesses: Illnesses,
     disk_frozen: DiskFrozen,
     power_loss: PowerLoss,
 }

@@ -17,6 +17,7 @@ mod probe;
 mod redrive;
 mod sections;
 mod setup;
+mod slow_disks;
 mod three;
 
 use std::path::PathBuf;
@@ -52,6 +53,8 @@ enum Section {
     Peers,
     /// Measure how long writes pause when the leader is killed or stopped.
     Failover,
+    /// Measure three nodes of which the leader has a slow disk, and three with slow disks.
+    SlowDisks,
     /// Measure the memory of waiting and of ended tasks.
     Memory,
     /// Compare the time and the memory of a batch of a million tasks with those of a tenth.
@@ -89,8 +92,15 @@ enum Section {
 }
 
 /// The sections of `docs/benchmarks.md`.
-const PAGE: [Section; 6] =
-    [Section::Peers, Section::Three, Section::Failover, Section::Memory, Section::Batches, Section::Crawl];
+const PAGE: [Section; 7] = [
+    Section::Peers,
+    Section::Three,
+    Section::Failover,
+    Section::SlowDisks,
+    Section::Memory,
+    Section::Batches,
+    Section::Crawl,
+];
 
 /// Runs the selected sections.
 ///
@@ -108,12 +118,16 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
         let table = match section {
             Section::Peers => peers::peers(&bench)?,
             Section::Failover => failover::failover(&bench)?,
+            Section::SlowDisks => slow_disks::slow_disks(&bench)?,
             Section::Memory => memory::memory(&bench, args.earlier.as_deref())?,
             Section::Batches => batches::batches(&bench)?,
             Section::Crawl => crawl::crawl(&bench)?,
             Section::Ratio => pairs::bare(&bench)?,
             Section::Sdk => pairs::sdk(&bench)?,
-            Section::Earlier => args.earlier.as_ref().map_or(Ok(String::new()), |path| pairs::earlier(&bench, path))?,
+            Section::Earlier => match &args.earlier {
+                Some(path) => format!("{}\n{}", pairs::earlier(&bench, path)?, three::against_earlier(&bench, path)?),
+                None => String::new(),
+            },
             Section::Limits => pairs::limits(&bench)?,
             Section::Table => sections::table(&bench)?,
             Section::Backlog => sections::backlog(&bench)?,

@@ -1,6 +1,7 @@
 //! Sections with three nodes. The nodes run on one machine and share its cores and its disk with the client.
 
 use std::fmt::Write;
+use std::path::Path;
 
 use anyhow::Result;
 use system_tests::cluster::{Cluster, NODES};
@@ -15,14 +16,35 @@ const ROUNDS: usize = 5;
 /// Connections of the reading clients.
 const READERS: u32 = 8;
 
-fn start(bench: &Bench) -> Result<Cluster> {
-    let mut cluster = Cluster::new(&bench.codeq, "bench", false)?.with_defaults();
+fn start(program: &Path) -> Result<Cluster> {
+    let mut cluster = Cluster::new(program, "bench", false)?.with_defaults();
     cluster.start_all()?;
     Ok(cluster)
 }
 
-fn url(cluster: &Cluster, place: usize) -> String {
+pub(super) fn url(cluster: &Cluster, place: usize) -> String {
     format!("http://{}", cluster.addr(place))
+}
+
+pub(super) fn all_urls(cluster: &Cluster) -> String {
+    (0..NODES).map(|place| url(cluster, place)).collect::<Vec<_>>().join(",")
+}
+
+/// Compares three nodes of this version with three of an earlier one. The client connects to the leader.
+pub(super) fn against_earlier(bench: &Bench, earlier: &Path) -> Result<String> {
+    let load = Load { duration: bench.duration(CYCLES.duration), ..CYCLES };
+    let rate = |program: &Path| {
+        let cluster = start(program)?;
+        load.run(&bench.codeq, &url(&cluster, cluster.leader()?))?.cycles_per_second()
+    };
+    let (ratio, rows) = bench.rounds("three nodes against earlier ones", ROUNDS, |_| {
+        let (before, now) = (rate(earlier)?, rate(&bench.codeq)?);
+        Ok((100.0 * now / before, format!("{before:.0} | {now:.0} | {:.0} %", 100.0 * now / before)))
+    })?;
+    Ok(format!(
+        "With three nodes, in cycles/s. Median ratio: **{ratio:.0} %** (target: at least 100 %).\n\n\
+         | round | earlier | this | ratio |\n|---|---|---|---|\n{rows}"
+    ))
 }
 
 /// Compares three nodes with one node. The client connects to the leader only, or to all nodes.
@@ -37,10 +59,9 @@ pub(super) fn against_one(bench: &Bench) -> Result<String> {
             let server = bench.start("one", &[])?;
             let one = load.run(&bench.codeq, &server.url())?.cycles_per_second()?;
             server.process.kill()?;
-            let cluster = start(bench)?;
+            let cluster = start(&bench.codeq)?;
             let leader = load.run(&bench.codeq, &url(&cluster, cluster.leader()?))?.cycles_per_second()?;
-            let urls: Vec<String> = (0..NODES).map(|place| url(&cluster, place)).collect();
-            let all = load.run(&bench.codeq, &urls.join(","))?.cycles_per_second()?;
+            let all = load.run(&bench.codeq, &all_urls(&cluster))?.cycles_per_second()?;
             alone.push(one);
             at_leader.push(100.0 * leader / one);
             spread.push(100.0 * all / one);
@@ -59,7 +80,7 @@ pub(super) fn against_one(bench: &Bench) -> Result<String> {
 
 /// Compares linearizable reads by id at a follower with reads at the leader.
 pub(super) fn follower_reads(bench: &Bench) -> Result<String> {
-    let cluster = start(bench)?;
+    let cluster = start(&bench.codeq)?;
     let leader = cluster.leader()?;
     let follower = Cluster::others(leader)[0];
     let load = Load { workload: "read", connections: READERS, duration: bench.duration(CYCLES.duration), ..CYCLES };

@@ -1,5 +1,6 @@
 //! Three nodes as three processes, and operations on them.
 
+mod ailments;
 pub(crate) mod links;
 mod names;
 
@@ -13,6 +14,8 @@ use harness::{
 };
 use serde_json::{Value, json};
 
+pub use crate::cluster::ailments::Ailments;
+use crate::cluster::ailments::Preload;
 use crate::cluster::links::Links;
 pub(crate) use crate::cluster::names::NAMES;
 pub use crate::cluster::names::NODES;
@@ -53,6 +56,7 @@ pub struct Cluster {
     options: Vec<String>,
     /// The proxies between the nodes, for scenarios that cut connections.
     pub(crate) links: Option<Links>,
+    preload: Option<Preload>,
 }
 
 /// Reserves TCP ports against the clusters of other tests, also while no node listens on them: each cluster holds the
@@ -142,6 +146,7 @@ impl Cluster {
             has_disk_thresholds: false,
             options,
             links,
+            preload: None,
         })
     }
 
@@ -154,6 +159,32 @@ impl Cluster {
     pub fn with_defaults(mut self) -> Cluster {
         self.options.clear();
         self
+    }
+
+    /// Starts the nodes so that [`Cluster::afflict`] works.
+    ///
+    /// # Errors
+    /// Fails without a C compiler.
+    pub fn with_ailments(mut self) -> Result<Cluster> {
+        self.preload = Some(Preload::build(&self.folder)?);
+        Ok(self)
+    }
+
+    /// Sets the ailments of a node. They outlast its process.
+    ///
+    /// # Errors
+    /// Fails without [`Cluster::with_ailments`].
+    pub fn afflict(&self, place: usize, ailments: Ailments) -> Result<()> {
+        self.preload.as_ref().context("the cluster was started without ailments")?.set(place, ailments)
+    }
+
+    /// Returns how often the processes of a node have logged `text`.
+    pub(crate) fn logged(&self, place: usize, text: &str) -> Result<usize> {
+        Ok(String::from_utf8_lossy(&std::fs::read(self.log(place))?).matches(text).count())
+    }
+
+    fn log(&self, place: usize) -> PathBuf {
+        self.logs.join(NAMES[place]).with_extension("log")
     }
 
     /// Prevents elections that a stall of the machine causes. A leader whose process ends is still replaced at once.
@@ -247,6 +278,7 @@ impl Cluster {
     pub fn spawn(&mut self, place: usize) -> Result<()> {
         let mut command = Command::new(&self.codeq);
         self.arguments(&mut command, place);
+        self.preload.iter().for_each(|preload| preload.add_to(&mut command, place));
         self.spawn_as(place, command)
     }
 
@@ -255,7 +287,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the command cannot be started.
     pub(crate) fn spawn_as(&mut self, place: usize, command: Command) -> Result<()> {
-        let log = self.logs.join(NAMES[place]).with_extension("log");
+        let log = self.log(place);
         let node = &mut self.nodes[place];
         node.server = Some(Server::at(Process::start(command, Some(&log))?, node.http));
         node.paused = false;

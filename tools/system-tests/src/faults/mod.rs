@@ -4,10 +4,12 @@
 //! `docs/internals/faults.md` lists what each scenario asserts. The same seed gives the same plan, not the same run.
 
 mod addresses;
+mod canaries;
 mod disk;
 mod elections;
 mod figures;
 mod idle;
+mod illnesses;
 mod members;
 mod netsplits;
 mod newcomer;
@@ -71,6 +73,8 @@ pub enum Scenario {
     Transfers,
     /// Leave the cluster idle and check that it writes nothing.
     Idle,
+    /// Give the leader and a follower a wrong clock, a slow or hung disk, an incomplete log and other illnesses.
+    Illnesses,
     /// Freeze the leader's disk. Requires root.
     DiskFrozen,
     /// Cut the power of all nodes at once, on real file systems. Requires root.
@@ -142,6 +146,7 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
         Scenario::Members => members::members_at_random(run).map(nothing),
         Scenario::Transfers => members::transfers(run),
         Scenario::Idle => idle::idle(run).map(nothing),
+        Scenario::Illnesses => illnesses::illnesses(run).map(nothing),
         Scenario::DiskFrozen => disk::disk_frozen(run).map(nothing),
         Scenario::PowerLoss => power::power_loss(run).map(nothing),
     };

@@ -26,6 +26,7 @@ pub(crate) struct Shared {
     /// Set when the connections no longer create tasks and only process the remaining ones.
     draining: AtomicBool,
     stopped: AtomicBool,
+    is_slowed: AtomicBool,
     /// Approximate number of tasks that are created and not completed.
     waiting: AtomicI64,
     pub(crate) commands: u64,
@@ -56,6 +57,9 @@ const LEASE_MARGIN: Duration = Duration::from_millis(200);
 /// Wait after a rejected request.
 const PAUSE: Duration = Duration::from_millis(2);
 
+/// Wait between two steps after [`Shared::slow_down`].
+const SLOW_PAUSE: Duration = Duration::from_millis(25);
+
 /// Wait after no server accepted a connection.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
@@ -74,6 +78,7 @@ impl Shared {
             servers: Mutex::new(servers.to_vec()),
             draining: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
+            is_slowed: AtomicBool::new(false),
             waiting: AtomicI64::new(0),
             commands,
             claims_anywhere: true,
@@ -93,6 +98,11 @@ impl Shared {
     /// Replaces the list of servers with this address.
     pub(crate) fn serves_at(&self, addr: SocketAddr) {
         *self.servers() = vec![addr];
+    }
+
+    /// Makes the connections pause between their steps, so that a long scenario leaves fewer tasks to read back.
+    pub(crate) fn slow_down(&self) {
+        self.is_slowed.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn drain(&self) {
@@ -211,6 +221,9 @@ impl<'a> Connection<'a> {
     fn run(mut self) -> Ledger {
         while !self.shared.is_stopped() {
             let draining = self.shared.draining.load(Ordering::Relaxed);
+            if !draining && self.shared.is_slowed.load(Ordering::Relaxed) {
+                std::thread::sleep(SLOW_PAUSE);
+            }
             let creates = !draining && self.shared.waiting.load(Ordering::Relaxed) < WAITING_MAX;
             let step = match self.rng.below(20) {
                 0..=6 if creates => self.create(),
