@@ -72,6 +72,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "a member has damaged data: find it with `codeq status`, and follow docs/operate/failures.md#data-is-damaged"
+      - alert: CodeqMemberIll
+        expr: max by (job, kind) (codeq_alarms{kind=~"disk-hung|slow-storage|log-incomplete|link-broken|clock-skew|output-blocked|duty-failed"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "a member has the alarm {{ $labels.kind }}: `codeq status` names it and says what to do"
+      - alert: CodeqTimeWrong
+        expr: max by (job) (codeq_alarms{kind="cluster-time"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "the cluster's time differs from the clocks of its nodes: follow docs/operate/failures.md#a-clock-is-wrong"
       - alert: CodeqMemberRebuilt
         expr: sum by (instance) (increase(codeq_rebuilds_total[1h])) > 0
         labels: { severity: warning }

@@ -179,6 +179,8 @@ func TestAlerts(t *testing.T) {
 		}},
 		{"a disk is full", stage{1, all, alarm("space-low")}, []string{`CodeqSpaceLow{job="queues"}`}},
 		{"backups are old", stage{10, all, alarm("backup-old")}, []string{`CodeqBackupOld{job="queues"}`}},
+		{"a disk hangs", stage{5, all, alarm("disk-hung")}, []string{`CodeqMemberIll{job="queues", kind="disk-hung"}`}},
+		{"the time is wrong", stage{5, all, alarm("cluster-time")}, []string{`CodeqTimeWrong{job="queues"}`}},
 		{"data is damaged", stage{1, all, alarm("data-damaged")}, []string{`CodeqDataDamaged{job="queues"}`}},
 		{"a member was rebuilt", stage{5, all, raise("codeq_rebuilds_total")}, []string{`CodeqMemberRebuilt{instance="b"}`}},
 		{"a schedule is blocked", stage{10, all, raise("codeq_schedules_blocked")}, []string{
