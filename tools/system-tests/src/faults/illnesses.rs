@@ -102,7 +102,6 @@ const ILLNESSES: [Illness; 11] = [
 pub(super) fn illnesses(run: &Run) -> Result<()> {
     let mut cluster = Cluster::new(run.codeq(), "illnesses", true)?.with_ailments()?;
     cluster.option("--memory-budget", &MEMORY_BUDGET.to_string());
-    cluster.option("--storage-scrub-interval", "1s");
     cluster.start_all()?;
     let canaries = Canaries::create(&cluster)?;
     run.under_load(&mut cluster, |cluster, shared| {
@@ -263,5 +262,9 @@ fn damage(cluster: &mut Cluster, place: usize) -> Result<()> {
         }
     }
     ensure!(changed > 0, "the checkpoint lacks the payload");
-    cluster.resume(place)
+    cluster.resume(place)?;
+    // A backup verifies every row, and does so sooner than the scrub.
+    wait_until("a backup to fail", || {
+        Ok(cluster.get(place, "/cluster/snapshot").map_or(true, |made| made.status != 200))
+    })
 }
