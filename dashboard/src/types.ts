@@ -594,7 +594,7 @@ export interface components {
     };
     /** @description The health of the cluster. */
     ClusterHealth: {
-      /** @description Number of further voters that may fail without loss of the quorum. Voters that are behind or damaged do not count. */
+      /** @description Number of further voters that may fail without loss of the quorum. Voters that are behind, damaged or hung do not count, and of two that cannot reach each other only one does. */
       failureTolerance: number;
       /** @description Health of each member. */
       members: components["schemas"]["MemberHealth"][];
@@ -1184,7 +1184,7 @@ export interface components {
       clockOffsetMs: number | null;
       /** @description Groups that the member leads, as known to this node. */
       groupsLed: number[];
-      /** @description Whether the member is reachable, sends health reports, has caught up and has no damaged data. */
+      /** @description Whether the member reaches all others, sends health reports, has caught up, and has a working disk with intact data. */
       healthy: boolean;
       /** @description Host and port of the public URL. */
       httpAddr: string;
@@ -1256,7 +1256,7 @@ export interface components {
     };
     /** @description Health of a member. */
     MemberHealth: {
-      /** @description Whether the member is reachable, sends health reports, has caught up and has no damaged data. */
+      /** @description Whether the member reaches all others, sends health reports, has caught up, and has a working disk with intact data. */
       healthy: boolean;
       /** @description State of the member as a sentence. */
       message: string;
@@ -2101,7 +2101,7 @@ export interface components {
     };
     /** @description Quorum and fault tolerance of a cluster. */
     Quorum: {
-      /** @description Number of further voters that may fail without loss of the quorum. Voters that are behind or damaged do not count. */
+      /** @description Number of further voters that may fail without loss of the quorum. Voters that are behind, damaged or hung do not count, and of two that cannot reach each other only one does. */
       failureTolerance: number;
       /** @description Number of voters required for a quorum. */
       needed: number;
@@ -3070,6 +3070,16 @@ export interface components {
       /** @description The tenant. */
       tenantId: string;
     };
+    /** @description The cluster's time was reset. */
+    TimeReset: {
+      /** @description Always true. */
+      ok: boolean;
+      /**
+       * Format: date-time
+       * @description The cluster's time now.
+       */
+      time: string;
+    };
     /** @description Elections with their events. */
     Timeline: {
       /** @description Ordered by the time of the victory. An election without a record comes last. */
@@ -3619,6 +3629,7 @@ export type TaskPage = components["schemas"]["TaskPage"];
 export type TenantLimits = components["schemas"]["TenantLimits"];
 export type TenantQuota = components["schemas"]["TenantQuota"];
 export type TenantTasks = components["schemas"]["TenantTasks"];
+export type TimeReset = components["schemas"]["TimeReset"];
 export type Timeline = components["schemas"]["Timeline"];
 export type TokenExplanation = components["schemas"]["TokenExplanation"];
 export type TokenPermission = components["schemas"]["TokenPermission"];
