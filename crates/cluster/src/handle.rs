@@ -158,6 +158,11 @@ impl<S: StateMachine> Handle<S> {
         self.state.who_lacks_memory().map(|id| self.name_or_own(id))
     }
 
+    /// Whether this node has the alarm `memory-critical`, although a majority of the voters needs far less memory.
+    pub fn is_bloated(&self) -> bool {
+        self.state.is_bloated()
+    }
+
     /// The name of the member `id`. A node that does not know the members yet can only mean itself.
     fn name_or_own(&self, id: u64) -> String {
         self.member(id).map_or_else(|| self.identity.node.clone(), |member| member.name)
@@ -189,6 +194,8 @@ impl<S: StateMachine> Handle<S> {
         members.observed.unreported =
             links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
         members.observed.shards_behind.clone_from(&self.state.shards_behind.lock());
+        members.observed.followers_behind.clone_from(&self.state.followers_behind.lock());
+        members.observed.is_bloated = self.state.is_bloated();
         for (id, diagnosis) in self.state.diagnoses().into_iter().chain([(self.state.me, self.state.diagnosis())]) {
             let alarms = diagnosis.alarms.into_iter().map(|(alarm, text, age)| (alarm.name(), text, age));
             members.observed.alarms.insert(id, alarms.collect());

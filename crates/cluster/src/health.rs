@@ -286,7 +286,7 @@ pub(crate) fn behind(
     stage: &Stage,
     last_turn: Millis,
     shards: &[ShardStatus],
-    shards_behind: &BTreeSet<ShardId>,
+    (shards_behind, followers_behind): (&BTreeSet<ShardId>, &BTreeSet<(u64, ShardId)>),
     progress: &BTreeMap<ShardId, Vec<Progress>>,
 ) -> Vec<(u64, String)> {
     let mut waiting: BTreeMap<u64, Vec<String>> = BTreeMap::new();
@@ -304,9 +304,14 @@ pub(crate) fn behind(
         Stage::Running if last_turn > TURN_MAX => Some("blocked: its main loop does not run".into()),
         Stage::Running => (!late.is_empty()).then(|| format!("not caught up in shard {}", late.join(", "))),
     };
-    let waiting =
-        waiting.into_iter().map(|(id, shards)| (id, format!("waiting for a snapshot of shard {}", shards.join(", "))));
-    own.map(|why| (me, why)).into_iter().chain(waiting).collect()
+    let mut others: BTreeMap<u64, String> = BTreeMap::new();
+    for (id, shard) in followers_behind {
+        others.entry(*id).or_insert_with(|| format!("not caught up in shard {shard}"));
+    }
+    for (id, shards) in waiting {
+        others.insert(id, format!("waiting for a snapshot of shard {}", shards.join(", ")));
+    }
+    own.map(|why| (me, why)).into_iter().chain(others).collect()
 }
 
 /// Whether a report of this age is outdated.

@@ -375,7 +375,9 @@ async fn transfer<S: StateMachine>(
                 return Err(Refused::NotVoter(member.name));
             }
             if !state.is_available(member.id) {
-                return Err(Refused::TransferFailed(format!("{} cannot be reached", member.name)));
+                let why =
+                    if state.is_hung(member.id) { "has a disk that does not respond" } else { "cannot be reached" };
+                return Err(Refused::TransferFailed(format!("{} {why}", member.name)));
             }
             Ok(member.id)
         }

@@ -44,8 +44,9 @@ use crate::versions::Versions;
 /// Returns the diagnostics of a node for [`crate::bundle`]: file names and contents.
 pub(crate) type Describe = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Vec<(String, Vec<u8>)>> + Send>> + Send + Sync>;
 
-/// A member needs far more memory than another one if it needs more than this multiple.
-const BLOATED_BY: u64 = 2;
+/// A member needs far more memory than another one if it needs more than this share of it, in percent. A start alone
+/// can add a quarter.
+const BLOATED_PERCENT: u64 = 150;
 
 /// What the loop has observed at its last tick.
 #[derive(Clone, Copy, Default)]
@@ -135,6 +136,8 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) status: watch::Sender<NodeStatus>,
     /// The shards in which this node is behind. The loop sets them before it publishes a status.
     pub(crate) shards_behind: Mutex<BTreeSet<ShardId>>,
+    /// See [`replica::Replica::followers_behind`].
+    pub(crate) followers_behind: Mutex<BTreeSet<(u64, ShardId)>>,
     /// The shards in which this node claims no leader's lease yet. Set before the status that it belongs to.
     pub(crate) shards_contested: Mutex<BTreeSet<ShardId>>,
     /// The storage provider and the data directories.
@@ -201,6 +204,7 @@ impl<S: StateMachine> State<S> {
             counters: Counters::default(),
             damage_counters: DamageCounters::default(),
             shards_behind: Mutex::default(),
+            followers_behind: Mutex::default(),
             shards_contested: Mutex::default(),
             events,
             elections: Mutex::default(),
@@ -372,9 +376,9 @@ impl<S: StateMachine> State<S> {
             [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical].map(|alarm| self.alarms.get(alarm, now));
         let active = |alarm| self.alarms.get(alarm, now).map(|(text, age)| (alarm, text, age));
         let status = self.status.borrow();
-        let shards_behind = self.shards_behind.lock();
+        let lags = (&*self.shards_behind.lock(), &*self.followers_behind.lock());
         let last_turn = now - status.at;
-        let mut behind = behind(self.me, &status.stage, last_turn, &status.shards, &shards_behind, &status.progress);
+        let mut behind = behind(self.me, &status.stage, last_turn, &status.shards, lags, &status.progress);
         if self.alarms.is_raised(Alarm::DiskHung) {
             // Members of version 0.4 do not know the alarm.
             behind.insert(0, (self.me, "blocked by its disk".into()));
@@ -408,7 +412,8 @@ impl<S: StateMachine> State<S> {
     /// rest has a cause that only this member has.
     fn exceeds_majority(&self, used: Option<u64>, reports: &BTreeMap<u64, (Mono, Report, Diagnosis)>) -> bool {
         let memory_of = |id: u64| if id == self.me { self.memory() } else { reports.get(&id)?.2.memory };
-        let needs_less = |id: u64| memory_of(id).zip(used).is_some_and(|(other, used)| other < used / BLOATED_BY);
+        let needs_less =
+            |id: u64| memory_of(id).zip(used).is_some_and(|(other, used)| other / 100 * BLOATED_PERCENT < used);
         self.members.lock().configuration.is_majority(needs_less)
     }
 
@@ -421,9 +426,11 @@ impl<S: StateMachine> State<S> {
         }
         let now = self.clock.now().mono;
         let is_me = |_: &u64| self.alarms.is_raised(Alarm::MemoryCritical);
+        let own_sync = self.observed.lock().disk.sync;
         let reports = self.reports.lock();
-        let lacks = |id: u64, (at, _, diagnosis): &(Mono, Report, Diagnosis)| {
-            let is_ill = || diagnosis.is_hung() || self.exceeds_majority(diagnosis.memory, &reports);
+        let lacks = |id: u64, (at, report, diagnosis): &(Mono, Report, Diagnosis)| {
+            let is_ill =
+                || report.vitals(diagnosis).has_bad_disk(own_sync) || self.exceeds_majority(diagnosis.memory, &reports);
             let counts = || !is_late(now - *at, self.peers.health_interval) && (self.routes.leads(id) || !is_ill());
             diagnosis.findings.memory_critical.is_some() && counts()
         };

@@ -603,6 +603,11 @@ impl Group {
         }
     }
 
+    /// Drops the entries that the last checkpoint covers and that only these members lack.
+    pub fn keep_no_log_for(&mut self, members: &BTreeSet<u64>) {
+        self.compact(|_, member| members.contains(&member.id).then_some(0));
+    }
+
     /// Drops the entries that the checkpoint covers, except those that a member lacks, up to `bytes_max` of the member.
     fn compact(&mut self, bytes_max: impl Fn(&Group, &Progress) -> Option<u64>) {
         let log = self.node.store();

@@ -2,9 +2,13 @@
 //!
 //! The measure is time: how long ago the member last had everything that was committed. A follower learns this from
 //! the confirmation of a read, see `reads`. A number of entries cannot tell it, because entries differ in size, and a
-//! member that waits for a snapshot or cannot reach the leader does not know how many it lacks.
+//! member that waits for a snapshot or cannot reach the leader does not know how many it lacks. The leader judges too,
+//! by what its followers acknowledge, so a member that reports wrongly or not at all does not count either.
 
-use base::{Millis, Mono};
+use std::collections::BTreeMap;
+
+use base::{Index, Millis, Mono};
+use consensus::Progress;
 
 /// Interval at which a follower without reads asks for the leader's commit index.
 pub(crate) const PROBE_INTERVAL: Millis = Millis(500);
@@ -36,9 +40,47 @@ impl CatchUp {
     }
 }
 
+/// For each follower, a commit index and the time at which the leader began to wait for it.
+#[derive(Default)]
+pub(crate) struct Followers(BTreeMap<u64, (Index, Mono)>);
+
+impl Followers {
+    /// Follows the progress of the members, and returns those that are behind.
+    pub(crate) fn behind(&mut self, now: Mono, commit: Index, progress: &[Progress]) -> Vec<u64> {
+        let awaited = |member: &Progress| {
+            let earlier = self.0.get(&member.id).filter(|(index, _)| member.matched < *index || !member.active);
+            (member.id, earlier.copied().unwrap_or((commit, now)))
+        };
+        self.0 = progress.iter().map(awaited).collect();
+        self.0.iter().filter(|(_, (_, since))| now - *since > BEHIND_AFTER).map(|(id, _)| *id).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Goal: a follower that stores nothing is behind, and so is a silent one. One that trails a little is not.
+    #[test]
+    fn a_leader_sees_who_stores_nothing() {
+        let member = |id, matched| Progress {
+            id,
+            learner: false,
+            matched: Index(matched),
+            next: Index(matched + 1),
+            active: id != 4,
+            replicating: true,
+            snapshot: None,
+            full: false,
+        };
+        let mut followers = Followers::default();
+        let behind = [1, 2, 3, 4, 5, 6, 7].map(|second| {
+            let stuck = if second < 7 { 1 } else { 7 };
+            let members = [member(2, second - 1), member(3, stuck), member(4, second)];
+            followers.behind(Mono(second * 1_000), Index(second), &members)
+        });
+        assert_eq!(behind, [&[][..], &[], &[], &[], &[4], &[3, 4], &[4]]);
+    }
 
     /// Goal: a member starts behind, and a lag between the two limits changes nothing, so that readiness does not flap.
     #[test]

@@ -10,6 +10,10 @@ use base::{Millis, ShardId};
 pub struct Observations {
     /// The shards in which this node is behind, see [`crate::Replica::shards_behind`].
     pub shards_behind: BTreeSet<ShardId>,
+    /// See [`crate::Replica::followers_behind`].
+    pub followers_behind: BTreeSet<(u64, ShardId)>,
+    /// See [`crate::triage::Condition::is_bloated`].
+    pub is_bloated: bool,
     /// Members that have sent no report on their current connection. Their last one may be that of an earlier process.
     pub unreported: BTreeSet<u64>,
     /// This node's findings, and those in the last health report of each other member.
@@ -21,8 +25,8 @@ pub struct Observations {
 /// What a member has found out about itself and about its followers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Members that are behind, each with the reason: the member itself, and those that need a snapshot of a shard that
-    /// it leads.
+    /// Members that are behind, each with the reason: the member itself, and those that lag in a shard that it leads,
+    /// or need a snapshot of it.
     pub behind: Vec<(u64, String)>,
     /// The text and the age of the alarm for a damaged checkpoint.
     pub damage: Option<(String, Millis)>,

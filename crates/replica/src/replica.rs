@@ -292,6 +292,16 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.iter().filter(|(_, shard)| shard.is_behind()).map(|(id, _)| *id).collect()
     }
 
+    /// Returns the members that have lacked committed entries for several seconds, each with a shard that this node
+    /// leads. Call it with every tick.
+    pub fn followers_behind(&mut self, now: Now) -> BTreeSet<(u64, ShardId)> {
+        let of_shard = |(id, shard): (&ShardId, &mut Shard<S, C>)| {
+            let id = *id;
+            shard.followers_behind(now.mono).into_iter().map(move |member| (member, id))
+        };
+        self.shards.iter_mut().flat_map(of_shard).collect()
+    }
+
     /// Returns the shards in which this node must not claim a leader's lease, see [`Group::is_contested`].
     pub fn shards_contested(&self) -> BTreeSet<ShardId> {
         self.shards.iter().filter(|(_, shard)| shard.is_contested()).map(|(id, _)| *id).collect()
@@ -333,6 +343,11 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
     /// memory also keeps no more for a slow member than for an absent one. Call it with every tick.
     pub(crate) fn trim_logs(&mut self, is_short_of_memory: bool) {
         self.shards.values_mut().for_each(|shard| shard.trim_log(is_short_of_memory));
+    }
+
+    /// Drops the saved entries that only these members lack. They get a snapshot instead.
+    pub(crate) fn keep_no_log_for(&mut self, members: &BTreeSet<u64>) {
+        self.shards.values_mut().for_each(|shard| shard.group_mut().keep_no_log_for(members));
     }
 
     /// Freezes a shard's current state for a checkpoint. Returns the checkpoint's index, term and members.

@@ -17,7 +17,7 @@ use consensus::{
 };
 
 use crate::batch::{Batch, Operations, Pending, Retry, operations, put_header, read_entry};
-use crate::catch_up::{CatchUp, PROBE_INTERVAL};
+use crate::catch_up::{CatchUp, Followers, PROBE_INTERVAL};
 use crate::config::ReplicaConfig;
 use crate::deadlines::{Clocks, next_proposal};
 use crate::elections::Election;
@@ -139,6 +139,7 @@ pub(crate) struct Shard<S: StateMachine, C> {
     waiters: Waiters<S::Query, S::Outcome, C>,
     reads: Reads<UnconfirmedReply<S, C>>,
     catch_up: CatchUp,
+    followers: Followers,
     agreement: Agreement,
     /// Set while this node leads and accepts writes.
     stamper: Option<Stamper>,
@@ -208,6 +209,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             waiters: Waiters::default(),
             reads: Reads::new(config.seed),
             catch_up: CatchUp::default(),
+            followers: Followers::default(),
             agreement: Agreement::default(),
             stamper: None,
             must_open: false,
@@ -327,6 +329,12 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     pub(crate) fn is_behind(&self) -> bool {
         self.catch_up.is_behind() || self.installing.is_some()
+    }
+
+    pub(crate) fn followers_behind(&mut self, now: Mono) -> Vec<u64> {
+        let mut others = self.group.progress();
+        others.retain(|member| member.id != self.config.id);
+        self.followers.behind(now, self.status.commit, &others)
     }
 
     pub(crate) fn is_contested(&self) -> bool {

@@ -71,6 +71,11 @@ impl Shards {
         self.node.time()
     }
 
+    /// Returns how far the node's clock is ahead of [`Shards::now`], in milliseconds.
+    pub fn clock_ahead(&self) -> i64 {
+        self.clock.wall().0 as i64 - self.now().0 as i64
+    }
+
     /// Returns the time limit of a proposal.
     pub fn propose_timeout(&self) -> Millis {
         self.propose_timeout
@@ -154,8 +159,8 @@ impl Shards {
     /// A member is near its memory budget.
     pub fn check_memory(&self) -> ApiResult<()> {
         let Some(member) = self.node.lacks_memory() else { return Ok(()) };
-        let detail =
-            format!("the memory of member {member} is almost full (memory.budget); retry after tasks have ended");
+        let advice = if self.node.is_bloated() { "retry at another node" } else { "retry after tasks have ended" };
+        let detail = format!("the memory of member {member} is almost full (memory.budget); {advice}");
         Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(1_000)))
     }
 

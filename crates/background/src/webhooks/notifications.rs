@@ -36,7 +36,13 @@ pub(super) async fn notify(
     object.time("sentAt", courier.shards.now().0);
     object.text("notificationId", &id);
     object.end();
-    let message = Message { id, tenant: subscription.tenant.clone(), body: body.into(), headers: HeaderMap::new() };
+    let message = Message {
+        id,
+        tenant: subscription.tenant.clone(),
+        body: body.into(),
+        headers: HeaderMap::new(),
+        clock_ahead: courier.shards.clock_ahead(),
+    };
     let sent = sender.post(&subscription.url, &message).await;
     let has_answered = sent.is_ok();
     let is_delivered = matches!(sent, Ok(Response { status: 200..300, .. }));

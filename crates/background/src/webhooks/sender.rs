@@ -29,6 +29,8 @@ pub(super) struct Message {
     pub(super) body: Bytes,
     /// Further headers.
     pub(super) headers: HeaderMap,
+    /// How far this node's clock is wrong, in milliseconds. Receivers refuse calls with a wrong time.
+    pub(super) clock_ahead: i64,
 }
 
 /// What a receiver has answered.
@@ -80,8 +82,9 @@ impl Sender {
     }
 
     fn request(&self, client: &Client, url: &Url, message: &Message) -> RequestBuilder {
-        let Message { id, tenant, body, headers } = message;
-        let (secrets, now) = (self.settings.secrets.of_call(tenant), observe::clock::now() / 1_000);
+        let Message { id, tenant, body, headers, clock_ahead } = message;
+        let now = observe::clock::now().saturating_add_signed(-clock_ahead) / 1_000;
+        let secrets = self.settings.secrets.of_call(tenant);
         let mut signed = signing::headers(&secrets, id, now, body);
         signed.extend(secrets.first().into_iter().flat_map(|secret| signing::codeq_headers(secret, now, body)));
         let request = client.post(url.clone()).header(CONTENT_TYPE, "application/json").headers(headers.clone());
@@ -138,8 +141,13 @@ mod tests {
     }
 
     async fn post(sender: &Sender, url: &str) -> Result<u16, String> {
-        let message =
-            Message { id: "res-1".into(), tenant: "acme".into(), body: "{}".into(), headers: HeaderMap::new() };
+        let message = Message {
+            id: "res-1".into(),
+            tenant: "acme".into(),
+            body: "{}".into(),
+            headers: HeaderMap::new(),
+            clock_ahead: 0,
+        };
         sender.post(url, &message).await.map(|response| response.status)
     }
 

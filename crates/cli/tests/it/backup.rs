@@ -590,10 +590,7 @@ fn the_last_of_three_nodes_is_recovered() {
     let list = three.list();
     nodes.extend((0..3).map(|place| three.start(place, &["--initial-cluster", &list])));
     for empty in &mut nodes[..2] {
-        empty.wait_for(
-            "node-2 has the cluster's data but cannot reach a majority of the voters: run `codeq recover \
-                        plan` on node-2",
-        );
+        empty.wait_for("node-2 has the cluster's data but cannot reach a majority of the voters: start the missing");
     }
     nodes.drain(..).for_each(|node| drop(node.stop(Signal::SIGKILL)));
     lose_two();

@@ -42,10 +42,14 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     let now = state.clock.now().mono;
     state.memory_used.store(memory.used, Ordering::Relaxed);
     state.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
+    let refusal = match state.is_bloated() {
+        true => "the other members need far less, so only this node refuses new tasks; restart it",
+        false => "new tasks are refused",
+    };
     let mut has_changed = false;
     for (alarm, percent, effect) in [
         (Alarm::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),
-        (Alarm::MemoryCritical, CRITICAL_PERCENT, "new tasks are refused".into()),
+        (Alarm::MemoryCritical, CRITICAL_PERCENT, refusal.into()),
     ] {
         let exceeded = state.alarms.is_raised(alarm);
         let exceeds = memory.exceeds(percent, exceeded);

@@ -30,6 +30,7 @@ impl<S: StateMachine> Driver<S> {
         let condition = Condition {
             present: self.state.present(),
             is_full: self.state.alarms.is_raised(AlarmKind::SpaceCritical),
+            is_low_on_memory: self.state.alarms.is_raised(Alarm::MemoryLow),
             is_short_of_memory: self.state.is_short_of_memory.load(Ordering::Relaxed),
             is_bloated: self.state.is_bloated(),
             damaged: self.damaged.clone(),
@@ -40,6 +41,7 @@ impl<S: StateMachine> Driver<S> {
         let agreement = self.node.runner.replica.agreement();
         let schedule_ahead = self.node.runner.replica.schedule_ahead(now);
         *self.state.observed.lock() = Observed { disk, agreement, schedule_ahead };
+        *self.state.followers_behind.lock() = self.node.runner.replica.followers_behind(now);
         let place = self.state.paths.first().map_or("memory", String::as_str);
         announce(&self.state, Alarm::DiskHung, hung_disk(disk, place));
         announce(&self.state, AlarmKind::SlowStorage, slow_disk(disk, place));
@@ -102,7 +104,7 @@ fn hung_disk(disk: DiskHealth, place: &str) -> Option<String> {
 
 fn slow_disk(disk: DiskHealth, place: &str) -> Option<String> {
     let sync = disk.sync.filter(|_| disk.is_slow)?;
-    Some(format!("syncs of the log in {place} take {} ms; check or replace the disk", sync.0))
+    Some(format!("writing and syncing the log in {place} takes {} ms; check or replace the disk", sync.0))
 }
 
 fn wrong_clock(now: Now, agreement: Agreement) -> Option<String> {

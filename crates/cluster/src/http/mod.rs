@@ -311,8 +311,11 @@ pub fn checks(inspection: &Inspection, draining: bool) -> Vec<Check> {
         check("leader", leader),
         check("contact", contact),
         check("lag", lag),
+        check("memory", inspection.members.observed.is_bloated.then(|| BLOATED.into())),
     ]
 }
+
+const BLOATED: &str = "almost full, although the other members need far less; restart this node";
 
 /// Whether this member's disk is full while the other members form a quorum. The member then stores no new entries, and
 /// its state gets stale.
@@ -343,7 +346,7 @@ mod tests {
         assert_eq!(response(&inspection, "/readyz/storage", ""), (200, "ok".into()));
         assert_eq!(response(&inspection, "/readyz", "exclude=leader,contact"), (200, "ok".into()));
         assert_eq!(response(&inspection, "/readyz", "noleader"), (200, "ok".into()));
-        let lines = "[+]storage\n[+]draining\n[+]joined\n[+]lag\n";
+        let lines = "[+]storage\n[+]draining\n[+]joined\n[+]lag\n[+]memory\n";
         assert_eq!(response(&inspection, "/readyz", "noleader&verbose"), (200, lines.into()));
         let json = answer(&inspection, Millis(400), "/readyz/leader", "", Some("application/json"))
             .expect("there is such a path");

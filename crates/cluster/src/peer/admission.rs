@@ -73,8 +73,8 @@ pub(crate) async fn admit<S: StateMachine>(
     if has_no_majority(state, &members) {
         let name = state.greeting().me.name;
         let text = format!(
-            "{name} has the cluster's data but cannot reach a majority of the voters: run `codeq recover plan` on \
-             {name}"
+            "{name} has the cluster's data but cannot reach a majority of the voters: start the missing \
+             voters. Only if their data is lost, compare all remaining data directories with `codeq recover plan`"
         );
         return Err(Refusal { code: NO_MAJORITY, text });
     }

@@ -106,7 +106,7 @@ pub(crate) fn judge(own: &Greeting, members: &Members, hello: &Hello) -> Result<
         return refuse(OTHER_CLUSTER, format!("{there} belongs to cluster {theirs}, {here} belongs to cluster {ours}"));
     }
     if hello.to != 0 && hello.to != own.me.id {
-        let text = format!("{here} has a new data directory and joins the cluster of {there} as a new member");
+        let text = format!("{here} has a new data directory or an incomplete log, and asks to join as a new member");
         return refuse("stale-incarnation", text);
     }
     if !is_one_cluster {

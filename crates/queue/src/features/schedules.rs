@@ -130,10 +130,11 @@ impl Schedules {
         Ok(Outcome::Done)
     }
 
-    /// Lets the schedules that a clock has moved into the future continue from now. A leader finds their next slots.
+    /// Lets the schedules that a clock has moved into the future, or past their end, continue from now. A leader finds
+    /// their next slots.
     pub(crate) fn on_time_reset(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.clocks.schedule;
-        let is_ahead = |schedule: &TaskSchedule| schedule.next.due().is_some_and(|time| time > now);
+        let is_ahead = |schedule: &TaskSchedule| schedule.next.due().is_none_or(|time| time > now);
         let ahead: Vec<u64> = self.all.iter().filter(|(_, schedule)| is_ahead(schedule)).map(|(row, _)| *row).collect();
         for row in ahead {
             let schedule = self.take(row);

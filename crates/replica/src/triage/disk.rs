@@ -11,7 +11,7 @@ pub const HUNG_AFTER: Millis = Millis(2_000);
 pub const SYNC_MAX: Millis = Millis(1_000);
 
 /// A disk is not slow if its typical sync takes at most this long, whatever the other disks do.
-const SYNC_FAST: Millis = Millis(50);
+pub(super) const SYNC_FAST: Millis = Millis(50);
 
 /// A disk becomes slow, or normal again, after this time without an exception.
 const SLOW_AFTER: Millis = Millis(10_000);
@@ -48,8 +48,11 @@ pub(super) struct DiskWatch {
 
 impl DiskWatch {
     pub(super) fn on_sync(&mut self, took: Millis) {
-        self.latest.truncate(SAMPLES - 1);
-        self.latest.push_front(took);
+        // A disk that hangs completes few syncs, so one of them decides the median.
+        for _ in 0..if took >= HUNG_AFTER { SAMPLES / 2 + 1 } else { 1 } {
+            self.latest.truncate(SAMPLES - 1);
+            self.latest.push_front(took);
+        }
         let mut sorted = Vec::from(self.latest.clone());
         sorted.sort_unstable();
         self.health.sync = Some(sorted[(sorted.len() - 1) / 2]);
@@ -88,7 +91,9 @@ mod tests {
         assert_eq!(slow_seconds(true, for_a_while), Vec::from_iter(10..32));
         assert!(slow_seconds(false, for_a_while).is_empty(), "the other disks are as slow");
         assert!(slow_seconds(true, |_| 50).is_empty());
-        assert!(slow_seconds(true, |second| if second % 3 == 2 { 5_000 } else { 1 }).is_empty());
+        assert!(slow_seconds(true, |second| if second % 3 == 2 { 1_900 } else { 1 }).is_empty());
+        assert!(slow_seconds(true, |second| if second == 20 { 5_000 } else { 1 }).is_empty());
+        assert_eq!(slow_seconds(true, |second| if second % 3 == 0 { 5_000 } else { 1 }).len(), 50);
         assert_eq!(slow_seconds(false, |_| 1_001).len(), 50);
     }
 }

@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::machine::StateMachine;
 use base::{Millis, ScheduleTime, ShardId};
 
-use self::disk::DiskWatch;
 pub use self::disk::{DiskHealth, HUNG_AFTER, SYNC_MAX};
+use self::disk::{DiskWatch, SYNC_FAST};
 use self::rebuilds::{Others, Rebuilds};
 use crate::event::{Client, Now};
 use crate::leadership::{Leadership, RECORDS};
@@ -53,6 +53,12 @@ impl Vitals {
     fn can_store(&self) -> bool {
         !self.is_hung && !self.is_full
     }
+
+    /// Returns whether the member's disk is hung or slow, or has just become far slower than one with `own_sync`.
+    pub fn has_bad_disk(&self, own_sync: Option<Millis>) -> bool {
+        let normal = SYNC_FAST.0.max(own_sync.unwrap_or_default().0.saturating_mul(OUTPACED_BY));
+        self.is_hung || self.is_slow || self.sync.is_some_and(|sync| sync.0 > normal)
+    }
 }
 
 /// What the driver knows about the node at a tick.
@@ -62,6 +68,8 @@ pub struct Condition {
     pub present: BTreeSet<u64>,
     /// Its disk is full.
     pub is_full: bool,
+    /// It has no memory to spare for ill members.
+    pub is_low_on_memory: bool,
     /// It must free memory.
     pub is_short_of_memory: bool,
     /// Its memory is almost full, and a majority of the voters needs far less for the same state.
@@ -132,7 +140,9 @@ impl Triage {
             others_suffice && members.configuration.is_majority(|id| sound(id).is_some_and(is_faster))
         };
         let lags_behind_majority = self.disk.health.sync.is_some_and(is_outpaced);
-        self.disk.tick(now.mono, backlog.waited, lags_behind_majority);
+        // A slow disk does not recover because the members are gone with which it was compared.
+        let stays_slow = self.disk.health.is_slow && !others_suffice;
+        self.disk.tick(now.mono, backlog.waited, lags_behind_majority || stays_slow);
         let disk = self.disk.health;
         // Entries that are committed without this node show that the other disks still work.
         let holds_up = || replica.status().iter().any(|shard| shard.consensus.commit > shard.applied);
@@ -158,6 +168,10 @@ impl Triage {
         // The entries that an ill member lacks must not fill the memory of the others.
         let is_any_ill = self.reports.values().any(|other| other.is_hung || other.is_slow);
         replica.trim_logs(condition.is_short_of_memory || is_any_ill);
+        let ill = self.reporting(|other| other.has_bad_disk(disk.sync));
+        if condition.is_low_on_memory && !ill.is_empty() {
+            replica.keep_no_log_for(&ill);
+        }
         self.rebuild(now, condition, &others, replica);
         is_stuck || (disk.is_hung() && others_suffice)
     }

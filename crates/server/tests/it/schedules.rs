@@ -89,6 +89,36 @@ async fn a_schedule_has_a_period_and_can_avoid_overlaps() {
     server.stop().await;
 }
 
+/// Goal: after a reset of the time, schedules continue that a wrong clock has moved ahead, or past their end.
+#[tokio::test]
+async fn a_reset_of_the_time_brings_schedules_back() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let next = async |client: &Client, name: &str| get(client, name).await["nextRuns"][0]["at"].clone();
+    let server = Running::start(settings_in(directory.path())).await;
+    let mut body = json!({"cron": "0 0 1 1 *", "task": {"payload": 1}});
+    let first = put(&server.client(), "report/open", &body).await.expect(201)["nextRuns"][0]["at"].clone();
+    body["endAt"] = first.clone();
+    put(&server.client(), "report/ending", &body).await.expect(201);
+    server.stop().await;
+
+    let ahead = settings_in(directory.path());
+    ahead.node.clock.advance(Millis::from_secs(800 * 24 * 3600));
+    let server = Running::start(ahead).await;
+    let client = server.client();
+    for name in ["report/open", "report/ending"] {
+        until("the run", || get(&client, name), |schedule| schedule["runs"] == 1).await;
+    }
+    server.stop().await;
+
+    let server = Running::start(settings_in(directory.path())).await;
+    let client = server.client();
+    client.send("POST", "/cluster/time/reset", None).await.expect(200);
+    for name in ["report/open", "report/ending"] {
+        until("the next run", || next(&client, name), |at| *at == first).await;
+    }
+    server.stop().await;
+}
+
 /// Goal: schedules are changed, paused, run, listed and deleted, and survive a restart. The same request again changes
 /// nothing.
 #[tokio::test]

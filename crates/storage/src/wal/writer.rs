@@ -330,14 +330,14 @@ impl<D: Disk> Wal<D> {
         self.extent.check(&self.disk)
     }
 
-    /// Writes and syncs a sector behind the log, which shows whether the disk of an idle node responds.
+    /// Rewrites and syncs the sector behind the log, which shows whether the disk of an idle node responds.
     ///
     /// # Errors
     /// The disk failed. All later calls fail too.
     pub fn probe(&mut self) -> Result<(), StorageError> {
         self.flush(false)?;
-        let room = (self.segment().length - self.end).min(SECTOR) as usize;
-        let probed = self.file.write_at(&[0; SECTOR as usize][..room], self.end).and_then(|()| self.file.sync());
+        let room = (self.segment().length - self.end).min(SECTOR);
+        let probed = rewrite(&self.file, self.end, room).and_then(|()| self.file.sync());
         self.failed = probed.is_err();
         probed.map_err(|cause| StorageError::failed("sync", &self.describe(), cause))?;
         self.synced = self.end;
@@ -438,6 +438,13 @@ fn keep_tail<D: Disk>(disk: &D, last: &FoundSegment) -> Result<(), StorageError>
     file.sync().map_err(failed("sync"))
 }
 
+/// Makes the next sync write these bytes of a file, without changing them.
+fn rewrite(file: &impl DiskFile, offset: u64, length: u64) -> std::io::Result<()> {
+    let mut bytes = vec![0; length as usize];
+    file.read_at(&mut bytes, offset)?;
+    file.write_at(&bytes, offset)
+}
+
 /// Removes a spare file of at least `length` bytes from the list.
 fn take_spare(spares: &mut Vec<Spare>, length: u64) -> Option<Spare> {
     let place = spares.iter().position(|spare| spare.length >= length)?;
@@ -469,7 +476,7 @@ fn begin_segment<D: Disk>(
     let header = SegmentHeader { sequence, previous_end }.encode();
     file.write_at(&header, 0).map_err(failed("write"))?;
     // The extent records the length, which is not durable if an earlier process failed to sync the spare file.
-    file.write_at(&[0; SECTOR as usize], spare.length - SECTOR).map_err(failed("write"))?;
+    rewrite(&file, spare.length - SECTOR, SECTOR).map_err(failed("write"))?;
     file.sync().map_err(failed("sync"))?;
     disk.sync_names().map_err(failed("sync the name of"))?;
     Ok((Segment { sequence, name, length: spare.length, last: BTreeMap::new() }, file))

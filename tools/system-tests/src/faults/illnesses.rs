@@ -84,7 +84,7 @@ const ILLNESSES: [Illness; 11] = [
             cluster.afflict(place, Ailments { leaked_bytes: MEMORY_BUDGET / 100 * 71, ..Ailments::default() })
         },
         alarm: "memory-critical",
-        course: Course::HandsOver,
+        course: Course::Withdraws,
     },
     Illness {
         name: "a link that works in one direction",

@@ -4,8 +4,10 @@ mod banner;
 mod exit;
 mod memory;
 
+use std::convert::Infallible;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::Millis;
 use config::kinds::show_duration;
@@ -42,6 +44,9 @@ pub(crate) fn serve(flags: SettingFlags) -> ExitCode {
         Err(refused) => report_invalid(&refused),
     }
 }
+
+/// Duration of a stop after which the log says what it waits for.
+const STOP_SLOW_AFTER: Duration = Duration::from_secs(20);
 
 /// Runs a server until a signal stops it. `inputs` are the sources of the settings; a reload reads the log levels from
 /// them again. `ready` is called when the server accepts writes.
@@ -242,5 +247,13 @@ async fn stop(server: Server, mut signals: Signals, why: StopReason) -> ServerEn
             Err(exit) => ServerEnd::Failed(exit),
         },
         () = signals.next() => ServerEnd::Forced,
+        never = warn_of_slow_stop() => match never {},
     }
+}
+
+async fn warn_of_slow_stop() -> Infallible {
+    tokio::time::sleep(STOP_SLOW_AFTER).await;
+    let text = "the stop waits for requests or for the disk; a second signal ends it, and loses no acknowledged write";
+    tracing::warn!(target: LOG_TARGET, event = "server.stopping_slowly", "{text}");
+    std::future::pending().await
 }

@@ -122,6 +122,18 @@ fn a_member_that_has_not_caught_up_does_not_count() {
     assert!(!inspection.is_fit(3), "it may have just started");
 }
 
+/// Goal: a member whose log stands still does not count, whatever it reports. One that leaks memory is not ready.
+#[test]
+fn what_a_node_observes_counts_too() {
+    let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
+    report(&mut inspection, 3, Findings::default());
+    inspection.members.observed.followers_behind.insert((3, ShardId(0)));
+    assert_eq!(inspection.health().reasons, ["c: reachable, but not caught up in shard 0"]);
+    assert_eq!(inspection.quorum().failure_tolerance, 0);
+    inspection.members.observed.is_bloated = true;
+    assert!(matches!(&failed_checks(&inspection)[..], [check] if check.starts_with("memory: ")));
+}
+
 /// Goal: a member that has reported that it is behind does not begin to count because its next report is late.
 #[test]
 fn a_late_report_does_not_make_a_member_fit() {
