@@ -192,6 +192,11 @@ pub trait StateMachine: Sized + Send + 'static {
         (u32::MAX, u32::MAX)
     }
 
+    /// Returns the first version that can read the checkpoints of this one. An older member gets no snapshot from it.
+    fn checkpoints_since() -> (u32, u32) {
+        Self::newest()
+    }
+
     /// Returns a number for the originator of an operation, such as its tenant. If more operations wait than fit into
     /// the next entry, their originators take turns. Operations with the same number keep their order. 0 stands for the
     /// server itself.

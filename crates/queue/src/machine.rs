@@ -286,6 +286,10 @@ impl StateMachine for QueueMachine {
         version::NEWEST
     }
 
+    fn checkpoints_since() -> (u32, u32) {
+        version::V0_4
+    }
+
     fn since(operation: &[u8]) -> (u32, u32) {
         version::since(operation)
     }

@@ -23,7 +23,7 @@ const LAG_MAX: u64 = 100;
 
 /// Returns whether the member of `link` is too old for this node's snapshots. If so, finds another leader for `shard`.
 pub(crate) async fn refer_if_older<S: StateMachine>(state: &Arc<State<S>>, link: &Link<S>, shard: ShardId) -> bool {
-    let needed = S::newest().min(parse(BUILD));
+    let needed = S::checkpoints_since().min(parse(BUILD));
     let Some(version) = link.version().filter(|version| *version < needed) else { return false };
     let progress = state.status.borrow().progress.get(&shard).cloned().unwrap_or_default();
     let version_of = |id: u64| state.links.get(id).filter(|link| link.is_up())?.version();
