@@ -21,7 +21,7 @@ use crate::run::{drain, waiting};
 use crate::world::World;
 
 /// Maximum time until all nodes have saved and all shards have leaders, s.
-const WAIT_MAX: u64 = 10;
+const WAIT_MAX: u64 = 60;
 
 /// Maximum number of tasks in a page.
 const LIMIT: usize = 1_000;

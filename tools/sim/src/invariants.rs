@@ -39,10 +39,10 @@ impl World {
 
     /// Checks a process after a turn.
     pub(crate) fn check_process(&mut self, n: usize) {
-        for status in self.replica(n).map(Replica::status).unwrap_or_default() {
+        let shards = self.replica(n).map(Replica::status).unwrap_or_default();
+        for status in shards.iter().copied() {
             self.check_leader(n, &status);
             self.check_lease(n, &status);
-            self.check_confirmed(n, &status);
             self.check_bounds(n, &status);
             let shard = status.shard;
             let applied = status.applied.0;
@@ -62,6 +62,8 @@ impl World {
             self.check_applied(n, &status);
             self.check_state(n, &status);
         }
+        // Only now are the changes of members in this turn known.
+        shards.iter().for_each(|status| self.check_confirmed(n, status));
     }
 
     /// R1: a term has at most one leader. R3: it has every committed entry. R6: it counts only entries of its own term.
