@@ -69,7 +69,8 @@ impl Others {
         // Damaged members with lower ids go first, so they may be waiting too.
         let stores = |id: u64| self.intact.contains(&id) || (self.damaged.contains(&id) && id > me);
         // Of two voters, neither can ever be spared. Their writes wait for the snapshot.
-        let are_all_there = configuration.voters.iter().all(|id| *id == me || stores(*id));
+        let mut voters = configuration.voters.iter().chain(&configuration.voters_outgoing);
+        let are_all_there = voters.all(|id| *id == me || stores(*id));
         self.intact.contains(&leader) && (configuration.is_majority(stores) || are_all_there)
     }
 }
