@@ -125,6 +125,11 @@ impl<S: StateMachine> Handle<S> {
         self.state.time()
     }
 
+    /// How far this node's clock is ahead of [`Handle::time`] in milliseconds. 0 while it agrees with the majority.
+    pub fn clock_ahead(&self) -> i64 {
+        self.state.clock_ahead()
+    }
+
     /// How far the schedule clock is ahead of [`Handle::time`] in milliseconds: the largest difference among the shards
     /// that this node leads.
     pub fn schedule_ahead(&self) -> Option<i64> {

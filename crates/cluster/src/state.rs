@@ -258,6 +258,11 @@ impl<S: StateMachine> State<S> {
         self.observed.lock().agreement.time(now).unwrap_or(now.wall)
     }
 
+    pub(crate) fn clock_ahead(&self) -> i64 {
+        let now = self.clock.now();
+        self.observed.lock().agreement.clock_ahead(now)
+    }
+
     pub(crate) fn greeting(&self) -> Greeting {
         self.own.lock().clone()
     }

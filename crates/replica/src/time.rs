@@ -112,6 +112,12 @@ impl Agreement {
         }
     }
 
+    /// Returns how far the node's clock is ahead of the agreed time, in milliseconds. It is 0 while they agree, and
+    /// while there is no agreement. Both times come from one reading, because the clock can step between two.
+    pub fn clock_ahead(self, now: Now) -> i64 {
+        self.time(now).map_or(0, |agreed| now.wall.0 as i64 - agreed.0 as i64)
+    }
+
     /// Returns whether the clocks that this node has not heard could not change the time much.
     pub fn is_settled(self) -> bool {
         matches!(self.0, Basis::OwnClock(_) | Basis::Settled(_))
@@ -151,6 +157,17 @@ mod tests {
         assert_eq!(fresh(&[TRUE, BEHIND, 0]), Some((BEHIND, false)), "too early, but never too late");
         assert_eq!(fresh(&[TRUE, TRUE - 300, 0]), Some((TRUE, true)), "a report takes time");
         assert_eq!(fresh(&[AHEAD]), Some((AHEAD, true)));
+    }
+
+    #[test]
+    fn only_a_clock_that_disagrees_is_ahead() {
+        let ahead = |walls: &[u64]| {
+            let mut agreement = Agreement::default();
+            agree(&mut agreement, walls);
+            agreement.clock_ahead(Now { mono: Mono(0), wall: ScheduleTime(walls[0]) })
+        };
+        assert_eq!([ahead(&[AHEAD, TRUE, TRUE]), ahead(&[BEHIND, TRUE, TRUE])], [864_000_000, -864_000_000]);
+        assert_eq!([ahead(&[TRUE + 300, TRUE, TRUE]), ahead(&[TRUE, AHEAD, TRUE]), ahead(&[AHEAD, 0, 0])], [0; 3]);
     }
 
     /// Goal: while one voter is down and another one's clock jumps, the time continues.

@@ -71,11 +71,6 @@ impl Shards {
         self.node.time()
     }
 
-    /// Returns how far the node's clock is ahead of [`Shards::now`], in milliseconds.
-    pub fn clock_ahead(&self) -> i64 {
-        self.clock.wall().0 as i64 - self.now().0 as i64
-    }
-
     /// Returns the time limit of a proposal.
     pub fn propose_timeout(&self) -> Millis {
         self.propose_timeout

@@ -77,7 +77,7 @@ pub(super) async fn deliver(
         tenant: callback.tenant.clone(),
         body: body(&view),
         headers: trace_headers(trace_parent(options), trace_state(options)),
-        clock_ahead: courier.shards.clock_ahead(),
+        clock_ahead: courier.shards.node().clock_ahead(),
     };
     let sent = sender.post(&callback.url, &message).await;
     let has_answered = sent.is_ok();

@@ -41,7 +41,7 @@ pub(super) async fn notify(
         tenant: subscription.tenant.clone(),
         body: body.into(),
         headers: HeaderMap::new(),
-        clock_ahead: courier.shards.clock_ahead(),
+        clock_ahead: courier.shards.node().clock_ahead(),
     };
     let sent = sender.post(&subscription.url, &message).await;
     let has_answered = sent.is_ok();

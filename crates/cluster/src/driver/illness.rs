@@ -9,7 +9,7 @@ use base::machine::StateMachine;
 use base::{Millis, ShardId};
 use replica::Now;
 use replica::leadership::RECORDS;
-use replica::time::{Agreement, SKEW_MAX};
+use replica::time::Agreement;
 use replica::triage::{Condition, DiskHealth};
 
 use crate::alarms::{Alarm, AlarmKind};
@@ -108,8 +108,8 @@ fn slow_disk(disk: DiskHealth, place: &str) -> Option<String> {
 }
 
 fn wrong_clock(now: Now, agreement: Agreement) -> Option<String> {
-    let ahead = now.wall.0 as i64 - agreement.time(now)?.0 as i64;
-    (ahead.unsigned_abs() > SKEW_MAX.0).then(|| match agreement.is_settled() {
+    let ahead = agreement.clock_ahead(now);
+    (ahead != 0).then(|| match agreement.is_settled() {
         true => format!("the clock of this node is {} the time of the majority; correct it", differs(ahead)),
         false => format!("the clock of this node is {} that of another voter; check both", differs(ahead)),
     })

@@ -393,6 +393,22 @@ async fn a_receiver_that_is_down_for_an_hour_gets_every_result() {
     server.stop().await;
 }
 
+/// Goal: the timestamp of a call is corrected for a wrong clock, and a step of a right clock causes no correction.
+#[tokio::test]
+async fn a_step_of_the_clock_is_not_taken_for_a_wrong_clock() {
+    let settings = settings();
+    let clock = settings.node.clock.clone();
+    let server = Running::start(settings).await;
+    let steps = std::thread::spawn(move || (0..100_000).for_each(|_| clock.advance(Millis(1))));
+    loop {
+        assert_eq!(server.node().clock_ahead(), 0);
+        if steps.is_finished() {
+            break;
+        }
+    }
+    server.stop().await;
+}
+
 /// Goal: `Retry-After` delays the next try beyond the server's own delay, and a redelivery ends the wait.
 #[tokio::test]
 async fn retry_after_is_followed() {
