@@ -286,7 +286,8 @@ pub(crate) fn behind(
     stage: &Stage,
     last_turn: Millis,
     shards: &[ShardStatus],
-    (shards_behind, followers_behind): (&BTreeSet<ShardId>, &BTreeSet<(u64, ShardId)>),
+    shards_behind: &BTreeSet<ShardId>,
+    followers_behind: &BTreeSet<(u64, ShardId)>,
     progress: &BTreeMap<ShardId, Vec<Progress>>,
 ) -> Vec<(u64, String)> {
     let mut waiting: BTreeMap<u64, Vec<String>> = BTreeMap::new();

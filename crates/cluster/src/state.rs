@@ -381,9 +381,10 @@ impl<S: StateMachine> State<S> {
             [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical].map(|alarm| self.alarms.get(alarm, now));
         let active = |alarm| self.alarms.get(alarm, now).map(|(text, age)| (alarm, text, age));
         let status = self.status.borrow();
-        let lags = (&*self.shards_behind.lock(), &*self.followers_behind.lock());
+        let (shards, followers) = (self.shards_behind.lock(), self.followers_behind.lock());
         let last_turn = now - status.at;
-        let mut behind = behind(self.me, &status.stage, last_turn, &status.shards, lags, &status.progress);
+        let mut behind =
+            behind(self.me, &status.stage, last_turn, &status.shards, &shards, &followers, &status.progress);
         if self.alarms.is_raised(Alarm::DiskHung) {
             // Members of version 0.4 do not know the alarm.
             behind.insert(0, (self.me, "blocked by its disk".into()));

@@ -13,8 +13,8 @@ impl Inspection {
     /// Why the member `id` is behind, as the end of a sentence that begins with "the member is". The member knows
     /// whether it has caught up, and the leader of a shard knows whether it needs a snapshot.
     pub fn why_behind(&self, id: u64) -> Option<String> {
-        let lags = (&self.members.observed.shards_behind, &self.members.observed.followers_behind);
-        let own = behind(self.id, &self.stage, self.last_turn, &self.shards, lags, &self.progress);
+        let (shards, followers) = (&self.members.observed.shards_behind, &self.members.observed.followers_behind);
+        let own = behind(self.id, &self.stage, self.last_turn, &self.shards, shards, followers, &self.progress);
         let reported =
             self.findings_about(id).flat_map(|(from, findings)| findings.behind.iter().map(move |one| (from, one)));
         let known = own.iter().map(|one| (self.id, one)).chain(reported).filter(|(_, (member, _))| *member == id);
