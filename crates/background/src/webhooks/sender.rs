@@ -140,15 +140,25 @@ mod tests {
         Sender::new(Arc::new(WebhookSettings { targets, ..WebhookSettings::default() }), look_up)
     }
 
+    fn message(clock_ahead: i64) -> Message {
+        Message { id: "res-1".into(), tenant: "acme".into(), body: "{}".into(), headers: HeaderMap::new(), clock_ahead }
+    }
+
     async fn post(sender: &Sender, url: &str) -> Result<u16, String> {
-        let message = Message {
-            id: "res-1".into(),
-            tenant: "acme".into(),
-            body: "{}".into(),
-            headers: HeaderMap::new(),
-            clock_ahead: 0,
-        };
-        sender.post(url, &message).await.map(|response| response.status)
+        sender.post(url, &message(0)).await.map(|response| response.status)
+    }
+
+    #[tokio::test]
+    async fn the_timestamp_is_corrected_for_a_wrong_clock() {
+        let (sender, url) = (sender("127.0.0.0/8", to_loopback), Url::parse("http://127.0.0.1/").unwrap());
+        let client = sender.clients.take(&url).unwrap();
+        for seconds_ahead in [86_400, 0, -86_400] {
+            let agreed = || observe::clock::now() as i64 / 1_000 - seconds_ahead;
+            let before = agreed();
+            let request = sender.request(&client, &url, &message(seconds_ahead * 1_000)).build().unwrap();
+            let stamp = request.headers()["webhook-timestamp"].to_str().unwrap().parse().unwrap();
+            assert!((before..=agreed()).contains(&stamp), "{stamp} with a clock {seconds_ahead} s ahead");
+        }
     }
 
     /// A receiver on loopback that answers each connection with the next of these texts, and returns the request lines.

@@ -393,7 +393,7 @@ async fn a_receiver_that_is_down_for_an_hour_gets_every_result() {
     server.stop().await;
 }
 
-/// Goal: the timestamp of a call is corrected for a wrong clock, and a step of a right clock causes no correction.
+/// Goal: a step of a right clock causes no correction of the timestamps of calls.
 #[tokio::test]
 async fn a_step_of_the_clock_is_not_taken_for_a_wrong_clock() {
     let settings = settings();
