@@ -14,9 +14,6 @@ const PREVIOUS: &str = "webhook.previousSecrets";
 const TENANT_KEYS: &str = "webhook.tenantKeys";
 const TENANT_SECRETS: &str = "webhook.tenantSecrets";
 
-/// A line with a shorter word is a phrase, and not a list of secrets.
-const WORD_BYTES_MIN: usize = 4;
-
 /// Gives the settings of retries codeQ's defaults if one of them is set under codeQ's name.
 pub(crate) fn fit_defaults(values: &mut Values) {
     let names = ["webhook.maxAttempts", "webhook.backoffBase", "webhook.backoffMax"];
@@ -28,7 +25,7 @@ pub(crate) fn fit_defaults(values: &mut Values) {
     }
 }
 
-/// Adds the problems of the secrets, and warns of a line that has two readings.
+/// Adds the problems of the secrets, and warns of a line that may be meant as several secrets.
 pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut Vec<String>) {
     let shared = secrets_of(values).shared;
     let mut refuse = |name: &str, number: usize, what: &str| {
@@ -49,8 +46,11 @@ pub(crate) fn check(values: &Values, notices: &mut Vec<Notice>, problems: &mut V
         let text = format!("all lines of webhook.hmacSecret form one secret; put earlier secrets into {PREVIOUS}");
         notices.push(Notice::warning(text));
     }
-    if lines(values, PREVIOUS).any(|line| readings(line).len() > 1) {
-        let text = format!("{PREVIOUS} has a line whose words are each used as a secret; use a line for each secret");
+    if lines(values, PREVIOUS).any(|line| line.contains(char::is_whitespace)) {
+        let text = format!(
+            "{PREVIOUS} has a line with several words, which are separate secrets only if each begins with {PREFIX} or \
+             has at least {KEY_BYTES_MIN} bytes; use a line for each secret"
+        );
         notices.push(Notice::warning(text));
     }
 }
@@ -94,10 +94,11 @@ fn own_secret(line: &str) -> Option<(&str, &str)> {
     (is_tenant(tenant) && secret.trim().len() >= KEY_BYTES_MIN).then(|| (tenant, secret.trim()))
 }
 
-/// Returns the secrets that a line of previous secrets can mean: itself, and its words, as in version 0.3.
+/// Returns the secrets that a line of previous secrets can mean. Version 0.3 separates secrets by white space, so
+/// words that are keys count too. The words of a phrase do not: a signature with one of them would allow guessing it.
 fn readings(line: &str) -> Vec<&str> {
     let mut words: Vec<&str> = line.split_whitespace().collect();
-    if words.len() == 1 || words.iter().any(|word| word.len() < WORD_BYTES_MIN) {
+    if words.len() == 1 || words.iter().any(|word| !word.starts_with(PREFIX) && word.len() < KEY_BYTES_MIN) {
         return vec![line];
     }
     words.extend((!line.starts_with(PREFIX)).then_some(line));
@@ -118,14 +119,13 @@ mod tests {
     }
 
     #[test]
-    fn previous_secrets_are_lines_or_words() {
-        let previous = "a secret of at least 24 characters\nwhsec_AAAA whsec_BBBB\nold1 old2";
-        let shared = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", previous)]).unwrap().secrets.shared;
+    fn previous_secrets_are_lines_or_keys() {
+        let (one, other) = ("1".repeat(KEY_BYTES_MIN), "2".repeat(KEY_BYTES_MIN));
+        let both = format!("{one} {other}");
+        let previous = format!("correct horse battery staple again\nwhsec_AAAA whsec_BBBB\n{both}");
+        let shared = with(&[("CODEQ_WEBHOOK_PREVIOUS_SECRETS", &previous)]).unwrap().secrets.shared;
         let texts: Vec<&str> = shared.iter().map(Secret::text).collect();
-        assert_eq!(
-            texts,
-            ["a secret of at least 24 characters", "whsec_AAAA", "whsec_BBBB", "old1", "old2", "old1 old2"]
-        );
+        assert_eq!(texts, ["correct horse battery staple again", "whsec_AAAA", "whsec_BBBB", &one, &other, &both]);
     }
 
     #[test]
