@@ -139,6 +139,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the queue {{ $labels.command }} has new dead letters: read their errors with `codeq dlq list`"
+      - alert: CodeqWebhooksFailing
+        # A series begins with its first failure, which `increase` does not count.
+        expr: sum by (job, command) (increase(codeq_webhook_deliveries_total{kind="task_result", outcome="failure"}[15m]) > 0 or (codeq_webhook_deliveries_total{kind="task_result", outcome="failure"} unless codeq_webhook_deliveries_total offset 15m)) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "the server has given up webhooks of the queue {{ $labels.command }}: read the errors with `codeq webhook list --state failed`"
+      - alert: CodeqIssuerKeysAway
+        expr: max by (job) (codeq_alarms{kind="keys-away"}) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "a member cannot fetch the keys of a token issuer, and refuses its tokens after an hour: read the reason in `codeq status`"
       - alert: CodeqCertificateExpiring
         expr: codeq_certificate_left_seconds < 14 * 86400
         labels: { severity: warning }

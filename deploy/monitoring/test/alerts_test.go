@@ -136,6 +136,14 @@ func TestAlerts(t *testing.T) {
 		left := sample{labels.FromStrings(model.MetricNameLabel, "codeq_certificate_left_seconds", "port", "http"), days * 86_400}
 		return pages{"a": all["a"], "b": append(slices.Clone(all["b"]), left), "c": all["c"]}
 	}
+	// The series of a queue's webhooks begins with the first delivery that has this outcome.
+	withWebhook := func(outcome string) pages {
+		series := labels.FromStrings(model.MetricNameLabel, "codeq_webhook_deliveries_total", "kind", "task_result", "command", "mail", "outcome", outcome)
+		return pages{"a": all["a"], "b": append(slices.Clone(all["b"]), sample{series, 1}), "c": all["c"]}
+	}
+	failures := metric("codeq_webhook_deliveries_total", func(_ labels.Labels, value float64, scrape int) float64 {
+		return value + float64(scrape)
+	})
 	behind := func(node string, labels labels.Labels, value float64, _ int) float64 {
 		if labels.Get(model.MetricNameLabel) == "codeq_raft_applied_index" && node != "b" {
 			return value + 20_000
@@ -201,6 +209,11 @@ func TestAlerts(t *testing.T) {
 		}},
 		{"a task has died", stage{5, all, raise("codeq_dlq_depth")}, []string{`CodeqDeadLetters{command="mail", job="queues"}`}},
 		{"a dead letter is old", stage{20, all, raise("codeq_dlq_depth")}, nil},
+		{"a webhook is delivered", stage{5, withWebhook("success"), nil}, nil},
+		{"a webhook has failed", stage{5, withWebhook("failure"), nil}, []string{`CodeqWebhooksFailing{command="mail", job="queues"}`}},
+		{"a webhook failed long ago", stage{20, withWebhook("failure"), nil}, nil},
+		{"webhooks keep failing", stage{20, withWebhook("failure"), failures}, []string{`CodeqWebhooksFailing{command="mail", job="queues"}`}},
+		{"an issuer is away", stage{10, all, alarm("keys-away")}, []string{`CodeqIssuerKeysAway{job="queues"}`}},
 		{"a certificate has a month left", stage{1, withCertificate(30), nil}, nil},
 		{"a certificate has hours left", stage{1, withCertificate(0.5), nil}, []string{
 			`CodeqCertificateExpiresToday{instance="b", job="queues", port="http"}`,
