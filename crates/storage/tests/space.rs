@@ -76,7 +76,7 @@ impl Stored {
     fn reclaim(&mut self) {
         loop {
             match self.checkpoint.reclaim(self.now, PERIOD).expect("it is intact") {
-                Reclaimed::All => return,
+                Reclaimed::All | Reclaimed::Held { .. } => return,
                 Reclaimed::Part => {}
                 Reclaimed::Refused(error) => panic!("{error}"),
             }
@@ -119,6 +119,30 @@ fn bytes(outgoing: &Outgoing) -> Vec<u8> {
     let mut bytes = vec![0; outgoing.snapshot().length as usize];
     outgoing.read_at(0, &mut bytes).expect("it reads");
     bytes
+}
+
+/// Goal: a long read transaction of another program is reported once for each doubling of SQLite's log, and not after
+/// its end.
+#[test]
+fn a_reader_that_lets_the_log_grow_is_reported() {
+    let mut stored = Stored::new();
+    stored.commit(&large(0..1));
+    let reader = rusqlite::Connection::open(&stored.path).expect("it opens");
+    reader.execute_batch("BEGIN; SELECT count(*) FROM things").expect("it reads");
+    let reported_mib = |stored: &mut Stored| {
+        stored.now = stored.now + PERIOD;
+        match stored.checkpoint.reclaim(stored.now, PERIOD).expect("it is intact") {
+            Reclaimed::Held { log_bytes, .. } => Some(log_bytes >> 20),
+            _ => None,
+        }
+    };
+    stored.commit(&large(1..34));
+    assert_eq!([(); 3].map(|()| reported_mib(&mut stored)), [None, Some(8), None]);
+    stored.commit(&large(34..74));
+    assert_eq!([(); 2].map(|()| reported_mib(&mut stored)), [Some(18), None]);
+    stored.commit(&large(74..160));
+    drop(reader);
+    assert_eq!(reported_mib(&mut stored), None);
 }
 
 /// Goal: the space of deleted rows returns although later rows remain, also in a process that finds the file after a

@@ -87,6 +87,12 @@ impl Reclaimer {
                     tracing::warn!(event = "storage.space_kept", "{error}; the file keeps them for new rows");
                 }
             }
+            Ok(Reclaimed::Held { file, log_bytes }) => tracing::warn!(
+                event = "storage.reader_open",
+                "{file}-wal has grown to {} MiB because another program keeps a read transaction open on {file}; end \
+                 that transaction",
+                log_bytes >> 20
+            ),
             Err(error) if damage.note(&error) => {}
             Err(error) => return Err(error),
         }

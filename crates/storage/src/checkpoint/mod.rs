@@ -113,6 +113,14 @@ pub enum Reclaimed {
     Part,
     /// The file system takes no pages back. The checkpoint is intact and reuses them.
     Refused(StorageError),
+    /// None, because a long read transaction of another program keeps SQLite's log from being reused. This is returned
+    /// again when the log has doubled.
+    Held {
+        /// The path of the checkpoint.
+        file: String,
+        /// The size of SQLite's log.
+        log_bytes: u64,
+    },
 }
 
 /// Reads rows of the last checkpoint that was committed or shown. The methods of [`RowView`] work between

@@ -21,6 +21,7 @@
 //! log into the main file: a power failure could tear the copy, and the log would not be there to repair it.
 
 mod caches;
+mod held_log;
 mod image;
 mod install;
 mod look;
@@ -56,6 +57,7 @@ use crate::connection::open_for_writing;
 use crate::space::space;
 
 pub use caches::{PAGE_CACHE_BYTES_MAX, limit_page_caches};
+use held_log::HeldLog;
 pub use look::{CheckpointFile, Counted};
 use pin::Pins;
 use reclaim::Usage;
@@ -99,11 +101,14 @@ pub struct SqliteCheckpoint {
     damage: Cell<Option<StorageError>>,
     pins: Arc<Pins>,
     usage: Usage,
+    held_log: Option<HeldLog>,
 }
 
 /// The state of SQLite's log.
 struct LogState {
     pages: u64,
+    /// The number of these pages that the main file has. It stays the same while one reader uses an older version.
+    copied: i64,
     /// Whether the main file has all its pages, durably. No reader then uses an older version.
     is_copied: bool,
 }
@@ -197,6 +202,7 @@ impl SqliteCheckpoint {
             damage: Cell::default(),
             pins,
             usage: Usage::default(),
+            held_log: None,
         };
         checkpoint.make_tables().map_err(&failed)?;
         let found = check_tables(&checkpoint.connection, path, &schema)?;
@@ -285,9 +291,30 @@ impl SqliteCheckpoint {
     fn copy_log(&self) -> Result<LogState, StorageError> {
         let state = self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
             let (is_busy, pages, copied): (bool, i64, i64) = row.try_into()?;
-            Ok(LogState { pages: pages.try_into().unwrap_or(0), is_copied: !is_busy && copied == pages })
+            Ok(LogState { pages: pages.try_into().unwrap_or(0), copied, is_copied: !is_busy && copied == pages })
         });
         state.map_err(error(&self.path, "write"))
+    }
+
+    /// Notes whether a reader, other than a snapshot or a backup, has kept a part of the log from being copied.
+    fn note_reader(&mut self, log: &LogState) -> Result<(), StorageError> {
+        let before = self.held_log.take();
+        if !log.is_copied && !self.pins.any() {
+            let page_bytes = reclaim::number(&self.connection, "page_size").map_err(error(&self.path, "read"))?;
+            self.held_log = Some(HeldLog::after_copy(before, log.copied, log.pages * page_bytes));
+        }
+        Ok(())
+    }
+
+    /// Returns the size of SQLite's log in bytes, if a report about its reader is due.
+    fn report_reader(&mut self, now: Mono) -> Result<Option<u64>, StorageError> {
+        if self.in_transaction || !self.held_log.as_mut().is_some_and(|held| held.is_due(now)) {
+            return Ok(None);
+        }
+        // The reader may have ended since the last commit.
+        let log = self.keep_log()?;
+        self.note_reader(&log)?;
+        Ok(self.held_log.as_mut().and_then(|held| held.take_report(now)))
     }
 
     /// Sets whether SQLite copies its log into the main file when the connection closes.
@@ -373,6 +400,7 @@ impl Checkpoint for SqliteCheckpoint {
         self.show(meta)?;
         let log = self.keep_log()?;
         self.usage.on_commit(log.pages);
+        self.note_reader(&log)?;
         if !log.is_copied
             && let Ok(space) = space(&self.path)
         {
@@ -382,7 +410,10 @@ impl Checkpoint for SqliteCheckpoint {
     }
 
     fn reclaim(&mut self, now: Mono, period: Millis) -> Result<Reclaimed, StorageError> {
-        self.reclaim_step(now, period)
+        match self.report_reader(now)? {
+            Some(log_bytes) => Ok(Reclaimed::Held { file: self.path.display().to_string(), log_bytes }),
+            None => self.reclaim_step(now, period),
+        }
     }
 
     fn show(&mut self, meta: &Meta) -> Result<(), StorageError> {

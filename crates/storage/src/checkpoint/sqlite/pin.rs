@@ -82,6 +82,11 @@ impl Pin {
 pub(super) struct Pins(Mutex<Vec<Weak<Pin>>>);
 
 impl Pins {
+    /// Whether a snapshot or a backup is in progress.
+    pub(super) fn any(&self) -> bool {
+        self.0.lock().expect(NEVER_POISONED).iter().any(|pin| pin.strong_count() > 0)
+    }
+
     /// Makes a pin revocable.
     pub(super) fn add(&self, pin: &Arc<Pin>) {
         let mut pins = self.0.lock().expect(NEVER_POISONED);
