@@ -95,7 +95,7 @@ const CHECKS_PER_MEASUREMENT: u32 = 10;
 
 /// Measures the latest syncs of the log.
 #[derive(Default)]
-pub(super) struct Syncs {
+struct Syncs {
     /// The number of syncs up to each bound when the measurement began.
     before: Vec<u64>,
     looks: u32,
@@ -123,14 +123,27 @@ impl Syncs {
     }
 }
 
-pub(super) fn check_disk<S: StateMachine>(state: &State<S>, directory: &Path, limits: SpaceLimits, syncs: &mut Syncs) {
+/// What a check of the disk keeps for the next one.
+#[derive(Default)]
+pub(super) struct Checks {
+    syncs: Syncs,
+    /// Whether the log has reported a failure of the reserve. A file system without `fallocate` fails at every check.
+    has_warned: bool,
+}
+
+pub(super) fn check_disk<S: StateMachine>(
+    state: &State<S>,
+    directory: &Path,
+    limits: SpaceLimits,
+    checks: &mut Checks,
+) {
     let now = state.clock.now().mono;
     state.sending.release_abandoned(Instant::now());
     let size = used(directory).ok();
     let mut measured = state.measured.lock();
     let log_size = state.counters.log_size.load(Ordering::Relaxed);
     measured.checkpoint_bytes = size.map(|size| size.saturating_sub(log_size));
-    measured.sync_p99_micros = syncs.check(&state.counters.sync_time).or(measured.sync_p99_micros);
+    measured.sync_p99_micros = checks.syncs.check(&state.counters.sync_time).or(measured.sync_p99_micros);
     drop(measured);
     // A failed query is repeated at the next check.
     let Ok(found) = space(directory) else { return };
@@ -158,9 +171,11 @@ pub(super) fn check_disk<S: StateMachine>(state: &State<S>, directory: &Path, li
     } else {
         Ok(())
     };
-    if let Err(error) = kept {
+    if let Err(error) = kept
+        && !std::mem::replace(&mut checks.has_warned, true)
+    {
         let text = format!("cannot allocate or release the reserved disk space: {error}");
-        state.events.emit(Draft::new(Level::Warn, "storage.reserve", text).repeats("reserve"));
+        state.events.emit(Draft::new(Level::Warn, "storage.reserve", text));
     }
 }
 

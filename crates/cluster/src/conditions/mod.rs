@@ -19,7 +19,7 @@ use tokio::time::interval;
 
 use crate::alarms::AlarmKind;
 use crate::conditions::contacts::{BrokenLinks, OneWay, log_silent};
-use crate::conditions::disk::{SpaceLimits, Syncs, check_disk, wait_for_check, who_lacks_room};
+use crate::conditions::disk::{Checks, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
 use crate::conditions::members::{ClusterSample, judge_as_leader};
 use crate::peer::reporting::{report_changes, report_to_all};
 use crate::state::State;
@@ -89,10 +89,10 @@ impl Watch {
         std::thread::Builder::new().name("codeq-alarms".into()).spawn(move || {
             let mut learners = BTreeMap::new();
             let mut reported = Vec::new();
-            let mut syncs = Syncs::default();
+            let mut checks = Checks::default();
             loop {
                 if let Some(directory) = &directory {
-                    check_disk(&state, directory, limits, &mut syncs);
+                    check_disk(&state, directory, limits, &mut checks);
                 }
                 judge_as_leader(&state, &mut learners);
                 state.lacks_room.store(who_lacks_room(&state).is_some(), Ordering::Relaxed);
