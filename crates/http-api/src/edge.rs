@@ -67,7 +67,8 @@ impl Edge {
         let span = match &matched {
             Ok(Matched { route, .. }) if state.traces.is_on() && route.path.starts_with("/v1/codeq") => {
                 let creates = route.quota == Some(Quota::CreateTask);
-                state.traces.serve(&mut head.headers, head.method.as_str(), route.path, creates)
+                let span = state.traces.serve(&mut head.headers, head.method.as_str(), route.path, creates);
+                span.map(|span| span.with_url(path, state.site.is_encrypted(&head.headers, from)))
             }
             _ => None,
         };

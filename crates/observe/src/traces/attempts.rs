@@ -58,7 +58,8 @@ fn attempt(task: &TaskView, parent: &SpanContext, claim: &Entry<'_>, end: &Entry
         KeyValue::new("codeq.outcome", end.what.name()),
     ]);
     if matches!(end.what, HistoryKind::Retry | HistoryKind::Expired | HistoryKind::Failed | HistoryKind::Dead) {
-        fail(&mut span, end.what.name().into(), end.reason.into());
+        let kind = if end.details.kind.is_empty() { end.what.name() } else { end.details.kind };
+        fail(&mut span, kind.into(), end.reason.into());
     }
     span
 }

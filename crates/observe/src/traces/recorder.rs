@@ -170,6 +170,14 @@ impl Recorder {
 }
 
 impl OpenSpan {
+    /// Adds the URL of a request, without its query.
+    #[must_use]
+    pub fn with_url(mut self, path: &str, is_encrypted: bool) -> OpenSpan {
+        let scheme = if is_encrypted { "https" } else { "http" };
+        self.0.attributes.extend([KeyValue::new("url.path", path.to_owned()), KeyValue::new("url.scheme", scheme)]);
+        self
+    }
+
     /// Ends the span of a request with the status of its response.
     pub fn end(mut self, traces: &Traces, status: u16) {
         self.0.attributes.push(KeyValue::new("http.response.status_code", i64::from(status)));

@@ -20,7 +20,8 @@ async fn a_task_continues_the_trace_of_its_producer() {
     let id = maker.create(json!({"command": "mail", "payload": 1})).await;
     let claim = async || client.post("/tasks/claim", json!({"commands": ["mail"]})).await.expect(200);
     let task = claim().await;
-    client.post(&format!("/tasks/{id}/nack"), json!({"delaySeconds": 0, "reason": "busy"})).await.expect(200);
+    let nack = json!({"delaySeconds": 0, "reason": "busy", "errorType": "SmtpBusy"});
+    client.post(&format!("/tasks/{id}/nack"), nack).await.expect(200);
     claim().await;
     let result = json!({"status": "COMPLETED", "result": {}});
     client.post(&format!("/tasks/{id}/result"), result).await.expect(200);
@@ -30,6 +31,8 @@ async fn a_task_continues_the_trace_of_its_producer() {
     assert!(spans.iter().all(|span| span.trace == trace && span.state == "a=1,b=2"), "{spans:?}");
     let [creation, attempts @ ..] = &spans[..] else { panic!("{spans:?}") };
     assert_eq!((&*creation.parent, creation.attribute("http.response.status_code")), (caller, "202"));
+    assert_eq!((creation.attribute("url.scheme"), creation.attribute("url.path")), ("http", "/v1/codeq/tasks"));
+    assert!(attempts.iter().any(|span| span.has_failed && span.attribute("error.type") == "SmtpBusy"), "{spans:?}");
     assert_eq!(text(&task, "traceParent"), format!("00-{trace}-{}-01", creation.id), "the worker gets the context");
     assert!(attempts.iter().all(|span| span.parent == creation.id && span.attribute("messaging.message.id") == id));
     assert_eq!(creation.attribute("service.name"), "queue");
