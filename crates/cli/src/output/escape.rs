@@ -13,13 +13,24 @@ pub(crate) fn escaped_line(text: &str) -> Cow<'_, str> {
     escape(text, char::is_control)
 }
 
+/// Escapes U+007F to U+009F as JSON does, for example as `\u009b`. JSON allows these controls in strings, so servers
+/// send them unchanged. The result is JSON with the same value.
+pub(crate) fn escaped_json(text: &str) -> Cow<'_, str> {
+    let is_unsafe = |c: char| ('\u{7f}'..='\u{9f}').contains(&c);
+    replace(text, is_unsafe, |c| format!("\\u{:04x}", u32::from(c)))
+}
+
 fn escape(text: &str, is_unsafe: fn(char) -> bool) -> Cow<'_, str> {
+    replace(text, is_unsafe, |c| c.escape_default().to_string())
+}
+
+fn replace(text: &str, is_unsafe: fn(char) -> bool, replacement: fn(char) -> String) -> Cow<'_, str> {
     if !text.contains(is_unsafe) {
         return text.into();
     }
     let mut escaped = String::with_capacity(text.len() + 16);
     for c in text.chars() {
-        if is_unsafe(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
+        if is_unsafe(c) { escaped.push_str(&replacement(c)) } else { escaped.push(c) }
     }
     escaped.into()
 }
@@ -35,5 +46,13 @@ mod tests {
         assert_eq!(escaped(text), safe);
         assert_eq!(escaped(safe), safe);
         assert_eq!(escaped_line("Grüße\tfrom\r\nERROR\u{7f}"), r"Grüße\tfrom\r\nERROR\u{7f}");
+    }
+
+    #[test]
+    fn escaped_json_has_the_same_value() {
+        let value = "\\\u{9b}31m\u{7f}\u{a0}ü";
+        let json = serde_json::to_string(value).unwrap();
+        assert_eq!(escaped_json(&json), "\"\\\\\\u009b31m\\u007f\u{a0}ü\"");
+        assert_eq!(serde_json::from_str::<String>(&escaped_json(&json)).unwrap(), value);
     }
 }

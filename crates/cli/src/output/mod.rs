@@ -24,7 +24,7 @@ use std::sync::OnceLock;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use crate::output::escape::escaped;
+use crate::output::escape::{escaped, escaped_json};
 
 /// The reason why standard output is no longer writable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,11 +37,11 @@ enum WriteFailure {
 
 static WRITE_FAILURE: OnceLock<WriteFailure> = OnceLock::new();
 
-/// Prints a result and a line break.
+/// Prints a result and a line break. Tables arrive escaped; JSON is escaped here.
 pub(crate) fn data(text: &str) {
     status_line::clear();
     if WRITE_FAILURE.get().is_none() {
-        note_failure(writeln!(std::io::stdout(), "{text}"));
+        note_failure(writeln!(std::io::stdout(), "{}", escaped_json(text)));
     }
 }
 
