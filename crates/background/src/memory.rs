@@ -4,8 +4,9 @@
 //! of the allocator. Clients can fill memory without creating tasks, for example with responses that they do not read.
 //! The last resort against that is to close their connections.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use config::settings::Limits;
 use service::shards::Node;
 
 use crate::runner::Duty;
@@ -18,6 +19,9 @@ const STEP_PART: u64 = 16;
 
 /// Bounds of the time between two measurements, in milliseconds.
 const INTERVAL_MS: (u64, u64) = (10, 500);
+
+/// Time between two readings of the limits of the process. A container can be resized while it runs.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Share of the budget above which the server closes connections, in percent.
 const SHED_PERCENT: u64 = 85;
@@ -32,14 +36,33 @@ pub(super) type Shed = Box<dyn Fn(usize) -> usize + Send + Sync>;
 pub(super) struct MemoryWatch {
     node: Node,
     budget: u64,
+    /// When the limits of the process were last read. `None`: the operator has set the budget.
+    limit_read: Option<Instant>,
     shed: Shed,
     /// Number of connections that were closed for lack of memory.
     closed: usize,
 }
 
 impl MemoryWatch {
-    pub(super) fn new(node: &Node, budget: u64, shed: Shed) -> MemoryWatch {
-        MemoryWatch { node: node.clone(), budget, shed, closed: 0 }
+    /// Returns `None` if there is no budget.
+    pub(super) fn new(node: &Node, limits: &Limits, shed: Shed) -> Option<MemoryWatch> {
+        let limit_read = limits.memory_budget_is_default.then(Instant::now);
+        Some(MemoryWatch { node: node.clone(), budget: limits.memory_budget?, limit_read, shed, closed: 0 })
+    }
+
+    fn maybe_follow_limit(&mut self) {
+        let Some(read) = self.limit_read.as_mut().filter(|read| read.elapsed() >= LIMIT_INTERVAL) else { return };
+        *read = Instant::now();
+        if let Some(budget) = config::default_budget().filter(|budget| *budget != self.budget) {
+            tracing::info!(
+                event = "memory.budget_changed",
+                "the memory limit has changed, so memory.budget is {} MiB instead of {} MiB; caches keep their sizes \
+                 until a restart",
+                budget >> 20,
+                self.budget >> 20
+            );
+            self.budget = budget;
+        }
     }
 
     fn on_measured(&mut self, used: u64) {
@@ -64,6 +87,7 @@ impl Duty for MemoryWatch {
     async fn run(&mut self) {
         let mut has_warned = false;
         loop {
+            self.maybe_follow_limit();
             let used = system::memory().map(|memory| memory.used);
             match used {
                 Some(used) => self.on_measured(used),

@@ -89,7 +89,7 @@ impl Background {
         ];
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone(), &node.identity().node));
-        let memory = settings.limits.memory_budget.map(|budget| MemoryWatch::new(node, budget, shed));
+        let memory = MemoryWatch::new(node, &settings.limits, shed);
         let busy_workers = BusyWorkers { shards: shards.clone(), workers: parts.workers.clone() };
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),

@@ -157,6 +157,11 @@ impl<S: StateMachine> Handle<S> {
         check_memory(&self.state, Memory { used, budget });
     }
 
+    /// The budget of the last call of [`Handle::set_memory`], in bytes.
+    pub fn memory_budget(&self) -> Option<u64> {
+        Some(self.state.memory_budget.load(Ordering::Relaxed)).filter(|budget| *budget > 0)
+    }
+
     /// The name of a member with the alarm `memory-critical`, so that operations which add state must be refused;
     /// `None`: no such member.
     pub fn lacks_memory(&self) -> Option<String> {

@@ -107,6 +107,8 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) is_short_of_memory: AtomicBool,
     /// Memory in use at the last measurement, in bytes; 0: not measured.
     pub(crate) memory_used: AtomicU64,
+    /// The budget of that measurement, in bytes.
+    pub(crate) memory_budget: AtomicU64,
     pub(crate) observed: Mutex<Observed>,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
@@ -191,6 +193,7 @@ impl<S: StateMachine> State<S> {
             may_lack_memory: AtomicBool::new(false),
             is_short_of_memory: AtomicBool::new(false),
             memory_used: AtomicU64::new(0),
+            memory_budget: AtomicU64::new(0),
             observed: Mutex::default(),
             space: Mutex::default(),
             measured: Mutex::default(),

@@ -186,6 +186,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
             payload_cache_bytes: values.count("storage.payloadCacheBytes"),
             pending_body_bytes_max: values.count("limits.pendingBodyBytes"),
             memory_budget: Some(values.number("memory.budget")).filter(|budget| *budget > 0),
+            memory_budget_is_default: !values.is_given("memory.budget"),
         },
         rates: Rates {
             producer: rate(values, "producer"),

@@ -30,6 +30,11 @@ pub(crate) fn limit() -> Option<u64> {
     [data, address_space, system::machine_memory()].into_iter().flatten().min()
 }
 
+/// Returns the default of the budget under the current limits, in bytes. `None`: the operating system reports none.
+pub fn default_budget() -> Option<u64> {
+    limit().map(whole_mib).filter(|budget| *budget > 0)
+}
+
 /// Sets the default of the budget from `limit`, the memory that the process can use. Reduces the defaults of the
 /// settings that hold memory to their share of the budget.
 pub(crate) fn fit_defaults(values: &mut Values, limit: Option<u64>) {

@@ -14,7 +14,7 @@ pub fn render_resources(out: &mut String, node: &Handle<QueueMachine>, settings:
     let disk = node.disk_space();
     let amounts = [
         (&families::MEMORY_USED, memory.map(|memory| memory.used)),
-        (&families::MEMORY_BUDGET, settings.limits.memory_budget),
+        (&families::MEMORY_BUDGET, node.memory_budget().or(settings.limits.memory_budget)),
         (&families::DISK_FREE, disk.map(|(free, _)| free)),
         (&families::DISK_SIZE, disk.map(|(_, size)| size)),
         (&families::CONNECTIONS, Some(connections as u64)),

@@ -162,3 +162,18 @@ fn connections_leave_descriptors_for_storage() {
     assert_eq!(waiting.get("/readyz").expect("it answers").status, 200);
     stop(server);
 }
+
+/// Goal: the default budget follows a limit that changes while the server runs. A resource limit stands in for that of
+/// a control group, which only root can change.
+#[test]
+fn the_budget_follows_a_changed_limit() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let (mut server, addr) = Codeq::serve_after("ulimit -d 1048576", &folder.path().display().to_string(), &[]);
+    let before = metric(&addr, "codeq_memory_budget_bytes");
+    let mut prlimit = std::process::Command::new("prlimit");
+    prlimit.args([format!("--pid={}", server.id()), format!("--data={}", 768 << 20)]);
+    harness::printed(&mut prlimit).expect("a limit can be lowered");
+    server.wait_for("memory.budget_changed");
+    let is_lower = || (before - metric(&addr, "codeq_memory_budget_bytes") == 256 << 20).then_some(());
+    eventually("the metric has the new budget", is_lower);
+}

@@ -41,6 +41,7 @@ impl Memory {
 pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     let now = state.clock.now().mono;
     state.memory_used.store(memory.used, Ordering::Relaxed);
+    state.memory_budget.store(memory.budget, Ordering::Relaxed);
     state.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
     let refusal = match state.is_bloated() {
         true => "the other members need far less, so only this node refuses new tasks; restart it",

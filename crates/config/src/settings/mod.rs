@@ -213,6 +213,8 @@ pub struct Limits {
     pub pending_body_bytes_max: usize,
     /// Memory that the process may use, in bytes. `None`: the node does not measure it.
     pub memory_budget: Option<u64>,
+    /// Whether the budget is the default, which follows the limits of the process while it runs.
+    pub memory_budget_is_default: bool,
 }
 
 /// Settings of artifacts.

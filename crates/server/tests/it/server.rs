@@ -146,6 +146,7 @@ pub(crate) fn settings() -> Settings {
             pending_body_bytes_max: 1 << 30,
             // All tests share this process.
             memory_budget: None,
+            memory_budget_is_default: false,
             bulk_rate_max: 500,
             payload_cache_bytes: 64 << 20,
             event_streams_max: 1_000,
