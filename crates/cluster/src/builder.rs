@@ -30,7 +30,7 @@ use storage::identity::recorded;
 use tls::PeerTls;
 
 use crate::clock::Clock;
-use crate::config::{Data, Durability, Hooks, NodeConfig, PeerConfig};
+use crate::config::{Data, Durability, Hooks, NodeConfig, PeerConfig, StartOptions};
 use crate::errors::StartError;
 use crate::node::Node;
 use crate::tokens::JoinSecret;
@@ -39,6 +39,7 @@ use crate::tokens::JoinSecret;
 pub struct Builder<S: StateMachine> {
     config: NodeConfig,
     hooks: Hooks<S>,
+    options: StartOptions,
     name: Option<String>,
     listen: Option<SocketAddr>,
     advertise: Option<String>,
@@ -66,6 +67,7 @@ impl<S: StateMachine> Builder<S> {
         Builder {
             config: NodeConfig::new("", data),
             hooks: Hooks::default(),
+            options: StartOptions::default(),
             name: None,
             listen: None,
             advertise: None,
@@ -148,6 +150,15 @@ impl<S: StateMachine> Builder<S> {
     #[must_use]
     pub fn secret(mut self, secret: &[u8]) -> Self {
         self.secret = Some(secret.into());
+        self
+    }
+
+    /// Sets a further secret that peers may prove. To change the secret without an outage, restart the nodes one by one
+    /// three times: with the new secret here, then with the two secrets exchanged, then without the old one. A cluster
+    /// without a secret gets its first one in the same way.
+    #[must_use]
+    pub fn accepted_secret(mut self, secret: &[u8]) -> Self {
+        self.options.accepted_secret = Some(secret.into());
         self
     }
 
@@ -256,8 +267,9 @@ impl<S: StateMachine> Builder<S> {
     /// # Errors
     /// The settings conflict, the data directory is not usable, or the address is in use.
     pub fn start(self) -> Result<Node<S>, StartError> {
+        let options = self.options.clone();
         let (config, hooks) = self.into_config()?;
-        Node::start(config, hooks)
+        Node::start_with(config, hooks, options)
     }
 
     /// Checks the settings and converts them to the configuration of the node.

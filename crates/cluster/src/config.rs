@@ -121,6 +121,25 @@ impl NodeConfig {
     }
 }
 
+/// Further settings of a node, for [`Node::start_with`](crate::Node::start_with). Later versions can add fields, so
+/// begin with the default.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StartOptions {
+    /// Time between the starts of two passes of the scrub, which verifies all rows of the checkpoints. 0 disables it.
+    /// Default: 6 hours.
+    pub scrub_interval: Millis,
+    /// A secret that peers may prove instead of [`PeerConfig::secret`]. See
+    /// [`Builder::accepted_secret`](crate::Builder::accepted_secret).
+    pub accepted_secret: Option<Arc<[u8]>>,
+}
+
+impl Default for StartOptions {
+    fn default() -> StartOptions {
+        StartOptions { scrub_interval: Millis(6 * 3_600_000), accepted_secret: None }
+    }
+}
+
 /// Receives the signals of applied entries.
 pub(crate) type Observe<S> = Box<dyn FnMut(&mut Vec<<S as StateMachine>::Signal>) + Send>;
 

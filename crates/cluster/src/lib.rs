@@ -86,7 +86,7 @@ pub use base::rows as checkpoint;
 pub use base::{Incarnation, Index, LeaseTime, Millis, Position, ScheduleTime, ShardId, Stamps, Term, codec};
 pub use builder::Builder;
 pub use clock::Clock;
-pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room};
+pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room, StartOptions};
 pub use counters::{Counters, DamageCounters};
 pub use disk_defaults::DiskDefaults;
 pub use errors::{NodeError, StartError};

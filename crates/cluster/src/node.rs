@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use crate::alarms::Alarm;
 use crate::conditions::disk::SpaceLimits;
 use crate::conditions::{Watch, watch_members};
-use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig};
+use crate::config::{Data, Durability, Hooks, LoopHooks, NodeConfig, PeerConfig, StartOptions};
 use crate::driver::{Driver, RestartState, Start};
 use crate::errors::{NodeError, StartError};
 use crate::events::{Draft, Emitter, Events, Level, file as event_file};
@@ -32,9 +32,6 @@ use crate::services;
 use crate::state::State;
 use crate::status::{NodeStatus, Stage};
 
-/// Default time between the starts of two passes of the scrub, which verifies all rows of the checkpoints.
-const SCRUB_INTERVAL: Millis = Millis(6 * 3_600_000);
-
 /// A running node.
 pub struct Node<S: StateMachine> {
     handle: Handle<S>,
@@ -48,7 +45,7 @@ impl<S: StateMachine> Node<S> {
     /// # Errors
     /// The directory cannot be used or does not fit the configuration.
     pub fn start(config: NodeConfig, hooks: Hooks<S>) -> Result<Node<S>, StartError> {
-        Node::start_with_scrub(config, hooks, SCRUB_INTERVAL)
+        Node::start_with(config, hooks, StartOptions::default())
     }
 
     /// Like [`Node::start`], which verifies all rows of the checkpoints every 6 hours, with another interval. 0
@@ -56,7 +53,15 @@ impl<S: StateMachine> Node<S> {
     ///
     /// # Errors
     /// The directory cannot be used or does not fit the configuration.
-    pub fn start_with_scrub(mut config: NodeConfig, hooks: Hooks<S>, interval: Millis) -> Result<Node<S>, StartError> {
+    pub fn start_with_scrub(config: NodeConfig, hooks: Hooks<S>, interval: Millis) -> Result<Node<S>, StartError> {
+        Node::start_with(config, hooks, StartOptions { scrub_interval: interval, ..StartOptions::default() })
+    }
+
+    /// Like [`Node::start`], with further settings.
+    ///
+    /// # Errors
+    /// The directory cannot be used or does not fit the configuration.
+    pub fn start_with(mut config: NodeConfig, hooks: Hooks<S>, options: StartOptions) -> Result<Node<S>, StartError> {
         let clock = config.clock.clone();
         let directory = match &config.data {
             Data::Memory => None,
@@ -130,7 +135,7 @@ impl<S: StateMachine> Node<S> {
         greeting.accepted = founding.clone().filter(|founding| !founding.is_way_back());
         greeting.cluster = (identity.cluster != 0).then_some(ClusterId(identity.cluster));
         let folder = directory.as_deref().map(DataDir::path);
-        let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered, interval));
+        let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered, options));
         state.alarms.set(Alarm::LogIncomplete, incomplete, clock.monotonic(), &state.events);
         let peers = match (listener, &config.peers) {
             (Some(listener), Some(peers)) => {

@@ -23,13 +23,14 @@ use crate::actions::{ACTIONS_MAX, Retired};
 use crate::alarms::{Alarm, AlarmKind, Alarms};
 use crate::checkpoints::Copies;
 use crate::clock::Clock;
-use crate::config::{Compensate, Data, NodeConfig, PeerConfig};
+use crate::config::{Compensate, Data, NodeConfig, PeerConfig, StartOptions};
 use crate::counters::{Counters, DamageCounters};
 use crate::damage::Damage;
 use crate::events::{Draft, Events, Level};
 use crate::health::{Diagnosis, Measured, Report, behind, is_late};
 use crate::inbox::Inbox;
 use crate::peer::handshake::Refusal;
+use crate::peer::handshake::Secrets;
 use crate::peer::hearing::Hearing;
 use crate::peer::links::{Forward, Link, Links};
 use crate::peer::transfer::{Piece, SnapshotCopies};
@@ -67,6 +68,7 @@ pub(crate) struct State<S: StateMachine> {
     pub(crate) is_alone: bool,
     /// How it connects to other nodes.
     pub(crate) peers: PeerConfig,
+    pub(crate) secrets: Secrets,
     pub(crate) routes: Routes,
     /// The cluster that this node belongs to, with its first incarnation.
     cluster: Mutex<Option<Cluster>>,
@@ -163,8 +165,10 @@ impl<S: StateMachine> State<S> {
         own: Greeting,
         events: Events,
         compensate: Compensate<S>,
-        scrub_interval: Millis,
+        options: StartOptions,
     ) -> State<S> {
+        let StartOptions { scrub_interval, accepted_secret } = options;
+        let secret = config.peers.as_ref().and_then(|peers| peers.secret.clone());
         let status = NodeStatus::new(Stage::Starting("starting".into()), config.clock.now().mono);
         State {
             clock: config.clock.clone(),
@@ -172,6 +176,7 @@ impl<S: StateMachine> State<S> {
             me: own.me.id,
             is_alone: config.peers.is_none(),
             peers: config.peers.clone().unwrap_or_else(PeerConfig::alone),
+            secrets: Secrets { own: secret, accepted: accepted_secret },
             routes: Routes::new(config.shards),
             cluster: Mutex::new(cluster_of(identity)),
             restored: AtomicU64::new(0),

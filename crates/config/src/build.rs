@@ -129,6 +129,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
         files: Files { peers: meeting.encryption.take(), http: encryption, roles },
         node: node_of(values, meeting),
         scrub_interval: values.duration("storage.scrubInterval"),
+        accepted_secret: values.maybe_text("cluster.acceptedSecret").map(|secret| secret.as_bytes().into()),
         join_timeout: values.maybe_duration("cluster.joinTimeout"),
         policy: policy_of(values),
         http: HttpSettings {

@@ -37,6 +37,11 @@ const REPLICA: &str = "cluster.replica";
 const CERT: &str = "cluster.peerCert";
 const KEY: &str = "cluster.peerKey";
 const CA: &str = "cluster.peerCa";
+const SECRET: &str = "cluster.clusterSecret";
+const ACCEPTED: &str = "cluster.acceptedSecret";
+
+/// The cluster secret in the manual of earlier releases.
+const PUBLISHED_SECRET: &str = "a-long-random-secret-the-same-on-all-three";
 
 /// Derives the cluster settings. `recorded` is the identity in the data directory, if it exists.
 pub(crate) fn decide(
@@ -69,7 +74,8 @@ pub(crate) fn decide(
     let listen = listener(values, own, &advertise, problems);
     check_listeners(values, access, listen, problems);
     let plan = plan(values, &name);
-    let secret = values.maybe_text("cluster.clusterSecret").map(|secret| Arc::from(secret.as_bytes()));
+    let secret = values.maybe_text(SECRET).map(|secret| Arc::from(secret.as_bytes()));
+    check_secrets(values, notices);
     let token = values.maybe_text("cluster.joinToken").and_then(JoinSecret::read);
     values.refuse_if(token.is_none() && values.is_given("cluster.joinToken"), &["cluster.joinToken"], problems, || {
         format!("{} is not a valid join token; create one with codeq token create", values.told("cluster.joinToken"))
@@ -112,6 +118,21 @@ pub(crate) fn decide(
         zone: values.text("cluster.zone").into(),
     };
     Meeting { name, url, peers: Some(peers), encryption }
+}
+
+/// Adds notices about a published secret, and about a change of the secret that is not finished.
+fn check_secrets(values: &Values, notices: &mut Vec<Notice>) {
+    for name in [SECRET, ACCEPTED].into_iter().filter(|name| values.maybe_text(name) == Some(PUBLISHED_SECRET)) {
+        let text = format!(
+            "weak secret: {name} appears in public examples; create another one with codeq credentials create --only \
+             cluster-secret"
+        );
+        notices.push(Notice::weakness(!is_for_development(values), text));
+    }
+    if values.is_given(ACCEPTED) {
+        let text = format!("nodes with {ACCEPTED} can join too; remove it when all nodes have the new {SECRET}");
+        notices.push(Notice::info(text));
+    }
 }
 
 /// Reads the TLS files of the peer port. Either all three or none must be set, and the certificate must contain the

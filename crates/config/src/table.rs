@@ -511,6 +511,8 @@ pub static SECTIONS: &[Section] = sections! {
             "Label of the cluster, not a secret. Nodes with different labels do not connect to each other";
         Node "cluster.clusterSecret": Secret(16), Absent, "the shared secret of the cluster. A node that has it can \
             join";
+        Node "cluster.acceptedSecret": Secret(16), Absent,
+            "a second cluster secret that other nodes may use, while cluster.clusterSecret is changed node by node";
         Node "cluster.peerCert": Path, Absent,
             "Certificate file (PEM) of this node for peer connections, which are then encrypted and mutually \
              authenticated. Reloaded when it changes";

@@ -233,7 +233,7 @@ fn another(setting: &Setting, file: &str) -> (String, Vec<(&'static str, String)
         "cluster.raftAddr" => ("127.0.0.1:7001".into(), Vec::new()),
         "cluster.raftAdvertise" => ("127.0.0.1:7001".into(), Vec::new()),
         "cluster.clusterToken" => ("another".into(), three()),
-        "cluster.clusterSecret" => (config, three()),
+        "cluster.clusterSecret" | "cluster.acceptedSecret" => (config, three()),
         "cluster.joinToken" => {
             let token = format!("{file}.token");
             let text = format!("codeq_join_{:016x}_{}", 1, "7".repeat(64));

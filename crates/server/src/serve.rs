@@ -84,8 +84,10 @@ impl Server {
             vec![signals.clone(), feed.clone(), webhooks.clone(), traces.clone(), recent.clone(), metrics.clone()];
         let epochs = Arc::new(Epochs::default());
         let hooks = hooks(&settings, epochs.clone(), observers);
-        let node =
-            Node::start_with_scrub(settings.node.clone(), hooks, settings.scrub_interval).map_err(Exit::Start)?;
+        let mut options = cluster::StartOptions::default();
+        options.scrub_interval = settings.scrub_interval;
+        options.accepted_secret.clone_from(&settings.accepted_secret);
+        let node = Node::start_with(settings.node.clone(), hooks, options).map_err(Exit::Start)?;
         let handle = node.handle().clone();
 
         // What the services, the duties and both APIs share.

@@ -3,6 +3,10 @@
 //! Both nodes send their identity and their cluster. If `cluster.clusterSecret` is set, both prove that they know it
 //! with a hash over the secret, both random numbers and both identities. The secret is never sent, and a proof cannot
 //! be replayed or reflected.
+//!
+//! While the secret changes, a node also accepts the proofs of a second one. See [`Secrets`].
+
+use std::sync::Arc;
 
 use hmac::{Hmac, KeyInit, Mac};
 use replica::Members;
@@ -143,8 +147,44 @@ pub(crate) fn check_certificate(facts: Option<&Facts>, hello: &Hello) -> Result<
 }
 
 /// What a proof is for. Each use has its own text, so that a proof for one is invalid for the other.
-pub(crate) const IS_PEER: &[u8] = b"codeq peer";
+const IS_PEER: &[u8] = b"codeq peer";
 pub(crate) const HAS_TOKEN: &[u8] = b"codeq join token";
+
+/// The start of the nonce of a node that requires a proof. Earlier releases refuse a hello with a further field, and
+/// accept any nonce. 96 random bits remain.
+const REQUIRES_PROOF: [u8; 4] = *b"auth";
+
+/// The cluster secrets of a node.
+pub(crate) struct Secrets {
+    /// The secret that the node proves. If it is set, the node requires a proof from every other node.
+    pub(crate) own: Option<Arc<[u8]>>,
+    /// A further secret that other nodes may prove. A node without its own secret proves this one to nodes that require
+    /// a proof, so that a cluster can get its first secret node by node.
+    pub(crate) accepted: Option<Arc<[u8]>>,
+}
+
+impl Secrets {
+    /// Draws the nonce of a hello.
+    pub(crate) fn nonce(&self) -> [u8; 16] {
+        let mut nonce = [0; 16];
+        getrandom::fill(&mut nonce).expect("the operating system has random numbers");
+        if self.own.is_some() {
+            nonce[..REQUIRES_PROOF.len()].copy_from_slice(&REQUIRES_PROOF);
+        }
+        nonce
+    }
+
+    /// The proof that this node sends. `None`: this connection has no proofs, in either direction.
+    pub(crate) fn proof(&self, own: &Hello, theirs: &Hello) -> Option<[u8; 32]> {
+        let on_request = self.accepted.as_ref().filter(|_| theirs.nonce.starts_with(&REQUIRES_PROOF));
+        self.own.as_ref().or(on_request).map(|secret| proof(IS_PEER, secret, own, theirs))
+    }
+
+    /// Whether `given` proves that the other node knows one of the secrets.
+    pub(crate) fn accepts(&self, own: &Hello, theirs: &Hello, given: &[u8]) -> bool {
+        self.own.iter().chain(&self.accepted).any(|secret| is_proof(IS_PEER, secret, theirs, own, given))
+    }
+}
 
 /// Proof that `prover` knows the secret: an HMAC over the challenger's hello, the prover's hello and `what`.
 pub(crate) fn proof(what: &[u8], secret: &[u8], prover: &Hello, challenger: &Hello) -> [u8; 32] {
@@ -220,6 +260,24 @@ mod tests {
             assert_eq!(refusal.code, expected);
             assert!(CODES.contains(&refusal.code));
         }
+    }
+
+    /// Goal: nodes in neighbouring steps of a change of the secret connect. Nodes that skip a step do not.
+    #[test]
+    fn neighbouring_steps_of_a_change_connect() {
+        let steps = [("", ""), ("", "old"), ("old", ""), ("old", "new"), ("new", "old"), ("new", "")];
+        let secret = |text: &str| (!text.is_empty()).then(|| Arc::from(text.as_bytes()));
+        let steps = steps.map(|(own, accepted)| Secrets { own: secret(own), accepted: secret(accepted) });
+        let connect = |a: &Secrets, b: &Secrets| {
+            let of_a = Hello { nonce: a.nonce(), ..hello(greeting("a", 1, None)) };
+            let of_b = Hello { nonce: b.nonce(), ..hello(greeting("b", 2, None)) };
+            match (a.proof(&of_a, &of_b), b.proof(&of_b, &of_a)) {
+                (Some(by_a), Some(by_b)) => a.accepts(&of_a, &of_b, &by_b) && b.accepts(&of_b, &of_a, &by_a),
+                (by_a, by_b) => by_a == by_b,
+            }
+        };
+        let row = |a| String::from_iter(steps.iter().map(|b| if connect(a, b) { 'x' } else { '.' }));
+        assert_eq!(steps.each_ref().map(row), ["xx....", "xxxx..", ".xxx..", ".xxxx.", "...xxx", "....xx"]);
     }
 
     #[test]

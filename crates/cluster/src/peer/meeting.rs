@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::events::{Draft, Events, Level};
 use crate::peer::admission::AdmissionRequest;
 use crate::peer::handshake::{
-    CODES, Guest, IS_PEER, NOT_LEADER, OTHER_CLUSTER, REMOVED, Refusal, TLS, check_certificate, is_proof, judge, proof,
+    CODES, Guest, NOT_LEADER, OTHER_CLUSTER, REMOVED, Refusal, TLS, check_certificate, judge,
 };
 use crate::peer::hearing::{GREETING_INTERVAL, Heard};
 use crate::peer::recall;
@@ -92,9 +92,7 @@ impl std::fmt::Display for Failure {
 }
 
 fn hello<S: StateMachine>(state: &State<S>, to: u64) -> Hello {
-    let mut nonce = [0; 16];
-    getrandom::fill(&mut nonce).expect("the operating system has random numbers");
-    Hello { protocol: PROTOCOL, nonce, to, greeting: state.greeting() }
+    Hello { protocol: PROTOCOL, nonce: state.secrets.nonce(), to, greeting: state.greeting() }
 }
 
 async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u64) -> Result<Connection, Failure> {
@@ -116,13 +114,13 @@ async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u
     {
         return Err(Failure::Refused(refusal.clone()));
     }
-    if let Some(secret) = &state.peers.secret {
+    if let Some(proof) = state.secrets.proof(&own, &theirs) {
         let given = expect(&mut reader, Kind::Proof).await?;
-        if !is_proof(IS_PEER, secret, &theirs, &own, &given) {
+        if !state.secrets.accepts(&own, &theirs, &given) {
             return Err(Failure::Refused(bad_secret(&theirs)));
         }
         frames.clear();
-        frames.put(Kind::Proof, |body| body.extend_from_slice(&proof(IS_PEER, secret, &own, &theirs)));
+        frames.put(Kind::Proof, |body| body.extend_from_slice(&proof));
         writer.send(frames.bytes()).await?;
     }
     match judged {
@@ -163,11 +161,12 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
         }
     };
     frames.put(Kind::Hello, |body| own.encode(body));
-    if let Some(secret) = &state.peers.secret {
-        frames.put(Kind::Proof, |body| body.extend_from_slice(&proof(IS_PEER, secret, &own, &theirs)));
+    let proof = state.secrets.proof(&own, &theirs);
+    if let Some(proof) = &proof {
+        frames.put(Kind::Proof, |body| body.extend_from_slice(proof));
     }
     writer.send(frames.bytes()).await?;
-    if let Some(secret) = &state.peers.secret {
+    if proof.is_some() {
         let given = match expect(&mut reader, Kind::Proof).await {
             // The other node has refused this one, with the reason.
             Err(Failure::Refused(refusal)) => return Err(Failure::Refused(refusal)),
@@ -175,7 +174,7 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
             Err(failure) if guest == Guest::Foreign => return Err(failure),
             given => given,
         };
-        if !given.is_ok_and(|given| is_proof(IS_PEER, secret, &theirs, &own, &given)) {
+        if !given.is_ok_and(|given| state.secrets.accepts(&own, &theirs, &given)) {
             let refusal = bad_secret(&theirs);
             refuse(&mut writer, &refusal).await;
             return Err(Failure::Refused(refusal));
@@ -192,9 +191,14 @@ fn not_encrypted(error: &Error) -> Failure {
     })
 }
 
+/// How to avoid a refusal with the code `bad-secret`.
+const SECRET_CHANGE: &str =
+    "To change the secret node by node, first set the new one as cluster.acceptedSecret on every node";
+
 fn bad_secret(theirs: &Hello) -> Refusal {
     let text = format!(
-        "{} has no cluster secret or a different one; set the same cluster.clusterSecret on every node",
+        "{} has no cluster secret or a different one; set the same cluster.clusterSecret on every node. \
+         {SECRET_CHANGE}",
         theirs.greeting.me.name
     );
     Refusal { code: "bad-secret", text }
@@ -226,8 +230,10 @@ async fn expect(reader: &mut FrameReader<Source>, kind: Kind) -> Result<Bytes, F
         (Kind::Refused, body) => Err(refused(&body)),
         // A node with a secret proves it. It expects the same from this one, which has none.
         (Kind::Proof, _) => {
-            let text = "the other node has a cluster secret; set the same cluster.clusterSecret on this node";
-            Err(Failure::Refused(Refusal { code: "bad-secret", text: text.into() }))
+            let text = format!(
+                "the other node has a cluster secret; set the same cluster.clusterSecret on this node. {SECRET_CHANGE}"
+            );
+            Err(Failure::Refused(Refusal { code: "bad-secret", text }))
         }
         _ => Err(Malformed.into()),
     }

@@ -7,6 +7,7 @@ pub(crate) mod webhooks;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use auth::AuthSettings;
 use auth::rate_limits::Rates;
@@ -31,6 +32,8 @@ pub struct Settings {
     pub node: NodeConfig,
     /// Time between the starts of two passes of the scrub. 0 disables it.
     pub scrub_interval: Millis,
+    /// A cluster secret that other nodes may prove instead of this node's own.
+    pub accepted_secret: Option<Arc<[u8]>>,
     /// Queue policy.
     pub policy: Policy,
     /// HTTP listener.

@@ -129,6 +129,7 @@ pub(crate) fn settings() -> Settings {
             trusts_role_header: false,
         },
         scrub_interval: Millis::from_secs(6 * 3600),
+        accepted_secret: None,
         join_timeout: None,
         auth: AuthSettings { open: Some(OpenMode { names: Vec::new() }), ..AuthSettings::default() },
         limits: Limits {
