@@ -89,7 +89,7 @@ const TOKENS_MAX: usize = 1_000;
 pub(crate) const SHORT: usize = 16;
 
 /// Tokens from public examples, of codeQ and other programs.
-const WELL_KNOWN: [&str; 9] = [
+const WELL_KNOWN: [&str; 11] = [
     "dev-token",
     "test-token",
     "producer-token",
@@ -99,6 +99,8 @@ const WELL_KNOWN: [&str; 9] = [
     "changeme",
     "change-me",
     "password",
+    "a-long-random-one",
+    "another-long-one",
 ];
 
 impl StaticTokens {
@@ -268,6 +270,14 @@ mod tests {
         ] {
             let why = StaticTokens::from_config(wrong, &Rules::default()).map(|_| ()).expect_err("it is refused");
             assert!(why.starts_with("static auth: token"), "{why}");
+        }
+    }
+
+    /// Goal: the tokens in the manual of earlier releases are weak, although they are long enough.
+    #[test]
+    fn published_tokens_are_weak() {
+        for token in ["a-long-random-one", "another-long-one"] {
+            assert_eq!(weakness_of(token), Some("appears in public examples"));
         }
     }
 
