@@ -50,7 +50,8 @@ pub(crate) struct EndpointArgs {
     #[arg(help_heading = HEADING, long, value_name = "NAME", env = "CODEQ_PROFILE", hide_env_values = true)]
     profile: Option<String>,
     /// Tenant of the tasks and queues, for operators of the cluster. With `*`, lists of tasks, dead letters and queues
-    /// show all tenants. Default: the tenant of the token, or else all.
+    /// show all tenants. Without a token, the command uses the socket of the server on this machine. Default: the
+    /// tenant of the token, or else all.
     #[arg(help_heading = HEADING, long = "tenant", value_name = "NAME", env = "CODEQ_TENANT", hide_env_values = true)]
     acting_tenant: Option<String>,
     #[command(flatten)]
@@ -128,13 +129,27 @@ fn read_token(path: &Path) -> Result<String> {
 }
 
 impl EndpointArgs {
-    /// The client for task requests. It does not use the socket in the data directory, which is reserved for operators.
+    /// The client for task requests. It prefers the socket in the data directory only where that replaces a token: for
+    /// the requests of a producer or an administrator that name a tenant.
     ///
     /// # Errors
     /// An address or the token is invalid.
     pub(crate) fn client(&self, side: Side) -> Result<Client> {
-        let endpoints = self.endpoints().into_iter().filter(|endpoint| !endpoint.starts_with(SOCKET_PREFIX));
-        let builder = self.builder(endpoints.collect(), self.trust.read()?, side)?.patience(self.timeout);
+        let (mut endpoints, tls) = (self.endpoints(), self.trust.read()?);
+        let is_socket = |endpoint: &String| endpoint.starts_with(SOCKET_PREFIX);
+        let has_token = self.token_source(side)?.is_some();
+        let is_owner = matches!(side, Side::Producer) && self.tenant().is_some() && !has_token;
+        if is_owner && endpoints.iter().any(is_socket) {
+            endpoints.retain(|endpoint| tls.is_some() || !endpoint.starts_with("https://"));
+        } else if !endpoints.iter().all(is_socket) {
+            endpoints.retain(|endpoint| !is_socket(endpoint));
+        } else if !has_token {
+            bail!(
+                "this command needs a token at a unix: endpoint: set CODEQ_TOKEN or --token-file. Except for workers, \
+                 --tenant replaces the token"
+            );
+        }
+        let builder = self.builder(endpoints, tls, side)?.patience(self.timeout);
         Ok(self.tenant().into_iter().fold(builder, Builder::tenant).build()?)
     }
 
