@@ -20,9 +20,6 @@ const DOCUMENT: &str = "docs/operate/install.md";
 
 const NAMES: [&str; 3] = ["node-a", "node-b", "node-c"];
 
-/// The producers' token in the document's settings.
-const TOKEN: &str = "a-long-random-one";
-
 /// The address of the first machine in the document. The other addresses follow it.
 const FIRST: &str = "10.0.0.1";
 
@@ -44,14 +41,14 @@ const QUIET: Duration = Duration::from_secs(4);
 /// Fails if the service does not behave as the document describes.
 pub(crate) fn run(program: &Program) -> Result<()> {
     let blocks: Vec<Block> = blocks(DOCUMENT)?.into_iter().filter(|block| block.how == "systemd").collect();
-    let [install, settings, enable] = &blocks[..] else {
-        anyhow::bail!("expected three blocks for systemd in {DOCUMENT}, found {}", blocks.len());
+    let [install, settings, create, enable] = &blocks[..] else {
+        anyhow::bail!("expected four blocks for systemd in {DOCUMENT}, found {}", blocks.len());
     };
     let program = program.path()?;
     let system = system()?;
     let _engine = Engine::running()?;
     import(&system)?;
-    let machines = Machines::start()?;
+    let mut machines = Machines::start()?;
     println!("started three machines with systemd");
     let addresses = (0..NAMES.len()).map(|place| machines.address(place)).collect::<Result<Vec<_>>>()?;
     for (place, name) in NAMES.iter().enumerate() {
@@ -65,11 +62,14 @@ pub(crate) fn run(program: &Program) -> Result<()> {
         let own = format!("CODEQ_HTTP_ADDR={address}:8080", address = addresses[place]);
         let text = text.replace(&format!("CODEQ_HTTP_ADDR={}:8080", addresses[0]), &own);
         let text = text.replace("CODEQ_NODE_ID=node-a", &format!("CODEQ_NODE_ID={name}"));
-        // Give the document's producer the operator role, so that the test can remove a member.
-        let text = text.replacen("\"tenantId\":\"acme\"", "\"tenantId\":\"acme\",\"clusterRole\":\"operator\"", 1);
         machines.shell(place, &format!("umask 077; cat > /etc/codeq/codeq.env <<'END'\n{text}END\n"))?;
     }
+    machines.shell(0, &create.text)?;
+    machines.token = machines.shell(0, "cat credentials/admin.token")?;
+    let credentials = machines.shell(0, "cat credentials/codeq.env")?;
+    let copy = format!("mkdir -p credentials; cat > credentials/codeq.env <<'END'\n{credentials}\nEND\n");
     for place in 0..NAMES.len() {
+        machines.shell(place, &copy)?;
         machines.shell(place, &enable.text)?;
     }
     let begun = Instant::now();
@@ -113,11 +113,13 @@ fn import(system: &PathBuf) -> Result<()> {
 /// The machines, in their own network. Dropping it removes them.
 struct Machines {
     network: String,
+    /// The administrator's token, after the credentials are created.
+    token: String,
 }
 
 impl Machines {
     fn start() -> Result<Machines> {
-        let machines = Machines { network: format!("codeq-systemd-{}", std::process::id()) };
+        let machines = Machines { network: format!("codeq-systemd-{}", std::process::id()), token: String::new() };
         docker(&["network", "create", &machines.network])?;
         for (place, name) in NAMES.iter().enumerate() {
             // systemd needs to mount file systems and to create control groups. It gets no access to this machine's
@@ -180,7 +182,7 @@ impl Machines {
 
     fn ask(&self, place: usize, method: &str, path: &str) -> Result<(u16, Value)> {
         let addr: SocketAddr = format!("{}:8080", self.address(place)?).parse()?;
-        let answer = ask(addr, method, path, Some(TOKEN), "")?;
+        let answer = ask(addr, method, path, Some(&self.token), "")?;
         Ok((answer.status, answer.json().unwrap_or_default()))
     }
 

@@ -10,7 +10,7 @@ use crate::cluster::{
 };
 use crate::headings::{Headings, with_headings};
 use crate::local::flags::SettingFlags;
-use crate::local::{certificates, config, dev, recover, serve, shell};
+use crate::local::{certificates, config, credentials, dev, recover, serve, shell};
 use crate::tasks::{
     batch, dlq, events, moving, operation, policy, queue, schedule, task, tenant, top, webhook, worker,
 };
@@ -22,7 +22,7 @@ const EXAMPLES: &str = "Examples:
   codeq --endpoints node-a:8080,node-b:8080 status     query a cluster";
 
 const HEADINGS: Headings = &[
-    ("Run a server", &["dev", "serve", "config", "tls"]),
+    ("Run a server", &["dev", "serve", "config", "credentials", "tls"]),
     ("Tasks and queues", &["task", "queue", "worker", "dlq", "schedule", "batch", "webhook", "operation", "tenant"]),
     ("Observe", &["status", "top", "events", "health", "cluster", "monitor"]),
     ("Operate a cluster", &["member", "leader", "join", "leave", "token", "check", "wait"]),
@@ -174,6 +174,9 @@ pub(crate) enum Command {
         after_help = "Examples:\n  codeq token explain --token-file token\n  codeq token create --once --ttl 30m"
     )]
     Token(token::TokenCommand),
+    /// Create access tokens and the cluster secret.
+    #[command(subcommand, after_help = "Example:\n  codeq credentials create --tenant acme --out credentials")]
+    Credentials(credentials::CredentialsCommand),
     /// Create TLS certificates.
     #[command(subcommand, after_help = "Example:\n  codeq tls init --nodes node-a,node-b,node-c --out certificates")]
     Tls(certificates::TlsCommand),
@@ -250,6 +253,7 @@ pub(crate) fn run(command: Command) -> ExitCode {
         Command::Snapshot(command) => snapshot::run(command),
         Command::Recover(command) => recover::run(&command),
         Command::Token(command) => token::run(&command),
+        Command::Credentials(command) => credentials::run(&command),
         Command::Tls(command) => certificates::run(&command),
         Command::Debug(command) => debug::run(command),
         Command::Config(command) => config::run(command),

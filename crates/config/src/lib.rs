@@ -11,12 +11,13 @@
 //!    builds the [`settings`], which are plain values.
 //!
 //! No step changes any state, and all problems are reported together. Certificates and tokens are in [`files`], which
-//! a running server can [`reload`].
+//! a running server can [`reload`]. [`credentials`] draws new tokens and writes their settings.
 
 mod access;
 mod build;
 mod cluster;
 mod codeq;
+pub mod credentials;
 mod dialect;
 mod disk;
 mod file;

@@ -1,7 +1,8 @@
 # Three nodes on one machine:   docker compose up -d --wait
 # The variables are the same as in codeQ's compose file. Ports: node-a 8080, node-b 8081, node-c 8082.
 # For clients of codeQ, set CODEQ_HTTP_DIALECT to codeq.
-# The tokens are examples. Replace them.
+# The token is public: use it for development only. For production, delete ENV, CODEQ_TOKEN and the four *_AUTH_* variables, and
+# add an env_file from `codeq credentials create --format env`.
 
 x-node: &node
   image: ${CODEQ_IMAGE:-codeq:latest}

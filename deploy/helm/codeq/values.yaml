@@ -28,6 +28,7 @@ storage:
 
 # Name of a Secret whose keys are environment variables: CODEQ_AUTH_PRODUCER_PROVIDER, CODEQ_AUTH_PRODUCER_CONFIG,
 # CODEQ_AUTH_WORKER_PROVIDER, CODEQ_AUTH_WORKER_CONFIG, CODEQ_CLUSTER_SECRET. Required: pods do not start without it.
+# `codeq credentials create --format kubernetes` writes it.
 secretName: codeq
 
 # Name of a Secret whose key `tokens` is the file of cluster tokens.

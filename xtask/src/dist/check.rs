@@ -30,9 +30,8 @@ const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
 const SETTINGS: &str = "etc/codeq/codeq.env";
 
-/// Tokens in the example settings.
-const PRODUCER: &str = "a-long-random-one";
-const WORKER: &str = "another-long-one";
+/// The folder of the generated credentials.
+const CREDENTIALS: &str = "tmp/credentials";
 
 /// User and group that need no entry in /etc/passwd.
 const ROOT: &str = "0:0";
@@ -199,13 +198,19 @@ impl Root {
         command
     }
 
-    /// Checks the version, starts a server with the example settings, and creates and completes a task.
+    /// Checks the version, starts a server with the example settings and new credentials, and completes a task.
     fn serves(&self, codeq: &str, owner: &str, settings: &str) -> Result<()> {
         let version = printed(self.command(owner, codeq).arg("--version"))?;
         ensure!(version.trim() == concat!("codeq ", env!("CARGO_PKG_VERSION")), "unexpected version {version}");
         let text = fs::read_to_string(self.path.join(settings))?;
         let examples = text.lines().filter_map(|line| line.strip_prefix('#')?.split_once('='));
+        let create = ["credentials", "create", "--format", "env", "--out", &format!("/{CREDENTIALS}")];
+        printed(self.command(owner, codeq).args(create))?;
+        let read = |name: &str| fs::read_to_string(self.path.join(CREDENTIALS).join(name));
+        let (credentials, producer, worker) = (read("codeq.env")?, read("producer.token")?, read("worker.token")?);
+        fs::remove_dir_all(self.path.join(CREDENTIALS))?;
         let mut command = self.command(owner, codeq);
+        command.envs(credentials.lines().filter_map(|line| line.split_once('=')));
         command.env("CODEQ_AUTH_MODE", "configured").envs(examples.filter(|(name, _)| !name.contains(' ')));
         command.args(["serve", "--http-addr", "127.0.0.1:0", "--disk-low", "0", "--disk-critical", "0"]);
         command.args(["--data-dir", if owner == ROOT { "/tmp/data" } else { "/var/lib/codeq" }]);
@@ -215,18 +220,18 @@ impl Root {
 
         let ask = |token: &str, arguments: &[&str]| -> Result<Value> {
             let mut command = self.command(owner, codeq);
-            command.env("CODEQ_TOKEN", token).args(["--endpoints", &server.url()]).args(arguments);
+            command.env("CODEQ_TOKEN", token.trim()).args(["--endpoints", &server.url()]).args(arguments);
             let printed = printed(command.args(["--output", "json"]))?;
             serde_json::from_str(&printed).with_context(|| format!("not JSON: {printed}"))
         };
-        let created = ask(PRODUCER, &["task", "create", "mail", "{}"])?;
-        let claimed = ask(WORKER, &["task", "claim", "mail"])?;
+        let created = ask(&producer, &["task", "create", "mail", "{}"])?;
+        let claimed = ask(&worker, &["task", "claim", "mail"])?;
         let text = |name: &str| claimed[name].as_str().with_context(|| format!("no {name} in {claimed}"));
         let id = text("id")?;
         let token = text("leaseToken")?;
         ensure!(created["id"] == id, "created {created}, claimed {claimed}");
-        ask(WORKER, &["task", "complete", id, "--lease-token", token])?;
-        let task = ask(PRODUCER, &["task", "get", id])?;
+        ask(&worker, &["task", "complete", id, "--lease-token", token])?;
+        let task = ask(&producer, &["task", "get", id])?;
         ensure!(task["status"] == "COMPLETED", "the task is not completed: {task}");
         server.process.signal(Signal::SIGTERM)?;
         let end = server.process.end(STOP_MAX)?;

@@ -97,6 +97,7 @@ pub(crate) const DOCUMENTS: &[&str] = &[
     "docs/use/recipes.md",
     "docs/use/command-line.md",
     "docs/operate/install.md",
+    "docs/operate/credentials.md",
     "docs/operate/kubernetes.md",
     "docs/operate/autoscaling.md",
     "docs/operate/cluster.md",

@@ -76,6 +76,7 @@ const FILES: Ban = Ban {
         ("crates/cli/*/moving/", "tasks are exported to a file, and imported from it"),
         ("crates/cli/*/shell.rs", "manual pages are written to a folder of the user's choice"),
         ("crates/cli/*/certificates.rs", "certificates and keys are created for other machines"),
+        ("crates/cli/*/new_file.rs", "certificates and credentials are written to new files"),
         ("crates/cli/*/worker/", "a worker looks up the program that it runs, and process information"),
         ("crates/cli/*/dev/", "codeq dev stores the addresses of its nodes next to their data directories"),
         ("tools/fuzz/", "file parsers receive files as input"),

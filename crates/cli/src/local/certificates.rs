@@ -1,7 +1,5 @@
 //! `codeq tls init`: creates a certificate authority and certificates for nodes and clients.
 
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -9,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use tls::{Authority, Issued, Usage, Validity};
 
-use crate::output;
+use crate::local::new_file;
 
 /// Validity in days from now: ten years for the authority, one year for certificates. Both start yesterday because
 /// clocks differ.
@@ -52,16 +50,7 @@ pub(crate) enum TlsCommand {
 
 pub(crate) fn run(command: &TlsCommand) -> ExitCode {
     let TlsCommand::Init { nodes, clients, out } = command;
-    match init(nodes, clients, out) {
-        Ok(text) => {
-            output::data(&text);
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            output::note(&format!("error: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    new_file::report(init(nodes, clients, out))
 }
 
 /// A certificate to create: the stem of its file names, its usage and the names that it contains.
@@ -83,14 +72,7 @@ fn init(nodes: &[String], clients: &[String], out: &Path) -> Result<String> {
     let file = |name: &str| out.join(name);
     let files = |stem: &str| (file(&format!("{stem}.crt")), file(&format!("{stem}.key")));
     let taken = specs.iter().flat_map(|one| <[PathBuf; 2]>::from(files(&one.stem)));
-    if let Some(taken) = taken.into_iter().find(|path| path.exists()) {
-        bail!("{} exists already; no file was created or overwritten", taken.display());
-    }
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(out)
-        .with_context(|| format!("cannot create {}", out.display()))?;
+    new_file::prepare(out, taken)?;
     let (certificate, key) = files("ca");
     let authority = match (certificate.exists(), key.exists()) {
         (true, true) => {
@@ -170,12 +152,6 @@ fn specs<'a>(nodes: &[(&'a str, Option<&'a str>)], clients: &'a [String]) -> Res
 
 /// Writes the key first, so that a certificate never exists without its key.
 fn write_both(issued: &Issued, certificate: &Path, key: &Path) -> Result<()> {
-    for (path, text, mode) in [(key, &issued.key, 0o600), (certificate, &issued.certificate, 0o644)] {
-        let mut options = std::fs::OpenOptions::new();
-        let file = options.write(true).create_new(true).mode(mode).open(path);
-        let mut file = file.with_context(|| format!("cannot create {}", path.display()))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-    }
-    Ok(())
+    new_file::write(key, &issued.key, 0o600)?;
+    new_file::write(certificate, &issued.certificate, 0o644)
 }

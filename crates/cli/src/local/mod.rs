@@ -5,16 +5,18 @@
 //! | servers | `serve`, `dev`, and their log: `logs` |
 //! | settings | `config`, `flags`, `environment` |
 //! | data directories | `db`, `recover`, `new_cluster` |
-//! | generated files | `certificates`, `shell` |
+//! | generated files | `certificates`, `credentials`, `shell`, and `new_file`, which writes them |
 
 pub(crate) mod certificates;
 pub(crate) mod config;
+pub(crate) mod credentials;
 pub(crate) mod db;
 pub(crate) mod dev;
 pub(crate) mod environment;
 pub(crate) mod flags;
 mod logs;
 pub(crate) mod new_cluster;
+mod new_file;
 pub(crate) mod recover;
 pub(crate) mod serve;
 pub(crate) mod shell;

@@ -122,7 +122,7 @@ enum Token {
     File(PathBuf),
 }
 
-fn read_token(path: &Path) -> Result<String> {
+pub(crate) fn read_token(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let text = base::text::decode(&bytes).with_context(|| format!("cannot use {}", path.display()))?;
     Ok(text.trim().into())

@@ -9,6 +9,7 @@ mod call;
 mod cluster;
 mod codeq;
 mod config;
+mod credentials;
 mod damage;
 mod dev;
 mod events;

@@ -59,7 +59,7 @@ impl Codeq {
         Codeq::spawn(codeq(args, environment))
     }
 
-    fn spawn(command: Command) -> Codeq {
+    pub(crate) fn spawn(command: Command) -> Codeq {
         let process = Process::start(command, None).expect("the program can be run");
         Codeq { process, read: 0, output: String::new() }
     }

@@ -1,0 +1,114 @@
+//! Draws new credentials, and writes the settings with which a server accepts them.
+//!
+//! The settings contain only the SHA-256 of each token. They contain the cluster secret itself, because a node must
+//! prove it.
+
+use auth::{is_tenant, scope};
+use data_encoding::HEXLOWER;
+use ring::digest::{SHA256, digest};
+use ring::rand::{SystemRandom, generate};
+use serde_json::{Value, json};
+
+use crate::table::setting;
+
+/// Returns 256 random bits in hexadecimal digits.
+pub fn new_secret() -> String {
+    let bytes: [u8; 32] = generate(&SystemRandom::new()).expect("the operating system has random numbers").expose();
+    HEXLOWER.encode(&bytes)
+}
+
+/// The owner of a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Creates and reads the tasks of the tenant.
+    Producer,
+    /// Claims the tasks of all queues of the tenant.
+    Worker,
+    /// Administers the tenant and the cluster.
+    Admin,
+}
+
+impl Role {
+    /// All roles.
+    pub const ALL: [Role; 3] = [Role::Producer, Role::Worker, Role::Admin];
+
+    /// The name of the role, which is also the subject of its token.
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Producer => "producer",
+            Role::Worker => "worker",
+            Role::Admin => "admin",
+        }
+    }
+
+    /// Draws a token. Its prefix lets people and secret scanners recognize it.
+    pub fn new_token(self) -> String {
+        format!("codeq_{}_{}", self.name(), new_secret())
+    }
+
+    /// The side whose provider accepts the token.
+    fn side(self) -> &'static str {
+        match self {
+            Role::Producer | Role::Admin => "producer",
+            Role::Worker => "worker",
+        }
+    }
+
+    /// The entry of `token` in the configuration of a `static` provider.
+    fn entry(self, token: &str, tenant: &str) -> Value {
+        let mut entry = match self {
+            Role::Producer => json!({"raw": {"tenantId": tenant}}),
+            Role::Worker => json!({"raw": {"tenantId": tenant}, "eventTypes": ["*"], "scopes": scope::OF_WORKERS}),
+            Role::Admin => json!({"raw": {"tenantId": tenant, "role": "admin", "clusterRole": "admin"}}),
+        };
+        entry["subject"] = self.name().into();
+        entry["tokenSha256"] = HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref()).into();
+        entry
+    }
+}
+
+/// The settings of a server that accepts some credentials: names and values.
+pub struct ServerSettings(Vec<(String, Value)>);
+
+impl ServerSettings {
+    /// Returns the settings that accept `tokens` for `tenant`, with the cluster secret if there is one.
+    ///
+    /// # Errors
+    /// `tenant` is not a valid name. The error has the rule.
+    pub fn new(tenant: &str, tokens: &[(Role, String)], cluster_secret: Option<&str>) -> Result<Self, &'static str> {
+        if !is_tenant(tenant) {
+            return Err("use 2 to 63 of the characters a-z, 0-9 and -, and begin with a letter");
+        }
+        let mut settings = Vec::from_iter(cluster_secret.map(|secret| ("cluster.clusterSecret".into(), secret.into())));
+        for side in ["producer", "worker"] {
+            let own = tokens.iter().filter(|(role, _)| role.side() == side);
+            let entries: Vec<Value> = own.map(|(role, token)| role.entry(token, tenant)).collect();
+            settings.push((format!("auth.{side}.provider"), "static".into()));
+            settings.push((format!("auth.{side}.config"), json!({"tokens": entries})));
+        }
+        Ok(ServerSettings(settings))
+    }
+
+    /// A configuration file in YAML, to which further settings can be appended.
+    pub fn to_file(&self) -> String {
+        self.0.iter().map(|(name, value)| format!("{name}: {value}\n")).collect()
+    }
+
+    /// An environment file. Values have no quotes around them, which `docker run --env-file` would keep.
+    pub fn to_environment(&self) -> String {
+        self.variables().map(|(name, value)| format!("{name}={value}\n")).collect()
+    }
+
+    /// A Kubernetes Secret whose keys are environment variables. It is also a patch for an existing Secret.
+    pub fn to_secret(&self, name: &str) -> String {
+        let keys: String = self.variables().map(|(name, value)| format!("  {name}: {}\n", json!(value))).collect();
+        format!("apiVersion: v1\nkind: Secret\nmetadata:\n  name: {}\nstringData:\n{keys}", json!(name))
+    }
+
+    fn variables(&self) -> impl Iterator<Item = (String, String)> {
+        self.0.iter().map(|(name, value)| {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            (setting(name).expect("the table has it").variable(), text)
+        })
+    }
+}
