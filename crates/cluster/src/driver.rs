@@ -57,6 +57,10 @@ const SLEEP_MAX: Duration = Duration::from_millis(1_000);
 /// the requests form one batch. On a slow disk, reads wait no longer than this.
 const DOZE_MAX: Duration = Duration::from_millis(2);
 
+/// Time for which a stopping node keeps running after it has led. It still answers the operations that it has proposed,
+/// and refuses those of members that do not know the new leader yet. A closed connection would leave both unknown.
+const AFTER_HAND_OVER: Duration = Duration::from_millis(250);
+
 /// The leader aborts a restore after this time without a report from the node that runs it.
 const SILENCE_MAX: Millis = Millis(10_000);
 
@@ -127,6 +131,8 @@ pub(crate) struct Driver<S: StateMachine> {
     /// Files of the log are missing. The node stops with this error after a last checkpoint.
     incomplete: Option<StorageError>,
     stopping: bool,
+    /// When this node last led a shard. `None` unless it led when it began to drain.
+    last_led: Option<Instant>,
 }
 
 impl<S: StateMachine> Driver<S> {
@@ -205,6 +211,7 @@ impl<S: StateMachine> Driver<S> {
             damaged: BTreeSet::new(),
             incomplete: None,
             stopping: false,
+            last_led: None,
         };
         let records = driver.node.runner.replica.members(RECORDS);
         if driver.state.is_alone && records.configuration.members().len() > 1 {
@@ -291,6 +298,9 @@ impl<S: StateMachine> Driver<S> {
             // entries, a constant stream of new ones would keep it from stopping.
             let saves_last = self.stopping && (self.leads() || !self.node.runner.has_saved_since_stop());
             self.node.runner.checkpoint(now, saves_last, &mut self.background);
+            if self.last_led.is_some() && self.leads() {
+                self.last_led = Some(Instant::now());
+            }
             if self.is_done() {
                 // If the thread has ended, it has queued the reason.
                 let _ = self.log.send(self.node.runner.finish());
@@ -419,6 +429,9 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn take(&mut self, now: Now, control: NodeControl<S, ReplyTo<S>>) -> Option<Done> {
+        if matches!(control, NodeControl::Drain) && self.leads() {
+            self.last_led = Some(Instant::now());
+        }
         self.node.take(now, control, &self.prepare, &mut self.background)
     }
 
@@ -691,6 +704,9 @@ impl<S: StateMachine> Driver<S> {
         let all_saved = self.node.runner.has_saved_all();
         if self.leads() {
             return all_saved && self.state.inbox.is_empty() && self.node.runner.replica.is_idle();
+        }
+        if self.last_led.is_some_and(|led| led.elapsed() < AFTER_HAND_OVER) {
+            return false;
         }
         // Other members continue to write, so there would always be something to save. Those entries are in the log.
         (all_saved || self.node.runner.has_saved_since_stop()) && self.state.inbox.has_no_requests()
