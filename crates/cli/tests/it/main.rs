@@ -27,6 +27,7 @@ mod process;
 mod released;
 mod resources;
 mod roles;
+mod secret_change;
 mod serve;
 mod streams;
 mod task;

@@ -1,0 +1,134 @@
+//! Three nodes change their cluster secret one by one, under load.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use parking_lot::RwLock;
+
+use crate::cluster::{Plain, TASKS, stop};
+use crate::process::{Codeq, Signal, eventually, ready, request, run};
+
+/// The names of a node's own secret and of the one that it also accepts.
+type Secrets = (Option<&'static str>, Option<&'static str>);
+
+/// The cluster gets its first secret in two rounds of restarts, and another one in three.
+const ROUNDS: [Secrets; 5] = [
+    (None, Some("old")),
+    (Some("old"), None),
+    (Some("old"), Some("new")),
+    (Some("new"), Some("old")),
+    (Some("new"), None),
+];
+
+/// Clients behind a load balancer, which sends nothing to the node that restarts. No request is repeated.
+#[derive(Default)]
+struct Load {
+    /// The node that restarts. A client holds the lock during a request.
+    away: RwLock<Option<usize>>,
+    is_over: AtomicBool,
+    /// Number of successful requests.
+    requests: AtomicU64,
+    slowest_ms: AtomicU64,
+}
+
+impl Load {
+    fn post(&self, plain: &Plain, path: &str, body: &str) -> Result<serde_json::Value> {
+        let away = self.away.read();
+        let turn = self.requests.load(Ordering::Relaxed) as usize;
+        let place = if Some(turn % 3) == *away { (turn + 1) % 3 } else { turn % 3 };
+        let begun = Instant::now();
+        let answer = request(&plain.addr(place), &format!("{TASKS}{path}"), None, Some(body))?;
+        ensure!([200, 202].contains(&answer.status), "{path} at node {place}, while {away:?} restarts: {answer:?}");
+        self.slowest_ms.fetch_max(begun.elapsed().as_millis() as u64, Ordering::Relaxed);
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        Ok(answer.json())
+    }
+
+    /// Creates, claims and completes tasks until the load is over or a request fails.
+    fn run_client(&self, plain: &Plain, queue: &str) -> Result<()> {
+        while !self.is_over.load(Ordering::Relaxed) {
+            let created = self.post(plain, "", &format!(r#"{{"command":"{queue}","payload":1}}"#))?;
+            let claimed = self.post(plain, "/claim", &format!(r#"{{"commands":["{queue}"]}}"#))?;
+            ensure!(claimed["id"] == created["id"], "created {created}, claimed {claimed}");
+            let path = format!("/{}/result", created["id"].as_str().unwrap());
+            self.post(plain, &path, r#"{"status":"COMPLETED","result":{}}"#)?;
+        }
+        Ok(())
+    }
+}
+
+/// Ends the load also if the test fails.
+struct Ending<'a>(&'a Load);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+fn start(plain: &Plain, place: usize, (own, accepted): Secrets) -> Codeq {
+    let flag = |flag: &str, name: &str| format!("--{flag}={}/{name}/cluster-secret", plain.folder.path().display());
+    let mut flags = vec![format!("--initial-cluster={}", plain.list())];
+    flags.extend(own.map(|name| flag("cluster-secret-file", name)));
+    flags.extend(accepted.map(|name| flag("accepted-secret-file", name)));
+    plain.start(place, &Vec::from_iter(flags.iter().map(String::as_str)))
+}
+
+/// Waits until every node is ready and reaches the two others.
+fn wait_until_whole(plain: &Plain) {
+    for addr in (0..3).map(|place| plain.addr(place)) {
+        ready(&addr);
+        eventually("a node reaches all voters", || {
+            let nodes = request(&addr, "/cluster/nodes", None, None).ok()?.json();
+            (nodes["quorum"]["reachable"] == 3).then_some(())
+        });
+    }
+}
+
+/// Goal: a cluster gets its first secret and then another one, without a failed request and without a refused
+/// connection. Afterwards a node with the old secret is refused, and the log names the remedy.
+#[test]
+#[expect(clippy::print_stdout, reason = "the figures of the run, for --nocapture")]
+fn the_secret_changes_without_a_failed_request() {
+    let plain = Plain::new();
+    for name in ["old", "new"] {
+        let out = plain.folder.path().join(name).display().to_string();
+        assert_eq!(run(&["credentials", "create", "--only", "cluster-secret", "--out", &out], &[]).status, Some(0));
+    }
+    let mut nodes = Vec::from_iter((0..3).map(|place| start(&plain, place, (None, None))));
+    wait_until_whole(&plain);
+
+    let (load, begun) = (Load::default(), Instant::now());
+    std::thread::scope(|scope| {
+        let (load, plain) = (&load, &plain);
+        let ending = Ending(load);
+        let clients = ["a", "b", "c", "d"].map(|queue| scope.spawn(move || load.run_client(plain, queue)));
+        for (secrets, place) in ROUNDS.into_iter().flat_map(|secrets| (0..3).map(move |place| (secrets, place))) {
+            *load.away.write() = Some(place);
+            let end = nodes.remove(place).stop(Signal::SIGTERM);
+            assert!(end.status == Some(0) && !end.output.contains("bad-secret"), "{}", end.output);
+            nodes.insert(place, start(plain, place, secrets));
+            wait_until_whole(plain);
+            *load.away.write() = None;
+            let enough = load.requests.load(Ordering::Relaxed) + 30;
+            let has_failed = || clients.iter().any(std::thread::ScopedJoinHandle::is_finished);
+            eventually("all nodes serve", || {
+                (load.requests.load(Ordering::Relaxed) >= enough || has_failed()).then_some(())
+            });
+        }
+        drop(ending);
+        for client in clients {
+            client.join().unwrap().expect("no request fails");
+        }
+    });
+    let (requests, slowest_ms) = (load.requests.into_inner(), load.slowest_ms.into_inner());
+    println!("15 restarts in {:.1?}: {requests} requests, none failed, slowest {slowest_ms} ms", begun.elapsed());
+
+    stop(vec![nodes.remove(2)]);
+    let mut outdated = start(&plain, 2, (Some("old"), None));
+    for node in [&mut outdated, &mut nodes[0]] {
+        let line = node.wait_for("bad-secret");
+        assert!(line.contains("cluster.acceptedSecret"), "{line}");
+    }
+}
