@@ -106,7 +106,7 @@ impl Identity {
     }
 }
 
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     let mut found = Vec::new();
     for one in CertificateDer::pem_slice_iter(pem) {
         found.push(one.map_err(|_| unusable("it is not in PEM format"))?);

@@ -4,14 +4,16 @@ use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use rustls::client::WebPkiServerVerifier;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use crate::certificates::{Facts, Identity, Unusable, authorities, provider, unusable};
+use crate::certificates::{Facts, Identity, Unusable, authorities, certificates, provider, unusable};
 use crate::peers::facts_of;
+use crate::self_signed::SelfSignedVerifier;
 
 /// The TLS configuration of a server's client port. It can be replaced while the server runs.
 pub struct ServerTls {
@@ -170,6 +172,33 @@ impl ClientTls {
             None => Arc::new(system_authorities()?),
         };
         ClientTls::build(rustls::DEFAULT_VERSIONS, roots, own)
+    }
+
+    /// Like [`ClientTls::to_others`], but the certificates in `trusted`, PEM, replace the system's authorities. A
+    /// server can also show one of them as its own.
+    ///
+    /// # Errors
+    /// There is no certificate, or one is invalid.
+    pub fn trusting(trusted: &[u8]) -> Result<ClientTls, Unusable> {
+        ClientTls::trusting_beside(trusted, RootCertStore::empty())
+    }
+
+    /// Like [`ClientTls::trusting`], but the system's authorities, if it has any, are trusted too.
+    ///
+    /// # Errors
+    /// As [`ClientTls::trusting`].
+    pub fn trusting_also(trusted: &[u8]) -> Result<ClientTls, Unusable> {
+        ClientTls::trusting_beside(trusted, system_authorities().unwrap_or_else(|_| RootCertStore::empty()))
+    }
+
+    fn trusting_beside(trusted: &[u8], mut roots: RootCertStore) -> Result<ClientTls, Unusable> {
+        roots.extend(authorities(trusted)?.0.roots.iter().cloned());
+        let roots = Arc::new(roots);
+        let usual = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider()).build().map_err(unusable)?;
+        let verifier = SelfSignedVerifier { trusted: certificates(trusted)?, usual };
+        let mut config = ClientTls::build(rustls::DEFAULT_VERSIONS, roots, None)?.configuration();
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Ok(ClientTls(Arc::new(config)))
     }
 
     /// Creates a configuration that trusts no server, for a library that requires one although it does not encrypt.

@@ -18,6 +18,7 @@ mod certificates;
 mod clients;
 mod issue;
 mod peers;
+mod self_signed;
 
 pub use certificates::{Facts, Fingerprint, Unusable};
 pub use clients::{ClientTls, ServerTls};
