@@ -168,7 +168,9 @@ test("single sign-on: several tabs, and a provider that is away", async ({ page,
   identity.isAway = true;
   await expire(context, identity);
   await page.reload();
-  await expect(page.getByRole("alert")).toContainText(`The identity provider ${identity.url} does not answer`);
+  await expect(page.getByRole("alert")).toContainText(
+    `Cannot use the identity provider ${identity.url}: no complete response`,
+  );
   identity.isAway = false;
   await expect(page.getByText(/^Live/)).toBeVisible();
 });
@@ -226,5 +228,28 @@ test("single sign-on: a public client without a refresh token", async ({ page, c
     expect(provider.events).toEqual(["authorization_code", "authorization_code"]);
   } finally {
     await node.stop();
+  }
+});
+
+/** Goal: with groups only at the UserInfo endpoint, and another address for the nodes, every node continues and renews a session. */
+test("single sign-on: UserInfo at an inner address", async ({ page, context, provider }) => {
+  const inner = provider.url.replace("localhost", "127.0.0.1");
+  const members = `      userInfo: true\n      discoveryUrl: ${inner}/.well-known/openid-configuration\n`;
+  const cluster = await serve(provider, 2, (yaml) => yaml + members);
+  try {
+    provider.register([cluster.url], { conformIdTokenClaims: true });
+    provider.accounts.set("viewer", VIEWER);
+    await signIn(page, cluster.url, "viewer");
+    await page.goto(`${cluster.node(1).url}/ui/queues`);
+    await expect(page.getByText("viewer@example.com")).toBeVisible();
+    await expect(page.getByText("Read-only")).toBeVisible();
+    provider.accounts.set("viewer", ADMIN);
+    await expire(context, provider);
+    await page.reload();
+    await expect(heading(page, "Queues")).toBeVisible();
+    await expect(page.getByText("Read-only")).toHaveCount(0);
+    expect(provider.events).toEqual(["authorization_code", "refresh_token"]);
+  } finally {
+    await cluster.stop();
   }
 });

@@ -165,21 +165,19 @@ impl Authenticator {
         checked
     }
 
-    /// Checks a refused token again, after its issuer's keys have been fetched if that can help.
+    /// Checks a refused token again, after its issuer's keys or UserInfo have been fetched if that can help.
     async fn check_with_new_keys(&self, access: Access, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
         let read = Token::read(token).ok();
         let named = read.as_ref().and_then(Token::issuer);
         let mut waits = Vec::new();
         for issuer in self.settings.issuers() {
             if Some(issuer.name()) == named {
-                waits.push(issuer.await_key(token));
+                waits.push(issuer.fetch_for(token));
             }
         }
-        let is_away = join_all(waits).await.iter().any(Result::is_err);
+        let away = join_all(waits).await.into_iter().find_map(Result::err);
         let checked = self.check(access, token);
-        if is_away && is_refused(&checked) {
-            let detail = "the server cannot fetch the keys of the token's issuer; retry later. The alarm keys-away has \
-                          the reason";
+        if let Some(detail) = away.filter(|_| is_refused(&checked)) {
             return Err(Box::new(Problem::new(Code::IssuerUnavailable, detail).retry_after(1_000)));
         }
         checked

@@ -8,15 +8,18 @@ use std::time::Duration;
 use base::Millis;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use url::Url;
 
 use crate::claim::ClaimName;
+use crate::discovery::{Discovery, key_set_url};
 use crate::issuer::Issuer;
+use crate::issuer_client::IssuerClient;
 use crate::jwt::Expected;
 use crate::key_cache::KeyCache;
-use crate::key_server::{KeyServer, Location, is_readable, key_set_url};
 use crate::key_set::Algorithm;
 use crate::mapping::{Mapping, RuleConfig, Texts};
 use crate::principal::Rules;
+use crate::user_info::UserInfo;
 
 /// Maximum number of issuers in `auth.issuers`.
 const ISSUERS_MAX: usize = 32;
@@ -39,6 +42,12 @@ struct Config {
     rules: Option<Vec<RuleConfig>>,
     #[serde(default, alias = "jwksURL")]
     jwks_url: String,
+    #[serde(default)]
+    discovery_url: String,
+    #[serde(default)]
+    proxy: String,
+    #[serde(default)]
+    user_info: bool,
     ca_file: Option<PathBuf>,
     token_file: Option<PathBuf>,
     clock_skew: Option<Length>,
@@ -126,19 +135,29 @@ impl Config {
         }
         let audiences = names(self.audience, defaults.audience).ok_or("audience is required")?;
         let audience_claims = names(self.audience_claim, &["aud"]).ok_or("audienceClaim must name a claim")?;
-        let location = match self.jwks_url.trim() {
-            "" => Location::of_issuer(&issuer).ok_or("jwksUrl is required if issuer is no http:// or https:// URL")?,
-            url => Location::KeySet(key_set_url(url).ok_or("jwksUrl must be an http:// or https:// URL")?),
-        };
-        if self.token_file.is_some() && is_readable(location.url()) {
-            return Err("tokenFile requires https, because others could read the token".into());
-        }
-        if self.ca_file.is_some() && location.url().scheme() != "https" {
-            return Err("caFile requires https".into());
-        }
         let read = |length: Option<Length>, name, longest| length.map(|length| length.read(name, longest)).transpose();
         let timeout = read(self.http_timeout, "httpTimeout", TIMEOUT_MAX)?.filter(|timeout| !timeout.is_zero());
         let clock_skew = read(self.clock_skew, "clockSkew", CLOCK_SKEW_MAX)?.unwrap_or(rules.clock_skew.to_std());
+        let discovery = |url: &str| Discovery::at(url, &issuer);
+        let discovery = given(&self.discovery_url, discovery, "discoveryUrl must be an http:// or https:// URL")?;
+        let has_discovery_url = discovery.is_some();
+        let client = IssuerClient {
+            key_set: given(&self.jwks_url, key_set_url, "jwksUrl must be an http:// or https:// URL")?,
+            discovery: discovery.or_else(|| Discovery::of_issuer(&issuer)),
+            ca_file: self.ca_file,
+            token_file: self.token_file,
+            proxy: given(&self.proxy, proxy_url, "proxy must be a URL such as http://proxy:3128, without a password")?,
+            timeout: timeout.unwrap_or(TIMEOUT),
+        };
+        check_client(&client)?;
+        if has_discovery_url || self.user_info {
+            check_discovery(&client)?;
+        }
+        let mapping = Mapping::read(self.subject_claim, self.rules)?;
+        // A user can omit the access token, and a token without the standard claims has the rights of a producer.
+        if self.user_info && !mapping.has_rules() {
+            return Err("userInfo requires rules".into());
+        }
         let algorithms = self.algorithms.filter(|algorithms| !algorithms.is_empty());
         let expected = Expected {
             issuer,
@@ -148,15 +167,41 @@ impl Config {
             clock_skew: clock_skew.as_secs(),
             needs_expiry: self.require_exp.unwrap_or(defaults.require_exp),
         };
-        let (ca_file, token_file) = (self.ca_file, self.token_file);
-        Ok(Issuer {
-            expected,
-            mapping: Mapping::read(self.subject_claim, self.rules)?,
-            rules: rules.clone(),
-            server: KeyServer { location, ca_file, token_file, timeout: timeout.unwrap_or(TIMEOUT) },
-            cache: KeyCache::default(),
-        })
+        let user_info = self.user_info.then(UserInfo::new);
+        Ok(Issuer { expected, mapping, rules: rules.clone(), client, cache: KeyCache::default(), user_info })
     }
+}
+
+/// Parses a member, unless it is empty.
+fn given<T>(text: &str, parse: impl Fn(&str) -> Option<T>, why: &'static str) -> Result<Option<T>, &'static str> {
+    if text.trim().is_empty() { Ok(None) } else { parse(text).map(Some).ok_or(why) }
+}
+
+fn proxy_url(text: &str) -> Option<Url> {
+    key_set_url(text).filter(|url| url.scheme() == "http" && url.path() == "/" && url.query().is_none())
+}
+
+fn check_client(client: &IssuerClient) -> Result<(), &'static str> {
+    if client.key_set.is_none() && client.discovery.is_none() {
+        return Err("jwksUrl is required if issuer is no http:// or https:// URL");
+    }
+    if client.token_file.is_some() && client.is_readable(client.keys_url()) {
+        return Err("tokenFile requires https, because others could read the token");
+    }
+    let mut urls = client.key_set.iter().chain(client.discovery.as_ref().map(Discovery::url));
+    if client.ca_file.is_some() && urls.all(|url| url.scheme() != "https") {
+        return Err("caFile requires https");
+    }
+    Ok(())
+}
+
+/// The warning about missing encryption judges only the URL of the keys, so the document must not be weaker.
+fn check_discovery(client: &IssuerClient) -> Result<(), &'static str> {
+    let discovery = client.discovery.as_ref().ok_or("userInfo requires discoveryUrl if issuer is no URL")?;
+    if client.is_readable(discovery.url()) && !client.is_readable(client.keys_url()) {
+        return Err("discoveryUrl requires https, unless the keys also come without encryption");
+    }
+    Ok(())
 }
 
 /// The given names, or else the default ones. `None`: there is no name, or an empty one.
@@ -197,6 +242,14 @@ mod tests {
             (json!({"algorithms": ["ES512"]}), "unknown variant `ES512`, expected one of `RS256`"),
             (json!({"rules": null}), "0 rules"),
             (json!({"issuer": "http://id.example", "tokenFile": "token"}), "tokenFile requires https"),
+            (json!({"discoveryUrl": "id:8080"}), "discoveryUrl must be an http"),
+            (json!({"proxy": "proxy:3128"}), "proxy must be a URL such as"),
+            (json!({"proxy": "http://me:secret@proxy"}), "proxy must be a URL such as"),
+            (json!({"issuer": "http://localhost", "proxy": "http://proxy", "tokenFile": "a"}), "tokenFile requires"),
+            (json!({"userInfo": true}), "userInfo requires rules"),
+            (json!({"userInfo": true, "issuer": "id", "jwksUrl": URL}), "userInfo requires discoveryUrl"),
+            (json!({"userInfo": true, "issuer": "http://id", "jwksUrl": URL}), "discoveryUrl requires https"),
+            (json!({"discoveryUrl": "http://id", "jwksUrl": URL}), "discoveryUrl requires https"),
             (json!({"issuer": "http://localhost", "caFile": "ca.crt"}), "caFile requires https"),
         ] {
             issuer.as_object_mut().unwrap().entry("issuer").or_insert(URL.into());

@@ -2,6 +2,9 @@
 //!
 //! The keys come only from the issuer's key set. The headers `jku`, `jwk`, `x5u` and `x5c`, with which a token brings
 //! its own key, have no effect.
+//!
+//! The token of a single sign-on can end with `~` and an access token for the issuer's UserInfo endpoint. Nothing after
+//! the `~` means that the token is that access token itself.
 
 use std::fmt;
 
@@ -14,6 +17,9 @@ use crate::key_set::{Algorithm, Key, is_key_id};
 
 /// Maximum length of a token, in bytes. It leaves room for other headers in the default `http.maxHeaderBytes`.
 pub const TOKEN_BYTES_MAX: usize = 24 << 10;
+
+/// Separates a token from the access token that it carries. JSON Web Tokens do not contain it.
+pub(crate) const CARRIES: char = '~';
 
 /// Maximum number of characters of a value that a reason repeats.
 const QUOTED_MAX: usize = 200;
@@ -47,6 +53,8 @@ pub(crate) enum InvalidToken {
     UnknownKey(String),
     /// No key of the issuer has made the signature.
     Signature,
+    /// The token carries an access token, and this node has not read its UserInfo yet.
+    NoUserInfo,
     /// Any other reason.
     Other(String),
 }
@@ -65,6 +73,7 @@ impl fmt::Display for InvalidToken {
             InvalidToken::NoKeys => f.write_str("the keys of its issuer are not available"),
             InvalidToken::UnknownKey(id) => write!(f, "the key set of its issuer has no key {id:?}"),
             InvalidToken::Signature => f.write_str("its signature is invalid"),
+            InvalidToken::NoUserInfo => f.write_str("the UserInfo of its issuer is not available"),
             InvalidToken::Other(why) => f.write_str(why),
         }
     }
@@ -82,6 +91,8 @@ struct Header {
 pub(crate) struct Token<'a> {
     header: Header,
     pub(crate) claims: Map<String, Value>,
+    /// The access token that it carries. The signature does not cover it.
+    pub(crate) access_token: Option<&'a str>,
     message: &'a str,
     signature: Vec<u8>,
 }
@@ -92,13 +103,18 @@ impl Token<'_> {
         if token.len() > TOKEN_BYTES_MAX {
             return refuse(format!("it has {} bytes; the maximum is {TOKEN_BYTES_MAX}", token.len()));
         }
+        let (token, access_token) = match token.split_once(CARRIES) {
+            Some((token, "")) => (token, Some(token)),
+            Some((token, access_token)) => (token, Some(access_token)),
+            None => (token, None),
+        };
         let decode = |part: &str| BASE64URL_NOPAD.decode(part.as_bytes()).ok();
         let parts = || {
             let (message, signature) = token.rsplit_once('.')?;
             let (header, claims) = message.split_once('.')?;
             let header = serde_json::from_slice(&decode(header)?).ok()?;
             let claims = serde_json::from_slice(&decode(claims)?).ok()?;
-            Some(Token { header, claims, message, signature: decode(signature)? })
+            Some(Token { header, claims, access_token, message, signature: decode(signature)? })
         };
         parts().map_or_else(|| refuse("it is neither a configured token nor a JSON Web Token"), Ok)
     }

@@ -135,6 +135,11 @@ impl Mapping {
         Ok(Mapping { subject, rules })
     }
 
+    /// Whether rules decide on the rights, instead of the standard claims.
+    pub(crate) fn has_rules(&self) -> bool {
+        !self.rules.is_empty()
+    }
+
     /// The numbers of the rules that match a token, from 1.
     pub(crate) fn matching(&self, claims: &Map<String, Value>) -> Vec<usize> {
         (1..).zip(&self.rules).filter(|(_, rule)| rule.apply(claims).is_some()).map(|(number, _)| number).collect()

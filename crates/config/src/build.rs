@@ -124,6 +124,7 @@ impl Reading {
 
 fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: Option<TraceSettings>) -> Settings {
     let Access { addr, client_addr, grpc_addrs, auth, encryption, roles } = access;
+    let sso = sso::settings(values, &auth);
     let dialect = dialect_of(values);
     Settings {
         files: Files { peers: meeting.encryption.take(), http: encryption, roles },
@@ -229,7 +230,7 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
                 "off" => DashboardMode::Off,
                 _ => DashboardMode::Full,
             },
-            sso: sso::settings(values),
+            sso,
             trusted_proxies: values.maybe_text("http.trustedProxies").and_then(networks).unwrap_or_default(),
             streams_max: values.count("limits.dashboardStreams"),
         },

@@ -46,7 +46,7 @@ export class IdentityProvider {
   }
 
   /** Registers the dashboards at these URLs. Earlier sessions, accounts and events are forgotten. */
-  register(dashboards: readonly string[]): void {
+  register(dashboards: readonly string[], changes: Configuration = {}): void {
     const client: Partial<ClientMetadata> = {
       redirect_uris: dashboards.map((url) => `${url}/ui/sso/callback`),
       grant_types: ["authorization_code", "refresh_token"],
@@ -55,7 +55,7 @@ export class IdentityProvider {
       { ...client, client_id: CLIENTS.confidential, client_secret: CLIENT_SECRET },
       { ...client, client_id: CLIENTS.public, token_endpoint_auth_method: "none" },
     ];
-    this.provider = new Provider(this.url, { ...this.configuration(), clients });
+    this.provider = new Provider(this.url, { ...this.configuration(), ...changes, clients });
     this.provider.on("grant.success", (context) => this.events.push(String(context.oidc.params?.grant_type)));
     this.provider.on("grant.revoked", () => this.events.push("revoked"));
     this.accounts.clear();

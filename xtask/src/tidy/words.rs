@@ -63,7 +63,7 @@ const FILES: Ban = Ban {
     except: &[
         ("crates/*/build.rs", "the build compresses the dashboard, which the server embeds"),
         ("crates/*config/", "settings and tokens can be in files, which the server reads at start"),
-        ("crates/auth/src/key_server.rs", "a key server can have its own authority, and require a token from a file"),
+        ("crates/auth/src/issuer_client.rs", "an issuer can have its own authority, and require a token from a file"),
         ("crates/*/artifacts/files.rs", "artifacts can be files in a directory that clients share"),
         ("crates/client/src/credentials.rs", "a client can read its token from a file"),
         ("crates/system/", "/proc has the memory and the descriptors of the process, and files get holes"),

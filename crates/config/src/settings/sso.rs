@@ -1,7 +1,9 @@
 //! The settings of the dashboard's single sign-on.
 
 use std::fmt;
+use std::sync::Arc;
 
+use auth::Issuer;
 use url::form_urlencoded;
 
 /// The parameters of an authorisation request that the protocol decides.
@@ -20,8 +22,8 @@ const RESERVED: [&str; 9] = [
 /// The dashboard as a client of an OpenID Connect provider.
 #[derive(Clone, Debug)]
 pub struct SsoSettings {
-    /// The provider's URL, exactly as its tokens name it.
-    pub issuer: String,
+    /// The provider, as `auth.issuers` configures it.
+    pub issuer: Arc<Issuer>,
     /// The id under which the provider knows the dashboard.
     pub client_id: String,
     /// `None`: the dashboard is a public client.

@@ -51,7 +51,8 @@ pub(crate) fn routes() -> Vec<Route> {
 
 fn offer(state: &HttpState) -> ApiResult<Reply> {
     check_has_dashboard(&state.settings)?;
-    Ok(Reply::of(200, &SsoOffer { issuer: state.sso.as_ref().map(|provider| provider.settings.issuer.clone()) }))
+    let issuer = state.sso.as_ref().map(|provider| provider.settings.issuer.name().into());
+    Ok(Reply::of(200, &SsoOffer { issuer }))
 }
 
 async fn start(state: &HttpState, call: &Call) -> ApiResult<Reply> {
@@ -76,7 +77,7 @@ async fn finish(state: &HttpState, call: &Call) -> ApiResult<Reply> {
     let secret = jar.get(Cookie::Secret);
     let attempt = secret.as_deref().and_then(|secret| Attempt::resume(secret, answer.get("state")?));
     let attempt = attempt.ok_or_else(|| invalid("this browser has not started this sign-in, or it blocks cookies"))?;
-    if answer.get("iss").is_some_and(|issuer| *issuer != provider.settings.issuer) {
+    if answer.get("iss").is_some_and(|issuer| issuer != provider.settings.issuer.name()) {
         return Err(invalid("the answer is from another identity provider"));
     }
     if let Some(error) = answer.remove("error") {
@@ -92,11 +93,14 @@ async fn finish(state: &HttpState, call: &Call) -> ApiResult<Reply> {
     if tokens.refresh.is_none() {
         jar.remove(Cookie::Refresh);
     }
-    let token = store(&provider.settings, &tokens, &mut jar)?;
+    let token = &store(&provider.settings, &tokens, &mut jar)?;
     let rights = Rights::of_token(&state.auth, token, call.from);
     let principal = state.auth.authenticate(Access::Any, &rights.credentials()).await;
-    let principal = principal.map_err(|problem| no_access(&user, problem))?;
-    let (name, subject, tenant) = (user.name(), &*principal.subject, &*principal.tenant);
+    let claims = Claims::of_session(&provider.settings, token);
+    // An access token can lack the name that the ID token has.
+    let name = if provider.settings.token == SsoToken::Id { claims.name() } else { user.name() };
+    let principal = principal.map_err(|problem| no_access(name, &claims, problem))?;
+    let (subject, tenant) = (&*principal.subject, &*principal.tenant);
     tracing::info!(event = "sso.signed_in", name, subject, tenant, from = %call.from, "a user has signed in");
     Ok(Reply::empty(204).headers(jar.into_headers()))
 }
@@ -117,8 +121,12 @@ async fn refresh(state: &HttpState, call: &Call) -> ApiResult<Reply> {
         return Ok(Reply::empty(204));
     }
     let tokens = provider.discover().await?.refresh(&refresh_token).await?;
-    user_of(&provider.settings, &tokens)?;
-    let after = Claims::of(store(&provider.settings, &tokens, &mut jar)?);
+    if user_of(&provider.settings, &tokens)?.is_none() && provider.settings.token == SsoToken::Id {
+        // OpenID Connect Core, section 12.2, allows this. The session then lasts as long as its token.
+        jar.remove(Cookie::Refresh);
+        return Ok(Reply::empty(204).headers(jar.into_headers()));
+    }
+    let after = Claims::of(&store(&provider.settings, &tokens, &mut jar)?);
     if before.zip(after).is_some_and(|(before, after)| before.text("sub") != after.text("sub")) {
         return Err(invalid("the new token belongs to another user"));
     }
@@ -127,11 +135,11 @@ async fn refresh(state: &HttpState, call: &Call) -> ApiResult<Reply> {
 
 /// The session of an authenticated request, if its cookie has a token of the provider.
 pub(super) fn session(state: &HttpState, call: &Call) -> Option<SsoSession> {
-    let issuer = state.sso.as_ref()?.settings.issuer.as_str();
+    let settings = &state.sso.as_ref()?.settings;
     let jar = state.jar(&call.head, call.from);
-    let claims = Claims::of(&jar.get(Cookie::Token)?)?;
+    let claims = Claims::of_session(settings, &jar.get(Cookie::Token)?);
     let renew_in_ms = jar.get(Cookie::Refresh).and_then(|_| claims.renew_in_ms(observe::clock::now()));
-    let is_of_provider = renew_in_ms.is_some() || claims.text("iss") == Some(issuer);
+    let is_of_provider = renew_in_ms.is_some() || claims.text("iss") == Some(settings.issuer.name());
     is_of_provider.then(|| SsoSession { name: claims.name().into(), renew_in_ms })
 }
 
@@ -170,7 +178,7 @@ fn user_of(settings: &SsoSettings, tokens: &Tokens) -> ApiResult<Option<Claims>>
 }
 
 /// Puts the tokens into cookies, and returns the one that gives the user's rights.
-fn store<'a>(settings: &SsoSettings, tokens: &'a Tokens, jar: &mut Jar<'_>) -> ApiResult<&'a str> {
+fn store(settings: &SsoSettings, tokens: &Tokens, jar: &mut Jar<'_>) -> ApiResult<String> {
     let (token, kind) = match settings.token {
         SsoToken::Id => (&tokens.id, "ID token"),
         SsoToken::Access => (&tokens.access, "access token"),
@@ -178,7 +186,9 @@ fn store<'a>(settings: &SsoSettings, tokens: &'a Tokens, jar: &mut Jar<'_>) -> A
     let token = token.as_deref().filter(|token| Claims::of(token).is_some()).ok_or_else(|| {
         invalid(&format!("the identity provider has issued no {kind} that is a JSON Web Token (sso.token)"))
     })?;
-    jar.set(Cookie::Token, token)?;
+    let token = settings.issuer.session_token(token, tokens.access.as_deref());
+    let token = token.ok_or_else(|| invalid("the identity provider has issued no access token (userInfo)"))?;
+    jar.set(Cookie::Token, &token)?;
     if let Some(refresh_token) = &tokens.refresh {
         jar.set(Cookie::Refresh, refresh_token)?;
     }
@@ -189,13 +199,15 @@ fn invalid(detail: &str) -> Box<Problem> {
     Box::new(Problem::new(Code::SsoInvalid, detail))
 }
 
-/// Explains why the server refuses the token of a user whom the provider knows.
-fn no_access(user: &Claims, problem: Box<Problem>) -> Box<Problem> {
+/// Explains and logs why the server refuses the token of a user whom the provider knows.
+fn no_access(name: &str, claims: &Claims, problem: Box<Problem>) -> Box<Problem> {
     let hint = match problem.code.status() {
         401 => "an operator must check the audience in auth.issuers; the log has the reason (auth.refused)",
         403 => "ask an operator for access, or use another account",
         _ => return problem,
     };
-    let detail = format!("the identity provider signed in {}, but codeq refuses: {}", user.name(), problem.detail);
+    let (claims, why) = (claims.names().join(", "), &problem.detail);
+    tracing::info!(event = "sso.no_access", name, claims, "refused a user's sign-in: {why}");
+    let detail = format!("the identity provider signed in {name}, but codeq refuses: {why} (claims: {claims})");
     Box::new(Problem { hint: Some(hint.into()), ..Problem::new(Code::SsoNoAccess, detail) })
 }

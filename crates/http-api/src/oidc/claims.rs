@@ -17,6 +17,16 @@ impl Claims {
         serde_json::from_slice(&json).ok().map(Claims)
     }
 
+    /// The claims of a session's token, with those that this node has read from the provider's UserInfo endpoint.
+    pub(crate) fn of_session(settings: &SsoSettings, token: &str) -> Claims {
+        Claims(settings.issuer.claims_of(token).into())
+    }
+
+    /// The names of the claims, for the operator who writes the rules.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.0.as_object().into_iter().flat_map(|claims| claims.keys()).map(String::as_str).collect()
+    }
+
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.0[name].as_str()
     }
@@ -34,7 +44,7 @@ impl Claims {
         let (audience, client) = (&self.0["aud"], settings.client_id.as_str());
         let audiences = audience.as_array().map_or(std::slice::from_ref(audience), Vec::as_slice);
         let checks = [
-            ("iss", self.text("iss") == Some(settings.issuer.as_str())),
+            ("iss", self.text("iss") == Some(settings.issuer.name())),
             ("aud", audiences.iter().any(|audience| audience == client)),
             ("azp", self.text("azp").is_none_or(|party| party == client)),
             ("exp", self.0["exp"].is_number()),

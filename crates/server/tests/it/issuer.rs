@@ -139,7 +139,8 @@ struct State {
     responses: BTreeMap<String, Option<Vec<u8>>>,
     /// Texts that the head of a request must contain.
     required: Vec<String>,
-    requests: usize,
+    /// The heads of the requests so far.
+    requests: Vec<String>,
 }
 
 impl KeyServer {
@@ -157,6 +158,18 @@ impl KeyServer {
         std::fs::write(ca_file, &authority.own().certificate).expect("it is written");
         let own = authority.issue(&["127.0.0.1"], Usage::Server, validity).expect("a certificate");
         let tls = ServerTls::new(own.certificate.as_bytes(), own.key.as_bytes(), None).expect("they fit");
+        KeyServer::listen(Some(tls)).await
+    }
+
+    /// Starts a server with HTTPS whose certificate is an authority, as that of `openssl req -x509`, and writes it to
+    /// `ca_file`.
+    pub(crate) async fn start_self_signed(ca_file: &Path) -> KeyServer {
+        let mut params = rcgen::CertificateParams::new(["127.0.0.1".into()]).expect("an address");
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let key = rcgen::KeyPair::generate().expect("a new key");
+        let certificate = params.self_signed(&key).expect("a certificate").pem();
+        std::fs::write(ca_file, &certificate).expect("it is written");
+        let tls = ServerTls::new(certificate.as_bytes(), key.serialize_pem().as_bytes(), None).expect("they fit");
         KeyServer::listen(Some(tls)).await
     }
 
@@ -216,7 +229,12 @@ impl KeyServer {
 
     /// Number of requests so far.
     pub(crate) fn requests(&self) -> usize {
-        self.state().requests
+        self.state().requests.len()
+    }
+
+    /// Number of requests so far whose head contains all of these texts.
+    pub(crate) fn requests_with(&self, texts: &[&str]) -> usize {
+        self.state().requests.iter().filter(|head| texts.iter().all(|text| head.contains(text))).count()
     }
 
     /// The configuration of a `jwks` provider with the keys at a path, and with further members.
@@ -240,7 +258,7 @@ impl KeyServer {
         let path = head.split(' ').nth(1).expect("a request line has a path");
         let answer = {
             let mut state = self.state();
-            state.requests += 1;
+            state.requests.push(head.clone());
             match state.required.iter().all(|text| head.contains(text)) {
                 true => state.responses.get(path).cloned().expect("the path has a response"),
                 false => Some(response("403 Forbidden", "").into_bytes()),

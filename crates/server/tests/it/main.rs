@@ -50,6 +50,7 @@ mod server;
 mod sessions;
 mod shortage;
 mod sso;
+mod sso_setups;
 mod status;
 mod stopping;
 mod streams;

@@ -17,13 +17,16 @@ fn recipe(heading: &str) -> &'static str {
     section.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).expect("it has settings")
 }
 
-/// The settings of a server with the authentication of a configuration file.
+/// The settings of a server with the authentication and the single sign-on of a configuration file.
 pub(crate) fn settings_of(yaml: &str) -> Settings {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("codeq.yaml");
     std::fs::write(&file, yaml).expect("it is written");
     let inputs = Inputs { flags: vec![("config".into(), file.display().to_string())], ..Inputs::default() };
-    Settings { auth: inputs.read().configuration().expect("the settings are valid").settings.auth, ..settings() }
+    let read = inputs.read().configuration().expect("the settings are valid").settings;
+    let mut settings = Settings { auth: read.auth, ..settings() };
+    settings.dashboard.sso = read.dashboard.sso;
+    settings
 }
 
 /// A server with the settings of a recipe, and its issuer.

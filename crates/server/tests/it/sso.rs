@@ -2,72 +2,80 @@
 
 use std::collections::BTreeMap;
 
-use auth::AuthSettings;
-use config::settings::{ClientSecret, Settings, SsoSettings, SsoToken};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::client::{Client, Response, text};
 use crate::dashboard::page;
 use crate::issuer::{AUDIENCE, KeyServer, SigningKey, now, response};
-use crate::server::{Running, provider, settings};
+use crate::recipes::settings_of;
+use crate::server::Running;
 
-const DISCOVERY: &str = "/.well-known/openid-configuration";
+pub(crate) const DISCOVERY: &str = "/.well-known/openid-configuration";
 
 /// A server, its identity provider, and the cookies of a browser.
-struct Scene {
-    server: Running,
-    provider: KeyServer,
+pub(crate) struct Scene {
+    pub(crate) server: Running,
+    pub(crate) provider: KeyServer,
     key: SigningKey,
-    issuer: String,
-    cookies: BTreeMap<String, String>,
+    pub(crate) issuer: String,
+    pub(crate) cookies: BTreeMap<String, String>,
+}
+
+/// The configuration file of a server with single sign-on at an issuer with further `members`.
+pub(crate) fn configuration(issuer: &str, members: &Value) -> String {
+    let sso = json!({"issuer": issuer, "clientId": AUDIENCE, "clientSecret": "hidden", "parameters": "prompt=consent"});
+    let issuer = changed(json!({"issuer": issuer, "audience": AUDIENCE}), members);
+    json!({"sso": sso, "auth": {"issuers": [issuer]}}).to_string()
+}
+
+/// Publishes the discovery document of `issuer` with these changes.
+fn describe(provider: &KeyServer, issuer: &str, changes: &Value) {
+    let document = json!({
+        "issuer": issuer,
+        "authorization_endpoint": format!("{issuer}/authorize"),
+        "token_endpoint": format!("{issuer}/token"),
+        "userinfo_endpoint": format!("{issuer}/userinfo"),
+        "jwks_uri": format!("{issuer}/keys"),
+    });
+    provider.set(DISCOVERY, Some(&response("200 OK", &changed(document, changes).to_string())));
 }
 
 impl Scene {
     async fn start() -> Scene {
+        let provider = KeyServer::start(&[]).await;
+        let (issuer, members) = (provider.url(""), json!({"jwksUrl": provider.url("/keys")}));
+        Scene::of(provider, &issuer, &members).await
+    }
+
+    /// Starts a server whose issuer has further `members`. `provider` answers for that issuer.
+    pub(crate) async fn of(provider: KeyServer, issuer: &str, members: &Value) -> Scene {
         let key = SigningKey::new("one", "EdDSA");
-        let keys = KeyServer::start(&[&key]).await;
-        let issuer = keys.url("");
-        let config = keys.config("/keys", &json!({"issuer": issuer, "algorithms": ["EdDSA"]}));
-        let auth = AuthSettings { producer: Some(provider("jwks", &config.to_string())), ..AuthSettings::default() };
-        let mut settings = Settings { auth, ..settings() };
-        settings.dashboard.sso = Some(SsoSettings {
-            issuer: issuer.clone(),
-            client_id: AUDIENCE.into(),
-            client_secret: Some(ClientSecret("hidden".into())),
-            scopes: "openid".into(),
-            parameters: vec![("prompt".into(), "consent".into())],
-            token: SsoToken::Id,
-        });
-        let server = Running::start(settings).await;
-        let scene = Scene { server, provider: keys, key, issuer, cookies: BTreeMap::new() };
-        scene.describe(&json!({}));
-        scene
+        provider.publish(&[&key]);
+        describe(&provider, issuer, &json!({}));
+        let server = Running::start(settings_of(&configuration(issuer, members))).await;
+        Scene { server, provider, key, issuer: issuer.into(), cookies: BTreeMap::new() }
     }
 
-    /// Publishes a discovery document with these changes.
-    fn describe(&self, changes: &Value) {
-        let issuer = &self.issuer;
-        let (page, tokens) = (format!("{issuer}/authorize"), format!("{issuer}/token"));
-        let document = json!({"issuer": issuer, "authorization_endpoint": page, "token_endpoint": tokens});
-        self.provider.set(DISCOVERY, Some(&response("200 OK", &changed(document, changes).to_string())));
+    pub(crate) fn describe(&self, changes: &Value) {
+        describe(&self.provider, &self.issuer, changes);
     }
 
-    fn token(&self, claims: &Value) -> String {
+    pub(crate) fn token(&self, claims: &Value) -> String {
         self.key.token(&changed(json!({"iss": self.issuer}), claims))
     }
 
-    fn issue(&self, tokens: &Value) {
+    pub(crate) fn issue(&self, tokens: &Value) {
         self.provider.set("/token", Some(&response("200 OK", &tokens.to_string())));
     }
 
-    fn browser(&self) -> Client {
+    pub(crate) fn browser(&self) -> Client {
         let cookies: Vec<String> = self.cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
         page(&self.server, &self.server.client()).header("Cookie", &cookies.join("; "))
     }
 
     /// Sends a request as the dashboard does, and stores the cookies of the response.
-    async fn post(&mut self, path: &str, body: Value) -> Response {
+    pub(crate) async fn post(&mut self, path: &str, body: Value) -> Response {
         let answer = self.browser().send("POST", path, Some(body.to_string().as_bytes())).await;
         for (_, line) in answer.headers.iter().filter(|(name, _)| name == "set-cookie") {
             assert!(line.len() < 4096 && line.contains("; HttpOnly; SameSite=Strict"), "{line}");
@@ -79,18 +87,18 @@ impl Scene {
     }
 
     /// Starts a sign-in, and returns the parameters of the provider's page.
-    async fn begin(&mut self, body: Value) -> Value {
+    pub(crate) async fn begin(&mut self, body: Value) -> Value {
         let redirect = self.post("/ui/sso/start", body).await.expect(200);
         let (_, query) = text(&redirect, "url").split_once('?').expect("a query");
         query.split('&').map(|pair| pair.split_once('=').expect("a value")).collect()
     }
 
-    async fn finish(&mut self, attempt: &Value, more: &str) -> Response {
+    pub(crate) async fn finish(&mut self, attempt: &Value, more: &str) -> Response {
         self.post("/ui/sso/finish", json!({"query": format!("state={}&{more}", text(attempt, "state"))})).await
     }
 
     /// Signs in with an ID token that has these claims.
-    async fn sign_in(&mut self, claims: &Value) -> Response {
+    pub(crate) async fn sign_in(&mut self, claims: &Value) -> Response {
         let attempt = self.begin(json!({})).await;
         let token = self.token(&changed(json!({"nonce": attempt["nonce"]}), claims));
         self.issue(&json!({"id_token": token, "refresh_token": "first"}));
@@ -98,13 +106,13 @@ impl Scene {
     }
 }
 
-fn changed(mut object: Value, changes: &Value) -> Value {
+pub(crate) fn changed(mut object: Value, changes: &Value) -> Value {
     object.as_object_mut().expect("an object").extend(changes.as_object().expect("an object").clone());
     object
 }
 
 #[track_caller]
-fn check(answer: &Response, status: u16, code: &str, part: &str) {
+pub(crate) fn check(answer: &Response, status: u16, code: &str, part: &str) {
     let problem = answer.problem(status, code);
     assert!(text(&problem, "detail").contains(part), "{problem}");
 }
@@ -115,7 +123,7 @@ async fn an_answer_belongs_to_its_browser_and_attempt() {
     let mut scene = Scene::start().await;
     let first = scene.begin(json!({})).await;
     let second = scene.begin(json!({"askForAccount": true})).await;
-    assert_eq!((text(&first, "prompt"), text(&second, "prompt")), ("consent", "consent+login"));
+    assert_eq!((text(&first, "prompt"), text(&second, "prompt")), ("consent", "login"));
     assert!(["state", "nonce", "code_challenge"].iter().all(|name| first[name] != second[name]));
     scene.issue(&json!({"id_token": scene.token(&json!({"nonce": first["nonce"]}))}));
 
@@ -174,9 +182,9 @@ async fn faults_of_the_provider_are_named() {
         check(&scene.finish(&attempt, "code=c").await, status, code, part);
     }
     for (changes, part) in [
-        (json!({"issuer": format!("{}/", scene.issuer)}), "sso.issuer must have exactly this value"),
-        (json!({"authorization_endpoint": "about:blank"}), "not an https URL"),
-        (json!({"token_endpoint": null}), "invalid discovery document"),
+        (json!({"issuer": format!("{}/", scene.issuer)}), "configure exactly this name"),
+        (json!({"authorization_endpoint": "about:blank"}), "not a URL with http or https"),
+        (json!({"token_endpoint": null}), "names no token_endpoint"),
         (json!({"padding": "x".repeat(256 << 10)}), "more than 262144 bytes"),
     ] {
         scene.describe(&changes);
@@ -206,8 +214,6 @@ async fn a_session_is_renewed_when_it_is_due() {
 
     scene.issue(&json!({"id_token": scene.token(&json!({"sub": "other"}))}));
     check(&scene.post("/ui/sso/refresh", json!({})).await, 400, "sso_invalid", "another user");
-    scene.issue(&json!({"access_token": "opaque"}));
-    check(&scene.post("/ui/sso/refresh", json!({})).await, 400, "sso_invalid", "no ID token");
     scene.issue(&json!({"id_token": scene.token(&json!({"name": "renewed"}))}));
     assert_eq!(scene.post("/ui/sso/refresh", json!({})).await.status, 204);
     assert_eq!(scene.browser().get("/ui/me").await.expect(200)["sso"]["name"], "renewed");
@@ -217,6 +223,18 @@ async fn a_session_is_renewed_when_it_is_due() {
     assert_eq!(scene.post("/ui/sso/refresh", json!({})).await.status, 204);
     scene.post("/ui/login", json!({"token": scene.token(&json!({}))})).await.expect(200);
     assert_eq!(scene.cookies.len(), 1);
+    scene.server.stop().await;
+}
+
+/// Goal: after a renewal without an ID token, the session lasts as long as its token, and is not renewed again.
+#[tokio::test]
+async fn a_renewal_needs_no_id_token() {
+    let mut scene = Scene::start().await;
+    assert_eq!(scene.sign_in(&json!({"iat": now() - 3600, "exp": now() + 100})).await.status, 204);
+    scene.issue(&json!({"access_token": "opaque", "refresh_token": "second"}));
+    assert_eq!(scene.post("/ui/sso/refresh", json!({})).await.status, 204);
+    assert_eq!(scene.browser().get("/ui/me").await.expect(200)["sso"], json!({"name": "ann"}));
+    assert_eq!(scene.cookies.len(), 2, "the secret and the token: {:?}", scene.cookies);
     scene.server.stop().await;
 }
 
