@@ -76,7 +76,7 @@ impl Reading {
         let tracing = traces::decide(values, &mut notices, &mut problems);
         check_combinations(values, &mut problems);
         webhooks::check(values, &mut notices, &mut problems);
-        sso::check(values, &access.auth, &mut problems);
+        sso::check(values, &access.auth, &mut notices, &mut problems);
         memory::check(values, memory::limit(), &mut notices, &mut problems);
         if let Some(recorded) = &recorded {
             check_directory(values, recorded, &mut problems);
