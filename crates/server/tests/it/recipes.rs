@@ -99,7 +99,7 @@ async fn the_first_example_maps_groups() {
 async fn keycloak() {
     let scene = Scene::start("Keycloak", "https://keycloak.example.com", "/realms/acme").await;
     let common = json!({
-        "aud": ["codeq", "account"], "sub": "1d2d88f8-0000-4000-8000-000000000001", "typ": "Bearer", "azp": "app",
+        "aud": ["codeq", "account"], "sub": "1d2d88f8-0000-4000-8000-000000000001", "typ": "Bearer", "azp": "shop",
         "acr": "1", "scope": "profile email", "email_verified": false, "preferred_username": "service-account-app",
         "realm_access": {"roles": ["default-roles-acme", "offline_access", "uma_authorization"]},
     });
@@ -108,8 +108,12 @@ async fn keycloak() {
     scene.check(&common, with("codeq", "worker"), "service-account-app acme claims:mail claims:print").await;
     scene.check(&common, with("codeq", "viewer"), "service-account-app acme viewer").await;
     scene.check(&common, with("shop", "admin"), "role_required").await;
-    let operator = json!({"preferred_username": "ann", "realm_access": {"roles": ["platform"]}});
-    scene.check(&common, operator, "ann operator").await;
+    let mut operator = json!({"azp": "codeq", "preferred_username": "ann", "realm_access": {"roles": ["platform"]}});
+    scene.check(&common, operator.clone(), "ann operator").await;
+    // Another application holds the token of a person with roles.
+    operator["azp"] = json!("wiki");
+    operator["resource_access"] = json!({"codeq": {"roles": ["admin"]}});
+    scene.check(&common, operator, "role_required").await;
     scene.check(&common, json!({"aud": "account"}), "invalid_credentials").await;
     scene.server.stop().await;
 }
@@ -124,20 +128,26 @@ async fn auth0() {
     let person = json!({"aud": "DASHBOARD_CLIENT_ID", "sub": "auth0|64", "nonce": "n", "org_id": "org_A1"});
     scene.check(&person, json!({"https://example.com/roles": ["codeq-admin"]}), "auth0|64 acme admin creates").await;
     scene.check(&person, json!({"scope": "openid produce"}), "role_required").await;
+    let of_wiki = json!({"aud": "https://codeq.example.com", "sub": "auth0|64", "azp": "wiki", "scope": "produce"});
+    scene.check(&of_wiki, json!({"https://example.com/roles": ["codeq-admin"]}), "role_required").await;
     scene.server.stop().await;
 }
 
 #[tokio::test]
 async fn okta() {
-    let mut scene = Scene::start("Okta", "https://acme.okta.com", "/oauth2/default").await;
+    let mut scene = Scene::start("Okta", "https://acme.okta.com", "/oauth2/SERVER_ID").await;
     scene.header = json!({"alg": "RS256", "kid": "one"});
     let person = json!({"ver": 1, "jti": "ID.1", "aud": "DASHBOARD_CLIENT_ID", "sub": "00u1", "amr": ["pwd"]});
     scene.check(&person, json!({"groups": ["Everyone", "Support"]}), "00u1 acme viewer").await;
     scene.check(&person, json!({"groups": ["Everyone"]}), "role_required").await;
     scene.header["typ"] = json!("application/okta-internal-at+jwt");
-    let machine = json!({"ver": 1, "jti": "AT.1", "aud": "api://default", "cid": "0oa1", "sub": "0oa1"});
+    let machine = json!({"ver": 1, "jti": "AT.1", "aud": "api://codeq", "cid": "SERVICE_CLIENT_ID", "sub": "0oa1"});
     scene.check(&machine, json!({"scp": ["codeq.produce"]}), "0oa1 acme creates").await;
     scene.check(&machine, json!({"scp": ["codeq.work.print"]}), "0oa1 acme claims:print").await;
+    scene.check(&machine, json!({"scp": ["codeq.produce"], "aud": "api://default"}), "invalid_credentials").await;
+    let of_wiki = json!({"ver": 1, "jti": "AT.2", "aud": "api://codeq", "cid": "wiki", "uid": "00u1", "sub": "ann"});
+    scene.check(&of_wiki, json!({"scp": ["codeq.produce", "codeq.work.print"]}), "role_required").await;
+    scene.check(&of_wiki, json!({"groups": ["Support"]}), "role_required").await;
     scene.server.stop().await;
 }
 
@@ -145,8 +155,8 @@ async fn okta() {
 async fn entra_id() {
     let scene = Scene::start("Entra ID", "https://login.microsoftonline.com", "/DIRECTORY_ID/v2.0").await;
     let common = json!({
-        "aud": "APPLICATION_ID", "nbf": now(), "azp": "client", "azpacr": "1", "oid": "object", "sub": "pairwise",
-        "tid": "9660ad26-0000-4000-8000-000000000001", "ver": "2.0",
+        "aud": "APPLICATION_ID", "nbf": now(), "azp": "SERVICE_CLIENT_ID", "azpacr": "1", "oid": "object",
+        "sub": "pairwise", "tid": "9660ad26-0000-4000-8000-000000000001", "ver": "2.0",
     });
     scene.check(&common, json!({"roles": ["Codeq.Producer"]}), "object acme creates").await;
     scene.check(&common, json!({"roles": ["Codeq.Worker"]}), "object acme claims:mail claims:print").await;
@@ -154,7 +164,10 @@ async fn entra_id() {
     // Entra lists up to 200 groups.
     let groups = (1..200).map(|number| format!("00000000-0000-4000-8000-{number:012}")).chain(["GROUP_ID".into()]);
     let person = json!({"roles": ["Codeq.Admin"], "groups": groups.collect::<Vec<_>>()});
-    scene.check(&common, person, "object acme admin viewer creates").await;
+    let id_token = json!({"aud": "DASHBOARD_CLIENT_ID", "oid": "object", "sub": "pairwise", "ver": "2.0"});
+    scene.check(&id_token, person.clone(), "object acme admin viewer creates").await;
+    let of_wiki = json!({"aud": "APPLICATION_ID", "azp": "wiki", "scp": "access_as_user", "oid": "object"});
+    scene.check(&of_wiki, person, "role_required").await;
     scene.server.stop().await;
 }
 
@@ -168,6 +181,9 @@ async fn cognito() {
     scene.check(&machine, json!({"scope": "codeq/work", "client_id": "other"}), "invalid_credentials").await;
     let person = json!({"sub": "5e", "aud": "DASHBOARD_CLIENT_ID", "token_use": "id", "cognito:username": "ann"});
     scene.check(&person, json!({"cognito:groups": ["admins"]}), "5e acme admin creates").await;
+    let of_dashboard = json!({"sub": "5e", "client_id": "DASHBOARD_CLIENT_ID", "token_use": "access"});
+    scene.check(&of_dashboard, json!({"scope": "codeq/produce codeq/work"}), "role_required").await;
+    scene.check(&machine, json!({"sub": "5e", "cognito:groups": ["admins"]}), "role_required").await;
     scene.server.stop().await;
 }
 
@@ -183,6 +199,8 @@ async fn google() {
     scene.check(&common, json!({"email": "shop@OTHER.iam.gserviceaccount.com"}), "role_required").await;
     let person = json!({"aud": "DASHBOARD_CLIENT_ID", "email": "ann@example.com", "hd": "example.com"});
     scene.check(&common, person, "ann@example.com acme observer").await;
+    scene.check(&common, json!({"email": "ann@example.com", "hd": "example.com"}), "role_required").await;
+    scene.check(&common, json!({"aud": "DASHBOARD_CLIENT_ID", "email": "eve@example.com"}), "role_required").await;
     scene.server.stop().await;
 }
 
