@@ -48,12 +48,17 @@ macro_rules! json_object {
                         f.write_str("an object")
                     }
 
+                    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Self::Value, E> {
+                        Err($crate::json::unexpected_string(text, &self))
+                    }
+
                     fn visit_map<A>(self, mut map: A) -> Result<Self::Value, A::Error>
                     where
                         A: serde::de::MapAccess<$lifetime>,
                     {
-                        let mut object = $name::default();
+                        let (mut object, mut members) = ($name::default(), 0);
                         while let Some(key) = map.next_key::<$crate::json::Key<'_>>()? {
+                            $crate::json::count_member(&mut members)?;
                             match $crate::names::meaning(&key.0, &[$($key),*]) {
                                 $($crate::names::Meaning::Known($key) => {
                                     object.$field = $crate::json::Member::read(&mut map)?;
@@ -72,7 +77,7 @@ macro_rules! json_object {
                         Ok(object)
                     }
                 }
-                deserializer.deserialize_map(ObjectVisitor)
+                deserializer.deserialize_any(ObjectVisitor)
             }
         }
     };
@@ -96,6 +101,12 @@ mod tests {
             wait: Seconds = "waitSeconds",
             payload: Any<'a> = "payload",
             result: &'a RawValue = "result",
+            #[schemars(skip)]
+            flag: bool = "flag",
+            #[schemars(skip)]
+            share: f64 = "share",
+            #[schemars(skip)]
+            names: Vec<Text<'a>> = "names",
         }
     }
 
@@ -149,6 +160,29 @@ mod tests {
         ] {
             assert!(read(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn an_error_repeats_only_the_start_of_a_string() {
+        let long = format!("\"{}\"", "ä".repeat(10_000));
+        let fields = ["count", "waitSeconds", "flag", "share", "names"].map(|name| format!("{{\"{name}\": {long}}}"));
+        for body in fields.iter().chain([&long]) {
+            let error = read(body).unwrap_err().to_string();
+            assert!(error.len() < 200 && error.starts_with("invalid type: string \"ää"), "{error}");
+        }
+        let sample = read(r#"{"flag": true, "share": 2, "names": ["a"]}"#).unwrap();
+        assert_eq!(
+            (sample.flag, sample.share, sample.names.map(|names| names.len())),
+            (Some(true), Some(2.0), Some(1))
+        );
+        assert!(read(r#"{"flag": 1}"#).is_err() && read(r#"{"share": true}"#).is_err());
+    }
+
+    #[test]
+    fn the_members_of_an_object_are_counted() {
+        let object = |members: usize| format!("{{{}}}", vec!["\"a\": 0"; members].join(","));
+        assert!(read(&object(1_000)).is_ok());
+        assert!(read(&object(1_001)).unwrap_err().to_string().starts_with("an object has more than 1000 members"));
     }
 
     #[test]

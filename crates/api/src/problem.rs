@@ -47,12 +47,24 @@ pub struct RateLimit {
     pub per_minute: u64,
 }
 
+/// Maximum length of a text of a problem, in bytes. It can repeat a value of the request, and can go into the log.
+const TEXT_BYTES_MAX: usize = 2_000;
+
+/// Replaces the middle of a text that is too long by `…`.
+fn shortened(text: String) -> String {
+    if text.len() <= TEXT_BYTES_MAX {
+        return text;
+    }
+    let half = TEXT_BYTES_MAX / 2;
+    format!("{}…{}", &text[..text.floor_char_boundary(half)], &text[text.ceil_char_boundary(text.len() - half)..])
+}
+
 impl Problem {
     /// Creates a problem with an explanation.
     pub fn new(code: Code, detail: impl Into<String>) -> Problem {
         Problem {
             code,
-            detail: detail.into(),
+            detail: shortened(detail.into()),
             error: None,
             field: None,
             retry_after_ms: None,
@@ -68,13 +80,17 @@ impl Problem {
     /// Sets codeQ's text.
     #[must_use]
     pub fn error(self, error: impl Into<Cow<'static, str>>) -> Problem {
-        Problem { error: Some(error.into()), ..self }
+        let error = match error.into() {
+            Cow::Owned(text) => shortened(text).into(),
+            fixed @ Cow::Borrowed(_) => fixed,
+        };
+        Problem { error: Some(error), ..self }
     }
 
     /// Sets the invalid input.
     #[must_use]
     pub fn field(self, field: impl Into<String>) -> Problem {
-        Problem { field: Some(field.into()), ..self }
+        Problem { field: Some(shortened(field.into())), ..self }
     }
 
     /// Sets the delay before a retry, in milliseconds.

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::json::object::Member;
 use crate::json::scalars::Text;
+use crate::json::wrong_type::unexpected_string;
 
 /// Maximum number of items in a list, with those of the lists inside them.
 pub const ITEMS_MAX: usize = 25_000;
@@ -42,7 +43,7 @@ struct List<T>(Vec<T>);
 
 impl<'de, T: Item + Deserialize<'de>> Deserialize<'de> for List<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(ListVisitor(PhantomData))
+        deserializer.deserialize_any(ListVisitor(PhantomData))
     }
 }
 
@@ -53,6 +54,10 @@ impl<'de, T: Item + Deserialize<'de>> Visitor<'de> for ListVisitor<T> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a sequence")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<List<T>, E> {
+        Err(unexpected_string(text, &self))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<List<T>, A::Error> {

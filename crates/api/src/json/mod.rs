@@ -11,9 +11,11 @@ mod list;
 mod object;
 mod scalars;
 mod write;
+mod wrong_type;
 
 pub use depth::{DEPTH_MAX, is_too_deep};
 pub use list::{ITEMS_MAX, Item, is_too_long};
-pub use object::{Member, Object};
+pub use object::{Member, Object, count_member};
 pub use scalars::{Any, Int, Key, RawJson, Seconds, Text};
 pub use write::{Writer, append, to_vec, write_number, write_text};
+pub use wrong_type::unexpected_string;

@@ -8,6 +8,8 @@ use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::json::wrong_type::unexpected_string;
+
 /// An integer: any JSON number with an integral value. Saturates at 64 bits, so that a range check refuses larger
 /// numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +27,9 @@ impl<'de> Deserialize<'de> for Int {
             type Value = Int;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an integer")
+            }
+            fn visit_str<E: Error>(self, text: &str) -> Result<Int, E> {
+                Err(unexpected_string(text, &self))
             }
             fn visit_i64<E: Error>(self, number: i64) -> Result<Int, E> {
                 Ok(Int(number))
@@ -47,6 +52,9 @@ impl<'de> Deserialize<'de> for Seconds {
             type Value = Seconds;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a number of seconds")
+            }
+            fn visit_str<E: Error>(self, text: &str) -> Result<Seconds, E> {
+                Err(unexpected_string(text, &self))
             }
             fn visit_i64<E: Error>(self, number: i64) -> Result<Seconds, E> {
                 Ok(Seconds(number.saturating_mul(1000)))
