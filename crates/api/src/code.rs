@@ -112,13 +112,13 @@ codes! {
     InvalidFile "invalid_file" 422 "invalid file";
     /// The field of the policy named in `field` breaks its rule.
     PolicyInvalid "policy_invalid" 422 "invalid policy";
-    /// The token's tenant claims are missing, invalid or contradictory.
+    /// The token's tenant claims are missing, invalid or contradictory, or the request must name a tenant.
     TenantInvalid "tenant_invalid" 403 "invalid tenant";
     /// The token lacks claims that a worker needs.
     WorkerClaimsMissing "worker_claims_missing" 403 "missing worker claims";
     /// The token lacks the scope that the route requires.
     MissingScope "missing_scope" 403 "missing scope";
-    /// The token does not allow work on this queue.
+    /// The token does not allow this request in this queue.
     EventTypeNotAllowed "event_type_not_allowed" 403 "queue not allowed";
     /// The route requires a token with the role `admin`.
     AdminRequired "admin_required" 403 "administrator required";
@@ -189,7 +189,7 @@ codes! {
     WorkerDraining "worker_draining" 409 "worker draining";
     /// The claims of the process have no `run` in the header `Codeq-Worker`. Upgrade its SDK, or stop it with a signal.
     DrainUnsupported "drain_unsupported" 409 "worker cannot be drained";
-    /// The request body exceeds `limits.maxBodyBytes`.
+    /// The request body exceeds `limits.maxBodyBytes`, or 64 KiB on a route without payloads.
     BodyTooLarge "body_too_large" 413 "body too large";
     /// The payload exceeds `limits.maxPayloadBytes`, or the limit of its queue.
     PayloadTooLarge "payload_too_large" 413 "payload too large";
@@ -253,7 +253,7 @@ codes! {
     NoLeader "no_leader" 503 "no leader";
     /// The node has no contact with a majority of the voters. Use another node.
     Isolated "isolated" 503 "node isolated";
-    /// The server cannot fetch the keys of the token's issuer, so it cannot check the token. Retry later.
+    /// The server cannot check the token, because it cannot fetch the keys or the UserInfo of its issuer. Retry later.
     IssuerUnavailable "issuer_unavailable" 503 "token issuer unavailable";
     /// The server has too many pending requests. Retry later.
     Overloaded "overloaded" 503 "server overloaded";

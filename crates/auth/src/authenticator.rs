@@ -1,8 +1,9 @@
-//! Finds the principal of a request's credentials, and checks that it has the access that the route requires.
+//! Finds the principal of a request's credentials, and checks that it may do the action of the route.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use api::{Code, Problem};
 use data_encoding::BASE64;
@@ -11,16 +12,20 @@ use parking_lot::RwLock;
 use queue::search::ALL_TENANTS;
 use sha2::{Digest, Sha256};
 
-use crate::access::{Access, Refusal};
+use crate::action::{Action, Side};
 use crate::diagnosis::Diagnosis;
 use crate::issuer::Issuer;
 use crate::jwt::Token;
 use crate::open::{OpenMode, is_own_site};
-use crate::principal::{Principal, is_tenant};
+use crate::principal::Principal;
 use crate::provider::Provider;
+use crate::refusal::Refusal;
 use crate::role_tokens::RoleTokens;
-use crate::roles::ClusterRole;
+use crate::roles::{ClusterRole, is_tenant};
 use crate::throttle::Throttle;
+
+/// Interval at which the token of an open stream is checked.
+const RECHECK: Duration = Duration::from_secs(5);
 
 /// Authentication settings.
 #[derive(Clone, Debug, Default)]
@@ -52,10 +57,28 @@ impl AuthSettings {
 pub struct Credentials<'a> {
     /// The header `Authorization`.
     pub authorization: Option<&'a [u8]>,
-    /// The tenant that the request names. Only operators of the cluster can name another tenant than their own.
+    /// The tenant that the request names. The token must have a grant in it.
     pub tenant: Option<&'a str>,
     /// Address of the client.
     pub from: IpAddr,
+}
+
+/// The credentials of a stream, which outlive its first request.
+#[derive(Clone)]
+pub struct Proof {
+    /// See [`Credentials::authorization`].
+    pub authorization: Option<Box<[u8]>>,
+    /// See [`Credentials::tenant`].
+    pub tenant: Option<Box<str>>,
+    /// Address of the client.
+    pub from: IpAddr,
+}
+
+impl Proof {
+    /// Borrows the credentials.
+    pub fn credentials(&self) -> Credentials<'_> {
+        Credentials { authorization: self.authorization.as_deref(), tenant: self.tenant.as_deref(), from: self.from }
+    }
 }
 
 /// Authenticates requests.
@@ -108,16 +131,36 @@ impl Authenticator {
     /// The error response.
     pub async fn authenticate(
         &self,
-        access: Access,
+        action: Action,
         credentials: &Credentials<'_>,
     ) -> Result<Arc<Principal>, Box<Problem>> {
-        if access == Access::Open {
+        if action == Action::Open {
             return Ok(self.anybody.clone());
         }
         if self.is_open() {
-            return within(access, self.anybody.clone(), credentials.tenant);
+            return within(action, self.anybody.clone(), credentials.tenant);
         }
-        within(access, self.identify(access, credentials).await?, credentials.tenant)
+        within(action, self.identify(action, credentials).await?, credentials.tenant)
+    }
+
+    /// Completes when `proof` no longer gives `principal`: its token has expired, was removed, or has other grants.
+    /// Returns the error response. An issuer that is away ends no stream before its token expires.
+    pub async fn revoked(&self, action: Action, proof: &Proof, principal: &Principal) -> Box<Problem> {
+        let end = principal.until.and_then(|until| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(until)));
+        loop {
+            let left = match end.map(|end| end.duration_since(SystemTime::now())) {
+                Some(Err(_)) => return Refusal::Expired.problem(),
+                Some(Ok(left)) => left,
+                None => RECHECK,
+            };
+            tokio::time::sleep(left.min(RECHECK)).await;
+            match self.authenticate(action, &proof.credentials()).await {
+                Ok(current) if *current == *principal => {}
+                Ok(_) => return Refusal::Unknown.problem(),
+                Err(problem) if problem.code == Code::IssuerUnavailable => {}
+                Err(problem) => return problem,
+            }
+        }
     }
 
     /// The owner of a token of any kind, or the error response for it, and the details. An invalid token counts as an
@@ -126,7 +169,7 @@ impl Authenticator {
         if self.is_open() {
             return (Ok(self.anybody.clone()), Diagnosis::default());
         }
-        let owner = self.identify(Access::Metrics, credentials).await;
+        let owner = self.identify(Action::Metrics, credentials).await;
         let diagnosis = match (&owner, token_of(credentials.authorization)) {
             (_, Err(problem)) => Diagnosis { reason: problem.detail, ..Diagnosis::default() },
             // The diagnosis would show whether a guess is right.
@@ -142,15 +185,15 @@ impl Authenticator {
     }
 
     /// Checks the token of a request, and counts it if it is invalid.
-    async fn identify(&self, access: Access, credentials: &Credentials<'_>) -> Result<Arc<Principal>, Box<Problem>> {
+    async fn identify(&self, action: Action, credentials: &Credentials<'_>) -> Result<Arc<Principal>, Box<Problem>> {
         let (token, from) = (&*token_of(credentials.authorization)?, credentials.from);
         if self.throttle.is_blocked(from, token) {
             return Err(throttled());
         }
-        let mut checked = self.check(access, token);
+        let mut checked = self.check(action, token);
         if is_refused(&checked) {
             // The future is large, and most requests do not need it.
-            checked = Box::pin(self.check_with_new_keys(access, token)).await;
+            checked = Box::pin(self.check_with_new_keys(action, token)).await;
         }
         match checked.as_ref().map_err(|problem| problem.code) {
             Ok(_) => self.throttle.on_accepted(token),
@@ -166,7 +209,7 @@ impl Authenticator {
     }
 
     /// Checks a refused token again, after its issuer's keys or UserInfo have been fetched if that can help.
-    async fn check_with_new_keys(&self, access: Access, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
+    async fn check_with_new_keys(&self, action: Action, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
         let read = Token::read(token).ok();
         let named = read.as_ref().and_then(Token::issuer);
         let mut waits = Vec::new();
@@ -176,7 +219,7 @@ impl Authenticator {
             }
         }
         let away = join_all(waits).await.into_iter().find_map(Result::err);
-        let checked = self.check(access, token);
+        let checked = self.check(action, token);
         if let Some(detail) = away.filter(|_| is_refused(&checked)) {
             return Err(Box::new(Problem::new(Code::IssuerUnavailable, detail).retry_after(1_000)));
         }
@@ -192,16 +235,16 @@ impl Authenticator {
         self.anybody_known(&token_of(authorization).ok()?).ok()
     }
 
-    /// Whether these credentials give access, without counting a refusal and without waiting for a key.
+    /// Whether these credentials permit `action`, without counting a refusal and without waiting for a key.
     ///
     /// # Errors
     /// The error response that a request would get.
-    pub fn allows(&self, access: Access, credentials: &Credentials<'_>) -> Result<(), Box<Problem>> {
+    pub fn allows(&self, action: Action, credentials: &Credentials<'_>) -> Result<(), Box<Problem>> {
         let principal = match self.is_open() {
             true => self.anybody.clone(),
-            false => self.check(access, &token_of(credentials.authorization)?)?,
+            false => self.check(action, &token_of(credentials.authorization)?)?,
         };
-        within(access, principal, credentials.tenant).map(drop)
+        within(action, principal, credentials.tenant).map(drop)
     }
 
     /// The principal of a request without a token through the socket in the data directory: an administrator of the
@@ -209,73 +252,35 @@ impl Authenticator {
     ///
     /// # Errors
     /// The route requires a token.
-    pub fn owner(&self, access: Access, tenant: Option<&str>) -> Result<Arc<Principal>, Box<Problem>> {
-        match access {
-            _ if self.is_open() => within(access, self.anybody.clone(), tenant),
-            Access::Worker(_) | Access::WorkerStream => Err(missing_token()),
-            Access::Producer | Access::Admin | Access::AdminRead if tenant.is_none() => Err(missing_token()),
-            Access::Producer
-            | Access::Admin
-            | Access::AdminRead
-            | Access::Open
-            | Access::Any
-            | Access::Viewer
-            | Access::Join
-            | Access::Operator
-            | Access::ClusterAdmin
-            | Access::Metrics => within(access, self.owner.clone(), tenant),
+    pub fn owner(&self, action: Action, tenant: Option<&str>) -> Result<Arc<Principal>, Box<Problem>> {
+        match action.side() {
+            _ if self.is_open() => within(action, self.anybody.clone(), tenant),
+            Side::Workers => Err(missing_token()),
+            Side::Producers if tenant.is_none() => Err(missing_token()),
+            Side::Producers | Side::Either => within(action, self.owner.clone(), tenant),
         }
     }
 
-    fn check(&self, access: Access, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
-        match access {
-            Access::Open => Ok(self.anybody.clone()),
-            Access::Producer => self.producer_or_operator(token),
-            Access::Admin | Access::AdminRead => {
-                let principal = self.producer_or_operator(token)?;
-                // The changes of a read-only role are refused later, with that reason.
-                if principal.is_admin || principal.operates() || principal.read_only.is_some() {
-                    return Ok(principal);
-                }
-                let problem =
-                    Problem::new(Code::AdminRequired, "this route requires the scope codeq:admin or the role admin");
-                Err(Box::new(problem.error("unauthorized. Admin only")))
-            }
-            Access::Worker(scope) => self.worker(token, Some(scope)),
-            Access::WorkerStream => self.worker(token, None),
-            Access::Viewer => self.with_role(token, "viewer, operator or admin", ClusterRole::looks),
-            Access::Join => {
-                let may = |role: ClusterRole| role.operates() || role == ClusterRole::Join;
-                self.with_role(token, "join, operator or admin", may)
-            }
-            Access::Operator => self.with_role(token, "operator or admin", ClusterRole::operates),
-            Access::ClusterAdmin => self.with_role(token, "admin", |role| role == ClusterRole::Admin),
-            Access::Metrics => self.anybody_known(token),
-            Access::Any => {
-                let principal = self.anybody_known(token)?;
-                match principal.cluster_role {
-                    Some(role @ (ClusterRole::Metrics | ClusterRole::Join)) if principal.tenant.is_empty() => {
-                        let detail = format!("a token with the cluster role {} cannot use this route", role.name());
-                        Err(Box::new(Problem::new(Code::OperatorRequired, detail)))
-                    }
-                    _ => Ok(principal),
-                }
-            }
+    /// The principal of a token, as the provider for `action` knows it.
+    fn check(&self, action: Action, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
+        match action.side() {
+            Side::Producers => self.producer_or_operator(token),
+            Side::Workers => self.worker(token),
+            Side::Either => self.anybody_known(token),
         }
     }
 
-    /// The principal of a valid token of any kind.
+    /// The principal of a valid token of any kind. A token of both sides has the grants of both.
     fn anybody_known(&self, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
         if let Some(principal) = self.role_of(token) {
             return Ok(principal);
         }
-        let worker = self.settings.worker.as_ref().and_then(|workers| workers.find(token).ok());
-        match (worker.filter(|found| !found.event_types.is_empty()), &self.settings.producer) {
-            // A static token can be configured on both sides with different claims. An issued one has the same on both.
-            (Some(worker), Some(producers)) => Ok(worker.with_role_at_least(producers.static_role_of(token))),
-            (Some(worker), None) => Ok(worker),
-            (None, Some(producers)) => producers.find(token).map_err(Refusal::problem),
-            (None, None) => Err(Refusal::Unknown.problem()),
+        let worker = self.settings.worker.as_ref().and_then(|workers| workers.find_worker(token).ok());
+        let producer = self.settings.producer.as_ref().map_or(Err(Refusal::Unknown), |producers| producers.find(token));
+        match (worker.filter(|worker| worker.has_queues()), producer) {
+            (Some(worker), Ok(producer)) => Ok(worker.with(&producer)),
+            (Some(worker), Err(_)) => Ok(worker),
+            (None, producer) => producer.map_err(Refusal::problem),
         }
     }
 
@@ -286,46 +291,31 @@ impl Authenticator {
         roles.read().find(&digest)
     }
 
-    fn with_role(
-        &self,
-        token: &str,
-        needed: &str,
-        may: impl FnOnce(ClusterRole) -> bool,
-    ) -> Result<Arc<Principal>, Box<Problem>> {
-        let principal = self.anybody_known(token)?;
-        if principal.cluster_role.is_some_and(may) {
-            return Ok(principal);
-        }
-        let detail = format!("this route requires a token with the cluster role {needed}");
-        Err(Box::new(Problem::new(Code::OperatorRequired, detail)))
-    }
-
     fn producer_or_operator(&self, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
         let producer = match &self.settings.producer {
             Some(producers) => producers.find(token).map_err(Refusal::problem),
             None => Err(not_configured("producer validator not configured")),
         };
         producer.or_else(|refused| match self.anybody_known(token) {
-            Ok(principal) if principal.operates() => Ok(principal),
+            Ok(principal) if principal.may(Action::Operate) => Ok(principal),
             _ => Err(refused),
         })
     }
 
     /// The principal of a worker token or, with `allow_producer_as_worker`, of a producer token.
-    fn worker(&self, token: &str, scope: Option<&'static str>) -> Result<Arc<Principal>, Box<Problem>> {
+    fn worker(&self, token: &str) -> Result<Arc<Principal>, Box<Problem>> {
         let first = match &self.settings.worker {
-            Some(workers) => workers.find(token).and_then(Principal::as_worker).map_err(Refusal::problem),
+            Some(workers) => workers.find_worker(token).and_then(Principal::as_worker).map_err(Refusal::problem),
             None => Err(not_configured("worker validator not configured")),
         };
-        let principal = match (first, &self.settings.producer) {
+        match (first, &self.settings.producer) {
             (Err(refused), Some(producers)) if self.settings.allow_producer_as_worker => {
-                producers.find_as_worker(token).ok_or(refused)?
+                // A token that cannot work as a producer either gets the reason for that.
+                let reader = || producers.find(token).ok().filter(|found| found.may(Action::Inspect));
+                producers.find_as_worker(token).or_else(reader).ok_or(refused)
             }
-            (first, _) => first?,
-        };
-        let Some(scope) = scope.filter(|scope| !principal.has_scope(scope)) else { return Ok(principal) };
-        let problem = Problem::new(Code::MissingScope, format!("this route requires the scope {scope}"));
-        Err(Box::new(problem.error("missing scope")))
+            (first, _) => first,
+        }
     }
 }
 
@@ -334,60 +324,28 @@ fn is_refused(checked: &Result<Arc<Principal>, Box<Problem>>) -> bool {
     matches!(checked, Err(problem) if problem.code == Code::InvalidCredentials)
 }
 
-/// The principal in the tenant that the request names, or in its own.
-fn within(access: Access, principal: Arc<Principal>, named: Option<&str>) -> Result<Arc<Principal>, Box<Problem>> {
-    if let Some(binding) = &principal.binding {
-        binding.check_access(access)?;
-    }
-    let changes_a_tenant = match access {
-        Access::Producer | Access::Worker(_) | Access::WorkerStream | Access::Admin => true,
-        Access::Open
-        | Access::AdminRead
-        | Access::Any
-        | Access::Viewer
-        | Access::Join
-        | Access::Operator
-        | Access::ClusterAdmin
-        | Access::Metrics => false,
-    };
-    if let Some(role) = principal.read_only.filter(|_| changes_a_tenant) {
-        let detail = format!("a token with the role {} can only read", role.name());
-        return Err(Box::new(Problem::new(Code::ReadOnlyToken, detail)));
-    }
-    if principal.only_works && access == Access::Producer {
-        let detail = "this route requires the role producer or admin; the token has only the role worker";
-        return Err(Box::new(Problem::new(Code::RoleRequired, detail)));
-    }
-    match named {
+/// The principal in the tenant that the request names, or in its own, if it may do `action` there.
+fn within(action: Action, principal: Arc<Principal>, named: Option<&str>) -> Result<Arc<Principal>, Box<Problem>> {
+    // An empty list would suggest that no tenant has any tasks.
+    let lists_all = action == Action::List && principal.tenant.is_empty() && principal.may(Action::Operate);
+    let principal = match named.or(lists_all.then_some(ALL_TENANTS)) {
         Some(named) if *named != *principal.tenant => {
-            if !principal.operates() {
+            let there = principal.in_tenant(named);
+            if !principal.may(Action::Operate) && !there.may(Action::ReadTask) {
                 let detail =
                     "only an operator of the cluster can act in another tenant; send the request without a tenant";
                 return Err(Box::new(Problem::new(Code::OperatorRequired, detail)));
             }
-            // Some lists show all tenants. The other routes with this access refuse it later.
-            let is_all = named == ALL_TENANTS && matches!(access, Access::Any | Access::AdminRead);
-            if !is_tenant(named) && !is_all {
+            // Some lists show all tenants. The other reads refuse it later.
+            if !is_tenant(named) && (named != ALL_TENANTS || action.changes_a_tenant()) {
                 let detail = "a tenant name matches [a-z][a-z0-9-]{1,62}";
                 return Err(Box::new(Problem::new(Code::InvalidField, detail).field("tenant")));
             }
-            Ok(Arc::new(principal.in_tenant(named)))
+            Arc::new(there)
         }
-        _ if (changes_a_tenant || access == Access::AdminRead) && principal.tenant.is_empty() => {
-            Err(no_tenant(&principal))
-        }
-        _ => Ok(principal),
-    }
-}
-
-/// The problem for a request about a tenant from a token that has none.
-pub fn no_tenant(principal: &Principal) -> Box<Problem> {
-    let detail = if principal.operates() {
-        "the token belongs to no tenant; name one with the header Codeq-Tenant"
-    } else {
-        "the token belongs to no tenant, so it shows only the cluster; use a token of the tenant or of an operator"
+        _ => principal,
     };
-    Box::new(Problem::new(Code::TenantInvalid, detail).error("invalid tenant claims"))
+    principal.check(action).map(|()| principal)
 }
 
 fn not_configured(error: &'static str) -> Box<Problem> {
@@ -440,10 +398,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::principal::Rules;
+    use crate::accepted::Rules;
 
-    /// Whether a token that both providers know, each with these claims, has `access`.
-    fn allows(producer: &Value, worker: &Value, access: Access) -> bool {
+    /// Whether a token that both providers know, each with these claims, may do `action`.
+    fn allows(producer: &Value, worker: &Value, action: Action) -> bool {
         let provider = |mut config: Value, claims: &Value| {
             config["token"] = json!("a-token-of-both-sides");
             config["subject"] = json!("acme");
@@ -457,22 +415,22 @@ mod tests {
         };
         let authorization = Some(&b"Bearer a-token-of-both-sides"[..]);
         let credentials = Credentials { authorization, tenant: None, from: Ipv4Addr::LOCALHOST.into() };
-        Authenticator::new(settings).allows(access, &credentials).is_ok()
+        Authenticator::new(settings).allows(action, &credentials).is_ok()
     }
 
-    /// Goal: a token of both producers and workers has the stronger of its two cluster roles, and no more.
+    /// Goal: a token of both producers and workers has the cluster roles of both sides, and no more.
     #[test]
-    fn a_token_of_both_sides_has_its_stronger_cluster_role() {
+    fn a_token_of_both_sides_has_both_cluster_roles() {
         let none = json!({});
         let [viewer, admin] = ["viewer", "admin"].map(|role| json!({ "clusterRole": role }));
         for (producer, worker) in [(&admin, &none), (&none, &admin), (&admin, &viewer), (&viewer, &admin)] {
-            assert!(allows(producer, worker, Access::ClusterAdmin), "{producer} {worker}");
-            assert!(allows(producer, worker, Access::Worker("codeq:claim")), "{producer} {worker}");
+            assert!(allows(producer, worker, Action::AdministerCluster), "{producer} {worker}");
+            assert!(allows(producer, worker, Action::Claim), "{producer} {worker}");
         }
-        assert!(allows(&viewer, &none, Access::Viewer));
-        assert!(!allows(&viewer, &none, Access::Operator));
-        assert!(!allows(&none, &none, Access::Viewer));
+        assert!(allows(&viewer, &none, Action::ViewCluster));
+        assert!(!allows(&viewer, &none, Action::Operate));
+        assert!(!allows(&none, &none, Action::ViewCluster));
         let bound = json!({ "codeq_binding": { "policy": "Subscribe", "topicId": "acme.mail" } });
-        assert!(!allows(&admin, &bound, Access::Operator));
+        assert!(!allows(&admin, &bound, Action::Operate));
     }
 }

@@ -13,14 +13,36 @@ const WORD_LISTS: [&str; 2] = ["scope", "scp"];
 pub(crate) struct ClaimName(pub(crate) String);
 
 impl ClaimName {
-    /// The values of the claim as texts: the elements of a list, the member names of an object, or its single value.
+    /// The values of the claim as texts: the elements of a list, the names of an object's members that are neither
+    /// `false` nor `null`, or its single value.
     pub(crate) fn values(&self, claims: &Map<String, Value>) -> Vec<String> {
-        let values = find(claims, &self.0);
-        if !WORD_LISTS.contains(&self.0.as_str()) {
-            return values;
+        match self.find(claims) {
+            Found::Values(values) => values,
+            Found::Within { list, rest } => {
+                list.iter().filter_map(Value::as_object).flat_map(|element| rest.values(element)).collect()
+            }
         }
-        values.iter().flat_map(|text| text.split_whitespace()).map(str::to_owned).collect()
     }
+
+    /// Follows the name to its values, or to the first list of objects on its way.
+    pub(crate) fn find<'a>(&self, claims: &'a Map<String, Value>) -> Found<'a> {
+        match find(claims, &self.0) {
+            Found::Values(values) if WORD_LISTS.contains(&self.0.as_str()) => {
+                Found::Values(values.iter().flat_map(|text| text.split_whitespace()).map(str::to_owned).collect())
+            }
+            found => found,
+        }
+    }
+}
+
+/// Where the name of a claim leads.
+pub(crate) enum Found<'a> {
+    Values(Vec<String>),
+    /// Into the elements of a list, each of which can have the claim `rest`.
+    Within {
+        list: &'a [Value],
+        rest: ClaimName,
+    },
 }
 
 impl fmt::Display for ClaimName {
@@ -29,14 +51,15 @@ impl fmt::Display for ClaimName {
     }
 }
 
-fn find(members: &Map<String, Value>, name: &str) -> Vec<String> {
+fn find<'a>(members: &'a Map<String, Value>, name: &str) -> Found<'a> {
     if let Some(value) = members.get(name) {
-        return texts(value);
+        return Found::Values(texts(value));
     }
-    let outer = name.rmatch_indices('.').find_map(|(dot, _)| Some((members.get(&name[..dot])?, &name[dot + 1..])));
-    let Some((outer, rest)) = outer else { return Vec::new() };
-    let objects = outer.as_array().map_or(std::slice::from_ref(outer), Vec::as_slice);
-    objects.iter().filter_map(Value::as_object).flat_map(|members| find(members, rest)).collect()
+    match name.rmatch_indices('.').find_map(|(dot, _)| Some((members.get(&name[..dot])?, &name[dot + 1..]))) {
+        Some((Value::Object(inner), rest)) => find(inner, rest),
+        Some((Value::Array(list), rest)) => Found::Within { list, rest: ClaimName(rest.into()) },
+        _ => Found::Values(Vec::new()),
+    }
 }
 
 fn texts(value: &Value) -> Vec<String> {
@@ -45,7 +68,10 @@ fn texts(value: &Value) -> Vec<String> {
         Value::String(text) => vec![text.clone()],
         Value::Bool(_) | Value::Number(_) => vec![value.to_string()],
         Value::Array(items) => items.iter().flat_map(texts).collect(),
-        Value::Object(members) => members.keys().cloned().collect(),
+        Value::Object(members) => {
+            let is_set = |(_, value): &(_, &Value)| !matches!(value, Value::Null | Value::Bool(false));
+            members.iter().filter(is_set).map(|(name, _)| name.clone()).collect()
+        }
     }
 }
 
@@ -64,7 +90,7 @@ mod tests {
             "https://example.com/roles": ["a"],
             "resource_access": {"api.example": {"roles": ["a"]}, "api": {"example": {"roles": ["b"]}}},
             "teams": [{"id": "a"}, {"id": "b"}, 7],
-            "organization": {"a": {"id": "1"}},
+            "organization": {"a": {"id": "1"}, "b": false, "c": null},
         });
         let expected: [(&str, &[&str]); 14] = [
             ("name", &["two words"]),

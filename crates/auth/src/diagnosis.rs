@@ -35,8 +35,8 @@ impl Diagnosis {
         }
         for issuer in issuers().filter(|issuer| Some(issuer.name()) == named) {
             let rights = issuer.accept(token, |accepted| accepted.principal.clone());
-            if let (Ok(_), Ok(read)) = (&rights, &read) {
-                rules.get_or_insert_with(|| issuer.mapping.matching(&read.claims));
+            if rights.is_ok() {
+                rules.get_or_insert_with(|| issuer.mapping.matching(&issuer.claims_of(token)));
             }
             reasons.push(match rights {
                 Ok(Ok(_)) => OTHER_SIDE.into(),

@@ -7,12 +7,12 @@ use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 use url::Url;
 
+use crate::accepted::{Accepted, Rules};
 use crate::discovery::Document;
 use crate::issuer_client::{IssuerClient, IssuerConnection};
 use crate::jwt::{CARRIES, Expected, InvalidToken, Token};
 use crate::key_cache::{KeyCache, KeysAway, TokenDigest};
 use crate::mapping::Mapping;
-use crate::principal::{Accepted, Rules};
 use crate::user_info::{Question, UserInfo};
 
 /// Time for which a verified token is remembered, in seconds.
@@ -45,17 +45,10 @@ impl Issuer {
         let mut token = Token::read(token)?;
         let until = token.verify(&self.expected, &keys.keys, now)?;
         self.add_user_info(&mut token, &digest, now)?;
-        let accepted = self.rights_of(&token.claims);
+        let accepted = self.mapping.accept(&token.claims, Some(until).filter(|until| *until != u64::MAX), &self.rules);
         let result = read(&accepted);
         keys.remember(digest, accepted, until.min(now + REMEMBERED));
         Ok(result)
-    }
-
-    fn rights_of(&self, claims: &Map<String, Value>) -> Accepted {
-        match self.mapping.apply(claims, self.rules.default_tenant.as_deref()) {
-            Ok(claims) => Accepted::of(&claims, &self.rules),
-            Err(refusal) => Accepted { principal: Err(refusal), as_worker: None },
-        }
     }
 
     fn add_user_info(&self, token: &mut Token<'_>, digest: &TokenDigest, now: u64) -> Result<(), InvalidToken> {

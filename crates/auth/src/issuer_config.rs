@@ -10,15 +10,16 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use url::Url;
 
+use crate::accepted::Rules;
 use crate::claim::ClaimName;
+use crate::claim_rule::{RuleConfig, Texts};
 use crate::discovery::{Discovery, key_set_url};
 use crate::issuer::Issuer;
 use crate::issuer_client::IssuerClient;
 use crate::jwt::Expected;
 use crate::key_cache::KeyCache;
 use crate::key_set::Algorithm;
-use crate::mapping::{Mapping, RuleConfig, Texts};
-use crate::principal::Rules;
+use crate::mapping::Mapping;
 use crate::user_info::UserInfo;
 
 /// Maximum number of issuers in `auth.issuers`.

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
+use crate::accepted::Accepted;
 use crate::key_set::Key;
-use crate::principal::Accepted;
 
 /// Age at which the keys are fetched again.
 const REFRESH: Duration = Duration::from_secs(4 * 60);
@@ -179,7 +179,8 @@ impl KeyCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::principal::{Claims, Rules};
+    use crate::accepted::Rules;
+    use crate::standard_claims::Claims;
 
     fn digest(number: usize) -> TokenDigest {
         let mut digest = [0; 32];
@@ -201,7 +202,7 @@ mod tests {
     fn remembered_tokens_are_limited() {
         let (cache, now) = (KeyCache::default(), Instant::now());
         cache.on_fetched("id", Ok(Vec::new()), now);
-        let (keys, accepted) = (cache.keys().unwrap(), Accepted::of(&Claims::default(), &Rules::default()));
+        let (keys, accepted) = (cache.keys().unwrap(), Claims::default().accept(&Rules::default()));
         for token in (0..=TOKENS_MAX).map(digest) {
             cache.arrival(token, now);
             keys.remember(token, accepted.clone(), 1);

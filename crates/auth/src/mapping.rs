@@ -1,18 +1,19 @@
-//! Maps the claims of an issuer's token to a tenant, roles and queues, by the rules in the issuer's configuration.
+//! Maps the claims of an issuer's token to roles in tenants and in the cluster, by the rules in its configuration.
 //!
-//! A token has everything that its matching rules give. These must name one tenant, so that a role in one tenant never
-//! applies to another. The result is codeq's standard [`Claims`], which an issuer without rules must send itself.
+//! A token has everything that its matching rules give. A rule that names tenants gives its roles in these. Another
+//! rule gives them only if the token has one tenant, so that a role in one tenant never applies to another.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::access::Refusal;
+use crate::accepted::{Accepted, Rules};
 use crate::claim::ClaimName;
-use crate::principal::{Claims, is_tenant};
-use crate::roles::ClusterRole;
+use crate::claim_rule::{ClaimRule, Placeholder, Rights, RuleConfig};
+use crate::refusal::Refusal;
+use crate::roles::{ClusterRole, Membership, Role, Roles, is_tenant};
 use crate::scope;
+use crate::standard_claims::Claims;
 
 /// Maximum number of rules of an issuer.
 const RULES_MAX: usize = 1_000;
@@ -24,90 +25,6 @@ pub(crate) struct Mapping {
     subject: Option<ClaimName>,
     /// Empty: the standard claims apply.
     rules: Vec<ClaimRule>,
-}
-
-/// A rule as it is configured.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, expecting = "a rule")]
-pub(crate) struct RuleConfig {
-    #[serde(default)]
-    when: BTreeMap<String, Condition>,
-    tenant: Option<String>,
-    role: Option<Texts>,
-    queues: Option<Texts>,
-    cluster_role: Option<String>,
-}
-
-/// One text, or several.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a text or a list of texts; put numbers in quotes")]
-pub(crate) enum Texts {
-    One(String),
-    Several(Vec<String>),
-}
-
-/// Numbers are refused: the configuration file would round long ones, such as Google's subjects.
-#[derive(Deserialize)]
-#[serde(untagged, expecting = "a condition must be a text, a list of texts, true or false; put numbers in quotes")]
-enum Condition {
-    Flag(bool),
-    Patterns(Texts),
-}
-
-#[derive(Debug)]
-struct ClaimRule {
-    /// Each claim must have a value that matches one of its patterns.
-    when: Vec<(ClaimName, Vec<Pattern>)>,
-    gives: Rights,
-}
-
-/// A text, or a text with one placeholder for at least one character.
-#[derive(Debug)]
-enum Pattern {
-    Exact(String),
-    Around { before: String, placeholder: Placeholder, after: String },
-}
-
-/// What the text at a placeholder becomes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Placeholder {
-    Ignored,
-    Tenant,
-    Role,
-    Queue,
-}
-
-const PLACEHOLDERS: [(&str, Placeholder); 4] = [
-    ("*", Placeholder::Ignored),
-    ("{tenant}", Placeholder::Tenant),
-    ("{role}", Placeholder::Role),
-    ("{queue}", Placeholder::Queue),
-];
-
-/// A role in a tenant, from the weakest to the strongest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    Observer,
-    Viewer,
-    Worker,
-    Producer,
-    Admin,
-}
-
-const ROLES: [(&str, Role); 5] = [
-    ("producer", Role::Producer),
-    ("worker", Role::Worker),
-    ("admin", Role::Admin),
-    ("viewer", Role::Viewer),
-    ("observer", Role::Observer),
-];
-
-#[derive(Clone, Debug, Default)]
-struct Rights {
-    tenants: BTreeSet<String>,
-    roles: BTreeSet<Role>,
-    queues: BTreeSet<String>,
-    cluster_role: Option<ClusterRole>,
 }
 
 impl Mapping {
@@ -142,192 +59,69 @@ impl Mapping {
 
     /// The numbers of the rules that match a token, from 1.
     pub(crate) fn matching(&self, claims: &Map<String, Value>) -> Vec<usize> {
-        (1..).zip(&self.rules).filter(|(_, rule)| rule.apply(claims).is_some()).map(|(number, _)| number).collect()
+        (1..).zip(&self.rules).filter(|(_, rule)| !rule.apply(claims).is_empty()).map(|(number, _)| number).collect()
     }
 
-    /// The standard claims that stand for those of a verified token.
-    pub(crate) fn apply(&self, claims: &Map<String, Value>, default_tenant: Option<&str>) -> Result<Claims, Refusal> {
+    /// The rights of a verified token, which is accepted `until` a time.
+    pub(crate) fn accept(&self, claims: &Map<String, Value>, until: Option<u64>, rules: &Rules) -> Accepted {
         let mut standard = Claims::read(claims);
+        standard.identity.until = until;
         if let Some(subject) = self.subject.as_ref().and_then(|name| name.values(claims).into_iter().next()) {
-            standard.subject = subject;
+            standard.identity.subject = subject;
         }
         if self.rules.is_empty() {
-            return Ok(standard);
+            return standard.accept(rules);
         }
-        let mut rights = Rights::default();
-        for given in self.rules.iter().filter_map(|rule| rule.apply(claims)) {
-            rights.add(given);
-        }
-        if rights.tenants.is_empty() {
-            rights.tenants.extend(default_tenant.map(str::to_owned));
-        }
-        // A binding only takes rights away, so it also applies beside rules.
-        Ok(Claims { subject: standard.subject, binding: standard.binding, ..rights.into_claims()? })
-    }
-}
-
-impl Rights {
-    fn add(&mut self, other: Rights) {
-        self.tenants.extend(other.tenants);
-        self.roles.extend(other.roles);
-        self.queues.extend(other.queues);
-        self.cluster_role = self.cluster_role.max(other.cluster_role);
+        let roles = self.roles(claims, rules);
+        Accepted::of(&standard.identity, roles.clone(), roles, rules)
     }
 
-    /// Takes the text at a placeholder. Returns false for a text that is no role.
-    fn capture(&mut self, placeholder: Placeholder, text: &str) -> bool {
-        match placeholder {
-            Placeholder::Ignored => {}
-            Placeholder::Tenant => self.tenants.extend([text.to_owned()]),
-            Placeholder::Queue => self.queues.extend([text.to_owned()]),
-            Placeholder::Role => match Role::named(text) {
-                Some(role) => self.roles.extend([role]),
-                None => return false,
-            },
-        }
-        true
-    }
-
-    /// The role in the tenant, with that tenant.
-    fn in_tenant(&self) -> Result<(Role, &str), Refusal> {
-        let role = self.roles.last().ok_or(Refusal::NoRole)?;
-        match self.tenants.first() {
-            None => Err(Refusal::MappedTenant("no tenant")),
-            Some(_) if self.tenants.len() > 1 => Err(Refusal::MappedTenant("several tenants")),
-            Some(tenant) if is_tenant(tenant) => Ok((*role, tenant)),
-            Some(_) => Err(Refusal::MappedTenant("a tenant whose name does not match [a-z][a-z0-9-]{1,62}")),
-        }
-    }
-
-    fn into_claims(self) -> Result<Claims, Refusal> {
-        let cluster_role = self.cluster_role.map(|role| role.name().to_owned());
-        let (strongest, tenant) = match self.in_tenant() {
-            Ok(found) => found,
-            Err(_) if cluster_role.is_some() => {
-                return Ok(Claims { cluster_role, is_of_cluster: true, ..Claims::default() });
+    fn roles(&self, claims: &Map<String, Value>, rules: &Rules) -> Result<Roles, Refusal> {
+        let (mut by_tenant, mut unplaced) = (BTreeMap::<String, Rights>::new(), Rights::default());
+        let mut cluster = BTreeSet::new();
+        for given in self.rules.iter().flat_map(|rule| rule.apply(claims)) {
+            cluster.extend(given.cluster_role);
+            given.tenants.iter().for_each(|tenant| by_tenant.entry(tenant.clone()).or_default().add(&given));
+            if given.tenants.is_empty() {
+                unplaced.add(&given);
             }
-            Err(refusal) => return Err(refusal),
+        }
+        if by_tenant.is_empty() {
+            by_tenant.extend(rules.default_tenant.clone().map(|tenant| (tenant, Rights::default())));
+        }
+        let has_role = by_tenant.values().chain([&unplaced]).any(|rights| !rights.roles.is_empty());
+        let refusal = match by_tenant.len() {
+            _ if !has_role => Refusal::NoRole,
+            0 => Refusal::MappedTenant("no tenant"),
+            1 => Refusal::MappedTenant("a tenant whose name does not match [a-z][a-z0-9-]{1,62}"),
+            _ => Refusal::MappedTenant("several tenants, and no role in a rule that names one of them"),
         };
-        let mut claims = Claims {
-            tenants: vec![tenant.to_owned()],
-            role: Some(strongest.name().to_owned()),
-            only_works: strongest == Role::Worker,
-            cluster_role,
-            ..Claims::default()
-        };
-        if self.roles.contains(&Role::Worker) {
-            claims.scopes = scope::OF_WORKERS.map(str::to_owned).into();
-            claims.event_types = self.queues.into_iter().collect();
+        if by_tenant.len() == 1 {
+            by_tenant.values_mut().for_each(|rights| rights.add(&unplaced));
         }
-        Ok(claims)
+        let memberships: Vec<Membership> = by_tenant.into_iter().filter_map(membership).collect();
+        if rules.admin_is_operator && memberships.iter().any(|member| member.roles.contains(&Role::Admin)) {
+            cluster.insert(ClusterRole::Operator);
+        }
+        if memberships.is_empty() && cluster.is_empty() {
+            return Err(refusal);
+        }
+        Ok(Roles { memberships, cluster, binding: None })
     }
 }
 
-impl ClaimRule {
-    fn read(config: RuleConfig) -> Result<ClaimRule, String> {
-        let mut when = Vec::new();
-        for (claim, condition) in config.when {
-            let texts = match condition {
-                Condition::Flag(flag) => vec![flag.to_string()],
-                Condition::Patterns(texts) => texts.into_vec(),
-            };
-            if texts.is_empty() {
-                return Err("a condition has an empty list, which matches no token".into());
-            }
-            when.push((ClaimName(claim), texts.into_iter().map(Pattern::read).collect::<Result<_, _>>()?));
-        }
-        if config.tenant.as_deref().is_some_and(|tenant| !is_tenant(tenant)) {
-            return Err("tenant must match [a-z][a-z0-9-]{1,62}; to take it from a claim, use {tenant} in when".into());
-        }
-        let list = |texts: Option<Texts>| texts.map(Texts::into_vec).unwrap_or_default();
-        let roles = list(config.role).iter().map(|name| Role::named(name)).collect::<Option<_>>();
-        let roles = roles.ok_or_else(|| format!("role must be one of {}", ROLES.map(|(name, _)| name).join(", ")))?;
-        let queues: BTreeSet<String> = list(config.queues).into_iter().collect();
-        if queues.iter().any(|queue| queue != "*" && (queue.is_empty() || queue.contains(['*', '{']))) {
-            return Err("queues must be names, or * for all; to take them from a claim, use {queue} in when".into());
-        }
-        let unknown = || format!("clusterRole must be one of {}", ClusterRole::NAMES.map(|(_, name)| name).join(", "));
-        let cluster_role = config.cluster_role.map(|name| ClusterRole::named(&name).ok_or_else(unknown)).transpose()?;
-        let gives = Rights { tenants: config.tenant.into_iter().collect(), roles, queues, cluster_role };
-        let rule = ClaimRule { when, gives };
-        if rule.has_effect() { Ok(rule) } else { Err("it gives no tenant, role, queues or clusterRole".into()) }
+/// `None`: the rules give no role in the tenant, or its name is invalid.
+fn membership((tenant, Rights { roles, queues, .. }): (String, Rights)) -> Option<Membership> {
+    let mut member = Membership { tenant: tenant.into(), roles, ..Membership::default() };
+    if member.roles.contains(&Role::Worker) {
+        (member.scopes, member.queues) = (scope::OF_WORKERS.map(str::to_owned).into(), queues);
     }
-
-    fn has_effect(&self) -> bool {
-        let Rights { tenants, roles, queues, cluster_role } = &self.gives;
-        let is_empty = tenants.is_empty() && roles.is_empty() && queues.is_empty() && cluster_role.is_none();
-        !is_empty || [Placeholder::Tenant, Placeholder::Role, Placeholder::Queue].iter().any(|one| self.captures(*one))
-    }
-
-    fn captures(&self, wanted: Placeholder) -> bool {
-        let mut patterns = self.when.iter().flat_map(|(_, patterns)| patterns);
-        patterns.any(|pattern| matches!(pattern, Pattern::Around { placeholder, .. } if *placeholder == wanted))
-    }
-
-    /// What the rule gives a token. `None`: it does not match.
-    fn apply(&self, claims: &Map<String, Value>) -> Option<Rights> {
-        let mut rights = self.gives.clone();
-        for (claim, patterns) in &self.when {
-            let mut is_met = false;
-            for value in claim.values(claims) {
-                for (placeholder, text) in patterns.iter().filter_map(|pattern| pattern.find(&value)) {
-                    is_met |= rights.capture(placeholder, text);
-                }
-            }
-            if !is_met {
-                return None;
-            }
-        }
-        Some(rights)
-    }
-}
-
-impl Pattern {
-    fn read(text: String) -> Result<Pattern, &'static str> {
-        let is_plain = |text: &str| !text.contains(['*', '{', '}']);
-        let split = PLACEHOLDERS.iter().find_map(|(name, placeholder)| Some((text.split_once(name)?, *placeholder)));
-        match split {
-            Some(((before, after), placeholder)) if is_plain(before) && is_plain(after) => {
-                Ok(Pattern::Around { before: before.into(), placeholder, after: after.into() })
-            }
-            None if is_plain(&text) => Ok(Pattern::Exact(text)),
-            _ => Err("a pattern can contain one of *, {tenant}, {role} and {queue}, and no other braces"),
-        }
-    }
-
-    /// The text at the placeholder, if the whole value matches.
-    fn find<'a>(&self, value: &'a str) -> Option<(Placeholder, &'a str)> {
-        match self {
-            Pattern::Exact(text) => (text == value).then_some((Placeholder::Ignored, value)),
-            Pattern::Around { before, placeholder, after } => {
-                let text = value.strip_prefix(before.as_str())?.strip_suffix(after.as_str())?;
-                (!text.is_empty()).then_some((*placeholder, text))
-            }
-        }
-    }
-}
-
-impl Role {
-    fn named(name: &str) -> Option<Role> {
-        ROLES.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, role)| role)
-    }
-
-    fn name(self) -> &'static str {
-        ROLES.into_iter().find(|(_, role)| *role == self).expect("all are listed").0
-    }
-}
-
-impl Texts {
-    pub(crate) fn into_vec(self) -> Vec<String> {
-        match self {
-            Texts::One(text) => vec![text],
-            Texts::Several(texts) => texts,
-        }
-    }
+    (is_tenant(&member.tenant) && !member.roles.is_empty()).then_some(member)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
     use serde_json::json;
 
     use super::*;
@@ -336,12 +130,16 @@ mod tests {
         Mapping::read(None, Some(Vec::deserialize(rules).map_err(|error| error.to_string())?))
     }
 
-    /// Checks the tenant, the role, the queues and the cluster role that `rules` give, or the refusal.
+    /// Checks the tenants, the roles, the queues and the cluster roles that `rules` give, or the refusal.
     fn check(rules: &Value, claims: &Value, expected: &str) {
-        let found = match mapping(rules).unwrap().apply(claims.as_object().unwrap(), None) {
-            Ok(Claims { tenants, role, event_types, cluster_role, .. }) => {
-                let cluster_role = cluster_role.map(|role| format!("cluster-{role}"));
-                tenants.into_iter().chain(role).chain(event_types).chain(cluster_role).collect::<Vec<_>>().join(" ")
+        let found = match mapping(rules).unwrap().roles(claims.as_object().unwrap(), &Rules::default()) {
+            Ok(Roles { memberships, cluster, .. }) => {
+                let of_tenants = memberships.into_iter().flat_map(|Membership { tenant, roles, queues, .. }| {
+                    let roles = roles.into_iter().map(|role| format!("{role:?}").to_lowercase());
+                    [tenant.to_string()].into_iter().chain(roles).chain(queues)
+                });
+                let cluster = cluster.iter().map(|role| format!("cluster-{}", role.name()));
+                of_tenants.chain(cluster).collect::<Vec<_>>().join(" ")
             }
             Err(refusal) => format!("{refusal:?}"),
         };
@@ -363,9 +161,9 @@ mod tests {
         for (groups, expected) in [
             (json!(["codeq-Producer"]), "acme producer"),
             (json!(["codeq-worker", "queue:a", "queue:b", "queue:"]), "acme worker a b"),
-            (json!(["codeq-admin", "codeq-viewer", "queue:a"]), "acme admin"),
-            (json!(["codeq-observer", "codeq-viewer", "staff"]), "acme viewer cluster-viewer"),
-            (json!(["staff", "ops-eu"]), "cluster-operator"),
+            (json!(["codeq-admin", "codeq-viewer", "queue:a"]), "acme viewer admin"),
+            (json!(["codeq-observer", "codeq-viewer", "staff"]), "acme observer viewer cluster-viewer"),
+            (json!(["staff", "ops-eu"]), "cluster-viewer cluster-operator"),
             (json!(["codeq-king", "my-codeq-admin", "sre2", "ops-"]), "NoRole"),
         ] {
             check(&rules, &json!({"groups": groups, "verified": true}), expected);
@@ -375,25 +173,103 @@ mod tests {
 
     /// Goal: a role in one tenant never applies to another one.
     #[test]
-    fn the_rules_must_name_one_tenant() {
+    fn a_role_stays_in_its_tenant() {
         let rules = json!([
             {"when": {"groups": "{tenant}/admins"}, "role": "admin"},
             {"when": {"groups": "{tenant}/staff"}, "role": "viewer"},
+            {"when": {"groups": "{tenant}/"}},
             {"when": {"groups": "guests"}, "role": "observer"},
             {"when": {"groups": "sre"}, "clusterRole": "viewer"},
         ]);
         for (groups, expected) in [
-            (json!(["acme/admins", "acme/staff"]), "acme admin"),
-            (json!(["acme/admins", "other/staff"]), "MappedTenant(\"several"),
-            (json!(["Acme/admins", "other/staff"]), "MappedTenant(\"several"),
+            (json!(["acme/admins", "acme/staff"]), "acme viewer admin"),
+            (json!(["acme/admins", "other/staff"]), "acme admin other viewer"),
+            (json!(["Acme/admins", "other/staff"]), "other viewer"),
+            (json!(["acme/staff", "other/staff", "guests"]), "acme viewer other viewer"),
+            (json!(["acme/", "guests"]), "acme observer"),
+            (json!(["acme/", "other/", "guests"]), "MappedTenant(\"several"),
             (json!(["Acme/admins"]), "MappedTenant(\"a tenant whose name"),
             (json!(["guests"]), "MappedTenant(\"no tenant"),
-            (json!(["acme/admins", "other/staff", "sre"]), "cluster-viewer"),
+            (json!(["acme/", "other/", "guests", "sre"]), "cluster-viewer"),
         ] {
             check(&rules, &json!({"sub": "ann", "groups": groups}), expected);
         }
         let guest = json!({"groups": "guests"});
-        assert_eq!(mapping(&rules).unwrap().apply(guest.as_object().unwrap(), Some("acme")).unwrap().tenants, ["acme"]);
+        let default = Rules { default_tenant: Some("acme".into()), ..Rules::default() };
+        let roles = mapping(&rules).unwrap().roles(guest.as_object().unwrap(), &default).unwrap();
+        assert_eq!(&*roles.memberships[0].tenant, "acme");
+    }
+
+    /// Goal: conditions below one list hold for one of its elements, and `false` and `null` match no name or pattern.
+    #[test]
+    fn rules_match_what_they_say() {
+        let orgs = json!({"orgs": [{"id": "acme", "role": "viewer"}, {"id": "own", "role": "admin"}]});
+        let admins_of = |id| json!([{"when": {"orgs.id": id, "orgs.role": "admin"}, "tenant": id, "role": "admin"}]);
+        check(&admins_of("acme"), &orgs, "NoRole");
+        check(&admins_of("own"), &orgs, "own admin");
+        check(&json!([{"when": {"orgs.id": "{tenant}", "orgs.role": "{role}"}}]), &orgs, "acme viewer own admin");
+
+        let nested = json!({"a": {"b": [{"c": [{"x": "1", "y": "2"}, {"x": "2", "y": "1"}], "z": "3"}, {"z": "4"}]}});
+        for (x, z, expected) in [("1", "3", "acme admin"), ("2", "3", "NoRole"), ("1", "4", "NoRole")] {
+            let when = json!({"a.b.c.x": x, "a.b.c.y": "2", "a.b.z": z});
+            check(&json!([{"when": when, "tenant": "acme", "role": "admin"}]), &nested, expected);
+        }
+        for (when, value, expected) in [
+            (json!({"roles": "admin"}), json!(true), "acme admin"),
+            (json!({"roles": "admin"}), json!(false), "NoRole"),
+            (json!({"roles": "admin"}), json!(null), "NoRole"),
+            (json!({"roles.admin": "*"}), json!(false), "NoRole"),
+            (json!({"roles.admin": false}), json!(false), "acme admin"),
+        ] {
+            check(
+                &json!([{"when": when, "tenant": "acme", "role": "admin"}]),
+                &json!({"roles": {"admin": value}}),
+                expected,
+            );
+        }
+    }
+
+    /// Goal: a token with two sets of roles may do exactly what one of the sets may. Method: random sets, all actions.
+    #[test]
+    fn roles_add_up() {
+        use crate::Action::*;
+
+        let mut rules =
+            vec![json!({"when": {"teams.tenant": "{tenant}", "teams.role": "{role}", "teams.queue": "{queue}"}})];
+        rules.extend(ClusterRole::NAMES.map(|(_, role)| json!({"when": {"teams.cluster": role}, "clusterRole": role})));
+        let mapping = mapping(&json!(rules)).unwrap();
+        let of_cluster = [Identify, ViewStatus, Metrics, AllMetrics, ViewCluster, Join, Operate, AdministerCluster];
+        let of_tenant = [ReadTask, ReadPayloads, Read, List, Inspect, Create, Manage, Administer, Work];
+        let actions = [&of_cluster[..], &of_tenant, &crate::Action::SCOPES.map(|(action, _)| action)].concat();
+        for seed in 0..500 {
+            let mut random = base::rng::SplitMix::new(seed);
+            let settings =
+                Rules { wide_reads: random.one_in(4), admin_is_operator: random.one_in(4), ..Rules::default() };
+            let mut pick = |names: &[&'static str]| names[random.below(names.len() as u64) as usize];
+            let mut team = || match pick(&["producer", "worker", "worker", "admin", "viewer", "observer", "king", ""]) {
+                "" => json!({"cluster": pick(&["metrics", "join", "viewer", "operator", "admin", "king"])}),
+                role => {
+                    let queue = if role == "worker" { pick(&["a", "b", "*"]) } else { "unused" };
+                    json!({"tenant": pick(&["acme", "other"]), "role": role, "queue": queue})
+                }
+            };
+            let sets = [1 + seed % 2, 1 + seed % 3].map(|count| (0..count).map(|_| team()).collect::<Vec<_>>());
+            let principal = |teams: &[Value]| {
+                mapping.accept(json!({"teams": teams}).as_object().unwrap(), None, &settings).principal.ok()
+            };
+            let principals = [principal(&sets[0]), principal(&sets[1]), principal(&sets.concat())];
+            for action in &actions {
+                for (tenant, queue) in ["acme", "other", "third"]
+                    .into_iter()
+                    .flat_map(|tenant| ["a", "b", "c"].map(|queue| (tenant, queue)))
+                {
+                    let may = principals
+                        .each_ref()
+                        .map(|one| one.as_ref().is_some_and(|one| one.in_tenant(tenant).may_in(*action, queue)));
+                    assert_eq!(may[2], may[0] || may[1], "seed {seed}: {action:?} on {tenant}.{queue} with {sets:?}");
+                }
+            }
+        }
     }
 
     #[test]
@@ -403,7 +279,8 @@ mod tests {
         });
         let rules = json!([{"tenant": "acme", "role": "producer"}]);
         check(&rules, &claims, "acme producer");
-        assert!(mapping(&rules).unwrap().apply(claims.as_object().unwrap(), None).unwrap().scopes.is_empty());
+        let accepted = mapping(&rules).unwrap().accept(claims.as_object().unwrap(), None, &Rules::default());
+        assert_eq!(accepted.worker.unwrap().scopes().count(), 0);
     }
 
     #[test]

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::access::Refusal;
+use crate::accepted::{Accepted, Rules};
 use crate::issuer::Issuer;
 use crate::issuer_config::read_provider;
 use crate::jwt::{InvalidToken, Token};
-use crate::principal::{Accepted, Principal, Rules};
-use crate::roles::ClusterRole;
+use crate::principal::Principal;
+use crate::refusal::Refusal;
 use crate::static_tokens::StaticTokens;
 
 /// Allowed number of members in a `multi` provider.
@@ -92,14 +92,14 @@ impl Provider {
         &self.issuers
     }
 
-    /// The principal of a token.
+    /// The principal of a token, if this is the provider of producers.
     pub(crate) fn find(&self, token: &str) -> Result<Arc<Principal>, Refusal> {
         self.accept(token, |accepted| accepted.principal.clone())?
     }
 
-    /// The cluster role of a token of the configuration. Issuers are not asked.
-    pub(crate) fn static_role_of(&self, token: &str) -> Option<ClusterRole> {
-        self.tokens.find(token)?.principal.as_ref().ok()?.cluster_role
+    /// The principal of a token, if this is the provider of workers.
+    pub(crate) fn find_worker(&self, token: &str) -> Result<Arc<Principal>, Refusal> {
+        self.accept(token, |accepted| accepted.worker.clone())?
     }
 
     /// The principal of a token, with worker rights on all queues.

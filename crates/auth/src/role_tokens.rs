@@ -91,7 +91,7 @@ mod tests {
         let tokens = RoleTokens::read(&text).expect("it is a file of tokens");
         let role = |token: &str| {
             let found = tokens.find(&Sha256::digest(token.as_bytes()).into())?;
-            Some((found.subject.to_string(), found.cluster_role?))
+            Some((found.subject.to_string(), found.cluster_role()?))
         };
         assert_eq!(role("one"), Some(("eve".into(), ClusterRole::Viewer)));
         assert_eq!(

@@ -1,4 +1,71 @@
-//! Roles on the cluster, and read-only roles in a tenant.
+//! The roles of a token, whatever its kind. `grant` says what each role may do.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::binding::Binding;
+use crate::scope;
+
+/// All roles of a token.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Roles {
+    pub(crate) memberships: Vec<Membership>,
+    pub(crate) cluster: BTreeSet<ClusterRole>,
+    /// The only queue that the token can use, if its issuer has bound it to one.
+    pub(crate) binding: Option<Binding>,
+}
+
+/// The roles of a token in one tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Membership {
+    pub(crate) tenant: Arc<str>,
+    pub(crate) roles: BTreeSet<Role>,
+    /// The queues of [`Role::Worker`]. `*` stands for all.
+    pub(crate) queues: BTreeSet<String>,
+    /// The scopes of the token. Those of workers limit [`Role::Worker`].
+    pub(crate) scopes: BTreeSet<String>,
+    /// Whether [`Role::Worker`] applies in every tenant.
+    pub(crate) works_everywhere: bool,
+}
+
+impl Membership {
+    /// Gives it the scopes and the queues of a worker that may do everything.
+    pub(crate) fn work_in_all_queues(&mut self) {
+        self.scopes.extend(scope::OF_WORKERS.map(str::to_owned));
+        self.queues = ["*".into()].into();
+    }
+}
+
+/// A role in a tenant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    /// Reads no payloads, results, saved state, logs or artifacts, and changes nothing.
+    Observer,
+    /// Reads everything, and changes nothing.
+    Viewer,
+    Worker,
+    Producer,
+    Admin,
+}
+
+impl Role {
+    pub(crate) const NAMES: [(Role, &'static str); 5] = [
+        (Role::Producer, "producer"),
+        (Role::Worker, "worker"),
+        (Role::Admin, "admin"),
+        (Role::Viewer, "viewer"),
+        (Role::Observer, "observer"),
+    ];
+
+    /// The role with this name, in any letter case.
+    pub(crate) fn named(name: &str) -> Option<Role> {
+        Role::NAMES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(role, _)| role)
+    }
+
+    pub(crate) fn only_reads(self) -> bool {
+        matches!(self, Role::Observer | Role::Viewer)
+    }
+}
 
 /// The rights of a token on the cluster. Independent of tenant administration. Ordered from the weakest to the
 /// strongest.
@@ -36,56 +103,14 @@ impl ClusterRole {
         ClusterRole::NAMES.into_iter().find(|(role, _)| *role == self).expect("all are listed").1
     }
 
-    /// Whether the role can view the cluster.
-    pub fn looks(self) -> bool {
-        matches!(self, ClusterRole::Viewer | ClusterRole::Operator | ClusterRole::Admin)
-    }
-
     /// Whether the role can change members and leaders.
-    pub fn operates(self) -> bool {
+    pub(crate) fn operates(self) -> bool {
         matches!(self, ClusterRole::Operator | ClusterRole::Admin)
     }
 }
 
-/// A role that reads the data of its tenant and changes nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadOnlyRole {
-    /// Reads everything.
-    Viewer,
-    /// Reads no payloads, results, saved state, logs or artifacts.
-    Observer,
-}
-
-impl ReadOnlyRole {
-    /// The role with this name, in any letter case.
-    pub(crate) fn named(name: &str) -> Option<ReadOnlyRole> {
-        [ReadOnlyRole::Viewer, ReadOnlyRole::Observer].into_iter().find(|role| role.name().eq_ignore_ascii_case(name))
-    }
-
-    /// The role that reads most, if a list has only read-only roles. Other lists have no meaning.
-    pub(crate) fn of_list(names: &[String]) -> Option<ReadOnlyRole> {
-        let roles: Option<Vec<_>> = names.iter().map(|name| ReadOnlyRole::named(name.trim())).collect();
-        roles?.into_iter().max_by_key(|role| *role == ReadOnlyRole::Viewer)
-    }
-
-    /// The name of the role.
-    pub fn name(self) -> &'static str {
-        match self {
-            ReadOnlyRole::Viewer => "viewer",
-            ReadOnlyRole::Observer => "observer",
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_list_of_read_only_roles_restricts() {
-        let role = |names: &[&str]| ReadOnlyRole::of_list(&Vec::from_iter(names.iter().map(ToString::to_string)));
-        assert_eq!(role(&["observer"]), Some(ReadOnlyRole::Observer));
-        assert_eq!(role(&["Viewer", "observer"]), Some(ReadOnlyRole::Viewer));
-        assert_eq!([role(&[]), role(&["viewer", "admin"])], [None, None]);
-    }
+/// Whether a tenant name matches `^[a-z][a-z0-9-]{1,62}$`.
+pub fn is_tenant(name: &str) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    (2..=63).contains(&name.len()) && name.as_bytes()[0].is_ascii_lowercase() && name.bytes().all(allowed)
 }

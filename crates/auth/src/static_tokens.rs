@@ -6,8 +6,9 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use crate::principal::{Accepted, Claims, Rules};
-use crate::roles::{ClusterRole, ReadOnlyRole};
+use crate::accepted::{Accepted, Rules};
+use crate::roles::ClusterRole;
+use crate::standard_claims::Claims;
 
 /// The tokens of one provider.
 #[derive(Clone, Debug, Default)]
@@ -73,8 +74,7 @@ impl Config {
         if role.is_some_and(|role| role.as_str().and_then(ClusterRole::named).is_none()) {
             ignored.push("raw.clusterRole (unknown role)".into());
         }
-        let is_known = |role: &str| role.eq_ignore_ascii_case("admin") || ReadOnlyRole::named(role).is_some();
-        if self.raw.contains_key("role") && !Claims::read(&self.raw).role.is_some_and(|role| is_known(role.trim())) {
+        if self.raw.contains_key("role") && Claims::read(&self.raw).roles.is_empty() {
             ignored.push("raw.role (unknown role; use admin, viewer or observer)".into());
         }
         ignored.extend(self.tokens.iter().flat_map(Config::ignored));
@@ -197,9 +197,9 @@ impl StaticToken {
             }
             (None, None) => return Err("static auth: token is required".into()),
         };
-        let subject = if subject.trim().is_empty() { "static".into() } else { subject };
-        let claims = Claims { subject, scopes, event_types, ..Claims::read(&raw) };
-        Ok(StaticToken { digest, accepted: Accepted::of(&claims, rules), weakness })
+        let mut claims = Claims { scopes, event_types, ..Claims::read(&raw) };
+        claims.identity.subject = if subject.trim().is_empty() { "static".into() } else { subject };
+        Ok(StaticToken { digest, accepted: claims.accept(rules), weakness })
     }
 }
 
@@ -213,7 +213,7 @@ fn weakness_of(token: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::principal::EventTypes;
+    use crate::Action;
 
     #[test]
     fn codeq_configurations_are_understood() {
@@ -226,8 +226,7 @@ mod tests {
         };
         let known = principal(&tokens);
         assert_eq!((&*known.tenant, &*known.subject), ("dev-tenant", "worker"));
-        assert!(known.is_admin && known.has_scope("codeq:claim") && !known.has_scope("codeq:result"));
-        assert_eq!(known.event_types, EventTypes::Any);
+        assert!(known.may(Action::Administer) && known.may_in_all(Action::Claim) && !known.may(Action::Complete));
         assert!(tokens.find("dev-token2").is_none() && tokens.find("").is_none());
 
         let short = StaticTokens::from_config(r#""dev-token""#, &Rules::default()).expect("a string is the token");

@@ -333,11 +333,17 @@ impl<S: StateMachine> Handle<S> {
 
     /// Logs an operator's action as an event.
     pub fn tell_action(&self, action: &AdminAction<'_>) {
+        self.tell_action_with(action, &[]);
+    }
+
+    /// Like [`Handle::tell_action`], with further fields of the event.
+    pub fn tell_action_with(&self, action: &AdminAction<'_>, fields: &[(&'static str, &str)]) {
         let AdminAction { who, from, action, target, result } = *action;
         let draft =
             Draft::new(Level::Info, "admin.action", format!("{who} from {from}: {action} at {target}: {result}"));
         let draft = draft.with("who", who).with("from", from).with("action", action);
-        self.state.events.emit(draft.with("member", target).with("result", result));
+        let draft = draft.with("member", target).with("result", result);
+        self.state.events.emit(fields.iter().fold(draft, |draft, (name, value)| draft.with(name, *value)));
     }
 
     /// Events that were kept in memory only, because their file was too slow.

@@ -39,6 +39,9 @@ pub(crate) fn decide(values: &Values, notices: &mut Vec<Notice>, problems: &mut 
     let rules = Rules {
         default_tenant: values.maybe_text("auth.defaultTenant").map(str::to_owned),
         admin_is_operator: values.flag("auth.adminIsOperator"),
+        wide_reads: values
+            .maybe_flag("auth.wideReads")
+            .unwrap_or(values.text("http.dialect") == "codeq" && !values.flag("auth.strict")),
         clock_skew: values.duration("auth.clockSkew"),
     };
     let issuers = issuers(values, &rules, problems);

@@ -429,8 +429,8 @@ pub static SECTIONS: &[Section] = sections! {
             "Serve requests without a token, as auth.mode = open does. Ignored if credentials are configured. For \
              demonstrations only";
         Node "auth.strict": Bool, Is("false"),
-            "Refuse to start with weak tokens, with key sets that are sent without encryption, and with secrets in \
-             files that all users can read. Otherwise these cause warnings";
+            "Refuse to start with weak tokens, with key sets that are sent without encryption, with single sign-on \
+             without rules, and with secrets in files that all users can read. Otherwise these cause warnings";
         Node "auth.issuers": Json, Absent,
             "Issuers whose tokens producers, workers and people can use: the URL of one, or a list of URLs or of \
              objects with issuer, audience and rules";
@@ -451,6 +451,8 @@ pub static SECTIONS: &[Section] = sections! {
         Node "auth.adminIsOperator": Bool, Is("false"), "Give administrators of a tenant the cluster role operator";
         Node "auth.tokensFile" as "tokens-file": Path, Absent,
             "File of cluster tokens: a role, a name and the SHA-256 of a token on each line. Reloaded when it changes";
+        Node "auth.wideReads": Bool, Computed("true if http.dialect is codeq and auth.strict is not set"),
+            "Let the token of a worker read tasks, batches, schedules and queues outside its own queues, by id or name";
         Node "auth.allowProducerAsWorker": Bool, Is("false"), "Accept producer tokens on worker routes, for all queues";
         Node "auth.defaultTenant": Text(&TENANT), Computed("subject of the token"),
             "Tenant of tokens without a tenant claim";

@@ -38,7 +38,7 @@ pub fn serve(grpc: &Arc<Grpc>, request: Request<Incoming>, from: Source) -> Resp
     let (requests, replies) = (Requests::new(body), Replies::default());
     let authorization = head.headers.get(hyper::header::AUTHORIZATION).map(|value| value.as_bytes().into());
     let proof =
-        hello::Proof { authorization, tenant: named_tenant(&head.headers).map(Into::into), from: from.address() };
+        auth::Proof { authorization, tenant: named_tenant(&head.headers).map(Into::into), from: from.address() };
     let profile = head.headers.get(Profile::HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default().into();
     let opening = hello::Opening { grpc: grpc.clone(), requests, replies: replies.clone(), proof, profile };
     let encoding = head.headers.get("grpc-encoding").map_or(&b"identity"[..], HeaderValue::as_bytes);

@@ -1,6 +1,5 @@
 //! The beginning of a stream, which its first message authenticates, and the reasons for which the server ends it.
 
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -8,7 +7,7 @@ use std::time::Duration;
 
 use api::{Code, Problem};
 use auth::rate_limits::Client;
-use auth::{Access, Credentials, Principal, TOKEN_BYTES_MAX, token_of};
+use auth::{Action, Principal, Proof, TOKEN_BYTES_MAX, token_of};
 use base::Millis;
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
@@ -20,8 +19,6 @@ use crate::status::{Kind, Status};
 
 /// Time limit for the first message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval at which the token of an open stream is checked, if `grpc.enforceTokenExpiry` is set.
-const TOKEN_CHECK: Duration = Duration::from_secs(5);
 /// Maximum size of the first message, in bytes. Anyone can send one.
 const HELLO_BYTES_MAX: usize = TOKEN_BYTES_MAX + (8 << 10);
 
@@ -61,7 +58,7 @@ impl Opening {
     }
 
     /// Authenticates the client by the token of its first message or, without one, by the header `Authorization`.
-    pub(super) async fn identify(&self, access: Access, token: &str) -> Result<Identity, Status> {
+    pub(super) async fn identify(&self, action: Action, token: &str) -> Result<Identity, Status> {
         let mut proof = self.proof.clone();
         let token = token.trim();
         let token = match token.split_at_checked(7) {
@@ -71,11 +68,12 @@ impl Opening {
         if !token.is_empty() {
             proof.authorization = Some(format!("Bearer {token}").into_bytes().into());
         }
-        let principal = proof.check(&self.grpc, access).await.map_err(|problem| refused(access, problem))?;
+        let principal = self.grpc.shared.auth.authenticate(action, &proof.credentials()).await;
+        let principal = principal.map_err(|problem| refused(action, problem))?;
         let client = Client::of(&token_of(proof.authorization.as_deref()).unwrap_or_default());
         let shared = &self.grpc.shared;
         let is_enforced = shared.settings.grpc.enforce_token_expiry;
-        let expiry = is_enforced.then(|| Box::pin(expiry(self.grpc.clone(), access, proof)) as _);
+        let expiry = is_enforced.then(|| Box::pin(expiry(self.grpc.clone(), action, proof, principal.clone())) as _);
         let (drain, grace) = (Box::pin(shared.parts.lifecycle.drained()), shared.settings.grpc.drain_grace);
         Ok(Identity { principal, client, end: End { expiry, drain, is_draining: false, grace } })
     }
@@ -120,45 +118,18 @@ impl End {
     }
 }
 
-/// What proves the identity of a client.
-#[derive(Clone)]
-pub(super) struct Proof {
-    /// The header `Authorization`.
-    pub(super) authorization: Option<Box<[u8]>>,
-    /// The tenant in which an operator of the cluster acts.
-    pub(super) tenant: Option<Box<str>>,
-    pub(super) from: IpAddr,
-}
-
-impl Proof {
-    async fn check(&self, grpc: &Grpc, access: Access) -> Result<Arc<Principal>, Box<Problem>> {
-        let (authorization, tenant) = (self.authorization.as_deref(), self.tenant.as_deref());
-        grpc.shared.auth.authenticate(access, &Credentials { authorization, tenant, from: self.from }).await
-    }
-}
-
-async fn expiry(grpc: Arc<Grpc>, access: Access, proof: Proof) -> Status {
-    loop {
-        sleep(TOKEN_CHECK).await;
-        match proof.check(&grpc, access).await {
-            Err(problem)
-                if matches!(problem.code, Code::TokenExpired | Code::InvalidCredentials | Code::AuthThrottled) =>
-            {
-                return refused(access, problem);
-            }
-            _ => {}
-        }
-    }
+async fn expiry(grpc: Arc<Grpc>, action: Action, proof: Proof, principal: Arc<Principal>) -> Status {
+    refused(action, grpc.shared.auth.revoked(action, &proof, &principal).await)
 }
 
 /// The status for a refused token. Contains no reason beyond those that codeQ names.
-fn refused(access: Access, problem: Box<Problem>) -> Status {
+fn refused(action: Action, problem: Box<Problem>) -> Status {
     let failed = |reason: &str| Status::new(Kind::Unauthenticated, format!("auth failed: {reason}"));
     match problem.code {
         Code::MissingCredentials => failed("missing token"),
         Code::InvalidCredentials | Code::TokenExpired => failed("invalid token"),
         Code::WorkerClaimsMissing => failed(problem.error_text()),
-        Code::AuthNotConfigured if access == Access::Producer => {
+        Code::AuthNotConfigured if action == Action::Create => {
             Status::new(Kind::Unauthenticated, "no producer validator configured")
         }
         Code::AuthNotConfigured => Status::new(Kind::Unauthenticated, "no worker validator configured"),

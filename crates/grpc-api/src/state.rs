@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::rate_limits::RateLimits;
-use auth::{Authenticator, Principal};
+use auth::{Action, Authenticator, Principal};
 use cluster::LaneId;
 use config::settings::Settings;
 use hyper::header::HeaderValue;
@@ -78,8 +78,8 @@ impl Grpc {
     }
 
     /// Returns the client of a stream, for one of its messages.
-    pub(super) fn caller<'a>(&self, principal: &'a Principal, warnings: &'a Warnings) -> Caller<'a> {
-        Caller { principal, dialect: self.shared.settings.http.dialect, transport: Transport::Grpc, warnings }
+    pub(super) fn caller<'a>(&self, principal: &'a Principal, action: Action, warnings: &'a Warnings) -> Caller<'a> {
+        Caller { principal, action, dialect: self.shared.settings.http.dialect, transport: Transport::Grpc, warnings }
     }
 
     pub(super) fn is_draining(&self) -> bool {

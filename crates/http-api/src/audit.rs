@@ -1,12 +1,13 @@
-//! The audit trail: an event for each action on the cluster, done or refused, with the subject of the token and the
-//! client's address. The log has the requests of other routes that were refused because a token lacks a right.
+//! The audit trail: a line for each request to a route that is audited, with the subject of the token, the client's
+//! address, the tenant and the object. Those about the cluster are also events. Requests about tenants are not, because
+//! they can be so many that they would displace the elections.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{ApiResult, Code, Problem};
-use auth::Authenticator;
+use auth::{Authenticator, Principal};
 use cluster::AdminAction;
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
@@ -46,6 +47,44 @@ impl Refusals {
     }
 }
 
+/// A request whose line is written when it is dropped. A change can take effect after its client has disconnected.
+pub(crate) struct Entry<'a> {
+    audit: &'a Audit,
+    matched: &'a Matched<'a>,
+    call: &'a Call,
+    result: Option<String>,
+}
+
+impl Entry<'_> {
+    /// Writes the line with the outcome of the request.
+    pub(crate) fn end(mut self, outcome: &ApiResult<Reply>) {
+        self.result = Some(match outcome {
+            Ok(_) => "done".into(),
+            // The detail can repeat a part of a payload.
+            Err(problem) if self.matched.route.action.is_of_tenant() => problem.code.name().into(),
+            Err(problem) => format!("{}: {}", problem.code.name(), problem.detail),
+        });
+    }
+}
+
+impl Drop for Entry<'_> {
+    fn drop(&mut self) {
+        let Call { head, principal, from, object, .. } = self.call;
+        let result = self.result.as_deref().unwrap_or("unknown: the client has disconnected");
+        let line = Line { principal, from: *from, about: object.get().map(String::as_str), result };
+        self.audit.write(self.matched, head, &line);
+    }
+}
+
+/// What a line says beside the request itself.
+struct Line<'a> {
+    principal: &'a Principal,
+    from: Source,
+    /// More about the object.
+    about: Option<&'a str>,
+    result: &'a str,
+}
+
 /// Records actions and refusals.
 pub(crate) struct Audit {
     node: Node,
@@ -58,26 +97,36 @@ impl Audit {
         Audit { node, auth, refusals: Refusals::default() }
     }
 
-    /// Records an action and its outcome.
-    pub(crate) fn record_action(&self, matched: &Matched<'_>, call: &Call, outcome: &ApiResult<Reply>) {
-        if !matched.is_action() {
-            return;
-        }
-        let result = match outcome {
-            Ok(_) => "done".into(),
-            Err(problem) => format!("{}: {}", problem.code.name(), problem.detail),
-        };
-        self.publish(matched, &call.head, call.from, &call.principal.subject, &result);
+    /// Begins the entry of a request, if its route is audited.
+    pub(crate) fn begin<'a>(&'a self, matched: &'a Matched<'a>, call: &'a Call) -> Option<Entry<'a>> {
+        matched.route.audited.map(|_| Entry { audit: self, matched, call, result: None })
     }
 
-    fn publish(&self, matched: &Matched<'_>, head: &Parts, from: Source, who: &str, result: &str) {
-        // A parameter of the path names a member or a join token.
-        let target = match &*matched.parameter {
-            "" => &self.node.identity().node,
-            named => named,
-        };
-        let action = &format!("{} {}", head.method, head.uri.path());
-        self.node.tell_action(&AdminAction { who, from: &from.to_string(), action, target, result });
+    fn write(&self, matched: &Matched<'_>, head: &Parts, line: &Line<'_>) {
+        let Line { principal, from, about, result } = *line;
+        let (kind, named) = (matched.route.audited.unwrap_or_default(), &*matched.parameter);
+        let mut object = format!("{kind} {named}").trim_end().to_owned();
+        object.extend(about.map(|about| format!(" ({about})")));
+        let (who, from) = (&*principal.subject, &*from.to_string());
+        let action = &*format!("{} {}", head.method, head.uri.path());
+        let tenant = if kind == "tenant" { named } else { &*principal.tenant };
+        if matched.route.action.is_of_tenant() {
+            tracing::info!(
+                event = "admin.action",
+                who,
+                from,
+                action,
+                tenant,
+                object,
+                result,
+                "{who} from {from}: {action} in {tenant}: {result}"
+            );
+            return;
+        }
+        // A parameter of the path names a member, a tenant or a join token.
+        let target = if named.is_empty() { &self.node.identity().node } else { named };
+        let action = AdminAction { who, from, action, target, result };
+        self.node.tell_action_with(&action, &[("tenant", tenant), ("object", &object)]);
     }
 
     /// Records that a valid token lacks the right to a request.
@@ -95,8 +144,9 @@ impl Audit {
         let Some(principal) = self.auth.owner_of(authorization) else { return };
         let Some(count) = self.refusals.count(&principal.subject, matched.index, Instant::now()) else { return };
         let (subject, tenant, code) = (&*principal.subject, &*principal.tenant, problem.code.name());
-        if matched.is_action() {
-            return self.publish(matched, head, from, subject, &format!("{code}: {}", problem.detail));
+        if matched.changes_the_cluster() {
+            let result = &format!("{code}: {}", problem.detail);
+            return self.write(matched, head, &Line { principal: &principal, from, about: None, result });
         }
         let request = format!("{} {}", head.method, matched.route.path);
         let needed = &problem.detail;

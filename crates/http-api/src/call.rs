@@ -1,12 +1,12 @@
 //! Reads requests by the rules that all routes share.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use api::json::Object;
 use api::v1::NoBody;
 use api::{ApiResult, Code, Problem, names};
-use auth::Principal;
+use auth::{Action, Principal};
 use bytes::Bytes;
 use config::settings::Dialect;
 use hyper::HeaderMap;
@@ -28,9 +28,12 @@ pub(crate) struct Call {
     pub(crate) head: Parts,
     pub(crate) body: Bytes,
     pub(crate) principal: Arc<Principal>,
+    pub(crate) action: Action,
     pub(crate) dialect: Dialect,
     pub(crate) from: Source,
     pub(crate) warnings: Warnings,
+    /// What the audit line says about the object beside its path.
+    pub(crate) object: OnceLock<String>,
 }
 
 impl Call {
@@ -38,6 +41,7 @@ impl Call {
     pub(crate) fn caller(&self) -> Caller<'_> {
         Caller {
             principal: &self.principal,
+            action: self.action,
             dialect: self.dialect,
             transport: Transport::Http,
             warnings: &self.warnings,

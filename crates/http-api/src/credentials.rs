@@ -3,18 +3,14 @@
 use std::borrow::Cow;
 
 use api::{ApiResult, Code, Problem};
-use auth::{Access, Authenticator, Credentials};
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
 use service::shards::Node;
-use transport::Source;
 
-use crate::call::{Call, named_tenant};
 use crate::cookies::Cookie;
 use crate::headers;
 use crate::site::Site;
-use crate::state::HttpState;
 
 /// The token that a request sends.
 pub(crate) struct Token<'a> {
@@ -35,48 +31,6 @@ impl<'a> Token<'a> {
     }
 }
 
-/// Checks further rights of an authenticated request.
-pub(crate) struct Rights<'a> {
-    auth: &'a Authenticator,
-    authorization: Option<Cow<'a, [u8]>>,
-    tenant: Option<String>,
-    from: Source,
-}
-
-impl<'a> Rights<'a> {
-    /// Returns the rights of the token that `call` sends.
-    pub(crate) fn of(state: &'a HttpState, call: &'a Call) -> Rights<'a> {
-        let authorization = Token::of(state.node(), &call.head).map(|token| token.authorization);
-        let tenant = named_tenant(&call.head).map(|tenant| tenant.to_string());
-        Rights { auth: &state.auth, authorization, tenant, from: call.from }
-    }
-
-    /// Returns the rights of a token that a client offers in a body.
-    pub(crate) fn of_token(auth: &'a Authenticator, token: &str, from: Source) -> Rights<'a> {
-        Rights { auth, authorization: Some(bearer(token).into()), tenant: None, from }
-    }
-
-    pub(crate) fn credentials(&self) -> Credentials<'_> {
-        Credentials {
-            authorization: self.authorization.as_deref(),
-            tenant: self.tenant.as_deref(),
-            from: self.from.address(),
-        }
-    }
-
-    /// Returns why the token does not permit `access`. `None`: it does.
-    pub(crate) fn refusal(&self, access: Access) -> Option<String> {
-        let checked = match self.authorization {
-            None if self.from == Source::Socket => self.auth.owner(access, self.tenant.as_deref()).map(drop),
-            _ => self.auth.allows(access, &self.credentials()),
-        };
-        checked.err().map(|problem| problem.detail)
-    }
-}
-
-/// Why a token without a tenant cannot read tasks and queues.
-pub(crate) const NO_TENANT: &str = "the token belongs to no tenant; an operator can name one with the parameter tenant";
-
 /// Refuses a request that a page of another site may have caused. `Sec-Fetch-Site` does not help: browsers omit it
 /// without TLS.
 pub(crate) fn check_is_dashboard(site: &Site, head: &Parts) -> ApiResult<()> {
@@ -96,6 +50,7 @@ pub(crate) fn is_from_dashboard(headers: &HeaderMap) -> bool {
     headers::first(headers, "x-codeq-ui").is_some_and(|value| value == "1")
 }
 
-fn bearer(token: &str) -> Vec<u8> {
+/// The value of the header `Authorization` for a token.
+pub(crate) fn bearer(token: &str) -> Vec<u8> {
     format!("Bearer {token}").into_bytes()
 }

@@ -2,8 +2,8 @@
 
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use api::{ApiResult, Code, Problem};
@@ -29,11 +29,11 @@ use crate::compat::dialect::{self, codeq_header};
 use crate::context::Context;
 use crate::credentials::is_from_dashboard;
 use crate::dashboard::files::home;
-use crate::read_request::{announces_too_much, body_too_large, check_head, read_body};
+use crate::read_request::{BodyLimit, check_head, read_body};
 use crate::reply::{HttpResponse, Reply, problem_response};
 use crate::route::{Matched, RequestBody, Serving, ready};
+use crate::routes;
 use crate::tasks::result::refuse_unread;
-use crate::{binding, routes};
 
 /// What a browser accepts as the answer to a request for a stream.
 const EVENTS: &str = "text/event-stream";
@@ -125,23 +125,19 @@ impl Edge {
             return Ok(home);
         }
         let is_archive = matches!(matched.route.body, RequestBody::Archive);
-        let is_too_large = !is_archive && announces_too_much(settings, &head.headers);
+        let limit = BodyLimit::of(matched.route, settings);
         // A result that is too large still ends its attempt, which needs the principal.
-        if is_too_large && !matched.is_result() {
-            return Err(body_too_large(settings));
+        if !is_archive && !matched.is_result() {
+            limit.check(&head.headers)?;
         }
-        let principal = admit(state, &self.audit, &matched, &head, from).await?;
+        let (principal, action) = admit(state, &self.audit, &matched, &head, from).await?;
         let dialect = dialect::of(settings.http.dialect, &head.headers)?;
-        let mut call = Call { head, body: Bytes::new(), principal, dialect, from, warnings: Warnings::default() };
+        let (warnings, object) = (Warnings::default(), OnceLock::new());
+        let mut call = Call { head, body: Bytes::new(), principal, action, dialect, from, warnings, object };
         if is_archive {
             return self.run(&matched, &call, Box::pin(restore(&self.ctx.shards, settings, &call, body))).await;
         }
-        let body = if is_too_large {
-            Err(body_too_large(settings))
-        } else {
-            read_body(settings, &state.bodies, &call.head.headers, body).await
-        };
-        call.body = match body {
+        call.body = match read_body(settings, limit, &state.bodies, &call.head.headers, body).await {
             Err(problem) if problem.code == Code::BodyTooLarge && matched.is_result() => {
                 let reporting = &self.ctx.service.reporting;
                 return Err(Box::pin(refuse_unread(reporting, &call.principal, &matched.parameter, problem)).await);
@@ -151,7 +147,7 @@ impl Edge {
         let reply = self.run(&matched, &call, self.dispatch(&matched, &call)).await?;
         let reply = dialect::write(dialect, reply).below(|| state.site.prefix(&call.head.headers, from));
         self.warning_log.write(&call.principal.tenant, &call.warnings);
-        Ok(reply.map_json(|json| call.warnings.append_to(json)))
+        Ok(reply.map_json(|json| call.warnings.append_to(json)).repeating(&call.body))
     }
 
     /// Returns the handler's future. It is boxed, so it is only as large as its route needs.
@@ -160,20 +156,14 @@ impl Edge {
         if let Err(elsewhere) = self.ctx.redirects.check_path(call, route.path, parameter) {
             return ready(Err(elsewhere));
         }
-        if call.principal.binding.is_none() {
-            return matched.serve(&self.ctx, call);
-        }
-        Box::pin(async move {
-            let target = binding::Target { path: route.path, access: route.access, parameter };
-            binding::check(&self.ctx.shards, call, target).await?;
-            matched.serve(&self.ctx, call).await
-        })
+        matched.serve(&self.ctx, call)
     }
 
-    /// Runs a handler, and records an action in the audit trail. A panic ends this request and no other.
+    /// Runs a handler, and writes its audit line. A panic ends this request and no other.
     async fn run(&self, matched: &Matched<'_>, call: &Call, serving: Serving<'_>) -> ApiResult<Reply> {
+        let entry = self.audit.begin(matched, call);
         let outcome = catch_panic(AssertUnwindSafe(serving)).await;
-        self.audit.record_action(matched, call, &outcome);
+        entry.into_iter().for_each(|entry| entry.end(&outcome));
         outcome
     }
 }

@@ -2,41 +2,43 @@
 
 use api::v1::resources::{TokenExplanation, TokenPermission, Whoami};
 use api::{ApiResult, Code};
-use auth::{Access, Credentials, EventTypes, Principal, no_tenant, scope};
+use auth::{Action, Credentials, Principal};
 use hyper::Method;
 use hyper::header::{CACHE_CONTROL, HeaderValue};
 use service::shards::Node;
 
 use crate::call::Call;
-use crate::credentials::Rights;
 use crate::reads::check_parameters;
 use crate::reply::Reply;
+use crate::rights::Rights;
 use crate::route::{Route, ready};
 use crate::state::HttpState;
 
 /// The kinds of requests that an explanation lists.
-const ACTIONS: [(&str, Access); 13] = [
-    ("read tasks and queues", Access::Any),
-    ("create tasks", Access::Producer),
-    ("claim tasks", Access::Worker(scope::CLAIM)),
-    ("extend leases", Access::Worker(scope::HEARTBEAT)),
-    ("release tasks", Access::Worker(scope::ABANDON)),
-    ("fail attempts", Access::Worker(scope::NACK)),
-    ("submit results", Access::Worker(scope::RESULT)),
-    ("subscribe to queues", Access::Worker(scope::SUBSCRIBE)),
-    ("read policies and operations", Access::AdminRead),
-    ("administer the tenant", Access::Admin),
-    ("view the cluster", Access::Viewer),
-    ("operate the cluster", Access::Operator),
-    ("administer the cluster", Access::ClusterAdmin),
+const ACTIONS: [(&str, Action); 13] = [
+    ("read tasks and queues", Action::ReadTask),
+    ("create tasks", Action::Create),
+    ("claim tasks", Action::Claim),
+    ("extend leases", Action::Extend),
+    ("release tasks", Action::Release),
+    ("fail attempts", Action::Nack),
+    ("submit results", Action::Complete),
+    ("subscribe to queues", Action::Subscribe),
+    ("read policies and operations", Action::Inspect),
+    ("administer the tenant", Action::Administer),
+    ("view the cluster", Action::ViewCluster),
+    ("operate the cluster", Action::Operate),
+    ("administer the cluster", Action::AdministerCluster),
 ];
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/whoami", Access::Any, |ctx, call, _| ready(whoami(ctx.shards.node(), call)))
-            .named("whoami", "Read the rights of the token")
-            .returns::<Whoami>(200),
-        Route::new(Method::GET, "/v1/codeq/whoami/explain", Access::Open, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/whoami", Action::Identify, |ctx, call, _| {
+            ready(whoami(ctx.shards.node(), call))
+        })
+        .named("whoami", "Read the rights of the token")
+        .returns::<Whoami>(200),
+        Route::new(Method::GET, "/v1/codeq/whoami/explain", Action::Open, |ctx, call, _| {
             Box::pin(explain(&ctx.state, call))
         })
         .named("explainToken", "Explain why the token of the request is refused, or what it may do")
@@ -73,36 +75,35 @@ fn permission(
     state: &HttpState,
     credentials: &Credentials<'_>,
     owner: &Principal,
-    (action, access): (&'static str, Access),
+    (name, action): (&'static str, Action),
 ) -> TokenPermission {
-    let reason = match state.auth.allows(access, credentials) {
+    let reason = match state.auth.allows(action, credentials) {
         // The token is valid, so only the provider of this side does not know it.
-        Err(problem) if problem.code == Code::InvalidCredentials => Some(match access {
-            Access::Worker(_) if owner.subject.is_empty() => "a worker's token requires a subject".into(),
-            Access::Worker(_) => "the provider of workers does not accept the token".into(),
-            _ => "the provider of producers does not accept the token".into(),
+        Err(problem) if problem.code == Code::InvalidCredentials => Some(match action.is_work() {
+            true if owner.subject.is_empty() => "a worker's token requires a subject".into(),
+            true => "the provider of workers does not accept the token".into(),
+            false => "the provider of producers does not accept the token".into(),
         }),
+        // An operator lists all tenants.
+        Err(_) if action == Action::ReadTask && owner.may(Action::Operate) => None,
         Err(problem) => Some(problem.detail),
-        Ok(()) if access == Access::Any && owner.tenant.is_empty() && !owner.operates() => {
-            Some(no_tenant(owner).detail)
-        }
         Ok(()) => None,
     };
-    TokenPermission { action, allowed: reason.is_none(), reason }
+    TokenPermission { action: name, allowed: reason.is_none(), reason }
 }
 
 fn rights_of(principal: &Principal, node: &Node) -> Whoami {
-    let role = principal.is_admin.then_some("admin").or(principal.read_only.map(|role| role.name()));
+    let texts = |texts: Vec<&str>| texts.into_iter().map(str::to_owned).collect();
+    let exportable = principal.narrow(Action::ReadPayloads, principal.narrow::<String>(Action::List, None));
     Whoami {
         subject: principal.subject.to_string(),
         tenant_id: principal.tenant.to_string(),
-        roles: role.into_iter().collect(),
-        cluster_role: principal.cluster_role.map(|role| role.name()),
+        tenants: texts(principal.choice_of_tenants()),
+        roles: principal.role().into_iter().collect(),
+        cluster_role: principal.cluster_role().map(|role| role.name()),
         scopes: principal.scopes().map(str::to_owned).collect(),
-        event_types: match &principal.event_types {
-            EventTypes::Any => vec!["*".into()],
-            EventTypes::Listed(listed) => listed.iter().cloned().collect(),
-        },
+        event_types: texts(principal.event_types()),
+        readable_queues: exportable.map_or_else(|| vec!["*".into()], Vec::from_iter),
         node: node.identity().node.to_string(),
     }
 }

@@ -6,7 +6,6 @@
 
 mod admission;
 mod audit;
-mod binding;
 mod call;
 mod cluster;
 mod compat;
@@ -29,6 +28,7 @@ mod read_request;
 mod reads;
 mod redirect;
 mod reply;
+mod rights;
 mod route;
 mod routes;
 mod site;

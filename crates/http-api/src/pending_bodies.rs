@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 
 /// Bodies up to this size are not counted, so that claims and small results never compete with large uploads.
-const UNCOUNTED_MAX: usize = 16 << 10;
+pub(crate) const UNCOUNTED_MAX: usize = 16 << 10;
 
 /// The bytes of the large bodies that are being received or served.
 pub(crate) struct PendingBodies {

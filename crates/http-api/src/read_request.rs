@@ -12,6 +12,7 @@ use hyper::{HeaderMap, Version};
 use service::error::invalid_body;
 
 use crate::pending_bodies::{PendingBodies, PendingBody};
+use crate::route::{Route, SMALL_BODY_BYTES_MAX};
 
 /// Checks what the parser does not: the size of the head, and `Host`.
 pub(super) fn check_head(head: &Parts, header_bytes_max: usize) -> ApiResult<()> {
@@ -60,19 +61,42 @@ fn is_port(text: &[u8]) -> bool {
     text.iter().try_fold(0, add).is_some()
 }
 
-/// Whether a request announces a body that is larger than the limit.
-pub(super) fn announces_too_much(settings: &Settings, headers: &HeaderMap) -> bool {
-    let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    length.is_some_and(|length| length > settings.limits.body_bytes_max as u64)
+/// The limit of a route's body.
+#[derive(Clone, Copy)]
+pub(super) struct BodyLimit {
+    bytes: usize,
+    /// Where it comes from.
+    name: &'static str,
+}
+
+impl BodyLimit {
+    pub(super) fn of(route: &Route, settings: &Settings) -> BodyLimit {
+        match route.has_large_body {
+            true => BodyLimit { bytes: settings.limits.body_bytes_max, name: "limits.maxBodyBytes" },
+            false => BodyLimit { bytes: SMALL_BODY_BYTES_MAX, name: "the limit of routes without payloads" },
+        }
+    }
+
+    /// Refuses a request that announces a larger body.
+    pub(super) fn check(self, headers: &HeaderMap) -> ApiResult<()> {
+        let length = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+        if length.is_some_and(|length| length > self.bytes as u64) { Err(self.exceeded()) } else { Ok(()) }
+    }
+
+    fn exceeded(self) -> Box<Problem> {
+        Box::new(Problem::new(Code::BodyTooLarge, format!("a body has at most {} bytes ({})", self.bytes, self.name)))
+    }
 }
 
 /// Reads a whole body.
 pub(super) async fn read_body(
     settings: &Settings,
+    limit: BodyLimit,
     bodies: &PendingBodies,
     headers: &HeaderMap,
     body: Incoming,
 ) -> ApiResult<Bytes> {
+    limit.check(headers)?;
     if let Some(encoding) = headers.get(CONTENT_ENCODING)
         && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")
     {
@@ -81,7 +105,7 @@ pub(super) async fn read_body(
             "compressed bodies are not supported; send the body without Content-Encoding",
         )));
     }
-    let mut read = std::pin::pin!(receive(settings, bodies, body));
+    let mut read = std::pin::pin!(receive(limit, bodies, body));
     // Most bodies arrive together with the head and need no timer.
     let at_once = std::future::poll_fn(|context| std::task::Poll::Ready(read.as_mut().poll(context))).await;
     match at_once {
@@ -96,12 +120,12 @@ pub(super) async fn read_body(
 
 /// Receives a body. One for which there is no room is still read to its end, so that the client receives
 /// the response.
-async fn receive(settings: &Settings, bodies: &PendingBodies, body: Incoming) -> ApiResult<Bytes> {
-    let mut body = Limited::new(body, settings.limits.body_bytes_max);
+async fn receive(limit: BodyLimit, bodies: &PendingBodies, body: Incoming) -> ApiResult<Bytes> {
+    let mut body = Limited::new(body, limit.bytes);
     let mut pending = Some(bodies.begin());
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| match error.is::<LengthLimitError>() {
-            true => body_too_large(settings),
+            true => limit.exceeded(),
             false => invalid_body("the body ended early"),
         })?;
         if let Ok(piece) = frame.into_data() {
@@ -112,9 +136,4 @@ async fn receive(settings: &Settings, bodies: &PendingBodies, body: Incoming) ->
         let detail = "the server is receiving too many large requests (limits.pendingBodyBytes); retry the request";
         Box::new(Problem::new(Code::Overloaded, detail).retry_after(1000))
     })
-}
-
-pub(super) fn body_too_large(settings: &Settings) -> Box<Problem> {
-    let max = settings.limits.body_bytes_max;
-    Box::new(Problem::new(Code::BodyTooLarge, format!("a body has at most {max} bytes (limits.maxBodyBytes)")))
 }

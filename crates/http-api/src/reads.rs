@@ -132,9 +132,9 @@ pub(crate) fn reply<T: Serialize>(read: &Observed<T>) -> Reply {
     with_state(Reply::of(200, &read.value), read)
 }
 
-/// Adds the positions and the age of a read to a reply.
+/// Adds the positions, the age and the reserved memory of a read to a reply.
 pub(crate) fn with_state<T>(reply: Reply, read: &Observed<T>) -> Reply {
-    reply.at_all(read.positions.iter().copied()).age(read.age)
+    reply.at_all(read.positions.iter().copied()).age(read.age).within(&read.room)
 }
 
 /// Returns the path and the query of the page that begins at `cursor`.

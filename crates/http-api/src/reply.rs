@@ -15,8 +15,11 @@ use hyper::header::{
 };
 use service::artifacts::BYTES;
 use service::reading::LastContact;
+use service::room::Reservation;
 use sha2::{Digest, Sha256};
 use transport::{Body, Pieces};
+
+use crate::pending_bodies::UNCOUNTED_MAX;
 
 /// An HTTP response with a body.
 pub(crate) type HttpResponse = Response<Body>;
@@ -65,6 +68,10 @@ pub(crate) struct Reply {
 struct Rare {
     /// A streamed body that replaces the complete one.
     pieces: Option<Pieces>,
+    /// The memory of the body.
+    room: Reservation,
+    /// The body of the request, if this one repeats large parts of it.
+    request: Bytes,
     replayed: bool,
     /// The age of the data, unless the read was linearizable.
     age: Option<LastContact>,
@@ -222,6 +229,22 @@ impl Reply {
         self
     }
 
+    /// Keeps `room` reserved until the body is sent.
+    pub(crate) fn within(mut self, room: &Reservation) -> Reply {
+        if room.is_counted() {
+            self.rare().room = room.clone();
+        }
+        self
+    }
+
+    /// Lets the body of the request count until a large response is sent, which repeats its payloads or results.
+    pub(crate) fn repeating(mut self, request: &Bytes) -> Reply {
+        if self.body.len() > UNCOUNTED_MAX {
+            self.rare().request = request.clone();
+        }
+        self
+    }
+
     /// Adds the path and query of the next page.
     pub(crate) fn link(mut self, next: Option<String>) -> Reply {
         if next.is_some() {
@@ -265,7 +288,13 @@ impl Reply {
 
     /// Builds the HTTP response with all headers. `node` is the name of the node that executed the request.
     pub(crate) fn into_response(self, request_id: HeaderValue, node: &HeaderValue, is_api: bool) -> HttpResponse {
-        let mut response = Response::new(Body::Whole((!self.body.is_empty()).then(|| Bytes::from(self.body))));
+        let body = match self.rare.as_deref() {
+            Some(Rare { room, request, .. }) if room.is_counted() || !request.is_empty() => {
+                Bytes::from_owner(ReservedBody::new(self.body, room.clone(), request.clone()))
+            }
+            _ => Bytes::from(self.body),
+        };
+        let mut response = Response::new(Body::Whole(Some(body).filter(|body| !body.is_empty())));
         *response.status_mut() = hyper::StatusCode::from_u16(self.status).expect("routes use valid status codes");
         let headers = response.headers_mut();
         match self.kind {
@@ -299,6 +328,27 @@ impl Reply {
             rare.add_to(&mut response);
         }
         response
+    }
+}
+
+/// A body that frees its room when the connection has written it.
+struct ReservedBody {
+    bytes: Vec<u8>,
+    _room: Reservation,
+    _request: Bytes,
+}
+
+impl ReservedBody {
+    fn new(mut bytes: Vec<u8>, room: Reservation, request: Bytes) -> ReservedBody {
+        bytes.shrink_to_fit();
+        room.shrink_to(bytes.len());
+        ReservedBody { bytes, _room: room, _request: request }
+    }
+}
+
+impl AsRef<[u8]> for ReservedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -1,10 +1,10 @@
-//! A route: method, path, access, documentation and handler.
+//! A route: method, path, action, limits, documentation and handler.
 
 use std::borrow::Cow;
 use std::pin::Pin;
 
 use api::ApiResult;
-use auth::Access;
+use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -21,15 +21,24 @@ pub(crate) type Serving<'a> = Pin<Box<dyn Future<Output = ApiResult<Reply>> + Se
 /// Serves a route. The last argument is the parameter of the path.
 pub(crate) type Handler = for<'a> fn(&'a Context, &'a Call, &'a str) -> Serving<'a>;
 
+/// Maximum size of a body, unless its route states otherwise. It is the least value of `limits.maxBodyBytes`.
+pub(crate) const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
+
 /// A route of the API.
 pub(crate) struct Route {
     pub(crate) method: Method,
     /// The path. `{name}` stands for one segment, and `{name*}` for the rest of the path. The handler receives two
     /// parameters with a slash between them.
     pub(crate) path: &'static str,
-    pub(crate) access: Access,
-    /// Whether it exists to show what a token with the role `observer` may not read.
-    pub(crate) shows_payloads: bool,
+    /// What a token must be granted.
+    pub(crate) action: Action,
+    /// Whether it accepts `tenant=*`, with which an operator of the cluster reads all tenants together.
+    pub(crate) is_of_all_tenants: bool,
+    /// Whether its body can have payloads, results or errors. Then `limits.maxBodyBytes` replaces
+    /// [`SMALL_BODY_BYTES_MAX`].
+    pub(crate) has_large_body: bool,
+    /// The kind of object that it changes or reveals, if each request writes an audit line.
+    pub(crate) audited: Option<&'static str>,
     /// The quota that each request uses.
     pub(crate) quota: Option<Quota>,
     /// The `operationId` in the OpenAPI document, from which generators name their methods.
@@ -82,13 +91,15 @@ pub(crate) enum ResponseBody {
 
 impl Route {
     /// Returns a route that has no parameters and no body.
-    pub(crate) fn new(method: Method, path: &'static str, access: Access, serve: Handler) -> Route {
+    pub(crate) fn new(method: Method, path: &'static str, action: Action, serve: Handler) -> Route {
         let body = RequestBody::None;
         Route {
             method,
             path,
-            access,
-            shows_payloads: false,
+            action,
+            is_of_all_tenants: false,
+            has_large_body: false,
+            audited: None,
             quota: None,
             id: "",
             summary: "",
@@ -104,8 +115,16 @@ impl Route {
         Route { id, summary, ..self }
     }
 
-    pub(crate) fn shows_payloads(self) -> Route {
-        Route { shows_payloads: true, ..self }
+    pub(crate) fn of_all_tenants(self) -> Route {
+        Route { is_of_all_tenants: true, ..self }
+    }
+
+    pub(crate) fn large_body(self) -> Route {
+        Route { has_large_body: true, ..self }
+    }
+
+    pub(crate) fn audited(self, object: &'static str) -> Route {
+        Route { audited: Some(object), ..self }
     }
 
     pub(crate) fn quota(self, quota: Quota) -> Route {
@@ -145,17 +164,6 @@ impl Route {
         self.responds(200, ResponseBody::Events(events.into()))
     }
 
-    /// Whether any token may use it, and it shows nothing without a tenant.
-    pub(crate) fn reads_a_tenant(&self) -> bool {
-        let path = self.path.strip_prefix("/v1/codeq/").filter(|_| self.access == Access::Any);
-        path.is_some_and(|path| !["whoami", "raft/status", "overview", "overview/chart", "stream"].contains(&path))
-    }
-
-    /// Whether it accepts `tenant=*`.
-    pub(crate) fn shows_all_tenants(&self) -> bool {
-        self.method == Method::GET && OF_ALL_TENANTS.contains(&self.path)
-    }
-
     /// The parameter of `path`, or an empty text where the route has none. `None`: `path` belongs to another route.
     pub(crate) fn parameter<'a>(&self, path: &'a str) -> Option<Cow<'a, str>> {
         // Most routes differ in their last character, which is faster to compare.
@@ -182,10 +190,6 @@ impl Route {
     }
 }
 
-/// The lists that operators of the cluster can read for all tenants together.
-const OF_ALL_TENANTS: [&str; 5] =
-    ["/v1/codeq/tasks", "/v1/codeq/dlq", "/v1/codeq/dlq/groups", "/v1/codeq/queues", "/v1/codeq/admin/queues"];
-
 /// The route that serves a request, and the parameter of its path; empty: it has none.
 pub(crate) struct Matched<'a> {
     pub(crate) route: &'static Route,
@@ -206,9 +210,9 @@ impl Matched<'_> {
     }
 
     /// Whether it changes the cluster or this node.
-    pub(crate) fn is_action(&self) -> bool {
+    pub(crate) fn changes_the_cluster(&self) -> bool {
         self.route.method != Method::GET
-            && matches!(self.route.access, Access::Join | Access::Operator | Access::ClusterAdmin)
+            && matches!(self.route.action, Action::Join | Action::Operate | Action::AdministerCluster)
     }
 }
 

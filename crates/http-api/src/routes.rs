@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use api::{Code, Problem};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 
 use crate::compat::{self, orchestrator};
@@ -64,7 +64,7 @@ pub(crate) static ALL: LazyLock<Vec<Route>> = LazyLock::new(|| {
 fn description() -> Vec<Route> {
     static TEXT: LazyLock<Vec<u8>> = LazyLock::new(|| api::json::to_vec(&openapi::document(&ALL)));
     let route = |path, id| {
-        Route::new(Method::GET, path, Access::Open, |_, _, _| ready(Ok(Reply::of_json(200, TEXT.clone()))))
+        Route::new(Method::GET, path, Action::Open, |_, _, _| ready(Ok(Reply::of_json(200, TEXT.clone()))))
             .named(id, "Read this document")
             .returns::<openapi::Document>(200)
     };
@@ -130,6 +130,18 @@ mod tests {
                 id.starts_with(|first: char| first.is_ascii_lowercase()) && id.chars().all(char::is_alphanumeric);
             assert!(is_camel_case && ids.insert(id), "{path} has the id {id:?}");
             assert!(!summary.is_empty() && !responses.is_empty(), "{path} has no summary or no response");
+        }
+    }
+
+    /// Goal: no route that changes a tenant or the cluster escapes the audit trail, except those that create tasks or
+    /// work on them. No route without a token takes a large body.
+    #[test]
+    fn every_administrative_change_is_audited() {
+        for Route { method, action, id, audited, has_large_body, .. } in ALL.iter() {
+            let is_ordinary = matches!(action, Action::Open | Action::Create) || action.is_work();
+            let is_change = *method != Method::GET && !is_ordinary && !["createBatch", "addBatchTasks"].contains(id);
+            assert_eq!(audited.is_some(), is_change || id.starts_with("download"), "{id}");
+            assert!(!has_large_body || *action != Action::Open, "{id}");
         }
     }
 

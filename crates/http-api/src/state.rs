@@ -77,7 +77,7 @@ impl HttpState {
             site: Site::new(&settings.node.url, settings.dashboard.trusted_proxies.clone(), is_encrypted),
             name: name.unwrap_or(HeaderValue::from_static("codeq")),
             traffic,
-            streams: Streams::new(&settings, parts.lifecycle.clone()),
+            streams: Streams::new(&parts, &auth),
             open_dashboards: OpenDashboards::new(!auth.is_open()),
             sso: settings.dashboard.sso.clone().map(|sso| Arc::new(Provider::new(sso))),
             bodies: PendingBodies::new(settings.limits.pending_body_bytes_max),

@@ -1,16 +1,19 @@
-//! Streaming responses. A stream lasts until its source ends, the client disconnects or the server stops.
+//! Streaming responses. A stream lasts until its source ends, the client disconnects, its token is no longer accepted,
+//! or the server stops.
 
 use std::sync::Arc;
 
 use api::{ApiResult, Code, Problem};
+use auth::{Authenticator, Proof};
 use bytes::Bytes;
 use cluster::http::Form;
-use config::settings::Settings;
-use service::lifecycle::Lifecycle;
+use service::parts::Parts;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{Sender, channel};
 use transport::Pieces;
 
+use crate::call::{Call, named_tenant};
+use crate::credentials::Token;
 use crate::reply::Reply;
 
 /// Maximum number of concurrent streams about the cluster on one node.
@@ -41,37 +44,40 @@ pub(crate) struct Streams {
     tasks: Arc<Semaphore>,
     tasks_max: usize,
     dashboards: Arc<Semaphore>,
-    lifecycle: Arc<Lifecycle>,
+    parts: Arc<Parts>,
+    auth: Arc<Authenticator>,
 }
 
 impl Streams {
-    pub(crate) fn new(settings: &Settings, lifecycle: Arc<Lifecycle>) -> Streams {
+    pub(crate) fn new(parts: &Arc<Parts>, auth: &Arc<Authenticator>) -> Streams {
+        let settings = &parts.settings;
         let permits = |count| Arc::new(Semaphore::new(count));
         Streams {
             cluster: permits(CLUSTER_STREAMS_MAX),
             tasks: permits(settings.limits.event_streams_max),
             tasks_max: settings.limits.event_streams_max,
             dashboards: permits(settings.dashboard.streams_max),
-            lifecycle,
+            parts: parts.clone(),
+            auth: auth.clone(),
         }
     }
 
     /// Streams events of the cluster, or log lines.
-    pub(crate) fn cluster(&self, form: Form, source: impl Source) -> ApiResult<Reply> {
+    pub(crate) fn cluster(&self, call: &Call, form: Form, source: impl Source) -> ApiResult<Reply> {
         let full = format!("this node serves {CLUSTER_STREAMS_MAX} streams, which is the maximum; use another node");
-        self.open(&self.cluster, &full, form, source)
+        self.open(call, &self.cluster, &full, form, source)
     }
 
     /// Streams events of tasks, queues and operations.
-    pub(crate) fn task_events(&self, source: impl Source) -> ApiResult<Reply> {
+    pub(crate) fn task_events(&self, call: &Call, source: impl Source) -> ApiResult<Reply> {
         let full = "this node has reached limits.eventStreams; use another node";
-        self.open(&self.tasks, full, Form::Events, source)
+        self.open(call, &self.tasks, full, Form::Events, source)
     }
 
     /// Streams what a dashboard shows.
-    pub(crate) fn dashboard(&self, source: impl Source) -> ApiResult<Reply> {
+    pub(crate) fn dashboard(&self, call: &Call, source: impl Source) -> ApiResult<Reply> {
         let full = "this node has reached limits.dashboardStreams; poll, or use another node";
-        self.open(&self.dashboards, full, Form::Events, source)
+        self.open(call, &self.dashboards, full, Form::Events, source)
     }
 
     /// Returns the number of open streams of task events.
@@ -80,19 +86,28 @@ impl Streams {
     }
 
     /// Opens a stream that holds one of `permits`. `full` is the error if none is left.
-    fn open(&self, permits: &Arc<Semaphore>, full: &str, form: Form, mut source: impl Source) -> ApiResult<Reply> {
+    fn open(
+        &self,
+        call: &Call,
+        permits: &Arc<Semaphore>,
+        full: &str,
+        form: Form,
+        mut source: impl Source,
+    ) -> ApiResult<Reply> {
         let Ok(permit) = permits.clone().try_acquire_owned() else {
             return Err(Box::new(Problem::new(Code::Overloaded, full).retry_after(1000)));
         };
-        if self.lifecycle.is_draining() {
+        if self.parts.lifecycle.is_draining() {
             let detail = "this server is shutting down; retry on another server";
             return Err(Box::new(Problem::new(Code::Draining, detail).retry_after(0)));
         }
         let (sender, pieces) = channel(PIECES_MAX);
-        let drained = self.lifecycle.drained();
+        let drained = self.parts.lifecycle.drained();
+        let revoked = self.revoked(call);
         tokio::spawn(async move {
             tokio::select! {
                 () = forward(&mut source, &sender) => {}
+                () = revoked => {}
                 () = drained => {
                     // A client that does not read does not get it.
                     let _ = source.farewell().map(|piece| sender.try_send(Ok(Bytes::from(piece))));
@@ -101,6 +116,22 @@ impl Streams {
             drop(permit);
         });
         Ok(Reply::stream(form, Pieces { left: None, pieces, held: None }))
+    }
+
+    /// Completes when the token of `call` no longer gives its principal. The client then connects with a new one.
+    fn revoked(&self, call: &Call) -> impl Future<Output = ()> + use<> {
+        let proof = Token::of(self.parts.shards.node(), &call.head).map(|token| Proof {
+            authorization: Some(token.authorization.into()),
+            tenant: named_tenant(&call.head).map(Into::into),
+            from: call.from.address(),
+        });
+        let (auth, action, principal) = (self.auth.clone(), call.action, call.principal.clone());
+        async move {
+            match proof {
+                Some(proof) => drop(auth.revoked(action, &proof, &principal).await),
+                None => std::future::pending().await,
+            }
+        }
     }
 }
 

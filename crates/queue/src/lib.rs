@@ -170,7 +170,7 @@ pub mod checkpoint {
 /// Lists of tasks, read from checkpoints.
 pub mod listing {
     pub use crate::read::checkpoint::Unlisted;
-    pub use crate::read::listing::{Listing, Reached};
+    pub use crate::read::listing::{Listing, PAGE_BYTES_MAX, Reached};
     pub use crate::read::order::{Order, Place, Search, decode_places, encode_places};
 }
 

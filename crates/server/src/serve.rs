@@ -22,8 +22,8 @@ use observe::traces::Traces;
 use queue::QueueMachine;
 use service::claim::give_back;
 use service::epochs::Epochs;
-use service::loads::PayloadLoads;
 use service::parts::Parts;
+use service::room::Rooms;
 use service::shards::Shards;
 use service::webhooks::Webhooks;
 use tokio::sync::Semaphore;
@@ -100,7 +100,7 @@ impl Server {
             webhooks,
             waiting: Arc::default(),
             brake: Arc::default(),
-            loads: Arc::new(PayloadLoads::new(settings.limits.pending_body_bytes_max)),
+            rooms: Arc::new(Rooms::new(settings.limits.pending_body_bytes_max)),
             workers: Arc::default(),
             live: Arc::new(live),
             charts: Arc::new(charts),

@@ -5,13 +5,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use api::{ApiResult, Code, Problem};
-use auth::EventTypes;
+use auth::Action;
 use config::settings::Names;
 use queue::batches::batch_id;
 use queue::outcome::State;
 use queue::search::{Filter, PayloadField};
 use queue::{TaskId, TaskKey};
 
+use crate::caller::Caller;
 use crate::options::is_label;
 use crate::wire;
 
@@ -112,8 +113,19 @@ impl FilterBuilder {
         Ok(())
     }
 
-    /// Returns the filter, for a token with these event types.
-    pub(crate) fn finish(self, event_types: &EventTypes) -> ApiResult<Filter> {
+    /// Limits the filter to the queues of the caller. A condition on payloads would reveal them by its matches, so it
+    /// applies only to the queues whose payloads the caller reads.
+    pub(crate) fn visible_to(mut self, caller: Caller<'_>) -> ApiResult<FilterBuilder> {
+        self.commands = caller.narrow(self.commands);
+        if !self.filter.payload.is_empty() {
+            caller.principal.check(Action::ReadPayloads)?;
+            self.commands = caller.principal.narrow(Action::ReadPayloads, self.commands);
+        }
+        Ok(self)
+    }
+
+    /// Returns the filter.
+    pub(crate) fn finish(self) -> ApiResult<Filter> {
         let mut filter = Filter { commands: self.commands, workers: self.workers, ids: self.ids, ..self.filter };
         if let Some(states) = self.states {
             filter.states = states;
@@ -124,7 +136,6 @@ impl FilterBuilder {
             }
             filter.states.retain(|state| statuses.contains(wire::state(*state).status().name()));
         }
-        filter.commands = visible_queues(filter.commands, event_types);
         if filter.idempotency_key.is_some() && filter.commands.as_ref().is_none_or(|commands| commands.len() != 1) {
             let detail = "idempotencyKey requires exactly one command, because a key is unique only within its queue";
             return Err(Box::new(Problem::new(Code::InvalidFilter, detail).field("idempotencyKey")));
@@ -132,29 +143,15 @@ impl FilterBuilder {
         Ok(filter)
     }
 
-    /// Returns the filter for dead letters, for a token with these event types.
-    pub(crate) fn finish_dead(self, event_types: &EventTypes) -> ApiResult<Filter> {
+    /// Returns the filter for dead letters.
+    pub(crate) fn finish_dead(self) -> ApiResult<Filter> {
         let names_state = self.states.is_some() || self.statuses.is_some();
-        let filter = self.finish(event_types)?;
+        let filter = self.finish()?;
         if names_state {
             let detail = "this route lists only tasks in state DEAD; remove the parameters state and status";
             return Err(Box::new(Problem::new(Code::InvalidFilter, detail).field("state")));
         }
         Ok(Filter { states: [State::Dead].into(), ..filter })
-    }
-}
-
-/// Narrows the queues that a request names to those that its token names. `None` stands for all queues.
-pub fn visible_queues<T>(requested: Option<BTreeSet<T>>, event_types: &EventTypes) -> Option<BTreeSet<T>>
-where
-    T: Ord + for<'a> From<&'a str>,
-{
-    match event_types {
-        EventTypes::Listed(listed) if !listed.is_empty() => {
-            let is_requested = |command: &T| requested.as_ref().is_none_or(|requested| requested.contains(command));
-            Some(listed.iter().map(|command| T::from(command)).filter(is_requested).collect())
-        }
-        _ => requested,
     }
 }
 
@@ -250,7 +247,7 @@ mod tests {
         let mut filter = FilterBuilder::new(&"acme".into(), Names::Plain);
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         let added = pairs.try_for_each(|(name, value)| filter.add(name, value));
-        let filter = added.and_then(|()| filter.finish(&EventTypes::Any));
+        let filter = added.and_then(|()| filter.finish());
         filter.map_err(|problem| (problem.code, problem.field.unwrap_or_default()))
     }
 

@@ -37,7 +37,6 @@ mod writing;
 
 // What requests share.
 pub mod artifacts;
-pub mod binding;
 pub mod brake;
 pub mod caller;
 pub mod checks;
@@ -48,13 +47,14 @@ pub mod explain;
 pub mod filter;
 mod ids;
 pub mod options;
+mod sight;
 pub mod warnings;
 pub mod wire;
 
 // State of the whole server.
 pub mod lifecycle;
-pub mod loads;
 pub mod parts;
+pub mod room;
 pub mod waiting;
 pub mod webhooks;
 

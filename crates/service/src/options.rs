@@ -51,6 +51,9 @@ type Labels = BTreeMap<Box<str>, Box<str>>;
 /// More than any valid labels need. A longer text is not parsed, because its map would take ten times the memory.
 const LABELS_JSON_BYTES_MAX: usize = 64 << 10;
 
+/// Maximum size of the field `retry`, which has three short members.
+const RETRY_JSON_BYTES_MAX: usize = 4 << 10;
+
 /// A property that has members.
 pub enum Field<'a, T> {
     /// JSON that is not parsed yet, so that an error can name the property.
@@ -193,6 +196,9 @@ pub(crate) fn is_key(key: &str) -> bool {
 
 /// Reads the delays between attempts, which have the members of `backoff` in the policy of a queue.
 fn read_retry(json: &str) -> ApiResult<TopicBackoff> {
+    if json.len() > RETRY_JSON_BYTES_MAX {
+        return Err(bad("retry", format!("retry has {} bytes; the maximum is {RETRY_JSON_BYTES_MAX}", json.len())));
+    }
     let mut unknown = None;
     let mut reader = serde_json::Deserializer::from_str(json);
     let read = serde_ignored::deserialize(&mut reader, |path| {

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use crate::brake::Brake;
 use crate::lifecycle::Lifecycle;
-use crate::loads::PayloadLoads;
+use crate::room::Rooms;
 use crate::shards::Shards;
 use crate::waiting::Waiting;
 use crate::webhooks::Webhooks;
@@ -28,8 +28,8 @@ pub struct Parts {
     pub waiting: Arc<Waiting>,
     /// Slows claims while failed attempts fill the memory.
     pub brake: Arc<Brake>,
-    /// The payloads that claims are loading from the checkpoints.
-    pub loads: Arc<PayloadLoads>,
+    /// The memory of requests in progress.
+    pub rooms: Arc<Rooms>,
     /// The workers that use this node.
     pub workers: Arc<Workers>,
     /// The rates of the queues.

@@ -5,6 +5,7 @@ use base::{Index, Millis, Position, ShardId};
 use cluster::Freshness;
 
 use crate::queries::Question;
+use crate::room::Reservation;
 use crate::shards::Shards;
 
 /// How long a read waits for a position: by default, and at most.
@@ -61,17 +62,19 @@ pub struct Observed<T> {
     pub positions: Vec<Position>,
     /// The age of the oldest part, unless the read was linearizable.
     pub age: Option<LastContact>,
+    /// The memory for the response. It must be kept until that is sent.
+    pub room: Reservation,
 }
 
 impl<T> Observed<T> {
     /// Returns a result that reflects no shard yet.
     pub(crate) fn new(value: T) -> Observed<T> {
-        Observed { value, positions: Vec::new(), age: None }
+        Observed { value, positions: Vec::new(), age: None, room: Reservation::default() }
     }
 
     /// Converts the result.
     pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Observed<U> {
-        Observed { value: convert(self.value), positions: self.positions, age: self.age }
+        Observed { value: convert(self.value), positions: self.positions, age: self.age, room: self.room }
     }
 }
 

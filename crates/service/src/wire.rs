@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::json::{self, RawJson, Seconds};
 use api::time::Time;
 use api::v1::task::{self as api_task, Id, Labels, ResultRecord, ResultStatus, Task, TaskOptions};
-use auth::Principal;
+use auth::{Action, Principal};
 use base::{Millis, ScheduleTime};
 use queue::artifacts::Artifact;
 use queue::failure::summary;
@@ -59,12 +59,21 @@ pub fn task(view: &TaskView) -> Task<'_> {
 
 /// Removes from a task what `principal` may not read.
 pub fn visible_to<'a>(principal: &Principal, task: Task<'a>) -> Task<'a> {
-    if principal.reads_payloads() {
+    if principal.may_in(Action::ReadPayloads, task.command) {
         return task;
     }
     let mut options = TaskOptions { saved_state: BTreeMap::new(), redacted: true, ..task.options.unwrap_or_default() };
     options.depends_on.iter_mut().for_each(|dependency| dependency.result = None);
-    Task { payload: Some(RawJson(b"null")), payload_preview: None, result: None, options: Some(options), ..task }
+    let (payload, webhook) = (Some(RawJson(b"null")), origin_of(task.webhook));
+    Task { payload, payload_preview: None, result: None, webhook, options: Some(options), ..task }
+}
+
+/// Returns a webhook's URL without its path and its query, where receivers put their keys.
+pub(crate) fn origin_of(url: &str) -> &str {
+    // URLs may have any number of slashes or backslashes after their scheme.
+    let host = url.split_once(':').map_or(url, |(_, rest)| rest).trim_start_matches(['/', '\\']);
+    let end = host.find(['/', '\\', '?', '#']).unwrap_or(host.len());
+    &url[..url.len() - host.len() + end]
 }
 
 /// Returns a task of a list, with its result and the beginning of its payload if they were read. If its payload was

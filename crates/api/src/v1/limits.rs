@@ -21,6 +21,9 @@ pub const COMMANDS_MAX: usize = 100;
 /// Maximum number of tasks that one request adds to a batch.
 pub const BATCH_TASKS_MAX: usize = 10_000;
 
+/// Maximum number of names in `dependsOn`, over all tasks of a request.
+pub const BATCH_DEPENDENCIES_MAX: usize = 250_000;
+
 /// Maximum length of the name of a batch, of a task in a batch and of a saved value, in bytes.
 pub const NAME_BYTES_MAX: usize = 128;
 

@@ -14,7 +14,7 @@ struct Folder(tempfile::TempDir);
 
 impl Folder {
     fn new() -> Folder {
-        Folder(tempfile::tempdir().unwrap())
+        Folder(tempfile::tempdir().expect("a folder"))
     }
 
     fn path(&self, name: &str) -> String {
@@ -22,7 +22,7 @@ impl Folder {
     }
 
     fn read(&self, name: &str) -> String {
-        std::fs::read_to_string(self.path(name)).unwrap()
+        std::fs::read_to_string(self.path(name)).expect("the file exists")
     }
 
     fn run(&self, line: &str, environment: &[(&str, &str)]) -> End {
@@ -42,17 +42,20 @@ impl Folder {
         let text = self.read(name);
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         if name.ends_with("codeq.env") {
-            return text.lines().map(|line| owned(line.split_once('=').unwrap())).collect();
+            return text.lines().map(|line| owned(line.split_once('=').expect("a variable"))).collect();
         }
         if name.ends_with("codeq.yaml") {
             return vec![owned(("CODEQ_CONFIG", &self.path(name)))];
         }
-        let secret = &Yaml::load_from_str(&text).unwrap()[0];
-        let chart = std::fs::read_to_string("../../deploy/helm/codeq/values.yaml").unwrap();
+        let secret = &Yaml::load_from_str(&text).expect("it is YAML")[0];
+        let chart = std::fs::read_to_string("../../deploy/helm/codeq/values.yaml").expect("the file exists");
         assert_eq!(secret["kind"].as_str(), Some("Secret"));
-        assert_eq!(secret["metadata"]["name"].as_str(), Yaml::load_from_str(&chart).unwrap()[0]["secretName"].as_str());
-        let keys = secret["stringData"].as_mapping().unwrap().iter();
-        keys.map(|(name, value)| owned((name.as_str().unwrap(), value.as_str().unwrap()))).collect()
+        assert_eq!(
+            secret["metadata"]["name"].as_str(),
+            Yaml::load_from_str(&chart).expect("it is YAML")[0]["secretName"].as_str()
+        );
+        let keys = secret["stringData"].as_mapping().expect("a mapping").iter();
+        keys.map(|(name, value)| owned((name.as_str().expect("a text"), value.as_str().expect("a text")))).collect()
     }
 
     /// Starts a server with a file of settings, which must cause no warning. Returns its address too.

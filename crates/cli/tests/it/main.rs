@@ -26,6 +26,7 @@ mod output;
 mod process;
 mod released;
 mod resources;
+mod rights;
 mod roles;
 mod secret_change;
 mod serve;

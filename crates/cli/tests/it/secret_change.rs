@@ -51,7 +51,7 @@ impl Load {
             let created = self.post(plain, "", &format!(r#"{{"command":"{queue}","payload":1}}"#))?;
             let claimed = self.post(plain, "/claim", &format!(r#"{{"commands":["{queue}"]}}"#))?;
             ensure!(claimed["id"] == created["id"], "created {created}, claimed {claimed}");
-            let path = format!("/{}/result", created["id"].as_str().unwrap());
+            let path = format!("/{}/result", created["id"].as_str().expect("a text"));
             self.post(plain, &path, r#"{"status":"COMPLETED","result":{}}"#)?;
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use auth::rate_limits::{Client, Quota};
-use auth::{Access, Principal};
+use auth::{Action, Principal};
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use proto::framed;
@@ -56,7 +56,7 @@ impl Stream {
         let permit = opening.enter()?;
         let first = opening.first().await?;
         let Ok(Some(ProducerEvent::Hello(hello))) = ProducerEvent::read(&first) else { return Err(no_hello()) };
-        let Identity { principal, client, end } = opening.identify(Access::Producer, hello.token).await?;
+        let Identity { principal, client, end } = opening.identify(Action::Create, hello.token).await?;
         let Opening { grpc, requests, replies, .. } = opening;
         let ack = wire::HelloAck {
             tenant_id: &principal.tenant,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::json::Seconds;
 use api::v1::{Misplaced, TopicBackoff};
 use api::{ApiResult, Problem};
-use auth::Principal;
+use auth::{Action, Principal};
 use base::ScheduleTime;
 use bytes::Bytes;
 use observe::traces::{OpenSpan, keep_trace};
@@ -63,7 +63,7 @@ impl Arrived {
             let (mut text, warnings) = (String::new(), Warnings::default());
             let checked = match problem {
                 Some(problem) => Err(Box::new(problem.clone())),
-                None => check(grpc, grpc.caller(principal, &warnings), task, self.now, &mut text),
+                None => check(grpc, grpc.caller(principal, Action::Create, &warnings), task, self.now, &mut text),
             };
             let own_values = match checked {
                 Ok(mut create) => {
@@ -106,7 +106,7 @@ impl Arrived {
             let mut answers: Vec<ApiResult<Ack>> = Vec::with_capacity(items.len());
             // The second check of a task finds the same warnings as the first.
             let repeated = Warnings::default();
-            let caller = grpc.caller(&principal, &repeated);
+            let caller = grpc.caller(&principal, Action::Create, &repeated);
             for (index, (item, accepted)) in items.into_iter().zip(accepted).enumerate() {
                 let mut text = String::new();
                 let settled = match item {

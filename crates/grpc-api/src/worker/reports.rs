@@ -10,7 +10,6 @@ use proto::worker as wire;
 use queue::TaskId;
 use queue::failure::ErrorDetails;
 use service::artifacts::{Content, OfferedArtifact};
-use service::binding;
 use service::explain::explain;
 use service::report::{Heartbeat, Nack, Report, Reported, Reports, TaskResult};
 
@@ -71,11 +70,14 @@ impl Arrived {
         self.reports.push(report);
     }
 
-    /// Like [`Arrived::submit`], for a token that is bound to one queue. If a task is in another queue, all reports are
-    /// refused.
-    pub(super) async fn submit_bound(mut self, grpc: Arc<Grpc>, principal: Arc<Principal>) -> Acknowledged {
-        let ids: Vec<TaskId> = self.reports.tasks().collect();
-        if let Err(problem) = binding::check_tasks(&grpc.shards, &principal, &ids).await {
+    /// The tasks whose queues must be checked.
+    pub(super) fn unchecked(&self, principal: &Principal) -> Vec<TaskId> {
+        self.reports.unchecked(principal)
+    }
+
+    /// Like [`Arrived::submit`], after a check of the queues. If a task is in another queue, all reports are refused.
+    pub(super) async fn check_and_submit(mut self, grpc: Arc<Grpc>, principal: Arc<Principal>) -> Acknowledged {
+        if let Err(problem) = grpc.reporting.check_queues(&principal, &self.unchecked(&principal)).await {
             self.reports = Reports::default();
             self.tasks.iter().for_each(|_| self.reports.refuse(problem.clone()));
         }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use api::json::Seconds;
-use api::{ApiResult, Code, Problem};
-use auth::{Access, Principal, scope};
+use api::{ApiResult, Problem};
+use auth::Action;
 use bytes::Bytes;
 use config::settings::Release;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
@@ -64,13 +64,13 @@ struct Held {
     reports: u64,
 }
 
-/// The lease that a report names, and the scope that the report needs.
+/// The lease that a report names, and what the report does.
 #[derive(Clone, Copy)]
 struct SentLease<'a> {
     id: &'a str,
     /// May be empty.
     token: &'a str,
-    scope: &'static str,
+    action: Action,
 }
 
 struct Stream {
@@ -107,7 +107,7 @@ impl Stream {
         let permit = opening.enter()?;
         let first = opening.first().await?;
         let Ok(Some(WorkerEvent::Hello(hello))) = WorkerEvent::read(&first) else { return Err(no_hello()) };
-        let Identity { principal, client, end } = opening.identify(Access::WorkerStream, hello.token).await?;
+        let Identity { principal, client, end } = opening.identify(Action::Work, hello.token).await?;
         let id = hello.worker_id.trim();
         if id.chars().count() > WORKER_ID_MAX || id.chars().any(char::is_control) {
             let text = format!("worker_id must have at most {WORKER_ID_MAX} printable characters");
@@ -289,9 +289,9 @@ impl Stream {
 
     fn submit(&mut self, reports: Arrived) {
         let (grpc, principal) = (self.grpc.clone(), &self.worker.principal);
-        self.work.push(match principal.binding {
-            None => Box::pin(reports.submit(grpc, principal.tenant.clone())),
-            Some(_) => Box::pin(reports.submit_bound(grpc, principal.clone())),
+        self.work.push(match reports.unchecked(principal).is_empty() {
+            true => Box::pin(reports.submit(grpc, principal.tenant.clone())),
+            false => Box::pin(reports.check_and_submit(grpc, principal.clone())),
         });
     }
 
@@ -359,28 +359,28 @@ impl Stream {
     }
 
     fn on_heartbeat(&mut self, heartbeat: &wire::Heartbeat<'_>, reports: &mut Arrived) {
-        let sent = SentLease { id: heartbeat.task_id, token: heartbeat.lease_token, scope: scope::HEARTBEAT };
+        let sent = SentLease { id: heartbeat.task_id, token: heartbeat.lease_token, action: Action::Extend };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.heartbeat(caller, lease, heartbeat_of(heartbeat)));
         });
     }
 
     fn on_nack(&mut self, nack: &wire::Nack<'_>, reports: &mut Arrived) {
-        let sent = SentLease { id: nack.task_id, token: nack.lease_token, scope: scope::NACK };
+        let sent = SentLease { id: nack.task_id, token: nack.lease_token, action: Action::Nack };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.nack(caller, lease, nack_of(nack)));
         });
     }
 
     fn on_abandon(&mut self, abandon: &wire::Abandon<'_>, reports: &mut Arrived) {
-        let sent = SentLease { id: abandon.task_id, token: abandon.lease_token, scope: scope::ABANDON };
+        let sent = SentLease { id: abandon.task_id, token: abandon.lease_token, action: Action::Release };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.abandon(caller, lease, abandon.delay_ms.map(Seconds::from_ms)));
         });
     }
 
     fn on_result(&mut self, result: &wire::Result<'_>, reports: &mut Arrived) {
-        let sent = SentLease { id: result.task_id, token: result.lease_token, scope: scope::RESULT };
+        let sent = SentLease { id: result.task_id, token: result.lease_token, action: Action::Complete };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.result(caller, lease, result_of(result)));
         });
@@ -395,10 +395,10 @@ impl Stream {
     ) {
         let Worker { principal, name, .. } = &*self.worker;
         let Some(id) = sent.id.parse::<TaskId>().ok().filter(|id| self.grpc.shards.is_ours(id)) else {
-            let text = if sent.scope == scope::RESULT { LegacyErrorText::Results } else { LegacyErrorText::Leases };
+            let text = if sent.action == Action::Complete { LegacyErrorText::Results } else { LegacyErrorText::Leases };
             return reports.refuse(sent.id, task_not_found(text));
         };
-        if let Err(problem) = check_scope(principal, sent.scope) {
+        if let Err(problem) = principal.check(sent.action) {
             return reports.refuse(sent.id, problem);
         }
         let held = self.held.entry(id).or_default();
@@ -409,7 +409,7 @@ impl Stream {
             lease.credential = Credential::Token(token);
         }
         let warnings = Warnings::default();
-        add(self.grpc.reporting.check(), self.grpc.caller(principal, &warnings), lease, reports);
+        add(self.grpc.reporting.check(), self.grpc.caller(principal, sent.action, &warnings), lease, reports);
         self.grpc.warning_log.write(&principal.tenant, &warnings);
     }
 
@@ -468,7 +468,7 @@ impl Stream {
 
     fn read_ready(&self, ready: &wire::Ready<'_>) -> ApiResult<TaskRequest> {
         let principal = &self.worker.principal;
-        check_scope(principal, scope::CLAIM)?;
+        principal.check(Action::Claim)?;
         let most = self.grpc.shared.settings.grpc.batch_max;
         let request = ClaimRequest {
             commands: ready.commands.iter().copied(),
@@ -477,7 +477,8 @@ impl Stream {
             lease: Some(ready.lease_ms.map_or(whole(ready.lease_seconds), Seconds::from_ms)),
         };
         let warnings = Warnings::default();
-        let claim = self.grpc.claiming.check(self.grpc.caller(principal, &warnings), request)?.into_owned();
+        let claim =
+            self.grpc.claiming.check(self.grpc.caller(principal, Action::Claim, &warnings), request)?.into_owned();
         self.grpc.warning_log.write(&principal.tenant, &warnings);
         Ok(TaskRequest { id: ready.ready_id, is_single: ready.count <= 1, claim })
     }
@@ -500,14 +501,6 @@ impl Stream {
             release(&grpc.shards, &tenant, served.grants.iter().map(|grant| (grant.task.id, grant.token)));
         }));
     }
-}
-
-fn check_scope(principal: &Principal, scope: &str) -> ApiResult<()> {
-    if principal.has_scope(scope) {
-        return Ok(());
-    }
-    let detail = format!("the token of this stream lacks the scope {scope}");
-    Err(Box::new(Problem::new(Code::MissingScope, detail).error("missing scope")))
 }
 
 async fn drained(grpc: Arc<Grpc>, worker: Arc<Worker>) -> Box<Problem> {
@@ -536,7 +529,7 @@ impl Drop for Stream {
             runtime.spawn(async move {
                 work.for_each(|_| std::future::ready(())).await;
                 if let Some(reports) = postponed {
-                    reports.submit_bound(grpc, principal).await;
+                    reports.check_and_submit(grpc, principal).await;
                 }
             });
         }

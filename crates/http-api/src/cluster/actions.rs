@@ -2,7 +2,7 @@
 
 use api::v1::cluster::members::{ACTION_MS_MAX, ActionDone};
 use api::{ApiResult, Code, Problem};
-use auth::{ClusterRole, Principal};
+use auth::Action;
 use base::Millis;
 use cluster::{Actor, Done, Numbers, Refused, Right};
 use serde::Deserialize;
@@ -53,13 +53,12 @@ fn still_in_progress(Millis(ms): Millis) -> Problem {
 
 /// Returns a handle of the node that acts with the name and the rights of the request's principal.
 pub(super) fn on_behalf_of(node: &Node, call: &Call) -> Node {
-    let Principal { subject, cluster_role, .. } = &*call.principal;
-    let right = match cluster_role {
-        Some(ClusterRole::Admin) => Right::Administer,
-        Some(role) if role.operates() => Right::Operate,
-        _ => Right::Look,
+    let right = match (call.principal.may(Action::AdministerCluster), call.principal.may(Action::Operate)) {
+        (true, _) => Right::Administer,
+        (false, true) => Right::Operate,
+        (false, false) => Right::Look,
     };
-    node.on_behalf_of(Actor { name: subject.to_string(), right })
+    node.on_behalf_of(Actor { name: call.principal.subject.to_string(), right })
 }
 
 /// Parses the body of an action. An empty body counts as an object without fields.

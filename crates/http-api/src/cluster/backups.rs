@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 
 use api::v1::cluster::backups::{Checkpoints, MemberCheckpoints, Restored, ShardCheckpoint};
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use base::{Index, ShardId};
 use bytes::Bytes;
 use cluster::backup::NoBackup;
@@ -31,24 +31,25 @@ const PIECES_MAX: usize = 4;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/cluster/snapshot", Access::Operator, |ctx, call, _| {
-            Box::pin(save(&ctx.shards, call))
-        })
-        .named("downloadBackup", "Download a backup")
-        .query(&["local"])
-        .responds(200, ResponseBody::Tar),
+        Route::new(Method::GET, "/cluster/snapshot", Action::Operate, |ctx, call, _| Box::pin(save(&ctx.shards, call)))
+            .named("downloadBackup", "Download a backup")
+            .audited("backup")
+            .query(&["local"])
+            .responds(200, ResponseBody::Tar),
         // The edge passes the unread body to `restore`.
-        Route::new(Method::PUT, "/cluster/snapshot", Access::ClusterAdmin, |_, _, _| {
+        Route::new(Method::PUT, "/cluster/snapshot", Action::AdministerCluster, |_, _, _| {
             ready(Err(invalid_body("the body is a backup")))
         })
         .named("restoreBackup", "Restore a backup")
+        .audited("backup")
         .query(&["confirm"])
         .body(RequestBody::Archive)
         .returns::<Restored>(200),
-        Route::new(Method::POST, "/cluster/snapshot/trigger", Access::Operator, |ctx, call, _| {
+        Route::new(Method::POST, "/cluster/snapshot/trigger", Action::Operate, |ctx, call, _| {
             Box::pin(checkpoint(&ctx.shards, call))
         })
         .named("writeCheckpoints", "Write checkpoints on all members")
+        .audited("checkpoints")
         .returns::<Checkpoints>(200),
     ]
 }

@@ -1,7 +1,7 @@
 //! The debug bundle: one file with diagnostics of all nodes. It contains no payloads and no secrets.
 
 use api::ApiResult;
-use auth::Access;
+use auth::Action;
 use cluster::bundle::Parts;
 use config::show::text_of;
 use hyper::Method;
@@ -24,10 +24,11 @@ const OF_ALL: [(&str, &str); 2] = [("events.jsonl", "/cluster/events"), ("timeli
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/cluster/debug-bundle", Access::ClusterAdmin, |ctx, call, _| {
+        Route::new(Method::GET, "/cluster/debug-bundle", Action::AdministerCluster, |ctx, call, _| {
             Box::pin(download(&ctx.shards, call))
         })
         .named("downloadDebugBundle", "Download diagnostics of all members")
+        .audited("diagnostics")
         .responds(200, ResponseBody::Tar),
     ]
 }

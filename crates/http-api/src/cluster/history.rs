@@ -2,7 +2,7 @@
 
 use api::v1::cluster::log::LogLine;
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use cluster::http::{ElectionView, ElectionsView, EventView, Following, Form, KEEP_ALIVE, TimelineView};
 use hyper::Method;
 use observe::log_lines::{Watching, log_lines};
@@ -19,24 +19,30 @@ use crate::streams::Source;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/cluster/events", Access::Viewer, |ctx, call, _| Box::pin(history(&ctx.state, call)))
-            .named("listClusterEvents", "List or stream cluster events")
-            .query(&["history", "eventType"])
-            .responds(200, ResponseBody::Lines(schema::<EventView>()))
-            .streams([("*", schema::<EventView>())]),
-        Route::new(Method::GET, "/cluster/elections", Access::Any, |ctx, call, _| Box::pin(history(&ctx.state, call)))
-            .named("listElections", "List or stream the elections")
-            .query(&["history"])
-            .responds(200, ResponseBody::Plain(schema::<ElectionsView>()))
-            .responds(200, ResponseBody::Lines(schema::<ElectionView>()))
-            .streams([("election", schema::<ElectionView>())]),
-        Route::new(Method::GET, "/cluster/timeline", Access::Any, |ctx, call, _| Box::pin(history(&ctx.state, call)))
-            .named("getTimeline", "Read or stream the events of elections")
-            .query(&["history"])
-            .responds(200, ResponseBody::Plain(schema::<TimelineView>()))
-            .responds(200, ResponseBody::Lines(schema::<TimelineView>()))
-            .streams([("timeline", schema::<TimelineView>())]),
-        Route::new(Method::GET, "/cluster/monitor", Access::Operator, |ctx, call, _| ready(monitor(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/events", Action::ViewCluster, |ctx, call, _| {
+            Box::pin(history(&ctx.state, call))
+        })
+        .named("listClusterEvents", "List or stream cluster events")
+        .query(&["history", "eventType"])
+        .responds(200, ResponseBody::Lines(schema::<EventView>()))
+        .streams([("*", schema::<EventView>())]),
+        Route::new(Method::GET, "/cluster/elections", Action::ViewStatus, |ctx, call, _| {
+            Box::pin(history(&ctx.state, call))
+        })
+        .named("listElections", "List or stream the elections")
+        .query(&["history"])
+        .responds(200, ResponseBody::Plain(schema::<ElectionsView>()))
+        .responds(200, ResponseBody::Lines(schema::<ElectionView>()))
+        .streams([("election", schema::<ElectionView>())]),
+        Route::new(Method::GET, "/cluster/timeline", Action::ViewStatus, |ctx, call, _| {
+            Box::pin(history(&ctx.state, call))
+        })
+        .named("getTimeline", "Read or stream the events of elections")
+        .query(&["history"])
+        .responds(200, ResponseBody::Plain(schema::<TimelineView>()))
+        .responds(200, ResponseBody::Lines(schema::<TimelineView>()))
+        .streams([("timeline", schema::<TimelineView>())]),
+        Route::new(Method::GET, "/cluster/monitor", Action::Operate, |ctx, call, _| ready(monitor(&ctx.state, call)))
             .named("streamLog", "Stream the log of this node")
             .query(&["level"])
             .responds(200, ResponseBody::Lines(schema::<LogLine>()))
@@ -49,7 +55,7 @@ async fn history(state: &HttpState, call: &Call) -> ApiResult<Reply> {
     let path = trimmed(call.head.uri.path());
     let query = call.head.uri.query().unwrap_or_default();
     match cluster::http::follow(state.node(), path, query, call.header("accept"), call.header("last-event-id")) {
-        Some(Ok(following)) => state.streams.cluster(following.form(), following),
+        Some(Ok(following)) => state.streams.cluster(call, following.form(), following),
         Some(Err(refusal)) => {
             let body: serde_json::Value = serde_json::from_slice(&refusal.body).unwrap_or_default();
             Err(Box::new(Problem::new(Code::InvalidField, body["error"].as_str().unwrap_or_default())))
@@ -74,7 +80,7 @@ fn monitor(state: &HttpState, call: &Call) -> ApiResult<Reply> {
         }
     };
     let form = Form::of(call.header("accept"), "follow").unwrap_or(Form::Lines);
-    state.streams.cluster(form, LogStream { lines: log_lines().watch(level), form, count: 0 })
+    state.streams.cluster(call, form, LogStream { lines: log_lines().watch(level), form, count: 0 })
 }
 
 impl Source for Following<QueueMachine> {

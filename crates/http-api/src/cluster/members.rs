@@ -6,7 +6,7 @@ use api::v1::cluster::members::{
     MemberRequest, QuorumCheck, QuorumNumbers, ReplaceRequest, StepDownRequest, TransferRequest,
 };
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use base::{Millis, ShardId};
 use cluster::{HOLD, Numbers, Refused, Stage, TRANSFER_MAX, Target};
 use hyper::Method;
@@ -19,64 +19,73 @@ use crate::route::{Route, ready};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/cluster/join", Access::Join, |ctx, call, _| Box::pin(join(ctx.shards.node(), call)))
+        Route::new(Method::POST, "/cluster/join", Action::Join, |ctx, call, _| Box::pin(join(ctx.shards.node(), call)))
             .named("joinCluster", "Make this node known to other nodes")
+            .audited("members")
             .takes::<JoinRequest>()
             .returns::<Joined>(200),
-        Route::new(Method::GET, "/cluster/check/quorum", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/cluster/check/quorum", Action::ViewStatus, |ctx, call, _| {
             ready(check_quorum(&ctx.shards, call))
         })
         .named("checkQuorum", "Check whether the cluster keeps its majority without a node")
         .query(&["node"])
         .returns::<QuorumCheck>(200)
         .returns::<QuorumCheck>(409),
-        Route::new(Method::POST, "/cluster/leave", Access::Operator, |ctx, call, _| Box::pin(leave(&ctx.shards, call)))
+        Route::new(Method::POST, "/cluster/leave", Action::Operate, |ctx, call, _| Box::pin(leave(&ctx.shards, call)))
             .named("leaveCluster", "Leave the cluster")
+            .audited("members")
             .query(&["actionWait"])
             .may_take::<LeaveRequest>()
             .returns::<ActionDone>(200),
-        Route::new(Method::POST, "/cluster/members", Access::Operator, |ctx, call, _| Box::pin(add(&ctx.shards, call)))
+        Route::new(Method::POST, "/cluster/members", Action::Operate, |ctx, call, _| Box::pin(add(&ctx.shards, call)))
             .named("addMember", "Add a member")
+            .audited("members")
             .query(&["actionWait"])
             .takes::<MemberRequest>()
             .returns::<AddedMember>(200),
-        Route::new(Method::DELETE, "/cluster/members/{node}", Access::Operator, |ctx, call, node| {
+        Route::new(Method::DELETE, "/cluster/members/{node}", Action::Operate, |ctx, call, node| {
             Box::pin(remove(&ctx.shards, call, node))
         })
         .named("removeMember", "Remove a member")
+        .audited("member")
         .query(&["force", "actionWait"])
         .returns::<ActionDone>(200),
-        Route::new(Method::POST, "/cluster/members/{node}/demote", Access::Operator, |ctx, call, node| {
+        Route::new(Method::POST, "/cluster/members/{node}/demote", Action::Operate, |ctx, call, node| {
             Box::pin(demote(&ctx.shards, call, node))
         })
         .named("demoteMember", "Make a voter a learner")
+        .audited("member")
         .query(&["actionWait"])
         .may_take::<LeaveRequest>()
         .returns::<ActionDone>(200),
-        Route::new(Method::POST, "/cluster/members/{node}/promote", Access::Operator, |ctx, call, node| {
+        Route::new(Method::POST, "/cluster/members/{node}/promote", Action::Operate, |ctx, call, node| {
             Box::pin(promote(&ctx.shards, call, node))
         })
         .named("promoteMember", "Make a learner a voter")
+        .audited("member")
         .query(&["actionWait"])
         .returns::<ActionDone>(200),
-        Route::new(Method::POST, "/cluster/members/{node}/replace", Access::Operator, |ctx, call, node| {
+        Route::new(Method::POST, "/cluster/members/{node}/replace", Action::Operate, |ctx, call, node| {
             Box::pin(replace(&ctx.shards, call, node))
         })
         .named("replaceMember", "Replace a member by another node")
+        .audited("member")
         .query(&["actionWait"])
         .takes::<ReplaceRequest>()
         .returns::<ActionDone>(200),
-        Route::new(Method::POST, "/cluster/leader/transfer", Access::Operator, |ctx, call, _| {
+        Route::new(Method::POST, "/cluster/leader/transfer", Action::Operate, |ctx, call, _| {
             Box::pin(transfer(&ctx.shards, call))
         })
         .named("transferLeadership", "Transfer leadership")
+        .audited("leader")
         .query(&["actionWait"])
         .may_take::<TransferRequest>()
         .returns::<ActionDone>(200),
-        Route::new(Method::POST, "/cluster/leader/step-down", Access::Operator, |ctx, call, _| {
+        Route::new(Method::POST, "/cluster/leader/step-down", Action::Operate, |ctx, call, _| {
             Box::pin(step_down(&ctx.shards, call))
         })
         .named("stepDown", "Step down as leader")
+        .audited("leader")
         .query(&["actionWait"])
         .may_take::<StepDownRequest>()
         .returns::<ActionDone>(200),

@@ -1,7 +1,7 @@
 //! The HTML status page of a node: its identity, the cluster's health, and links to the other members. The page loads
 //! no other resources, so it works without a network and during an outage.
 
-use auth::{Access, ClusterRole, Principal};
+use auth::{Action, ClusterRole};
 use cluster::view::{Inspection, NodeView};
 use hyper::Method;
 
@@ -12,10 +12,10 @@ use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/", Access::Any, |ctx, call, _| ready(Ok(page(&ctx.state, call))))
+        Route::new(Method::GET, "/", Action::ViewStatus, |ctx, call, _| ready(Ok(page(&ctx.state, call))))
             .named("getHomePage", "Show the status page")
             .responds(200, ResponseBody::Html),
-        Route::new(Method::GET, "/web/status", Access::Any, |ctx, call, _| ready(Ok(page(&ctx.state, call))))
+        Route::new(Method::GET, "/web/status", Action::ViewStatus, |ctx, call, _| ready(Ok(page(&ctx.state, call))))
             .named("getStatusPage", "Show the status page")
             .responds(200, ResponseBody::Html),
     ]
@@ -23,8 +23,8 @@ pub(crate) fn routes() -> Vec<Route> {
 
 fn page(state: &HttpState, call: &Call) -> Reply {
     let settings = &state.settings;
-    let Principal { subject, cluster_role, .. } = &*call.principal;
-    let role = cluster_role.map_or("no role in the cluster", ClusterRole::name);
+    let subject = &call.principal.subject;
+    let role = call.principal.cluster_role().map_or("no role in the cluster", ClusterRole::name);
     let viewer = if settings.auth.open.is_some() { "anybody".into() } else { format!("{subject}, {role}") };
     Reply::html(render(&state.node().inspect(), settings.raft, &viewer, settings.read_only))
 }

@@ -2,7 +2,7 @@
 
 use api::v1::cluster::members::Reloaded;
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::{Action, Principal};
 use cluster::http::{NoSuchCheck, Readiness, ReadyView, checks};
 use cluster::{Freshness, Stage};
 use hyper::Method;
@@ -18,21 +18,21 @@ use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/healthz", Access::Open, |_, _, _| ready(Ok(Reply::text(200, "ok"))))
+        Route::new(Method::GET, "/healthz", Action::Open, |_, _, _| ready(Ok(Reply::text(200, "ok"))))
             .named("checkHealth", "Check that the process answers")
             .responds(200, ResponseBody::Text),
-        Route::new(Method::GET, "/livez", Access::Open, |ctx, _, _| ready(Ok(liveness(ctx.shards.node()))))
+        Route::new(Method::GET, "/livez", Action::Open, |ctx, _, _| ready(Ok(liveness(ctx.shards.node()))))
             .named("checkLiveness", "Check that the process is alive")
             .responds(200, ResponseBody::Text)
             .responds(503, ResponseBody::Text),
-        Route::new(Method::GET, "/readyz", Access::Open, |ctx, call, _| ready(readiness(&ctx.state, call, None)))
+        Route::new(Method::GET, "/readyz", Action::Open, |ctx, call, _| ready(readiness(&ctx.state, call, None)))
             .named("checkReadiness", "Check that this node can serve requests")
             .query(&["readiness"])
             .responds(200, ResponseBody::Text)
             .responds(503, ResponseBody::Text)
             .responds(200, ResponseBody::Plain(schema::<ReadyView<'_>>()))
             .responds(503, ResponseBody::Plain(schema::<ReadyView<'_>>())),
-        Route::new(Method::GET, "/readyz/{check}", Access::Open, |ctx, call, check| {
+        Route::new(Method::GET, "/readyz/{check}", Action::Open, |ctx, call, check| {
             ready(readiness(&ctx.state, call, Some(check)))
         })
         .named("getReadinessCheck", "Read one readiness check")
@@ -40,13 +40,14 @@ pub(crate) fn routes() -> Vec<Route> {
         .responds(503, ResponseBody::Text)
         .responds(200, ResponseBody::Plain(schema::<ReadyView<'_>>()))
         .responds(503, ResponseBody::Plain(schema::<ReadyView<'_>>())),
-        Route::new(Method::GET, "/metrics", Access::Metrics, |ctx, call, _| {
+        Route::new(Method::GET, "/metrics", Action::Metrics, |ctx, call, _| {
             Box::pin(metrics(&ctx.state, &ctx.shards, call))
         })
         .named("getMetrics", "Read the metrics for Prometheus")
         .responds(200, ResponseBody::Text),
-        Route::new(Method::POST, "/cluster/reload", Access::Operator, |ctx, _, _| Box::pin(reload(&ctx.state)))
+        Route::new(Method::POST, "/cluster/reload", Action::Operate, |ctx, _, _| Box::pin(reload(&ctx.state)))
             .named("reload", "Reload certificates, tokens, log levels and settings of webhooks")
+            .audited("files")
             .returns::<Reloaded>(200),
     ]
 }
@@ -74,13 +75,13 @@ fn readiness(state: &HttpState, call: &Call, only: Option<&str>) -> ApiResult<Re
 
 async fn metrics(state: &HttpState, shards: &Shards, call: &Call) -> ApiResult<Reply> {
     let disabled = || Box::new(Problem::new(Code::RouteNotFound, "metrics are disabled (metrics.enabled)"));
-    let tenant = (!call.principal.reads_all_metrics()).then_some(&*call.principal.tenant);
-    render_metrics(state, shards, tenant).await.map(Reply::metrics).ok_or_else(disabled)
+    let reader = Some(&*call.principal).filter(|principal| !principal.may(Action::AllMetrics));
+    render_metrics(state, shards, reader).await.map(Reply::metrics).ok_or_else(disabled)
 }
 
-/// Returns the metrics in Prometheus' text format, or `None` if metrics are disabled. With `tenant`, they name only
-/// the queues of this tenant.
-pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, tenant: Option<&str>) -> Option<String> {
+/// Returns the metrics in Prometheus' text format, or `None` if metrics are disabled. With `reader`, they name only
+/// the queues that it reads.
+pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, reader: Option<&Principal>) -> Option<String> {
     if !state.settings.metrics_enabled {
         return None;
     }
@@ -103,10 +104,9 @@ pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, tenant: O
     render_rate_limits(&mut text, &state.rate_limits);
     render_traces(&mut text, &state.traces);
     render_webhooks(&mut text, &state.metrics.calls, state.settings.metrics_commands_max);
-    Some(match tenant {
-        Some(tenant) => observe::metrics::of_tenant(&text, tenant, &queues),
-        None => text,
-    })
+    let Some(reader) = reader else { return Some(text) };
+    queues.retain(|queue| reader.may_in(Action::Read, &queue.command));
+    Some(observe::metrics::of_tenant(&text, &reader.tenant, &queues))
 }
 
 /// Reloads the files with certificates and tokens, and the log levels.

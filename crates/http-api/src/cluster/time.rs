@@ -3,7 +3,7 @@
 use api::time::Time;
 use api::v1::cluster::members::TimeReset;
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::operations;
 use service::shards::Shards;
@@ -13,8 +13,9 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/cluster/time/reset", Access::Operator, |ctx, _, _| Box::pin(reset(&ctx.shards)))
+        Route::new(Method::POST, "/cluster/time/reset", Action::Operate, |ctx, _, _| Box::pin(reset(&ctx.shards)))
             .named("resetTime", "Set the cluster's time to that of most voters")
+            .audited("time")
             .returns::<TimeReset>(200),
     ]
 }

@@ -3,7 +3,7 @@
 use api::v1::cluster::members::ActionDone;
 use api::v1::cluster::tokens::{CreatedJoinToken, JoinToken, JoinTokenRequest, JoinTokens, TTL_MS_MAX};
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use base::Millis;
 use cluster::{Grant, JoinSecret, Meeting, TOKEN_TTL, TOKEN_TTL_MAX};
 use hyper::Method;
@@ -18,20 +18,22 @@ const _: () = assert!(TTL_MS_MAX == TOKEN_TTL_MAX.0, "the schema states the limi
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/cluster/tokens", Access::ClusterAdmin, |ctx, _, _| ready(list(&ctx.shards)))
+        Route::new(Method::GET, "/cluster/tokens", Action::AdministerCluster, |ctx, _, _| ready(list(&ctx.shards)))
             .named("listJoinTokens", "List join tokens")
             .returns::<JoinTokens>(200),
-        Route::new(Method::POST, "/cluster/tokens", Access::ClusterAdmin, |ctx, call, _| {
+        Route::new(Method::POST, "/cluster/tokens", Action::AdministerCluster, |ctx, call, _| {
             Box::pin(create(&ctx.shards, call))
         })
         .named("createJoinToken", "Create a join token")
+        .audited("join token")
         .query(&["actionWait"])
         .may_take::<JoinTokenRequest>()
         .returns::<CreatedJoinToken>(200),
-        Route::new(Method::DELETE, "/cluster/tokens/{id}", Access::ClusterAdmin, |ctx, call, id| {
+        Route::new(Method::DELETE, "/cluster/tokens/{id}", Action::AdministerCluster, |ctx, call, id| {
             Box::pin(revoke(&ctx.shards, call, id))
         })
         .named("revokeJoinToken", "Revoke a join token")
+        .audited("join token")
         .query(&["actionWait"])
         .returns::<ActionDone>(200),
     ]

@@ -1,7 +1,7 @@
 //! The state of the cluster as this node sees it. Each response is built from one inspection of the node.
 
 use api::ApiResult;
-use auth::Access;
+use auth::Action;
 use cluster::view::{
     AlarmsView, GroupView, HealthView, LeaderView, NodeView, NodesView, ReportsView, StatusOfAllView, StatusView,
 };
@@ -16,39 +16,45 @@ use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/cluster/status", Access::Any, |ctx, call, _| Box::pin(status(&ctx.state, call)))
-            .named("getNodeStatus", "Read the status of this node and its cluster")
-            .query(&["all"])
-            .responds(200, ResponseBody::Plain(schema::<StatusResponse>())),
-        Route::new(Method::GET, "/cluster/health", Access::Open, |ctx, call, _| ready(view(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/status", Action::ViewStatus, |ctx, call, _| {
+            Box::pin(status(&ctx.state, call))
+        })
+        .named("getNodeStatus", "Read the status of this node and its cluster")
+        .query(&["all"])
+        .responds(200, ResponseBody::Plain(schema::<StatusResponse>())),
+        Route::new(Method::GET, "/cluster/health", Action::Open, |ctx, call, _| ready(view(&ctx.state, call)))
             .named("getClusterHealth", "Read the health of the cluster")
             .responds(200, ResponseBody::Plain(schema::<HealthView>()))
             .responds(503, ResponseBody::Plain(schema::<HealthView>())),
-        Route::new(Method::GET, "/cluster/health-reports", Access::Any, |ctx, call, _| ready(view(&ctx.state, call)))
-            .named("listHealthReports", "Read the health reports of the members")
-            .responds(200, ResponseBody::Plain(schema::<ReportsView>())),
-        Route::new(Method::GET, "/cluster/nodes", Access::Any, |ctx, call, _| ready(view(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/health-reports", Action::ViewStatus, |ctx, call, _| {
+            ready(view(&ctx.state, call))
+        })
+        .named("listHealthReports", "Read the health reports of the members")
+        .responds(200, ResponseBody::Plain(schema::<ReportsView>())),
+        Route::new(Method::GET, "/cluster/nodes", Action::ViewStatus, |ctx, call, _| ready(view(&ctx.state, call)))
             .named("listMembers", "List the members")
             .responds(200, ResponseBody::Plain(schema::<NodesView>())),
-        Route::new(Method::GET, "/cluster/nodes/{node}", Access::Any, |ctx, call, _| ready(view(&ctx.state, call)))
-            .named("getMember", "Read a member")
-            .responds(200, ResponseBody::Plain(schema::<NodeView>())),
-        Route::new(Method::GET, "/cluster/groups", Access::Any, |ctx, call, _| ready(view(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/nodes/{node}", Action::ViewStatus, |ctx, call, _| {
+            ready(view(&ctx.state, call))
+        })
+        .named("getMember", "Read a member")
+        .responds(200, ResponseBody::Plain(schema::<NodeView>())),
+        Route::new(Method::GET, "/cluster/groups", Action::ViewStatus, |ctx, call, _| ready(view(&ctx.state, call)))
             .named("listShards", "List the shards with their leaders")
             .responds(200, ResponseBody::Plain(schema::<Vec<GroupView>>())),
-        Route::new(Method::GET, "/cluster/leader", Access::Any, |ctx, call, _| ready(view(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/leader", Action::ViewStatus, |ctx, call, _| ready(view(&ctx.state, call)))
             .named("getLeader", "Read the leader of shard 0")
             .responds(200, ResponseBody::Plain(schema::<LeaderView>())),
-        Route::new(Method::GET, "/cluster/leader-check", Access::Open, |ctx, call, _| ready(view(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/leader-check", Action::Open, |ctx, call, _| ready(view(&ctx.state, call)))
             .named("checkLeader", "Check whether this node leads shard 0")
             .responds(200, ResponseBody::Text)
             .responds(404, ResponseBody::Text),
-        Route::new(Method::GET, "/cluster/leader-check/{code}", Access::Open, |ctx, call, _| {
+        Route::new(Method::GET, "/cluster/leader-check/{code}", Action::Open, |ctx, call, _| {
             ready(view(&ctx.state, call))
         })
         .named("checkLeaderWithCode", "The same check, with `code` as the status of a node that does not lead")
         .responds(200, ResponseBody::Text),
-        Route::new(Method::GET, "/cluster/alarms", Access::Any, |ctx, call, _| ready(view(&ctx.state, call)))
+        Route::new(Method::GET, "/cluster/alarms", Action::ViewStatus, |ctx, call, _| ready(view(&ctx.state, call)))
             .named("listAlarms", "List the alarms of the members")
             .responds(200, ResponseBody::Plain(schema::<AlarmsView>())),
     ]

@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::CleanupBody;
 use api::v1::resources::{AllDepths, CleanedUp, Depths};
-use auth::Access;
+use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use service::bulk::Bulk;
@@ -17,22 +17,24 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/admin/queues/{command}", Access::Admin, |ctx, call, command| {
+        Route::new(Method::GET, "/v1/codeq/admin/queues/{command}", Action::Inspect, |ctx, call, command| {
             Box::pin(depths(&ctx.service.queues, call, command))
         })
         .named("getQueueDepths", "Read a queue's depths")
         .query(&["read"])
         .returns::<Depths>(200),
-        Route::new(Method::GET, "/v1/codeq/admin/queues", Access::Admin, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/admin/queues", Action::Inspect, |ctx, call, _| {
             Box::pin(all_depths(&ctx.service.queues, call))
         })
         .named("listQueueDepths", "Read the depths of all queues, as codeQ shows them")
+        .of_all_tenants()
         .query(&["read"])
         .returns::<AllDepths>(200),
-        Route::new(Method::POST, "/v1/codeq/admin/tasks/cleanup", Access::Admin, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/admin/tasks/cleanup", Action::Administer, |ctx, call, _| {
             Box::pin(clean_up(&ctx.service.bulk, call))
         })
         .named("cleanUpTasks", "Delete ended tasks before the server does")
+        .audited("ended tasks")
         .quota(Quota::BulkOperation)
         .may_take::<CleanupBody<'_>>()
         .returns::<CleanedUp>(200),

@@ -9,7 +9,7 @@ use std::fmt;
 
 use api::json::{Key, Writer, write_text};
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use config::settings::Dialect;
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
@@ -43,12 +43,16 @@ pub(crate) fn write(dialect: Dialect, answer: Reply) -> Reply {
     }
 }
 
-/// The access that a route requires. `trusts_role`: as in codeQ's development mode, the header `X-Role: ADMIN` makes a
-/// producer an administrator of its tenant.
-pub(crate) fn access_with_role(access: Access, headers: &HeaderMap, trusts_role: bool) -> Access {
+/// The action that a token must be granted. `trusts_role`: as in codeQ's development mode, the header
+/// `X-Role: ADMIN` makes a producer an administrator of its tenant.
+pub(crate) fn action_with_role(action: Action, headers: &HeaderMap, trusts_role: bool) -> Action {
     let is_admin =
         || headers.get("x-role").is_some_and(|role| role.as_bytes().trim_ascii().eq_ignore_ascii_case(b"admin"));
-    if access == Access::Admin && trusts_role && is_admin() { Access::Producer } else { access }
+    if matches!(action, Action::Inspect | Action::Administer) && trusts_role && is_admin() {
+        Action::Manage
+    } else {
+        action
+    }
 }
 
 /// Whether a request may come from a client of codeQ, whatever the dialect of the server. Our own clients name theirs.

@@ -7,7 +7,7 @@ use api::ApiResult;
 use api::v1::cluster::orchestrator::{
     OrchestratorHealth, OrchestratorReport, OrchestratorResponse, OrchestratorStatus,
 };
-use auth::Access;
+use auth::Action;
 use cluster::http::{Check, checks};
 use cluster::view::{Inspection, NodeView};
 use cluster::{Millis, Role};
@@ -20,12 +20,12 @@ use crate::route::{Route, ready};
 use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
-    let route = |path, access, id, summary| {
-        Route::new(Method::GET, path, access, |ctx, call, _| ready(respond(&ctx.state, call)))
+    let route = |path, action, id, summary| {
+        Route::new(Method::GET, path, action, |ctx, call, _| ready(respond(&ctx.state, call)))
             .named(id, summary)
             .returns::<OrchestratorResponse>(200)
     };
-    let open = |path, id, summary| route(path, Access::Open, id, summary);
+    let open = |path, id, summary| route(path, Action::Open, id, summary);
     let with_code = "The same check, with `code` as the status of a failure";
     vec![
         open("/api/leader-check", "orchestratorCheckLeader", "Check whether this node leads"),
@@ -35,7 +35,7 @@ pub(crate) fn routes() -> Vec<Route> {
         open("/api/lb-check", "orchestratorCheckProcess", "Check that the process answers"),
         open("/api/_ping", "orchestratorPing", "Check that the process answers"),
         open("/api/raft-health", "orchestratorCheckRaft", "Check that this node is a member and reaches the leader"),
-        route("/api/{question}", Access::Any, "orchestratorRead", "Answer another read of orchestrator's API"),
+        route("/api/{question}", Action::ViewStatus, "orchestratorRead", "Answer another read of orchestrator's API"),
     ]
 }
 

@@ -1,7 +1,7 @@
 //! codeQ's route for the state of Raft.
 
 use api::v1::cluster::raft::{RaftGroup, RaftPeer, RaftQuorum, RaftStatus};
-use auth::Access;
+use auth::Action;
 use cluster::ShardStatus;
 use cluster::view::{Inspection, NodeView, QuorumView};
 use hyper::Method;
@@ -12,7 +12,7 @@ use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/raft/status", Access::Any, |ctx, _, _| ready(Ok(status(&ctx.state))))
+        Route::new(Method::GET, "/v1/codeq/raft/status", Action::Identify, |ctx, _, _| ready(Ok(status(&ctx.state))))
             .named("getRaftStatus", "Read the state of Raft, as codeQ shows it")
             .returns::<RaftStatus>(200),
     ]

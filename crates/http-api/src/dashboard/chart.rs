@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::dashboard::chart::{Chart, ChartRange};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::filter::{bad, unknown_parameter};
 use service::overview::Overviews;
@@ -14,13 +14,13 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/overview/chart", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/overview/chart", Action::ViewStatus, |ctx, call, _| {
             Box::pin(chart(&ctx.service.overviews, call, None))
         })
         .named("getChart", "Read the activity of all queues over up to 30 days")
         .query(&["chartRange"])
         .returns::<Chart>(200),
-        Route::new(Method::GET, "/v1/codeq/queues/{command}/chart", Access::Any, |ctx, call, command| {
+        Route::new(Method::GET, "/v1/codeq/queues/{command}/chart", Action::Read, |ctx, call, command| {
             Box::pin(chart(&ctx.service.overviews, call, Some(command)))
         })
         .named("getQueueChart", "Read the activity of a queue over up to 30 days")

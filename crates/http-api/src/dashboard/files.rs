@@ -4,7 +4,7 @@
 use std::io::Read;
 
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use config::settings::{DashboardMode, Settings};
 use data_encoding::HEXLOWER;
 use flate2::read::GzDecoder;
@@ -44,11 +44,11 @@ const OPENER_POLICY: HeaderName = HeaderName::from_static("cross-origin-opener-p
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/ui", Access::Open, |ctx, call, _| ready(serve(&ctx.state, call, "")))
+        Route::new(Method::GET, "/ui", Action::Open, |ctx, call, _| ready(serve(&ctx.state, call, "")))
             .named("getDashboard", "Show the dashboard")
             .responds(200, ResponseBody::Html)
             .responds(308, ResponseBody::Nothing),
-        Route::new(Method::GET, "/ui/{file*}", Access::Open, |ctx, call, file| ready(serve(&ctx.state, call, file)))
+        Route::new(Method::GET, "/ui/{file*}", Action::Open, |ctx, call, file| ready(serve(&ctx.state, call, file)))
             .named("getDashboardFile", "Read a page or a file of the dashboard")
             .responds(200, ResponseBody::Html),
     ]

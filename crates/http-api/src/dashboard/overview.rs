@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::dashboard::overview::Overview;
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::filter::{bad, unknown_parameter};
 use service::overview::{OverviewRequest, Overviews, Range, ResumeId};
@@ -14,7 +14,7 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/overview", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/overview", Action::ViewStatus, |ctx, call, _| {
             Box::pin(overview(&ctx.service.overviews, call))
         })
         .named("getOverview", "Read counts, states and times of the last minutes")

@@ -4,7 +4,7 @@
 use api::ApiResult;
 use api::v1::dashboard::session::{Me, Mode, Permission, Permissions, SignIn, SsoSession};
 use api::v1::{NoBody, SignInBody};
-use auth::{Access, Principal, no_tenant};
+use auth::{Action, Principal};
 use cluster::view::BUILD;
 use config::settings::DashboardMode;
 use hyper::Method;
@@ -14,10 +14,11 @@ use service::error::invalid_body;
 
 use crate::call::Call;
 use crate::cookies::Cookie;
-use crate::credentials::{Rights, Token, check_is_dashboard};
+use crate::credentials::{Token, check_is_dashboard};
 use crate::dashboard::files::check_has_dashboard;
 use crate::dashboard::sso::{end_single_sign_on, session};
 use crate::reply::Reply;
+use crate::rights::Rights;
 use crate::route::{ResponseBody, Route, ready};
 use crate::state::HttpState;
 
@@ -31,15 +32,15 @@ enum Changes {
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/ui/login", Access::Open, |ctx, call, _| Box::pin(sign_in(&ctx.state, call)))
+        Route::new(Method::POST, "/ui/login", Action::Open, |ctx, call, _| Box::pin(sign_in(&ctx.state, call)))
             .named("signIn", "Sign in to the dashboard")
             .takes::<SignInBody<'_>>()
             .returns::<Me>(200),
-        Route::new(Method::POST, "/ui/logout", Access::Open, |ctx, call, _| ready(sign_out(&ctx.state, call)))
+        Route::new(Method::POST, "/ui/logout", Action::Open, |ctx, call, _| ready(sign_out(&ctx.state, call)))
             .named("signOut", "Sign out of the dashboard")
             .may_take::<NoBody<'_>>()
             .responds(204, ResponseBody::Nothing),
-        Route::new(Method::GET, "/ui/me", Access::Any, |ctx, call, _| ready(me(&ctx.state, call)))
+        Route::new(Method::GET, "/ui/me", Action::ViewStatus, |ctx, call, _| ready(me(&ctx.state, call)))
             .named("getSession", "Read who uses the dashboard, and what it may do")
             .returns::<Me>(200),
     ]
@@ -56,7 +57,7 @@ async fn sign_in(state: &HttpState, call: &Call) -> ApiResult<Reply> {
     let mut jar = state.jar(&call.head, call.from);
     jar.set(Cookie::Token, token)?;
     let rights = Rights::of_token(&state.auth, token, call.from);
-    let principal = state.auth.authenticate(Access::Any, &rights.credentials()).await?;
+    let principal = state.auth.authenticate(Action::ViewStatus, &rights.credentials()).await?;
     // Otherwise an earlier single sign-on would replace this token when it expires.
     end_single_sign_on(state, &mut jar);
     Ok(describe(state, &principal, &rights, SignIn::Cookie, None).headers(jar.into_headers()))
@@ -93,7 +94,7 @@ fn describe(
 ) -> Reply {
     let settings = &state.settings;
     let is_read_only = settings.dashboard.mode == DashboardMode::ReadOnly;
-    let permission = |access: Access, changes: Changes| {
+    let permission = |action: Action, changes: Changes| {
         let reason = match changes {
             Changes::Tasks | Changes::Cluster if is_read_only => {
                 Some("the dashboard of this node is read-only (ui)".into())
@@ -102,17 +103,16 @@ fn describe(
                 Some("this node accepts no cluster actions (readOnly); use another node".into())
             }
             // Such a token is unknown to the provider of producers, which would call it invalid.
-            _ if principal.tenant.is_empty() && (access == Access::Any || matches!(changes, Changes::Tasks)) => {
-                Some(no_tenant(principal).detail)
-            }
-            _ => rights.refusal(access),
+            _ if principal.tenant.is_empty() && action.is_of_tenant() => Some(principal.no_tenant().detail),
+            _ => rights.refusal(action),
         };
         Permission { allowed: reason.is_none(), reason }
     };
     let me = Me {
         subject: principal.subject.to_string(),
         tenant_id: principal.tenant.to_string(),
-        cluster_role: principal.cluster_role.map(|role| role.name()),
+        tenants: principal.choice_of_tenants().into_iter().map(str::to_owned).collect(),
+        cluster_role: principal.cluster_role().map(|role| role.name()),
         sign_in,
         sso,
         node: state.node().identity().node.clone(),
@@ -121,17 +121,14 @@ fn describe(
         ui: if is_read_only { Mode::ReadOnly } else { Mode::Full },
         public_url: settings.node.url.clone(),
         permissions: Permissions {
-            view: permission(Access::Any, Changes::Nothing),
-            view_payloads: match principal.check_reads_payloads() {
-                Ok(()) => permission(Access::Any, Changes::Nothing),
-                Err(problem) => Permission { allowed: false, reason: Some(problem.detail) },
-            },
-            produce: permission(Access::Producer, Changes::Tasks),
-            operate: permission(Access::Admin, Changes::Tasks),
-            delete: permission(Access::Admin, Changes::Tasks),
-            cluster_view: permission(Access::Viewer, Changes::Nothing),
-            cluster_operate: permission(Access::Operator, Changes::Cluster),
-            cluster_admin: permission(Access::ClusterAdmin, Changes::Cluster),
+            view: permission(Action::List, Changes::Nothing),
+            view_payloads: permission(Action::ReadPayloads, Changes::Nothing),
+            produce: permission(Action::Manage, Changes::Tasks),
+            operate: permission(Action::Administer, Changes::Tasks),
+            delete: permission(Action::Administer, Changes::Tasks),
+            cluster_view: permission(Action::ViewCluster, Changes::Nothing),
+            cluster_operate: permission(Action::Operate, Changes::Cluster),
+            cluster_admin: permission(Action::AdministerCluster, Changes::Cluster),
         },
     };
     Reply::of(200, &me).headers([(CACHE_CONTROL, HeaderValue::from_static("no-store"))])

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use api::v1::dashboard::session::{SsoOffer, SsoRedirect, SsoSession};
 use api::v1::{NoBody, SsoFinishBody, SsoStartBody};
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use config::settings::{SsoSettings, SsoToken};
 use hyper::Method;
 use service::checks::no_unknown_field;
@@ -20,29 +20,30 @@ use url::form_urlencoded;
 
 use crate::call::Call;
 use crate::cookies::{Cookie, Jar};
-use crate::credentials::{Rights, check_is_dashboard};
+use crate::credentials::check_is_dashboard;
 use crate::dashboard::files::check_has_dashboard;
 use crate::oidc::attempt::{Attempt, random};
 use crate::oidc::claims::Claims;
 use crate::oidc::provider::{Provider, Refusal, Tokens};
 use crate::reply::Reply;
+use crate::rights::Rights;
 use crate::route::{ResponseBody, Route, ready};
 use crate::state::HttpState;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/ui/sso", Access::Open, |ctx, _, _| ready(offer(&ctx.state)))
+        Route::new(Method::GET, "/ui/sso", Action::Open, |ctx, _, _| ready(offer(&ctx.state)))
             .named("getSso", "Read whether the dashboard offers single sign-on")
             .returns::<SsoOffer>(200),
-        Route::new(Method::POST, "/ui/sso/start", Access::Open, |ctx, call, _| Box::pin(start(&ctx.state, call)))
+        Route::new(Method::POST, "/ui/sso/start", Action::Open, |ctx, call, _| Box::pin(start(&ctx.state, call)))
             .named("startSso", "Start a single sign-on to the dashboard")
             .may_take::<SsoStartBody<'_>>()
             .returns::<SsoRedirect>(200),
-        Route::new(Method::POST, "/ui/sso/finish", Access::Open, |ctx, call, _| Box::pin(finish(&ctx.state, call)))
+        Route::new(Method::POST, "/ui/sso/finish", Action::Open, |ctx, call, _| Box::pin(finish(&ctx.state, call)))
             .named("finishSso", "Finish a single sign-on with the identity provider's answer")
             .takes::<SsoFinishBody<'_>>()
             .responds(204, ResponseBody::Nothing),
-        Route::new(Method::POST, "/ui/sso/refresh", Access::Open, |ctx, call, _| Box::pin(refresh(&ctx.state, call)))
+        Route::new(Method::POST, "/ui/sso/refresh", Action::Open, |ctx, call, _| Box::pin(refresh(&ctx.state, call)))
             .named("refreshSso", "Renew the token of a single sign-on")
             .may_take::<NoBody<'_>>()
             .responds(204, ResponseBody::Nothing),
@@ -95,7 +96,7 @@ async fn finish(state: &HttpState, call: &Call) -> ApiResult<Reply> {
     }
     let token = &store(&provider.settings, &tokens, &mut jar)?;
     let rights = Rights::of_token(&state.auth, token, call.from);
-    let principal = state.auth.authenticate(Access::Any, &rights.credentials()).await;
+    let principal = state.auth.authenticate(Action::ViewStatus, &rights.credentials()).await;
     let claims = Claims::of_session(&provider.settings, token);
     // An access token can lack the name that the ID token has.
     let name = if provider.settings.token == SsoToken::Id { claims.name() } else { user.name() };
@@ -117,7 +118,7 @@ async fn refresh(state: &HttpState, call: &Call) -> ApiResult<Reply> {
     let before = Claims::of(&current);
     let is_due = before.as_ref().is_none_or(|claims| claims.renew_in_ms(observe::clock::now()) == Some(0));
     // Another tab has renewed the token already.
-    if !is_due && Rights::of_token(&state.auth, &current, call.from).refusal(Access::Any).is_none() {
+    if !is_due && Rights::of_token(&state.auth, &current, call.from).refusal(Action::ViewStatus).is_none() {
         return Ok(Reply::empty(204));
     }
     let tokens = provider.discover().await?.refresh(&refresh_token).await?;

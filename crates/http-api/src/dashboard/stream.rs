@@ -1,12 +1,13 @@
 //! `GET /stream`: what a dashboard shows, as server-sent events.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use api::v1::dashboard::overview::Health;
 use api::v1::dashboard::stream::{Bye, Columns, Hello, OtherNode, QueueRow, QueueRows, Samples, TaskChange};
 use api::v1::resources::Operation;
 use api::{ApiResult, Code, Problem, json};
-use auth::Access;
+use auth::{Action, Principal};
 use cluster::http::{EventView, Form, KEEP_ALIVE, event_json};
 use cluster::view::BUILD;
 use config::settings::Names;
@@ -15,13 +16,12 @@ use hyper::header::{HeaderName, HeaderValue};
 use observe::live::series::COLUMNS;
 use serde::Serialize;
 use service::filter::{bad, unknown_parameter};
-use service::overview::{Overviews, StreamRequest, Subscription, Topic, Update};
+use service::overview::{Overviews, StreamRequest, Subscription, Topic, Update, check_totals};
 use service::shards::Node;
 use service::wire;
 use tokio::time::timeout;
 
 use crate::call::Call;
-use crate::credentials::{NO_TENANT, Rights};
 use crate::open_dashboards::Permit;
 use crate::queues::list::read_selection;
 use crate::reads::is_reading;
@@ -38,7 +38,7 @@ const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/stream", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/stream", Action::ViewStatus, |ctx, call, _| {
             Box::pin(stream(&ctx.service.overviews, &ctx.state, call))
         })
         .named("streamDashboard", "Stream what a dashboard shows")
@@ -58,7 +58,7 @@ pub(crate) fn routes() -> Vec<Route> {
 
 async fn stream(overviews: &Overviews, state: &HttpState, call: &Call) -> ApiResult<Reply> {
     let mut request = read_request(call, state.settings.limits.names)?;
-    let refused = remove_refused(&mut request.topics, state, call);
+    let refused = remove_refused(&mut request.topics, &call.principal);
     let topics = request.topics.iter().map(|topic| topic.name()).collect();
     let subscription = overviews.subscribe(&call.principal, request).await?;
     let permit = state.open_dashboards.open(format!("{}/{}", call.principal.tenant, call.principal.subject))?;
@@ -73,9 +73,10 @@ async fn stream(overviews: &Overviews, state: &HttpState, call: &Call) -> ApiRes
         refused,
         columns: Columns { sample: &COLUMNS, rows: QueueRow::COLUMNS },
     };
-    let stream = DashboardStream { hello: Some(hello), subscription, node: node.clone(), _permit: permit };
+    let principal = call.principal.clone();
+    let stream = DashboardStream { hello: Some(hello), subscription, principal, node: node.clone(), _permit: permit };
     // Some proxies collect a response unless it asks them not to.
-    Ok(state.streams.dashboard(stream)?.headers([(X_ACCEL_BUFFERING, HeaderValue::from_static("no"))]))
+    Ok(state.streams.dashboard(call, stream)?.headers([(X_ACCEL_BUFFERING, HeaderValue::from_static("no"))]))
 }
 
 fn read_request(call: &Call, names: Names) -> ApiResult<StreamRequest> {
@@ -120,17 +121,17 @@ fn read_request(call: &Call, names: Names) -> ApiResult<StreamRequest> {
 }
 
 /// Removes the topics that the token does not permit. Returns their names, with the reasons.
-fn remove_refused(topics: &mut BTreeSet<Topic>, state: &HttpState, call: &Call) -> Vec<(&'static str, String)> {
-    let rights = Rights::of(state, call);
+fn remove_refused(topics: &mut BTreeSet<Topic>, principal: &Principal) -> Vec<(&'static str, String)> {
     let mut refused = Vec::new();
     topics.retain(|topic| {
-        let reason = match topic {
-            Topic::Rows | Topic::Task | Topic::Operation if call.principal.tenant.is_empty() => Some(NO_TENANT.into()),
-            Topic::Cluster => rights.refusal(Access::Viewer),
-            Topic::Operation => rights.refusal(Access::Admin),
-            Topic::Sample | Topic::Rows | Topic::Task | Topic::Alarm => rights.refusal(Access::Any),
+        let checked = match topic {
+            Topic::Sample | Topic::Alarm => check_totals(principal),
+            Topic::Rows => principal.check(Action::List),
+            Topic::Task => principal.check(Action::ReadTask),
+            Topic::Operation => principal.check(Action::Inspect),
+            Topic::Cluster => principal.check(Action::ViewCluster),
         };
-        reason.map(|reason| refused.push((topic.name(), reason))).is_none()
+        checked.map_err(|problem| refused.push((topic.name(), problem.detail))).is_ok()
     });
     refused
 }
@@ -140,6 +141,7 @@ struct DashboardStream {
     /// The first event, until it is sent.
     hello: Option<Hello>,
     subscription: Subscription,
+    principal: Arc<Principal>,
     node: Node,
     _permit: Permit,
 }
@@ -164,7 +166,7 @@ impl Source for DashboardStream {
             Update::Task(found) => {
                 let change = TaskChange {
                     position: found.as_ref().map(|(position, _)| position.to_string()),
-                    task: found.as_ref().map(|(_, task)| wire::listed(task, None)),
+                    task: found.as_ref().map(|(_, task)| wire::visible_to(&self.principal, wire::listed(task, None))),
                 };
                 event("", Topic::Task.name(), &change)
             }

@@ -3,8 +3,8 @@
 use api::v1::resources::{Batch, BatchPage, BatchResultPage, BatchTaskPage};
 use api::v1::{AddTasksBody, BatchBody, ChildrenBody, NoBody};
 use api::{ApiResult, Code};
+use auth::Action;
 use auth::rate_limits::Quota;
-use auth::{Access, scope};
 use hyper::Method;
 use queue::batches::listing::BatchFilter;
 use service::batches::{Batches, Submission, add_condition};
@@ -22,55 +22,58 @@ use crate::tasks::lease::lease_of;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/batches", Access::Producer, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/batches", Action::Manage, |ctx, call, _| {
             Box::pin(create(&ctx.service.batches, &ctx.service.creating, call))
         })
         .named("createBatch", "Create a batch of tasks")
+        .large_body()
         .quota(Quota::CreateTask)
         .takes::<BatchBody<'_>>()
         .returns::<Batch>(201),
-        Route::new(Method::GET, "/v1/codeq/batches", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/batches", Action::List, |ctx, call, _| {
             Box::pin(list(&ctx.service.batches, call))
         })
         .named("listBatches", "List and search batches")
         .query(&["batchFilter", "page", "read"])
         .returns::<BatchPage>(200),
-        Route::new(Method::GET, "/v1/codeq/batches/{id}", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/batches/{id}", Action::Read, |ctx, call, id| {
             Box::pin(get(&ctx.service.batches, call, id))
         })
         .named("getBatch", "Read a batch")
         .query(&["read"])
         .returns::<Batch>(200),
-        Route::new(Method::GET, "/v1/codeq/batches/{id}/tasks", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/batches/{id}/tasks", Action::Read, |ctx, call, id| {
             Box::pin(list_tasks(&ctx.service.batches, call, id))
         })
         .named("listBatchTasks", "List the tasks of a batch")
         .query(&["page", "read"])
         .returns::<BatchTaskPage>(200),
-        Route::new(Method::GET, "/v1/codeq/batches/{id}/results", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/batches/{id}/results", Action::Read, |ctx, call, id| {
             Box::pin(list_results(&ctx.service.batches, call, id))
         })
         .named("listBatchResults", "List the results of the tasks of a batch")
-        .shows_payloads()
         .query(&["page", "read"])
         .returns::<BatchResultPage>(200),
-        Route::new(Method::POST, "/v1/codeq/batches/{id}/tasks", Access::Producer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/tasks", Action::Manage, |ctx, call, id| {
             Box::pin(add(&ctx.service.batches, &ctx.service.creating, call, id))
         })
         .named("addBatchTasks", "Add tasks to an open batch, or seal it")
+        .large_body()
         .quota(Quota::CreateTask)
         .takes::<AddTasksBody<'_>>()
         .returns::<Batch>(200),
-        Route::new(Method::POST, "/v1/codeq/batches/{id}/cancel", Access::Producer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/cancel", Action::Manage, |ctx, call, id| {
             Box::pin(cancel(&ctx.service.batches, call, id))
         })
         .named("cancelBatch", "Cancel a batch with its tasks")
+        .audited("batch")
         .may_take::<NoBody<'_>>()
         .returns::<Batch>(200),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/children", Access::Worker(scope::RESULT), |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/children", Action::Complete, |ctx, call, id| {
             Box::pin(add_children(ctx, call, id))
         })
         .named("addChildren", "Add tasks or a child batch to the batch of a claimed task")
+        .large_body()
         .quota(Quota::CreateTask)
         .takes::<ChildrenBody<'_>>()
         .returns::<Batch>(200),
@@ -97,12 +100,12 @@ async fn add_children(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> 
     no_unknown_field(body.unknown.as_deref())?;
     check_parameters(call)?;
     let lease = lease_of(&service.reporting, call, id, body.lease_token.as_deref())?;
-    let task = service.reporting.leased_task(&call.principal.tenant, lease).await?;
+    let task = service.reporting.leased_task(&call.principal, lease).await?;
     let trace = trace_context(&service.creating, call);
     let added = service.batches.add_children(call.caller(), &task, &body, &trace).await;
     if added.as_ref().is_err_and(|problem| matches!(problem.code, Code::BatchNotFound | Code::Overloaded)) {
         // The cause can be that the task has ended meanwhile.
-        service.reporting.leased_task(&call.principal.tenant, lease).await?;
+        service.reporting.leased_task(&call.principal, lease).await?;
     }
     let (position, batch) = added?;
     Ok(Reply::of(200, &batch).at(position))

@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::resources::{CancelMany, Operation, OperationPage, PurgeDead, PurgeQueue, RedriveMany};
-use auth::Access;
+use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use queue::bulk::{BulkKind, BulkState};
@@ -19,62 +19,69 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/cancel", Access::Admin, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/cancel", Action::Administer, |ctx, call, _| {
             Box::pin(start(ctx, call, BulkKind::Cancel, None))
         })
         .named("cancelTasks", "Cancel many tasks")
+        .audited("tasks")
         .quota(Quota::BulkOperation)
         .takes::<CancelMany<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/dlq/redrive", Access::Admin, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/dlq/redrive", Action::Administer, |ctx, call, _| {
             Box::pin(start(ctx, call, BulkKind::DeadRedrive, None))
         })
         .named("redriveDeadLetters", "Redrive many dead letters")
+        .audited("dead letters")
         .quota(Quota::BulkOperation)
         .may_take::<RedriveMany<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/batches/{id}/redrive", Access::Admin, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/redrive", Action::Administer, |ctx, call, id| {
             Box::pin(redrive_batch(ctx, call, id))
         })
         .named("redriveBatch", "Redrive the dead and failed tasks of a batch and of its child batches")
+        .audited("batch")
         .quota(Quota::BulkOperation)
         .may_take::<RedriveMany<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/dlq/purge", Access::Admin, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/dlq/purge", Action::Administer, |ctx, call, _| {
             Box::pin(start(ctx, call, BulkKind::DeadPurge, None))
         })
         .named("purgeDeadLetters", "Delete many dead letters")
+        .audited("dead letters")
         .quota(Quota::BulkOperation)
         .takes::<PurgeDead<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::POST, "/v1/codeq/queues/{command}/purge", Access::Admin, |ctx, call, command| {
+        Route::new(Method::POST, "/v1/codeq/queues/{command}/purge", Action::Administer, |ctx, call, command| {
             Box::pin(start(ctx, call, BulkKind::QueuePurge, Some(command)))
         })
         .named("purgeQueue", "Delete the waiting tasks of a queue")
+        .audited("queue")
         .quota(Quota::BulkOperation)
         .takes::<PurgeQueue<'_>>()
         .returns::<Operation>(202),
-        Route::new(Method::GET, "/v1/codeq/operations", Access::Admin, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/operations", Action::Inspect, |ctx, call, _| {
             Box::pin(list(&ctx.service.bulk, call))
         })
         .named("listOperations", "List operations on many tasks")
         .query(&["operationKind", "operationState", "page", "read"])
         .returns::<OperationPage>(200),
-        Route::new(Method::GET, "/v1/codeq/operations/{id}", Access::Admin, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/operations/{id}", Action::Inspect, |ctx, call, id| {
             Box::pin(get(&ctx.service.bulk, call, id))
         })
         .named("getOperation", "Read an operation")
         .query(&["read"])
         .returns::<Operation>(200),
-        Route::new(Method::POST, "/v1/codeq/operations/{id}/stop", Access::Admin, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/operations/{id}/stop", Action::Administer, |ctx, call, id| {
             Box::pin(set_state(&ctx.service.bulk, &ctx.redirects, call, id, BulkState::Stopped))
         })
         .named("stopOperation", "Stop an operation")
+        .audited("operation")
         .returns::<Operation>(200),
-        Route::new(Method::POST, "/v1/codeq/operations/{id}/resume", Access::Admin, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/operations/{id}/resume", Action::Administer, |ctx, call, id| {
             Box::pin(set_state(&ctx.service.bulk, &ctx.redirects, call, id, BulkState::Running))
         })
         .named("resumeOperation", "Resume an operation")
+        .audited("operation")
         .returns::<Operation>(200),
     ]
 }
@@ -91,7 +98,9 @@ async fn redrive_batch(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply>
 
 async fn run(ctx: &Context, call: &Call, new: NewOperation<'_>) -> ApiResult<Reply> {
     ctx.redirects.check(call, new.shards.iter().copied())?;
+    let summary = new.summary();
     let (positions, operation) = ctx.service.bulk.start(call.caller(), new).await?;
+    call.object.get_or_init(|| format!("{summary}, operation {}", operation.operation_id));
     let prefix = ctx.state.site.prefix(&call.head.headers, call.from);
     let path = format!("{prefix}/v1/codeq/operations/{}", operation.operation_id);
     Ok(Reply::of(202, &operation).at_all(positions).location(path))

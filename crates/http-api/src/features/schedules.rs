@@ -4,7 +4,7 @@ use api::ApiResult;
 use api::v1::resources::{Schedule, SchedulePage};
 use api::v1::task::Task;
 use api::v1::{NoBody, ScheduleBody};
-use auth::Access;
+use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use service::checks::no_unknown_field;
@@ -26,46 +26,51 @@ const RUN: &str = "/v1/codeq/schedules/{command}/{name}/run";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/schedules", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/schedules", Action::List, |ctx, call, _| {
             Box::pin(list(&ctx.service.schedules, call))
         })
         .named("listSchedules", "List schedules")
         .query(&["oneCommand", "page", "read"])
         .returns::<SchedulePage>(200),
-        Route::new(Method::GET, SCHEDULE, Access::Any, |ctx, call, path| {
+        Route::new(Method::GET, SCHEDULE, Action::Read, |ctx, call, path| {
             Box::pin(get(&ctx.service.schedules, call, path))
         })
         .named("getSchedule", "Read a schedule")
         .query(&["read"])
         .returns::<Schedule>(200),
-        Route::new(Method::PUT, SCHEDULE, Access::Producer, |ctx, call, path| {
+        Route::new(Method::PUT, SCHEDULE, Action::Manage, |ctx, call, path| {
             Box::pin(put(&ctx.service.schedules, &ctx.redirects, call, path))
         })
         .named("putSchedule", "Create or replace a schedule")
+        .audited("schedule")
         .takes::<ScheduleBody<'_>>()
         .returns::<Schedule>(200)
         .returns::<Schedule>(201),
-        Route::new(Method::DELETE, SCHEDULE, Access::Producer, |ctx, call, path| {
+        Route::new(Method::DELETE, SCHEDULE, Action::Manage, |ctx, call, path| {
             Box::pin(delete(&ctx.service.schedules, &ctx.redirects, call, path))
         })
         .named("deleteSchedule", "Delete a schedule")
+        .audited("schedule")
         .responds(204, ResponseBody::Nothing),
-        Route::new(Method::POST, PAUSE, Access::Producer, |ctx, call, path| {
+        Route::new(Method::POST, PAUSE, Action::Manage, |ctx, call, path| {
             Box::pin(set_paused(&ctx.service.schedules, &ctx.redirects, call, path, true))
         })
         .named("pauseSchedule", "Pause a schedule")
+        .audited("schedule")
         .may_take::<NoBody<'_>>()
         .returns::<Schedule>(200),
-        Route::new(Method::POST, RESUME, Access::Producer, |ctx, call, path| {
+        Route::new(Method::POST, RESUME, Action::Manage, |ctx, call, path| {
             Box::pin(set_paused(&ctx.service.schedules, &ctx.redirects, call, path, false))
         })
         .named("resumeSchedule", "Resume a schedule")
+        .audited("schedule")
         .may_take::<NoBody<'_>>()
         .returns::<Schedule>(200),
-        Route::new(Method::POST, RUN, Access::Producer, |ctx, call, path| {
+        Route::new(Method::POST, RUN, Action::Manage, |ctx, call, path| {
             Box::pin(run(&ctx.service.schedules, &ctx.service.creating, &ctx.redirects, call, path))
         })
         .named("runSchedule", "Create a task of a schedule now")
+        .audited("schedule")
         .quota(Quota::CreateTask)
         .may_take::<NoBody<'_>>()
         .returns::<Task<'_>>(202),

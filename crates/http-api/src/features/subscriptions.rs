@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::resources::{self, Subscribed};
 use api::v1::{RenewBody, SubscribeBody};
-use auth::{Access, scope};
+use auth::Action;
 use hyper::Method;
 use service::subscriptions::{SubscriptionChange, Subscriptions};
 
@@ -13,29 +13,30 @@ use crate::redirect::Redirects;
 use crate::reply::Reply;
 use crate::route::{ResponseBody, Route};
 
-const SUBSCRIBER: Access = Access::Worker(scope::SUBSCRIBE);
-
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/workers/subscriptions", SUBSCRIBER, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/workers/subscriptions", Action::Subscribe, |ctx, call, _| {
             Box::pin(add(&ctx.service.subscriptions, &ctx.redirects, call))
         })
         .named("createSubscription", "Subscribe to queues")
         .takes::<SubscribeBody<'_>>()
         .returns::<Subscribed>(200),
-        Route::new(Method::POST, "/v1/codeq/workers/subscriptions/{id}/heartbeat", SUBSCRIBER, |ctx, call, id| {
-            Box::pin(renew(&ctx.service.subscriptions, &ctx.redirects, call, id))
-        })
+        Route::new(
+            Method::POST,
+            "/v1/codeq/workers/subscriptions/{id}/heartbeat",
+            Action::Subscribe,
+            |ctx, call, id| Box::pin(renew(&ctx.service.subscriptions, &ctx.redirects, call, id)),
+        )
         .named("extendSubscription", "Extend a subscription")
         .may_take::<RenewBody<'_>>()
         .returns::<Subscribed>(200),
-        Route::new(Method::GET, "/v1/codeq/workers/subscriptions", SUBSCRIBER, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/workers/subscriptions", Action::Subscribe, |ctx, call, _| {
             Box::pin(list(&ctx.service.subscriptions, call))
         })
         .named("listSubscriptions", "List subscriptions")
         .query(&["read"])
         .returns::<resources::Subscriptions>(200),
-        Route::new(Method::DELETE, "/v1/codeq/workers/subscriptions/{id}", SUBSCRIBER, |ctx, call, id| {
+        Route::new(Method::DELETE, "/v1/codeq/workers/subscriptions/{id}", Action::Subscribe, |ctx, call, id| {
             Box::pin(delete(&ctx.service.subscriptions, &ctx.redirects, call, id))
         })
         .named("deleteSubscription", "Delete a subscription")

@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::NoBody;
 use api::v1::resources::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::callbacks::{CallbackFilter, Callbacks};
 
@@ -14,29 +14,32 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/redeliver", Access::Admin, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/redeliver", Action::Administer, |ctx, call, id| {
             Box::pin(redeliver(&ctx.service.callbacks, call, id))
         })
         .named("redeliverResult", "Send the result of an ended task to its webhook again")
+        .audited("task")
         .may_take::<NoBody<'_>>()
         .returns::<Callback>(202),
-        Route::new(Method::GET, "/v1/codeq/webhooks", Access::Admin, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/webhooks", Action::Inspect, |ctx, call, _| {
             Box::pin(list(&ctx.service.callbacks, call))
         })
         .named("listCallbacks", "List results that wait for their webhook, or have failed")
         .query(&["webhookState", "page", "read"])
         .returns::<CallbackPage>(200),
-        Route::new(Method::POST, "/v1/codeq/webhooks/redeliver", Access::Admin, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/webhooks/redeliver", Action::Administer, |ctx, call, _| {
             Box::pin(redeliver_many(&ctx.service.callbacks, call))
         })
         .named("redeliverResults", "Send the failed or waiting results that match a filter again")
+        .audited("webhooks")
         .may_take::<RedeliverBody<'_>>()
         .returns::<Redelivered>(200),
         // Not a GET, which the read-only roles could use.
-        Route::new(Method::POST, "/v1/codeq/webhooks/secret", Access::Admin, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/webhooks/secret", Action::Administer, |ctx, call, _| {
             Box::pin(async move { secret(&ctx.service.callbacks, call) })
         })
         .named("revealWebhookSecret", "Show the secret that signs the webhooks of the tenant")
+        .audited("webhook secret")
         .may_take::<NoBody<'_>>()
         .returns::<WebhookSecret>(200),
     ]

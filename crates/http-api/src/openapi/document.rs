@@ -1,13 +1,13 @@
 //! Describes each route as an operation.
 
 use api::problem::ProblemBody;
-use auth::Access;
+use auth::Action;
 use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
 
 use crate::openapi::parameters;
 use crate::openapi::schemas::Schemas;
-use crate::route::{RequestBody, ResponseBody, Route, Schema, schema};
+use crate::route::{RequestBody, ResponseBody, Route, SMALL_BODY_BYTES_MAX, Schema, schema};
 
 /// An OpenAPI 3.1 document.
 #[derive(JsonSchema)]
@@ -59,7 +59,7 @@ fn tag_of(path: &str) -> &str {
 }
 
 fn operation(route: &Route, schemas: &mut Schemas) -> Value {
-    let (rights, security) = access(route.access);
+    let (rights, security) = access(route.action);
     let mut operation = json!({
         "operationId": route.id,
         "summary": route.summary,
@@ -68,6 +68,9 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
         "security": security,
         "responses": responses(route, schemas),
     });
+    if route.audited.is_some() {
+        operation["x-audited"] = true.into();
+    }
     let parameters = parameters::of(route);
     if !parameters.is_empty() {
         operation["parameters"] = parameters.into();
@@ -79,25 +82,34 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
         RequestBody::Archive => (true, json!({"application/x-tar": {}})),
     };
     operation["requestBody"] = json!({"required": required, "content": content});
+    if !matches!(route.body, RequestBody::Archive) {
+        let limit = if route.has_large_body { json!("limits.maxBodyBytes") } else { json!(SMALL_BODY_BYTES_MAX) };
+        operation["requestBody"]["x-max-bytes"] = limit;
+    }
     operation
 }
 
 /// Returns the rights that a route requires: as a sentence, and as its security requirements.
-fn access(access: Access) -> (String, Value) {
-    let rights = match access {
-        Access::Open => return ("No token needed.".into(), json!([])),
-        Access::Metrics => {
+fn access(action: Action) -> (String, Value) {
+    let rights = match action {
+        Action::Open => return ("No token needed.".into(), json!([])),
+        Action::Metrics | Action::AllMetrics => {
             return ("No token needed, unless `metrics.requireToken` is set.".into(), json!([{}, {"token": []}]));
         }
-        Access::Any => "Any token of the tenant.",
-        Access::Producer => "Producer token.",
-        Access::WorkerStream => "Worker token.",
-        Access::Worker(scope) => &format!("Worker token with scope `{scope}`."),
-        Access::Admin | Access::AdminRead => "Administrator of the tenant.",
-        Access::Join => "Cluster role `join` or `operator`.",
-        Access::Viewer => "Cluster role `viewer`.",
-        Access::Operator => "Cluster role `operator`.",
-        Access::ClusterAdmin => "Cluster role `admin`.",
+        Action::Identify | Action::ViewStatus => "Any token of the tenant.",
+        Action::ReadTask | Action::Read | Action::List => "Any token of the tenant, for its queues.",
+        Action::ReadPayloads => "Any token of the tenant but an observer's, for its queues.",
+        Action::Create | Action::Manage => "Producer token.",
+        Action::Work => "Worker token.",
+        Action::Claim | Action::Extend | Action::Release | Action::Nack | Action::Complete | Action::Subscribe => {
+            &format!("Worker token with scope `{}`.", action.scope().unwrap_or_default())
+        }
+        Action::Inspect => "Administrator, viewer or observer of the tenant.",
+        Action::Administer => "Administrator of the tenant.",
+        Action::Join => "Cluster role `join` or `operator`.",
+        Action::ViewCluster => "Cluster role `viewer`.",
+        Action::Operate => "Cluster role `operator`.",
+        Action::AdministerCluster => "Cluster role `admin`.",
     };
     (rights.into(), json!([{"token": []}]))
 }

@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::resources::{Queue, QueuePage};
 use api::v1::{NoBody, PauseBody};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use observe::live::queues::{List, Order};
 use service::checks::no_unknown_field;
@@ -18,34 +18,38 @@ use crate::route::{ResponseBody, Route};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/queues/{command}/pause", Access::Admin, |ctx, call, command| {
+        Route::new(Method::POST, "/v1/codeq/queues/{command}/pause", Action::Administer, |ctx, call, command| {
             Box::pin(pause(&ctx.service.queues, &ctx.redirects, call, command))
         })
         .named("pauseQueue", "Pause a queue")
+        .audited("queue")
         .may_take::<PauseBody<'_>>()
         .returns::<Queue>(200),
-        Route::new(Method::POST, "/v1/codeq/queues/{command}/resume", Access::Admin, |ctx, call, command| {
+        Route::new(Method::POST, "/v1/codeq/queues/{command}/resume", Action::Administer, |ctx, call, command| {
             Box::pin(resume(&ctx.service.queues, &ctx.redirects, call, command))
         })
         .named("resumeQueue", "Resume a queue")
+        .audited("queue")
         .may_take::<NoBody<'_>>()
         .returns::<Queue>(200),
-        Route::new(Method::GET, "/v1/codeq/queues", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/queues", Action::List, |ctx, call, _| {
             Box::pin(list(&ctx.service.queues, call))
         })
         .named("listQueues", "List queues")
+        .of_all_tenants()
         .query(&["prefix", "nonEmpty", "paused", "queueOrder", "queueInclude", "page", "read"])
         .returns::<QueuePage>(200),
-        Route::new(Method::GET, "/v1/codeq/queues/{command}", Access::Any, |ctx, call, command| {
+        Route::new(Method::GET, "/v1/codeq/queues/{command}", Action::Read, |ctx, call, command| {
             Box::pin(get(&ctx.service.queues, call, command))
         })
         .named("getQueue", "Read a queue")
         .query(&["queueInclude", "read"])
         .returns::<Queue>(200),
-        Route::new(Method::DELETE, "/v1/codeq/queues/{command}", Access::Admin, |ctx, call, command| {
+        Route::new(Method::DELETE, "/v1/codeq/queues/{command}", Action::Administer, |ctx, call, command| {
             Box::pin(delete(&ctx.service.queues, &ctx.redirects, call, command))
         })
         .named("deleteQueue", "Delete an empty queue")
+        .audited("queue")
         .responds(204, ResponseBody::Nothing),
     ]
 }

@@ -3,7 +3,7 @@
 use api::v1::Topic;
 use api::v1::resources::{NewTopicPolicy, TopicChanges, TopicPage};
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use base::Position;
 use hyper::Method;
 use service::filter::unknown_parameter;
@@ -20,38 +20,41 @@ const TOPIC: &str = "/v1/codeq/admin/topics/{command}";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/admin/topics", Access::Admin, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/admin/topics", Action::Inspect, |ctx, call, _| {
             Box::pin(list(&ctx.service.queues.policies, call))
         })
         .named("listTopics", "List the policies of queues")
         .query(&["prefix", "page", "read"])
         .returns::<TopicPage>(200),
-        Route::new(Method::GET, TOPIC, Access::Admin, |ctx, call, command| {
+        Route::new(Method::GET, TOPIC, Action::Inspect, |ctx, call, command| {
             Box::pin(get(&ctx.service.queues.policies, call, command))
         })
         .named("getTopic", "Read the policy of a queue")
         .query(&["read"])
         .returns::<Topic>(200),
-        Route::new(Method::PUT, TOPIC, Access::Admin, |ctx, call, command| {
+        Route::new(Method::PUT, TOPIC, Action::Administer, |ctx, call, command| {
             Box::pin(put(&ctx.service.queues.policies, &ctx.redirects, call, command))
         })
         .named("putTopic", "Set the policy of a queue")
+        .audited("policy")
         .query(&["ifMatch"])
         .takes::<NewTopicPolicy>()
         .returns::<Topic>(200)
         .returns::<Topic>(201),
-        Route::new(Method::PATCH, TOPIC, Access::Admin, |ctx, call, command| {
+        Route::new(Method::PATCH, TOPIC, Action::Administer, |ctx, call, command| {
             Box::pin(patch(&ctx.service.queues.policies, &ctx.redirects, call, command))
         })
         .named("patchTopic", "Change fields of the policy of a queue")
+        .audited("policy")
         .query(&["ifMatch"])
         .takes::<TopicChanges>()
         .returns::<Topic>(200)
         .returns::<Topic>(201),
-        Route::new(Method::DELETE, TOPIC, Access::Admin, |ctx, call, command| {
+        Route::new(Method::DELETE, TOPIC, Action::Administer, |ctx, call, command| {
             Box::pin(delete(&ctx.service.queues.policies, &ctx.redirects, call, command))
         })
         .named("deleteTopic", "Delete the policy of a queue")
+        .audited("policy")
         .query(&["deletionPolicy", "ifMatch"])
         .responds(204, ResponseBody::Nothing),
     ]

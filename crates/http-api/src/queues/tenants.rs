@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::{QuotaUsage, TenantLimits, TenantQuota};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::queues::{Quotas, Tenants};
 
@@ -14,28 +14,30 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/tenants/{tenant}", Access::Viewer, |ctx, call, tenant| {
+        Route::new(Method::GET, "/v1/codeq/tenants/{tenant}", Action::ViewCluster, |ctx, call, tenant| {
             Box::pin(get(&ctx.service.queues.tenants, call, tenant))
         })
         .named("getTenantLimits", "Read the limits of a tenant")
         .query(&["read"])
         .returns::<TenantLimits>(200),
-        Route::new(Method::PUT, "/v1/codeq/tenants/{tenant}", Access::Operator, |ctx, call, tenant| {
+        Route::new(Method::PUT, "/v1/codeq/tenants/{tenant}", Action::Operate, |ctx, call, tenant| {
             Box::pin(put(&ctx.service.queues.tenants, &ctx.redirects, call, tenant))
         })
         .named("putTenantLimits", "Limit the running tasks of a tenant")
+        .audited("tenant")
         .takes::<TenantLimits>()
         .returns::<TenantLimits>(200),
-        Route::new(Method::GET, "/v1/codeq/tenants/{tenant}/quota", Access::Viewer, |ctx, call, tenant| {
+        Route::new(Method::GET, "/v1/codeq/tenants/{tenant}/quota", Action::ViewCluster, |ctx, call, tenant| {
             Box::pin(get_quota(&ctx.service.queues.quotas, call, tenant))
         })
         .named("getTenantQuota", "Read the quota of a tenant and its usage")
         .query(&["read"])
         .returns::<QuotaUsage>(200),
-        Route::new(Method::PUT, "/v1/codeq/tenants/{tenant}/quota", Access::Operator, |ctx, call, tenant| {
+        Route::new(Method::PUT, "/v1/codeq/tenants/{tenant}/quota", Action::Operate, |ctx, call, tenant| {
             Box::pin(put_quota(&ctx.service.queues.quotas, &ctx.redirects, call, tenant))
         })
         .named("putTenantQuota", "Set the quota of a tenant, or with the name * the default for all")
+        .audited("tenant")
         .takes::<TenantQuota>()
         .returns::<TenantQuota>(200),
     ]

@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::NoBody;
 use api::v1::resources::{self, Setting, WorkerInstance, Workers};
-use auth::Access;
+use auth::Action;
 use config::settings::Settings;
 use hyper::Method;
 use service::filter::unknown_parameter;
@@ -17,19 +17,20 @@ use crate::route::{Route, ready};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/workers", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/workers", Action::Read, |ctx, call, _| {
             Box::pin(list(&ctx.service.queues.workers, call))
         })
         .named("listWorkers", "List workers")
         .query(&["oneCommand", "prefix", "page"])
         .returns::<Workers>(200),
-        Route::new(Method::POST, "/v1/codeq/workers/{instance}/drain", Access::Admin, |ctx, call, instance| {
+        Route::new(Method::POST, "/v1/codeq/workers/{instance}/drain", Action::Administer, |ctx, call, instance| {
             Box::pin(drain(&ctx.service.queues.workers, call, instance))
         })
         .named("drainWorker", "Drain the process of a worker")
+        .audited("worker")
         .may_take::<NoBody<'_>>()
         .returns::<WorkerInstance>(202),
-        Route::new(Method::GET, "/cluster/settings", Access::Viewer, |ctx, call, _| {
+        Route::new(Method::GET, "/cluster/settings", Action::ViewCluster, |ctx, call, _| {
             ready(settings(ctx.shards.node(), &ctx.state.settings, call))
         })
         .named("getSettings", "Read the settings of this node")

@@ -1,7 +1,7 @@
 //! The route that downloads an artifact.
 
 use api::ApiResult;
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::artifacts::BYTES;
 use service::tasks::{Download, Tasks};
@@ -13,11 +13,13 @@ use crate::route::{ResponseBody, Route};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/tasks/{id}/artifacts/{name*}", Access::Any, |ctx, call, parameter| {
-            Box::pin(get(&ctx.service.tasks, call, parameter))
-        })
+        Route::new(
+            Method::GET,
+            "/v1/codeq/tasks/{id}/artifacts/{name*}",
+            Action::ReadPayloads,
+            |ctx, call, parameter| Box::pin(get(&ctx.service.tasks, call, parameter)),
+        )
         .named("getArtifact", "Download an artifact of a result")
-        .shows_payloads()
         .query(&["read"])
         .responds(200, ResponseBody::Bytes)
         .responds(307, ResponseBody::Nothing),
@@ -34,5 +36,5 @@ async fn get(tasks: &Tasks, call: &Call, parameter: &str) -> ApiResult<Reply> {
             Reply::empty(307).location(format!("{}{path}", url.trim_end_matches('/')))
         }
     };
-    Ok(reply.at_all(found.positions).age(found.age))
+    Ok(reply.at_all(found.positions).age(found.age).within(&found.room))
 }

@@ -7,8 +7,8 @@ use api::v1::report::ClaimedTasks;
 use api::v1::task::Task;
 use api::v1::{ClaimBatchBody, ClaimBody};
 use api::{ApiResult, Code, Problem};
+use auth::Action;
 use auth::rate_limits::Quota;
-use auth::{Access, scope};
 use base::{Millis, Position};
 use hyper::Method;
 use observe::workers::Profile;
@@ -24,7 +24,7 @@ use crate::route::{ResponseBody, Route};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/claim", Access::Worker(scope::CLAIM), |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/claim", Action::Claim, |ctx, call, _| {
             Box::pin(claim_one(&ctx.service.claiming, &ctx.redirects, call))
         })
         .named("claimTask", "Claim a task")
@@ -33,7 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .may_take::<ClaimBody<'_>>()
         .returns::<Task<'_>>(200)
         .responds(204, ResponseBody::Nothing),
-        Route::new(Method::POST, "/v1/codeq/tasks/claim/batch", Access::Worker(scope::CLAIM), |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/claim/batch", Action::Claim, |ctx, call, _| {
             Box::pin(claim_several(&ctx.service.claiming, &ctx.redirects, call))
         })
         .named("claimTasks", "Claim several tasks")

@@ -4,7 +4,7 @@ use api::v1::report::{CreatedTask, CreatedTasks, Item};
 use api::v1::task::Task;
 use api::v1::{CreateBatchBody, CreateBody, Misplaced};
 use api::{ApiResult, Code, Problem};
-use auth::Access;
+use auth::Action;
 use auth::rate_limits::Quota;
 use base::Position;
 use hyper::Method;
@@ -27,17 +27,19 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks", Access::Producer, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks", Action::Create, |ctx, call, _| {
             Box::pin(create(&ctx.service.creating, &ctx.redirects, call))
         })
         .named("createTask", "Create a task")
+        .large_body()
         .quota(Quota::CreateTask)
         .takes::<CreateBody<'_>>()
         .returns::<Task<'_>>(202),
-        Route::new(Method::POST, "/v1/codeq/tasks/batch", Access::Producer, |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/batch", Action::Create, |ctx, call, _| {
             Box::pin(create_several(&ctx.service.creating, &ctx.redirects, call))
         })
         .named("createTasks", "Create several tasks")
+        .large_body()
         .quota(Quota::CreateTask)
         .takes::<CreateBatchBody<'_>>()
         .returns::<CreatedTasks<'_>>(200),
@@ -95,6 +97,8 @@ async fn create_several(creating: &Creating, redirects: &Redirects, call: &Call)
         creates.push(checked.as_ref().ok().cloned());
         match checked {
             Ok(create) => creations.push(creating.shard_of(&create), create),
+            // As in codeQ, a token that is bound to another queue creates none of the tasks.
+            Err(problem) if problem.code == Code::EventTypeNotAllowed => return Err(problem),
             Err(problem) => creations.refuse(problem.map_field(&format!("tasks[{index}]"))),
         }
     }

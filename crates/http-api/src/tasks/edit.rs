@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::task::Task;
 use api::v1::{CancelBody, EditBody, RedriveBody};
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::checks::no_unknown_field;
 use service::operations::Cancellation;
@@ -16,23 +16,28 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/cancel", Access::Producer, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/cancel", Action::Manage, |ctx, call, id| {
             Box::pin(cancel(&ctx.service.tasks, call, id))
         })
         .named("cancelTask", "Cancel a task")
+        .audited("task")
         .may_take::<CancelBody<'_>>()
         .returns::<Task<'_>>(200)
         .returns::<Task<'_>>(202),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/redrive", Access::Admin, |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/redrive", Action::Administer, |ctx, call, id| {
             Box::pin(redrive(&ctx.service.tasks, call, id))
         })
         .named("redriveTask", "Redrive an ended task")
+        .large_body()
+        .audited("task")
         .may_take::<RedriveBody<'_>>()
         .returns::<Task<'_>>(200),
-        Route::new(Method::PATCH, "/v1/codeq/tasks/{id}", Access::Producer, |ctx, call, id| {
+        Route::new(Method::PATCH, "/v1/codeq/tasks/{id}", Action::Manage, |ctx, call, id| {
             Box::pin(edit(&ctx.service.tasks, call, id))
         })
         .named("editTask", "Edit a waiting or dead task")
+        .large_body()
+        .audited("task")
         .takes::<EditBody<'_>>()
         .returns::<Task<'_>>(200),
     ]

@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::resources::{Gap, Operation, QueueEvent, TaskEnd, TaskEvent};
-use auth::Access;
+use auth::Action;
 use cluster::http::{Form, KEEP_ALIVE};
 use hyper::Method;
 use service::events::{Event, Events, FeedStream, TaskStream};
@@ -16,14 +16,14 @@ use crate::streams::{Source, Streams};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/tasks/{id}/events", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/tasks/{id}/events", Action::ReadTask, |ctx, call, id| {
             Box::pin(follow_task(&ctx.service.events, &ctx.state.streams, call, id))
         })
         .named("streamTaskEvents", "Stream the events of a task")
         .query(&["after", "read"])
         .streams([("task.*", schema::<TaskEvent>()), ("gap", schema::<Gap>()), ("end", schema::<TaskEnd>())])
         .responds(204, ResponseBody::Nothing),
-        Route::new(Method::GET, "/v1/codeq/events", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/events", Action::List, |ctx, call, _| {
             ready(follow(&ctx.service.events, &ctx.state.streams, call))
         })
         .named("streamEvents", "Stream events of tasks and queues")
@@ -52,7 +52,7 @@ fn follow(events: &Events, streams: &Streams, call: &Call) -> ApiResult<Reply> {
     }
     let after = last_event_id(call).or(after.as_deref());
     let stream = events.follow(call.caller(), filter, after)?;
-    streams.task_events(FeedSource { stream, lacks_id: after.is_none() })
+    streams.task_events(call, FeedSource { stream, lacks_id: after.is_none() })
 }
 
 async fn follow_task(events: &Events, streams: &Streams, call: &Call, id: &str) -> ApiResult<Reply> {
@@ -66,7 +66,7 @@ async fn follow_task(events: &Events, streams: &Streams, call: &Call, id: &str) 
     })?;
     let after = last_event_id(call).or(after.as_deref());
     match events.follow_task(call.caller(), id, after, &read_options(call)?).await? {
-        Some(stream) => streams.task_events(stream),
+        Some(stream) => streams.task_events(call, stream),
         // Server-sent events have no end marker: a browser reconnects until it receives 204.
         None => Ok(Reply::empty(204)),
     }

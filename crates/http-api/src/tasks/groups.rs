@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::resources::DeadGroups;
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::cursor::LIMIT_DEFAULT;
 use service::lists::Lists;
@@ -14,10 +14,11 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/dlq/groups", Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, "/v1/codeq/dlq/groups", Action::List, |ctx, call, _| {
             Box::pin(get(&ctx.service.lists, call))
         })
         .named("groupDeadLetters", "Group dead letters by error")
+        .of_all_tenants()
         .query(&["filter", "groupLimit", "read"])
         .returns::<DeadGroups>(200),
     ]

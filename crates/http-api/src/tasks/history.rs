@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::resources::History;
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use service::cursor::ListId;
 use service::events::Events;
@@ -15,7 +15,7 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/tasks/{id}/history", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/tasks/{id}/history", Action::ReadTask, |ctx, call, id| {
             Box::pin(get(&ctx.service.events, call, id))
         })
         .named("getTaskHistory", "Read the history of a task")

@@ -4,7 +4,7 @@ use api::ApiResult;
 use api::v1::limits::BATCH_ITEMS_MAX;
 use api::v1::report::{Abandoned, Extended, ExtendedLeases, Item, Nacked, ReturnStatus, Saved, TaskItem};
 use api::v1::{HeartbeatBatchBody, HeartbeatBody, NackBody, ReleaseBody, SaveBody};
-use auth::{Access, scope};
+use auth::Action;
 use base::Millis;
 use hyper::Method;
 use queue::failure::ErrorDetails;
@@ -20,36 +20,38 @@ use crate::reply::Reply;
 use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
-    let worker = Access::Worker;
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/batch/heartbeat", worker(scope::HEARTBEAT), |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/batch/heartbeat", Action::Extend, |ctx, call, _| {
             Box::pin(extend_several(&ctx.service.reporting, &ctx.redirects, call))
         })
         .named("extendLeases", "Extend several leases")
+        .large_body()
         .takes::<HeartbeatBatchBody<'_>>()
         .returns::<ExtendedLeases<'_>>(200),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/heartbeat", worker(scope::HEARTBEAT), |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/heartbeat", Action::Extend, |ctx, call, id| {
             Box::pin(extend(&ctx.service.reporting, call, id))
         })
         .named("extendLease", "Extend a lease")
         .may_take::<HeartbeatBody<'_>>()
         .returns::<Extended>(200),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/save", worker(scope::HEARTBEAT), |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/save", Action::Extend, |ctx, call, id| {
             Box::pin(save(&ctx.service.reporting, call, id))
         })
         .named("saveState", "Save values for later attempts of a claimed task")
+        .large_body()
         .takes::<SaveBody<'_>>()
         .returns::<Saved>(200),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/abandon", worker(scope::ABANDON), |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/abandon", Action::Release, |ctx, call, id| {
             Box::pin(abandon(&ctx.service.reporting, call, id))
         })
         .named("abandonTask", "Release a task without counting the attempt")
         .may_take::<ReleaseBody<'_>>()
         .returns::<Abandoned>(200),
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/nack", worker(scope::NACK), |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/nack", Action::Nack, |ctx, call, id| {
             Box::pin(nack(&ctx.service.reporting, call, id))
         })
         .named("nackTask", "Fail an attempt")
+        .large_body()
         .may_take::<NackBody<'_>>()
         .returns::<Nacked>(200),
     ]
@@ -61,7 +63,7 @@ async fn extend(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply
     let heartbeat =
         Heartbeat { length: body.extend, progress: body.progress, progress_text: body.progress_text.as_deref() };
     let report = reporting.check().heartbeat(call.caller(), lease, heartbeat);
-    let (position, extension) = reporting.submit(&call.principal.tenant, report).await?;
+    let (position, extension) = reporting.submit(&call.principal, report).await?;
     warn_of_extension(body.extend, &extension, &call.warnings);
     reporting.note_heartbeat(&call.principal);
     Ok(Reply::of(200, &extended(&extension)).at(position))
@@ -89,7 +91,7 @@ async fn extend_several(reporting: &Reporting, redirects: &Redirects, call: &Cal
         reports.push_item(checked, |problem| problem.map_field(&format!("heartbeats[{index}]")));
     }
     redirects.check(call, reports.shards())?;
-    let (positions, answers) = reporting.answer_all(&call.principal.tenant, reporting.submit_all(reports)).await?;
+    let (positions, answers) = reporting.submit_several(&call.principal, reports).await?;
     reporting.note_heartbeat(&call.principal);
     let results = items.iter().zip(&answers).enumerate().map(|(index, (item, answer))| {
         let outcome = Item::of(&answer.result, |(_, extension)| {
@@ -106,7 +108,7 @@ async fn save(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> 
     no_unknown_field(body.unknown.as_deref())?;
     let lease = lease_of(reporting, call, id, body.lease_token.as_deref())?;
     let report = reporting.check().save(call.caller(), lease, body.state);
-    let (position, ()) = reporting.submit(&call.principal.tenant, report).await?;
+    let (position, ()) = reporting.submit(&call.principal, report).await?;
     Ok(Reply::of(200, &Saved { ok: true }).at(position))
 }
 
@@ -115,7 +117,7 @@ async fn abandon(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Repl
     body.unknown.iter().for_each(|name| call.warnings.unknown(name));
     let lease = lease_of(reporting, call, id, body.lease_token.as_deref())?;
     let report = reporting.check().abandon(call.caller(), lease, body.delay);
-    let (position, end) = reporting.submit(&call.principal.tenant, report).await?;
+    let (position, end) = reporting.submit(&call.principal, report).await?;
     Ok(Reply::of(200, &Abandoned { status: nacked(end).status }).at(position))
 }
 
@@ -129,7 +131,7 @@ async fn nack(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<Reply> 
     };
     let nack = Nack { delay: body.delay, reason: body.reason.as_deref().unwrap_or_default(), details };
     let report = reporting.check().nack(call.caller(), lease, nack);
-    let (position, end) = reporting.submit(&call.principal.tenant, report).await?;
+    let (position, end) = reporting.submit(&call.principal, report).await?;
     Ok(Reply::of(200, &nacked(end)).at(position))
 }
 

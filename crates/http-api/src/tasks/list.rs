@@ -2,7 +2,7 @@
 
 use api::ApiResult;
 use api::v1::resources::TaskPage;
-use auth::Access;
+use auth::Action;
 use hyper::Method;
 use queue::listing::Order;
 use service::filter::bad;
@@ -44,16 +44,18 @@ const DEAD_LETTERS: Kind = Kind {
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, TASKS.path, Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, TASKS.path, Action::List, |ctx, call, _| {
             Box::pin(list(&ctx.service.lists, call, &TASKS))
         })
         .named("listTasks", "List or search tasks")
+        .of_all_tenants()
         .query(&["filter", "states", "order", "include", "page", "read"])
         .returns::<TaskPage<'_>>(200),
-        Route::new(Method::GET, DEAD_LETTERS.path, Access::Any, |ctx, call, _| {
+        Route::new(Method::GET, DEAD_LETTERS.path, Action::List, |ctx, call, _| {
             Box::pin(list(&ctx.service.lists, call, &DEAD_LETTERS))
         })
         .named("listDeadLetters", "List dead letters")
+        .of_all_tenants()
         .query(&["filter", "deadOrder", "include", "page", "read"])
         .returns::<TaskPage<'_>>(200),
     ]

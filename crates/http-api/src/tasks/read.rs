@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use api::ApiResult;
 use api::v1::resources::TaskAndResult;
 use api::v1::task::Task;
-use auth::Access;
+use auth::Action;
 use base::Millis;
 use hyper::Method;
 use service::filter::bad;
@@ -19,17 +19,16 @@ use crate::route::Route;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/v1/codeq/tasks/{id}", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/tasks/{id}", Action::ReadTask, |ctx, call, id| {
             Box::pin(get_task(&ctx.service.tasks, call, id))
         })
         .named("getTask", "Read a task, or wait for its end")
         .query(&["waitSeconds", "waitFor", "read"])
         .returns::<Task<'_>>(200),
-        Route::new(Method::GET, "/v1/codeq/tasks/{id}/result", Access::Any, |ctx, call, id| {
+        Route::new(Method::GET, "/v1/codeq/tasks/{id}/result", Action::ReadPayloads, |ctx, call, id| {
             Box::pin(get_result(&ctx.service.tasks, call, id))
         })
         .named("getResult", "Read a result, or wait for it")
-        .shows_payloads()
         .query(&["waitSeconds", "read"])
         .returns::<TaskAndResult<'_>>(200),
     ]
@@ -49,7 +48,10 @@ async fn get_task(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
 
 async fn get_result(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
     let found = tasks.read_ended(call.caller(), id, seconds(call.query("waitSeconds")), &read_options(call)?).await?;
-    let body = TaskAndResult { task: wire::task(&found.value), result: wire::result(&found.value) };
+    let body = TaskAndResult {
+        task: wire::visible_to(&call.principal, wire::task(&found.value)),
+        result: wire::result(&found.value),
+    };
     Ok(with_state(Reply::of(200, &body), &found))
 }
 

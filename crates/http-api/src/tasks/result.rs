@@ -7,7 +7,7 @@ use api::v1::report::{Item, Nacked, Submitted, SubmittedResult, SubmittedResults
 use api::v1::task::{Id, ResultRecord, ResultStatus};
 use api::v1::{ResultBatchBody, ResultBody};
 use api::{ApiResult, Code, Problem};
-use auth::{Access, Principal, scope};
+use auth::{Action, Principal};
 use hyper::Method;
 use queue::TaskId;
 use queue::artifacts::Artifact;
@@ -16,7 +16,7 @@ use service::checks::list;
 use service::error::{LegacyErrorText, MapField};
 use service::operations::AttemptEnd;
 use service::report::{KeptDetails, Lease, Report, Reporting, Reports, TaskResult};
-use service::{binding, wire};
+use service::wire;
 
 use crate::call::Call;
 use crate::redirect::Redirects;
@@ -26,16 +26,18 @@ use crate::tasks::lease::nacked;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::POST, "/v1/codeq/tasks/{id}/result", Access::Worker(scope::RESULT), |ctx, call, id| {
+        Route::new(Method::POST, "/v1/codeq/tasks/{id}/result", Action::Complete, |ctx, call, id| {
             Box::pin(submit_one(&ctx.service.reporting, call, id))
         })
         .named("submitResult", "Submit a result")
+        .large_body()
         .takes::<ResultBody<'_>>()
         .returns::<Submitted<'_>>(200),
-        Route::new(Method::POST, "/v1/codeq/tasks/batch/results", Access::Worker(scope::RESULT), |ctx, call, _| {
+        Route::new(Method::POST, "/v1/codeq/tasks/batch/results", Action::Complete, |ctx, call, _| {
             Box::pin(submit_several(&ctx.service.reporting, &ctx.redirects, call))
         })
         .named("submitResults", "Submit several results")
+        .large_body()
         .takes::<ResultBatchBody<'_>>()
         .returns::<SubmittedResults<'_>>(200),
     ]
@@ -79,7 +81,7 @@ async fn submit_one(reporting: &Reporting, call: &Call, id: &str) -> ApiResult<R
         call.warnings.add("taskId", "taskId has no effect: the path names the task");
     }
     let (report, echo) = check(reporting, call, id, &body);
-    let (position, end) = reporting.submit(&call.principal.tenant, report).await?;
+    let (position, end) = reporting.submit(&call.principal, report).await?;
     Ok(Reply::json(200, |out| echo.submitted(end).write(out)).at(position))
 }
 
@@ -108,7 +110,7 @@ async fn submit_several(reporting: &Reporting, redirects: &Redirects, call: &Cal
         reports.push_item(checked, |problem| problem.map_field(&format!("results[{index}]")));
     }
     redirects.check(call, reports.shards())?;
-    let (positions, answers) = reporting.answer_all(&call.principal.tenant, reporting.submit_all(reports)).await?;
+    let (positions, answers) = reporting.submit_several(&call.principal, reports).await?;
     let results = items.iter().zip(&echoes).zip(&answers).map(|((item, echo), answer)| {
         let outcome = Item::of(&answer.result, |(_, end)| {
             let echo = echo.as_ref().expect("a result that was submitted has passed its checks");
@@ -156,11 +158,8 @@ pub(crate) async fn refuse_unread(
     problem: Box<Problem>,
 ) -> Box<Problem> {
     let Ok(id) = reporting.shards().task_id(id, LegacyErrorText::Results) else { return problem };
-    if binding::check_tasks(reporting.shards(), worker, &[id]).await.is_err() {
-        return problem;
-    }
     let lease = Lease::new(id, None, &worker.subject);
     let report = reporting.check().refused_result::<AttemptEnd>(&worker.tenant, lease, problem.clone(), None);
-    let refused = reporting.submit(&worker.tenant, report).await.err();
+    let refused = reporting.submit(worker, report).await.err();
     refused.filter(|refused| refused.code == problem.code).unwrap_or(problem)
 }

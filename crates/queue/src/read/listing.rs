@@ -18,11 +18,12 @@ use crate::read::checkpoint::{ShardReader, Unlisted, id_of, row};
 use crate::read::order::{KEY_END, Order, Place, Search};
 use crate::read::row::{ScannedTask, scanned_columns};
 use crate::types::id::TaskId;
+use crate::types::options::TaskMetadata;
 use crate::types::task::{PRIORITIES, Payload, TaskView};
 use crate::types::task_state::State;
 
-/// Size limit of the payloads and results in a page, in bytes. A larger task has a page of its own.
-const INCLUDED_BYTES_MAX: usize = 4 << 20;
+/// Size of the tasks after which a page ends, in bytes.
+pub const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Number of rows that a source reads at a time: the first time, and at most.
 const CHUNK_MIN: usize = 16;
@@ -165,7 +166,7 @@ impl Listing {
                 Some(((frontier.map(|at| (at.order, source.shard, at.key)), has_rows), source))
             });
             let Some((_, source)) = behind.min_by_key(|(frontier, _)| *frontier) else { return Ok(Reached::End) };
-            let is_full = self.found.len() >= self.search.limit || self.included_bytes >= INCLUDED_BYTES_MAX;
+            let is_full = self.found.len() >= self.search.limit || self.included_bytes >= PAGE_BYTES_MAX;
             let shard = &mut shards[source.shard];
             match source.found.pop_front() {
                 // This check is slow for large payloads, so it happens for one task at a time.
@@ -211,6 +212,9 @@ impl Listing {
         let Search { with_payload, with_result, .. } = self.search;
         let is_live = source.table == LIVE;
         let with_preview = self.preview_bytes > 0;
+        if !with_payload {
+            self.included_bytes += view.error.len() + view.options.as_deref().map_or(0, TaskMetadata::size);
+        }
         if !with_payload && !with_preview && (!with_result || is_live) {
             return Ok(());
         }

@@ -230,7 +230,7 @@ impl TaskMetadata {
     }
 
     /// Returns the length of the texts.
-    pub(crate) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         let labels: usize = self.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
         let progress = self.progress.as_ref().map_or(0, |progress| progress.text.len());
         let texts = [&self.trace_parent, &self.trace_state, &self.ordering_key, &self.fairness_key];

@@ -130,7 +130,8 @@ async fn a_worker_is_kept_to_its_event_types() {
         assert_eq!(worker.post("/tasks/claim", json!({})).await.expect(200)["id"], **id);
     }
     assert_eq!(worker.post("/tasks/claim", json!({})).await.status, 204);
-    worker.task(&ids[0]).await;
+    worker.task(&ids[2]).await;
+    worker.get(&format!("/v1/codeq/tasks/{}", ids[0])).await.problem(403, "event_type_not_allowed");
     server.stop().await;
 }
 

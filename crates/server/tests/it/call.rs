@@ -46,7 +46,7 @@ impl Call {
         Call::open_with(addr, path, window, &[]).await
     }
 
-    async fn open_with(addr: SocketAddr, path: &str, window: u32, metadata: &[(&str, &str)]) -> Call {
+    pub(crate) async fn open_with(addr: SocketAddr, path: &str, window: u32, metadata: &[(&str, &str)]) -> Call {
         let stream = TcpStream::connect(addr).await.expect("the server listens");
         let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         let handshake = builder.initial_stream_window_size(window).handshake(TokioIo::new(stream)).await;
@@ -124,7 +124,7 @@ impl Call {
         self.maybe_next().await.unwrap_or_else(|| panic!("the call ended: {:?}", self.trailers))
     }
 
-    async fn maybe_next(&mut self) -> Option<Bytes> {
+    pub(crate) async fn maybe_next(&mut self) -> Option<Bytes> {
         loop {
             if let Some(frame) = self.frames.next(usize::MAX).expect("there is no limit") {
                 return Some(frame.message);

@@ -23,6 +23,7 @@ mod document;
 mod events;
 mod failures;
 mod faults;
+mod grants;
 mod grpc;
 mod heads;
 mod history;

@@ -46,7 +46,7 @@ use Group::{
     Subscribe, Viewer,
 };
 
-const ROUTES: &[(Group, &str)] = &[
+pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Producer, "POST /v1/codeq/tasks"),
     (Producer, "POST /v1/codeq/tasks/batch"),
     (Producer, "POST /v1/codeq/tasks/{id}/cancel"),

@@ -23,11 +23,13 @@ async fn lists_and_labels_are_limited_while_they_are_read() {
     for (path, body) in [
         ("/tasks/batch", json!({"tasks": empty(25_001)})),
         ("/tasks/batch/results", json!({"results": vec![json!({"artifacts": empty(1_000)}); 25]})),
-        ("/tasks/claim", json!({"commands": vec!["mail"; 25_001]})),
     ] {
         let problem = client.post(path, body).await.problem(400, "batch_too_large");
         assert_eq!(problem["detail"], "a list in the body has more than 25000 items");
     }
+    let claim = json!({"commands": vec!["mail"; 25_001]});
+    let problem = client.post("/tasks/claim", claim).await.problem(413, "body_too_large");
+    assert_eq!(problem["detail"], "a body has at most 65536 bytes (the limit of routes without payloads)");
     let task = json!({"command": "mail", "payload": 1, "labels": {"a": "x".repeat(64 << 10)}});
     let problem = client.post("/tasks", task).await.problem(400, "invalid_field");
     assert!(text(&problem, "detail").starts_with("labels has 65544 bytes"), "{problem}");

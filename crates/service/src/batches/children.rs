@@ -13,7 +13,7 @@ use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
 
 use crate::batches::changes::Change;
-use crate::batches::members::{parse_batch, parse_tasks};
+use crate::batches::members::{parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::service::{Batches, digest};
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
@@ -54,14 +54,16 @@ impl Batches {
         };
         match (&body.tasks, body.batch) {
             (Some(tasks), None) => {
+                let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
                 self.add_members(caller, request(&[tasks])?, &parse_tasks(caller, tasks)?, trace).await
             }
             (None, Some(json)) => {
                 let child = read_child(json).map_err(|problem| problem.map_field("batch"))?;
+                let tasks = child.tasks.as_deref().unwrap_or_default();
+                let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
                 let (members, description) =
                     parse_batch(caller, &child).map_err(|problem| problem.map_field("batch"))?;
                 let name = serde_json::value::to_raw_value(&description.name).expect("a text is JSON");
-                let tasks = child.tasks.as_deref().unwrap_or_default();
                 let request = request(&[tasks, &[&name], child.labels.as_slice(), child.callbacks.as_slice()])?;
                 let id = new_id(home_of(&parent.batch), request.key);
                 let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };

@@ -13,7 +13,7 @@ use crate::batches::resources::batch_to_api;
 use crate::batches::service::Batches;
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
-use crate::filter::{bad, once, put_label, unknown_parameter, visible_queues};
+use crate::filter::{bad, once, put_label, unknown_parameter};
 use crate::lists::{self, Rows};
 use crate::reading::{Consistency, Observed, ReadOptions};
 
@@ -46,8 +46,8 @@ impl Batches {
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<BatchPage>> {
-        // With the id of a batch, a client can read its tasks in all queues.
-        if visible_queues::<String>(None, &caller.principal.event_types).is_some() {
+        // A batch does not name its queues.
+        if !caller.principal.may_in_all(caller.action) {
             let detail = "the token is limited to some queues; use a token for all queues to list batches";
             return Err(Box::new(Problem::new(Code::EventTypeNotAllowed, detail)));
         }

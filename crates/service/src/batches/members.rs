@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::json::Object;
-use api::v1::limits::{BATCH_TASKS_MAX, NAME_BYTES_MAX};
+use api::v1::limits::{BATCH_DEPENDENCIES_MAX, BATCH_TASKS_MAX, NAME_BYTES_MAX};
 use api::v1::{BatchBody, CallbacksBody, CreateBody, DependencyBody, PartBody};
 use api::{ApiResult, Code, Problem};
 use cluster::Freshness;
@@ -38,7 +38,28 @@ pub(super) fn parse_tasks<'a>(caller: Caller<'_>, tasks: &[&'a RawValue]) -> Api
         let detail = format!("a request adds at most {BATCH_TASKS_MAX} tasks to a batch; add further ones in parts");
         return Err(Box::new(Problem { detail, ..*batch_too_large(BATCH_TASKS_MAX) }));
     }
-    tasks.iter().enumerate().map(|(index, json)| Member::parse(caller, json, None, format!("tasks[{index}]"))).collect()
+    let (mut members, mut dependencies) = (Vec::with_capacity(tasks.len()), 0);
+    for (index, json) in tasks.iter().enumerate() {
+        let member = Member::parse(caller, json, None, format!("tasks[{index}]"))?;
+        dependencies += member.depends_on.len();
+        if dependencies > BATCH_DEPENDENCIES_MAX {
+            let detail = format!(
+                "the tasks of a request have at most {BATCH_DEPENDENCIES_MAX} names in dependsOn together; use \
+                 dependsOnAll, or add them to an open batch in parts"
+            );
+            return Err(Box::new(Problem::new(Code::BatchTooLarge, detail).field("tasks")));
+        }
+        members.push(member);
+    }
+    Ok(members)
+}
+
+/// The most memory that [`parse_tasks`] and the operation take. It can be forty times the size of the text.
+pub(super) fn parsed_bytes(tasks: &[&RawValue]) -> usize {
+    // The shortest item of `dependsOn` is `"",`.
+    let dependencies: usize = tasks.iter().map(|json| (json.get().len() / 3).min(DEPENDENCIES_MAX)).sum();
+    tasks.len() * (size_of::<Member<'_>>() + size_of::<NewPart<'_>>())
+        + dependencies.min(BATCH_DEPENDENCIES_MAX) * (size_of::<DependencyBody<'_>>() + size_of::<DependsOn<'_>>())
 }
 
 /// Parses the tasks and the callback tasks of a new batch, and checks its name and its labels.
@@ -93,11 +114,17 @@ impl<'a> Member<'a> {
     fn parse(caller: Caller<'_>, json: &'a RawValue, when: Option<When>, field: String) -> ApiResult<Member<'a>> {
         let invalid = |error: serde_json::Error| invalid_body(format!("invalid task: {error}")).map_field(&field);
         let task: CreateBody<'_> = serde_json::from_str(json.get()).map_err(invalid)?;
-        let part: PartBody<'_> = serde_json::from_str(json.get()).map_err(invalid)?;
+        let mut part: PartBody<'_> = serde_json::from_str(json.get()).map_err(invalid)?;
         for mistake in task.mistakes() {
             dialect::check(caller.dialect, mistake, caller.warnings).map_err(|problem| problem.map_field(&field))?;
         }
-        let depends_on: ApiResult<_> = part.depends_on.iter().flatten().map(|json| parse_dependency(json)).collect();
+        let names = part.depends_on.take().unwrap_or_default();
+        if names.len() > DEPENDENCIES_MAX {
+            let detail =
+                format!("a task can name at most {DEPENDENCIES_MAX} others; use dependsOnAll to wait for more");
+            return Err(Box::new(Problem::new(Code::InvalidDependency, detail).field("dependsOn")).map_field(&field));
+        }
+        let depends_on: ApiResult<_> = names.into_iter().map(parse_dependency).collect();
         Ok(Member { depends_on: depends_on.map_err(|problem| problem.map_field(&field))?, part, task, when, field })
     }
 
@@ -139,11 +166,6 @@ impl<'a> Member<'a> {
                 format!("the name of a task has at most {NAME_BYTES_MAX} bytes"),
             );
         }
-        if self.depends_on.len() > DEPENDENCIES_MAX {
-            let detail =
-                format!("a task can name at most {DEPENDENCIES_MAX} others; use dependsOnAll to wait for more");
-            return bad("dependsOn", Code::InvalidDependency, detail);
-        }
         if self.when.is_some() && (has_dependencies || !name.is_empty()) {
             return bad("dependsOn", Code::InvalidDependency, "a callback task has no name and no dependsOn".into());
         }
@@ -164,15 +186,6 @@ pub(super) struct Admission<'a> {
 }
 
 impl Admission<'_> {
-    /// Refuses tasks in queues that the token of a worker does not include.
-    pub(super) fn check_event_types(&self) -> ApiResult<()> {
-        let allowed = &self.caller.principal.event_types;
-        let mut all = self.parts.iter().zip(self.members);
-        let Some((part, member)) = all.find(|(part, _)| !allowed.allow(part.task.command)) else { return Ok(()) };
-        let detail = format!("the token's event types do not include the queue {}", part.task.command);
-        Err(Box::new(Problem::new(Code::EventTypeNotAllowed, detail).field("command")).map_field(&member.field))
-    }
-
     /// Refuses tasks that the cluster or their queues would refuse now. Tasks that start later do not wait for room.
     pub(super) async fn check(&self, shards: &Shards) -> ApiResult<()> {
         shards.check_room()?;

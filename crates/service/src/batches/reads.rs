@@ -4,11 +4,13 @@ use std::pin::pin;
 
 use api::v1::resources::{Batch, BatchMember, BatchResult, BatchResultPage, BatchTaskPage};
 use api::{ApiResult, Code, Problem};
+use auth::Action;
 use base::codec::{Reader, Write};
+use cluster::Freshness;
 use futures_util::{StreamExt, stream};
 use queue::State;
 use queue::batches::record::Found;
-use queue::batches::{BatchOf, BatchView, PartView, home_of};
+use queue::batches::{BatchOf, BatchView, PartView, batch_text, home_of};
 use serde_json::value::RawValue;
 
 use crate::batches::inputs::result_of;
@@ -18,12 +20,16 @@ use crate::batches::stored::{self, not_found, summary_of};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::reading::{Consistency, Observed, ReadOptions};
+use crate::sight::has_task_in;
 
 /// Size of the results after which a page ends, in bytes.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Number of results that a request reads at a time.
 const CONCURRENT_READS: usize = 16;
+
+/// The memory that a page of results reserves: for itself, and for the results that it has read beyond its end.
+const RESULTS_BYTES: usize = 3 * PAGE_BYTES_MAX;
 
 impl Batches {
     /// Reads a batch.
@@ -63,7 +69,10 @@ impl Batches {
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<BatchResultPage>> {
-        let Observed { value: batch, positions, age } = self.page(caller, id, page, options).await?;
+        let caller = Caller { action: Action::ReadPayloads, ..caller };
+        caller.principal.check(caller.action)?;
+        let Observed { value: batch, positions, age, .. } = self.page(caller, id, page, options).await?;
+        let room = self.rooms.responses.reserve(RESULTS_BYTES).await?;
         let reads: Vec<_> = batch.tasks.iter().take(page.limit).map(|part| self.result(&batch, part)).collect();
         let mut reads = pin!(stream::iter(reads).buffered(CONCURRENT_READS));
         let (mut results, mut read, mut bytes) = (Vec::new(), 0, 0);
@@ -75,7 +84,7 @@ impl Batches {
             read += 1;
         }
         let next_cursor = batch.tasks.get(read).map(|next| cursor_at(page, next));
-        Ok(Observed { value: BatchResultPage { results, next_cursor }, positions, age })
+        Ok(Observed { value: BatchResultPage { results, next_cursor }, positions, age, room })
     }
 
     async fn result(&self, batch: &BatchView, part: &PartView) -> ApiResult<Option<BatchResult>> {
@@ -115,11 +124,27 @@ impl Batches {
         if batch.tenant != *caller.tenant() {
             return Err(not_found());
         }
+        if let Err(refusal) = caller.principal.check_all(caller.action)
+            && !self.has_task_around(caller, &batch).await?
+        {
+            return Err(refusal);
+        }
         if matches!(found, Found::Closed(_)) {
             // It has deleted its copies of the results.
             batch.tasks.iter_mut().for_each(|part| part.result = None);
         }
         reading.observed(position, batch)
+    }
+
+    /// Whether a queue of the caller has a task in the outermost batch that contains `batch`.
+    async fn has_task_around(&self, caller: Caller<'_>, batch: &BatchView) -> ApiResult<bool> {
+        let (mut outermost, mut parent) = (batch.id, batch.parent);
+        while let Some(id) = parent {
+            let of = summary_of(id);
+            let (_, found) = stored::find(&self.shards, &of, Freshness::Linearizable, None).await?;
+            (outermost, parent) = (id, found.and_then(|found| found.view(&of).parent));
+        }
+        has_task_in(&self.shards, caller.principal, caller.action, &batch_text(&outermost)).await
     }
 }
 

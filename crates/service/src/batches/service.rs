@@ -12,7 +12,7 @@ use queue::idempotency;
 use queue::op::ReadyAt;
 
 use crate::batches::changes::Change;
-use crate::batches::members::{Admission, Member, parse_batch, parse_tasks};
+use crate::batches::members::{Admission, Member, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::resources::batch_to_api;
 use crate::batches::stored::not_found;
 use crate::bulk::Bulk;
@@ -20,11 +20,13 @@ use crate::caller::Caller;
 use crate::create::{Creating, TraceContext};
 use crate::ids;
 use crate::parts::Parts;
+use crate::room::Rooms;
 use crate::shards::Shards;
 
 /// Creates, extends, cancels and reads batches.
 pub struct Batches {
     pub(super) shards: Shards,
+    pub(super) rooms: Arc<Rooms>,
     settings: Arc<Settings>,
     creating: Creating,
     bulk: Bulk,
@@ -58,6 +60,7 @@ impl Batches {
     pub(crate) fn new(parts: &Parts, shards: &Shards) -> Batches {
         Batches {
             shards: shards.clone(),
+            rooms: parts.rooms.clone(),
             settings: parts.settings.clone(),
             creating: Creating::new(parts, shards),
             bulk: Bulk::new(parts, shards),
@@ -71,6 +74,7 @@ impl Batches {
         body: &BatchBody<'_>,
         submission: &Submission<'_>,
     ) -> ApiResult<(Position, Batch)> {
+        let _room = self.rooms.batches.reserve(parsed_bytes(body.tasks.as_deref().unwrap_or_default())).await?;
         let (members, description) = parse_batch(caller, body)?;
         let request = submission.request(caller, "");
         let home = ShardId(u16::from_be_bytes([request.key[0], request.key[1]]) % self.shards.count());
@@ -89,7 +93,9 @@ impl Batches {
     ) -> ApiResult<(Position, Batch)> {
         let is_sealed = body.seal.unwrap_or(false);
         let request = AddTasks { id: self.read_id(id)?, is_sealed, ..submission.request(caller, id) };
-        let members = parse_tasks(caller, body.tasks.as_deref().unwrap_or_default())?;
+        let tasks = body.tasks.as_deref().unwrap_or_default();
+        let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
+        let members = parse_tasks(caller, tasks)?;
         self.add_members(caller, request, &members, &submission.trace).await
     }
 
@@ -104,9 +110,6 @@ impl Batches {
         let parts = members.iter().map(|member| member.check(&self.creating, caller, trace));
         let parts = parts.collect::<ApiResult<Vec<_>>>()?;
         let admission = Admission { caller, members, parts: &parts, general: &self.settings.policy };
-        if request.parent.is_some() {
-            admission.check_event_types()?;
-        }
         self.shards.check_running()?;
         let tenant = caller.tenant();
         let change = Change { shards: &self.shards, tenant, id: request.id };

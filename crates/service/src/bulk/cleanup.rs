@@ -81,7 +81,8 @@ impl Cleanup<'_> {
                 with_payload: false,
                 with_result: false,
             };
-            let found = lists::search(self.shards, &self.reading, filter, Listing::new(search, places)).await?.value;
+            let found =
+                lists::search(self.shards, &self.reading, filter, Listing::new(search, places), None).await?.value;
             places = found.places;
             let mut deletions = MultiSubmit::default();
             for task in &found.tasks {

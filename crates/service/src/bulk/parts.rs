@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api::ApiResult;
 use api::v1::resources;
+use auth::{Action, Principal};
 use base::ShardId;
 use cluster::Freshness;
 use queue::bulk::{BulkId, BulkState, Operation, SAMPLES_MAX, operation_text};
@@ -65,8 +66,8 @@ impl Whole {
 }
 
 /// Returns an operation as the API shows it to a client that may read payloads, or may not.
-pub fn operation_to_api(operation: &Operation, reads_payloads: bool) -> resources::Operation {
-    let request = if reads_payloads {
+pub fn operation_to_api(operation: &Operation, principal: &Principal) -> resources::Operation {
+    let request = if principal.may_in_all(Action::ReadPayloads) {
         serde_json::from_slice(&operation.request)
     } else {
         serde_json::from_slice(&operation.request).and_then(|request| to_raw_value(&without_payloads(request)))

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use api::json::{Object, Text};
 use api::v1::resources::{CancelMany, Lenient, PurgeDead, PurgeQueue, RedriveMany};
 use api::{ApiResult, Code, Problem, names};
-use auth::EventTypes;
 use base::Millis;
 use config::settings::Names;
 use queue::bulk::steps::Plan;
@@ -153,7 +152,7 @@ impl Scope<'_> {
         let mut filter = FilterBuilder::new(self.tenant, self.bounds.names);
         conditions.iter().try_for_each(|(name, value)| filter.add(name, value))?;
         self.command.iter().try_for_each(|command| filter.add("command", command))?;
-        let mut filter = filter.finish(&EventTypes::Any)?;
+        let mut filter = filter.finish()?;
         filter.states.retain(|state| self.kind.states().contains(state));
         let is_new = filter.batch.is_some() || filter.key.is_some() || filter.instance.is_some();
         let since = if is_new || !filter.payload.is_empty() { V0_4 } else { ALWAYS };

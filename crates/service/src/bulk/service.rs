@@ -42,6 +42,16 @@ pub struct NewOperation<'a> {
     pub shards: BTreeSet<ShardId>,
 }
 
+impl NewOperation<'_> {
+    /// Describes it for the audit trail. Its conditions are left out, because they can contain parts of payloads.
+    pub fn summary(&self) -> String {
+        let plan = &self.request.plan;
+        let queues = Some(plan.commands().join(", ")).filter(|names| !names.is_empty());
+        let dry = if plan.dry_run { ", dry run" } else { "" };
+        format!("{}{dry}", queues.map_or_else(|| "all queues".into(), |names| format!("queues {names}")))
+    }
+}
+
 /// A valid request to stop or resume an operation.
 pub struct StateChange {
     id: BulkId,
@@ -119,7 +129,7 @@ impl Bulk {
         }
         self.wake.notify_one();
         let started = self.find(tenant, id, |_| Freshness::Linearizable).await?;
-        Ok((positions, operation_to_api(&started.value.sum, caller.principal.reads_payloads())))
+        Ok((positions, operation_to_api(&started.value.sum, caller.principal)))
     }
 
     /// Ends the parts of an operation that did not start in all shards.
@@ -159,7 +169,7 @@ impl Bulk {
                 place.put_u64(last.started_at.0);
                 place.extend(last.id);
             });
-            let operations = found.iter().map(|one| operation_to_api(one, caller.principal.reads_payloads())).collect();
+            let operations = found.iter().map(|one| operation_to_api(one, caller.principal)).collect();
             OperationPage { operations, next_cursor }
         }))
     }
@@ -181,7 +191,7 @@ impl Bulk {
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         let found = self.find(caller.tenant(), id, |shard| reading.freshness(shard)).await?;
-        Ok(found.map(|whole| operation_to_api(&whole.sum, caller.principal.reads_payloads())))
+        Ok(found.map(|whole| operation_to_api(&whole.sum, caller.principal)))
     }
 
     /// Checks a request to stop or resume an operation.
@@ -209,7 +219,7 @@ impl Bulk {
         }
         self.wake.notify_one();
         let changed = self.find(caller.tenant(), change.id, |_| Freshness::Linearizable).await?;
-        Ok(changed.map(|whole| operation_to_api(&whole.sum, caller.principal.reads_payloads())))
+        Ok(changed.map(|whole| operation_to_api(&whole.sum, caller.principal)))
     }
 
     /// Stops the running redrives whose filter names the batch with the id `batch`.
@@ -241,9 +251,9 @@ impl Bulk {
         id: BulkId,
         freshness: impl Fn(ShardId) -> Freshness,
     ) -> ApiResult<Observed<Whole>> {
-        let Observed { value: all, positions, age } = read_all(&self.shards, tenant, freshness).await?;
+        let Observed { value: all, positions, age, room } = read_all(&self.shards, tenant, freshness).await?;
         let value = all.into_iter().find(|whole| whole.sum.id == id).ok_or_else(|| refusal(&Rejection::NoOperation))?;
-        Ok(Observed { value, positions, age })
+        Ok(Observed { value, positions, age, room })
     }
 }
 

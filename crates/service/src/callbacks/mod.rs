@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::v1::resources::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
 use api::{ApiResult, Code, Problem};
+use auth::Action;
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
@@ -191,6 +192,17 @@ impl Callbacks {
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<CallbackPage>> {
+        // The matches of a longer prefix would reveal the URLs.
+        if filter.0.url_prefix.as_deref().is_some_and(|prefix| wire::origin_of(prefix) != prefix.trim_end_matches('/'))
+        {
+            caller.principal.check_all(Action::ReadPayloads)?;
+        }
+        let visible = |mut callback: Callback| {
+            if !caller.principal.may_in(Action::ReadPayloads, &callback.command) {
+                callback.webhook = wire::origin_of(&callback.webhook).into();
+            }
+            callback
+        };
         let (first_shard, mut from) = page.start(decode_place)?.unzip();
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
@@ -204,7 +216,7 @@ impl Callbacks {
             let query = CallbacksOf { from: from.take(), limit: page.limit - found.value.len(), ..query.clone() };
             let (position, of_shard) = reading.read(shard, queries::callbacks(query)).await?;
             reading.include(position, &mut found)?;
-            found.value.extend(of_shard.found.iter().map(shown));
+            found.value.extend(of_shard.found.iter().map(shown).map(visible));
             // A page also ends where the search has examined many callbacks.
             if let Some(id) = of_shard.next {
                 next = Some((shard, id));

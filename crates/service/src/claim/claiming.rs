@@ -18,9 +18,9 @@ use crate::claim::request::{ClaimRequest, ValidClaim};
 use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
 use crate::lifecycle::Lifecycle;
-use crate::loads::PayloadLoads;
 use crate::operations;
 use crate::parts::Parts;
+use crate::room::Rooms;
 use crate::shards::Shards;
 use crate::waiting::{WaitTarget, Waiting};
 use crate::warnings::Warnings;
@@ -43,7 +43,7 @@ pub struct Claiming {
     limits: Limits,
     waiting: Arc<Waiting>,
     brake: Arc<Brake>,
-    loads: Arc<PayloadLoads>,
+    rooms: Arc<Rooms>,
     workers: Arc<Workers>,
     lifecycle: Arc<Lifecycle>,
 }
@@ -83,7 +83,7 @@ impl Claiming {
             limits: parts.settings.limits,
             waiting: parts.waiting.clone(),
             brake: parts.brake.clone(),
-            loads: parts.loads.clone(),
+            rooms: parts.rooms.clone(),
             workers: parts.workers.clone(),
             lifecycle: parts.lifecycle.clone(),
         }
@@ -152,7 +152,7 @@ impl Claiming {
             };
         }
         claim.warn_of_leases(&grants, warnings);
-        Ok((position, with_payloads(&self.shards, &self.loads, position, grants).await?))
+        Ok((position, with_payloads(&self.shards, &self.rooms.claims, position, grants).await?))
     }
 
     /// Checks that the process may claim.
@@ -201,7 +201,7 @@ impl Claiming {
                 }
                 // After an error, the tasks have returned to their queues.
                 Ok((position, grants)) => {
-                    if let Ok(grants) = with_payloads(&self.shards, &self.loads, position, grants).await {
+                    if let Ok(grants) = with_payloads(&self.shards, &self.rooms.claims, position, grants).await {
                         return (position, grants);
                     }
                 }

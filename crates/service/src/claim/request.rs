@@ -3,7 +3,6 @@
 use api::json::Seconds;
 use api::v1::limits::COMMANDS_MAX;
 use api::{ApiResult, Code, Problem};
-use auth::EventTypes;
 use base::Millis;
 use config::settings::Names;
 use queue::op::ClaimOrder;
@@ -46,14 +45,10 @@ impl<'a, C: Iterator<Item = &'a str>> ClaimRequest<'a, C> {
             "" | "request" | "priority" => ClaimOrder::Fair,
             _ => return Err(invalid("order", "order must be request or priority")),
         };
-        let allowed = &caller.principal.event_types;
-        if let Some(forbidden) = commands.iter().find(|command| !allowed.allow(command)) {
-            let detail = format!("the token's event types do not include the queue {forbidden}");
-            let problem = Problem::new(Code::EventTypeNotAllowed, detail).error("event type not allowed");
-            return Err(Box::new(problem.field("commands")));
-        }
-        if let (true, EventTypes::Listed(listed)) = (commands.is_empty(), allowed) {
-            commands = listed.iter().map(String::as_str).collect();
+        let forbidden = commands.iter().try_for_each(|command| caller.check_queue(command));
+        forbidden.map_err(|problem| Box::new(problem.field("commands")))?;
+        if commands.is_empty() {
+            commands = caller.all_queues()?;
         }
         Ok(ValidClaim { commands, order, count: self.count, lease: checks::lease_length(self.lease) })
     }

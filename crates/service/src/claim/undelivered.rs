@@ -12,9 +12,9 @@ use queue::{LeaseToken, Outcome, TaskId};
 
 use crate::error::after_effect;
 use crate::find::{is_whole, with_payload_at};
-use crate::loads::PayloadLoads;
 use crate::multi_submit::MultiSubmit;
 use crate::operations::{self, AttemptEnd};
+use crate::room::Room;
 use crate::shards::Shards;
 
 /// Time for which a task with a damaged payload leaves its queue, so that claims get the tasks behind it.
@@ -24,7 +24,7 @@ const DAMAGED_DELAY: Millis = Millis(30_000);
 /// After any other failure, releases all leases.
 pub(super) async fn with_payloads(
     shards: &Shards,
-    loads: &PayloadLoads,
+    room: &Room,
     position: Position,
     grants: Vec<Grant>,
 ) -> ApiResult<Vec<Grant>> {
@@ -32,13 +32,13 @@ pub(super) async fn with_payloads(
         return Ok(grants);
     }
     // Boxed, because most payloads are in memory, and the future of every claim contains this one.
-    Box::pin(load(shards, loads, position, grants)).await
+    Box::pin(load(shards, room, position, grants)).await
 }
 
-async fn load(shards: &Shards, loads: &PayloadLoads, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
+async fn load(shards: &Shards, room: &Room, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
     let mut guard = ReleaseOnDrop { shards, shard: position.shard, releases: releases(&grants) };
     let stored = grants.iter().filter(|grant| !is_whole(&grant.task));
-    let _room = loads.reserve(stored.map(|grant| grant.task.payload.len()).sum()).await;
+    let _room = room.wait_for(stored.map(|grant| grant.task.payload.len()).sum()).await;
     let mut whole = Vec::with_capacity(grants.len());
     let mut delays = MultiSubmit::<AttemptEnd>::default();
     let mut damaged = None;

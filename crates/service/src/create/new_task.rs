@@ -130,9 +130,7 @@ fn check_command<'a>(sent: &'a str, caller: Caller<'_>, limits: &Limits) -> ApiR
         return Err(problem);
     }
     limits.names.check(command)?;
-    if let Some(binding) = &caller.principal.binding {
-        binding.check_queue(command)?;
-    }
+    caller.check_queue(command).map_err(|problem| Box::new(problem.field("command")))?;
     Ok(command)
 }
 

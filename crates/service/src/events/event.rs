@@ -1,6 +1,7 @@
 //! Events as clients receive them: their names and their data.
 
 use api::v1::resources::{QueueActor, QueueEvent, TaskEvent};
+use auth::Principal;
 use base::Position;
 use queue::events::{self, Body};
 use queue::history::HistoryKind;
@@ -38,7 +39,7 @@ impl Event {
     }
 
     /// Converts an event of the state machine that happened at `position`.
-    pub(super) fn of(event: &events::Event<'_>, position: Position, id: String, reads_payloads: bool) -> Event {
+    pub(super) fn of(event: &events::Event<'_>, position: Position, id: String, principal: &Principal) -> Event {
         let name = name_of(event);
         let of_queue = |queue: &events::Queue<'_>, version: u64| QueueEvent {
             command: event.command.into(),
@@ -65,7 +66,7 @@ impl Event {
             }
             Body::Policy { queue, version } => Event::new(name, id, &of_queue(queue, *version)),
             Body::Started(operation) | Body::Progress(operation) | Body::Ended(operation) => {
-                Event::new(name, id, &operation_to_api(operation, reads_payloads))
+                Event::new(name, id, &operation_to_api(operation, principal))
             }
         }
     }

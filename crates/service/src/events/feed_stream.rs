@@ -115,7 +115,7 @@ impl FeedStream {
                         if self.selection.includes(&event) {
                             let position = Position { shard, term: entry.term, index: entry.index };
                             let id = self.cursor.to_string();
-                            events.push(Event::of(&event, position, id, self.selection.reads_payloads));
+                            events.push(Event::of(&event, position, id, &self.selection.principal));
                         }
                     }
                 }

@@ -22,6 +22,7 @@ use crate::events::task_stream::{TaskStream, parse_event_id};
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
+use crate::sight::check_task;
 
 /// Follows the events of tasks and queues.
 #[derive(Clone)]
@@ -69,6 +70,7 @@ impl Events {
         self.shards.check_running()?;
         let found = history::read(&self.shards, caller.tenant(), id, reading.freshness(id.shard), None).await?;
         let found = found.ok_or_else(|| task_not_found(LegacyErrorText::Tasks))?;
+        check_task(caller.principal, caller.action, &found.task.command)?;
         reading.observed(found.position, select(&found)?)
     }
 
@@ -101,7 +103,8 @@ impl Events {
             // This node may lag behind the leader.
             None => read(Freshness::Linearizable).await?.ok_or_else(|| task_not_found(LegacyErrorText::Tasks))?,
         };
-        Ok(TaskStream::new(self.shards.clone(), found, sent))
+        check_task(caller.principal, caller.action, &found.task.command)?;
+        Ok(TaskStream::new(self.shards.clone(), caller.principal.clone(), found, sent))
     }
 
     /// Returns a filter that selects all events.

@@ -1,9 +1,9 @@
 //! The stream of one task's events, from its history. It begins with the creation of the task and ends with the task.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use api::v1::resources::TaskEnd;
+use auth::Principal;
 use base::{Index, Millis, ShardId};
 use cluster::Freshness;
 use queue::events::{self, Body};
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A stream of one task's events.
 pub struct TaskStream {
     shards: Shards,
-    tenant: Arc<str>,
+    principal: Principal,
     id: TaskId,
     /// The state that the request has read. The stream begins with it.
     first: Option<TaskHistory>,
@@ -35,13 +35,17 @@ pub struct TaskStream {
 
 impl TaskStream {
     /// Returns the stream after the event `sent`, or `None` if that was its last one.
-    pub(super) fn new(shards: Shards, first: TaskHistory, sent: Option<EntryNumber>) -> Option<TaskStream> {
+    pub(super) fn new(
+        shards: Shards,
+        principal: Principal,
+        first: TaskHistory,
+        sent: Option<EntryNumber>,
+    ) -> Option<TaskStream> {
         let task = first.task.clone();
         if has_ended(task.state) && sent.is_some_and(|sent| sent >= number_of_end(&task)) {
             return None;
         }
-        let tenant = task.tenant.clone();
-        Some(TaskStream { shards, tenant, id: task.id, first: Some(first), applied: None, sent, has_ended: false })
+        Some(TaskStream { shards, principal, id: task.id, first: Some(first), applied: None, sent, has_ended: false })
     }
 
     /// Returns the next events, or none after `patience`. The stream ends after the event `end`, when the task no
@@ -67,7 +71,7 @@ impl TaskStream {
             return Some(first);
         }
         let wait = self.applied.map(|applied| (applied, patience));
-        history::read(&self.shards, &self.tenant, self.id, Freshness::STALE, wait).await.ok().flatten()
+        history::read(&self.shards, &self.principal.tenant, self.id, Freshness::STALE, wait).await.ok().flatten()
     }
 
     /// Returns the events that the client lacks, and counts them as sent.
@@ -79,8 +83,8 @@ impl TaskStream {
                 let position = found.position_of(&entry);
                 let body = Body::Task { id: self.id, entry };
                 let event = events::Event { tenant: &task.tenant, command: &task.command, body };
-                // The events of a task have no part of a payload.
-                unsent.push(Event::of(&event, position, self.advance_to(number), false));
+                let id = self.advance_to(number);
+                unsent.push(Event::of(&event, position, id, &self.principal));
             }
         }
         if has_ended(task.state) {

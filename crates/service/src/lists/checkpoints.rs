@@ -10,12 +10,13 @@ use api::ApiResult;
 use base::ShardId;
 use cluster::{Readers, RowReader, StorageError, Time, Unavailable};
 use queue::TaskView;
-use queue::listing::{Listing, Place, Reached, Unlisted};
+use queue::listing::{Listing, PAGE_BYTES_MAX, Place, Reached, Unlisted};
 use queue::search::Filter;
 
 use crate::error::{damaged, rows_unavailable, unavailable};
 use crate::queries;
 use crate::reading::{Observed, Reading};
+use crate::room::{Reservation, Room};
 use crate::shards::Shards;
 
 /// The rows of the shards that a search reads.
@@ -33,12 +34,13 @@ pub(crate) struct Matches {
     pub(crate) scanned: u64,
 }
 
-/// Finds the next tasks of a listing whose filter is `filter`.
+/// Finds the next tasks of a listing whose filter is `filter`. With `room`, reserves the memory of a page first.
 pub(crate) async fn search(
     shards: &Shards,
     reading: &Reading<'_>,
     filter: &Filter,
     mut listing: Listing,
+    room: Option<&Room>,
 ) -> ApiResult<Observed<Matches>> {
     let read = move |rows: Rows<'_>, time: &Time| {
         let reached = listing.read(rows, &|| time.is_left())?;
@@ -48,7 +50,13 @@ pub(crate) async fn search(
         let (tasks, previews) = (std::mem::take(&mut listing.found), std::mem::take(&mut listing.previews));
         Ok(Some(Matches { tasks, previews, places: listing.places.clone(), reached, scanned: listing.scanned }))
     };
-    scan(shards, reading, filter, read).await
+    let selected = make_visible(shards, reading, filter).await?;
+    // Only now, because a client chooses how long it waits for a state.
+    let room = match room {
+        Some(room) => room.reserve(PAGE_BYTES_MAX).await?,
+        None => Reservation::default(),
+    };
+    Ok(Observed { room, ..look(shards, reading, selected, read).await? })
 }
 
 /// Calls `read` with the rows of the shards that can have tasks that match `filter`, until it returns a result.
@@ -56,11 +64,17 @@ pub(crate) async fn scan<T: Send + 'static>(
     shards: &Shards,
     reading: &Reading<'_>,
     filter: &Filter,
+    read: impl FnMut(Rows<'_>, &Time) -> Result<Option<T>, Unlisted<StorageError>> + Send + 'static,
+) -> ApiResult<Observed<T>> {
+    look(shards, reading, make_visible(shards, reading, filter).await?, read).await
+}
+
+async fn look<T: Send + 'static>(
+    shards: &Shards,
+    reading: &Reading<'_>,
+    selected: Vec<ShardId>,
     mut read: impl FnMut(Rows<'_>, &Time) -> Result<Option<T>, Unlisted<StorageError>> + Send + 'static,
 ) -> ApiResult<Observed<T>> {
-    shards.check_running()?;
-    let selected = shards_with(shards, filter);
-    make_visible(shards, reading, &selected).await?;
     let look = move |readers: &mut Readers, time: &Time| {
         let (mut positions, mut rows) = (Vec::new(), Rows::new());
         for (shard, reader) in readers.iter_mut().filter(|(shard, _)| selected.contains(shard)) {
@@ -68,7 +82,7 @@ pub(crate) async fn scan<T: Send + 'static>(
             rows.push((*shard, &mut *reader.rows));
         }
         match read(rows, time) {
-            Ok(found) => Ok(found.map(|value| Ok(Observed { value, positions, age: None }))),
+            Ok(found) => Ok(found.map(|value| Ok(Observed { positions, ..Observed::new(value) }))),
             Err(Unlisted::Rows(error)) => Err(error),
             Err(Unlisted::Damaged { shard, table, key }) => Ok(Some(Err((shard, table, key)))),
         }
@@ -84,17 +98,19 @@ pub(crate) async fn scan<T: Send + 'static>(
     Ok(found)
 }
 
-/// Lets the readers see the state that a request requires.
-async fn make_visible(shards: &Shards, reading: &Reading<'_>, selected: &[ShardId]) -> ApiResult<()> {
+/// Lets the readers see the state that a request requires. Returns the shards that can have tasks that match `filter`.
+async fn make_visible(shards: &Shards, reading: &Reading<'_>, filter: &Filter) -> ApiResult<Vec<ShardId>> {
+    shards.check_running()?;
+    let selected = shards_with(shards, filter);
     if reading.takes_any() || selected.is_empty() {
-        shards.node().show_recent(selected, reading.wait()).await;
-        return Ok(());
+        shards.node().show_recent(&selected, reading.wait()).await;
+        return Ok(selected);
     }
-    for shard in selected {
+    for shard in &selected {
         // When this query returns, the node has applied the required state.
         reading.read(*shard, queries::policy()).await?;
     }
-    if shards.node().show(reading.wait()).await { Ok(()) } else { Err(unavailable(Unavailable::TooStale)) }
+    if shards.node().show(reading.wait()).await { Ok(selected) } else { Err(unavailable(Unavailable::TooStale)) }
 }
 
 fn shards_with(shards: &Shards, filter: &Filter) -> Vec<ShardId> {

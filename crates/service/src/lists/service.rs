@@ -1,5 +1,7 @@
 //! Pages of tasks, and groups of dead letters.
 
+use std::sync::Arc;
+
 use api::v1::resources::{DeadGroup, DeadGroups, TaskPage};
 use api::{ApiResult, Code, Problem};
 use auth::Principal;
@@ -15,6 +17,7 @@ use crate::filter::FilterBuilder;
 use crate::lists::checkpoints::{scan, search};
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
+use crate::room::Rooms;
 use crate::shards::Shards;
 use crate::wire;
 
@@ -29,6 +32,7 @@ const PREVIEW_BYTES: usize = 4 * PREVIEW_CHARS;
 pub struct Lists {
     shards: Shards,
     names: Names,
+    rooms: Arc<Rooms>,
 }
 
 /// A list of tasks.
@@ -74,7 +78,7 @@ impl FoundTasks {
 
 impl Lists {
     pub(crate) fn new(parts: &Parts, shards: &Shards) -> Lists {
-        Lists { shards: shards.clone(), names: parts.settings.limits.names }
+        Lists { shards: shards.clone(), names: parts.settings.limits.names, rooms: parts.rooms.clone() }
     }
 
     /// Returns a filter that has no conditions yet.
@@ -91,10 +95,9 @@ impl Lists {
         options: &ReadOptions,
     ) -> ApiResult<Observed<FoundTasks>> {
         let TaskList { conditions, is_of_dead, order, include } = list;
-        let event_types = &caller.principal.event_types;
-        let filter = if is_of_dead { conditions.finish_dead(event_types)? } else { conditions.finish(event_types)? };
+        let conditions = conditions.visible_to(caller)?;
+        let filter = if is_of_dead { conditions.finish_dead()? } else { conditions.finish()? };
         check_order(order, &filter)?;
-        check_payloads(caller, &filter)?;
         let places = page.start(decode_places)?.unwrap_or_default();
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let query = Search {
@@ -106,12 +109,14 @@ impl Lists {
         };
         let listing = Listing::new(query, places).with_previews(if include.preview { PREVIEW_BYTES } else { 0 });
         let preview = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).chars().take(PREVIEW_CHARS).collect();
-        Ok(search(&self.shards, &reading, &filter, listing).await?.map(|found| FoundTasks {
-            tasks: found.tasks,
-            previews: found.previews.iter().map(preview).collect(),
-            next_cursor: (found.reached != Reached::End).then(|| page.cursor_at(&encode_places(&found.places))),
-            is_partial: found.reached == Reached::OutOfTime,
-            scanned: found.scanned,
+        Ok(search(&self.shards, &reading, &filter, listing, Some(&self.rooms.responses)).await?.map(|found| {
+            FoundTasks {
+                tasks: found.tasks,
+                previews: found.previews.iter().map(preview).collect(),
+                next_cursor: (found.reached != Reached::End).then(|| page.cursor_at(&encode_places(&found.places))),
+                is_partial: found.reached == Reached::OutOfTime,
+                scanned: found.scanned,
+            }
         }))
     }
 
@@ -124,8 +129,7 @@ impl Lists {
         options: &ReadOptions,
     ) -> ApiResult<Observed<DeadGroups>> {
         let limit = limit.min(GROUPS_MAX);
-        let filter = conditions.finish_dead(&caller.principal.event_types)?;
-        check_payloads(caller, &filter)?;
+        let filter = conditions.visible_to(caller)?.finish_dead()?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let mut grouping = Grouping::new(filter.clone());
         let found = scan(&self.shards, &reading, &filter, move |rows, time| {
@@ -158,11 +162,6 @@ impl Lists {
             DeadGroups { groups: groups.collect(), partial }
         }))
     }
-}
-
-/// Refuses conditions on payloads that the caller may not read, because their matches would reveal them.
-fn check_payloads(caller: Caller<'_>, filter: &Filter) -> ApiResult<()> {
-    if filter.payload.is_empty() { Ok(()) } else { caller.principal.check_reads_payloads() }
 }
 
 fn check_order(order: Order, filter: &Filter) -> ApiResult<()> {

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use api::v1::dashboard::overview::{Alarm, Health, Overview, Scope, TenantTasks};
+use auth::{Action, Principal};
 use base::Position;
 use observe::charts::Tier;
 use observe::live::queues::Queues;
@@ -32,21 +33,22 @@ pub struct OverviewRequest {
     pub with_tenants: bool,
 }
 
-/// Returns the overview of `tenant`, or of all tenants if it is empty. `minutes` are the samples for
+/// Returns the overview of the principal's tenant, or of all if it has none. `minutes` are the samples for
 /// [`Range::Minutes`], which the charts keep.
 pub(super) fn overview(
     figures: &mut Figures,
     node: String,
-    tenant: &std::sync::Arc<str>,
+    principal: &Principal,
     request: OverviewRequest,
     minutes: Vec<Sample>,
 ) -> Overview {
+    let tenant = &principal.tenant;
     figures.series.touch(tenant, figures.now);
     let (samples, interval_ms) = match request.range {
         Range::Seconds => (figures.series.samples(tenant, request.after), 1_000),
         Range::Minutes => (minutes, Tier::DayByMinute.interval_ms()),
     };
-    let health = health(figures, tenant);
+    let health = health(figures, principal);
     let counted = || figures.queues.tenants().filter(|(name, _)| tenant.is_empty() || *name == tenant);
     Overview {
         node,
@@ -64,10 +66,11 @@ pub(super) fn overview(
     }
 }
 
-/// Returns the health, with the alarms that a tenant sees: those of the cluster and of its own queues.
-pub(super) fn health(figures: &mut Figures, tenant: &str) -> Health {
+/// Returns the health, with the alarms that the principal sees: those of the cluster and of its own queues.
+pub(super) fn health(figures: &mut Figures, principal: &Principal) -> Health {
     let health = figures.health();
-    let of_queues = figures.queues.tenant(tenant).into_iter().flat_map(|tenant| &tenant.alarms);
+    let of_queues = figures.queues.tenant(&principal.tenant).into_iter().flat_map(|tenant| &tenant.alarms);
+    let of_queues = of_queues.filter(|alarm| principal.may_in(Action::Read, &alarm.command));
     let alarms = health.alarms.iter().chain(of_queues).map(|alarm| Alarm {
         kind: alarm.kind,
         member: alarm.member.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::Principal;
+use auth::{Action, Principal};
 use base::Millis;
 use cluster::events::cursor::Cursor;
 use cluster::http::KEEP_ALIVE;
@@ -79,7 +79,7 @@ pub(super) async fn operations(bulk: Bulk, live: Arc<Live>, principal: Principal
                     None => operation.finished_at.is_none(),
                     Some(previous) => previous.get(&operation.id) != states.get(&operation.id),
                 };
-                let update = || Update::Operation(Box::new(operation_to_api(operation, principal.reads_payloads())));
+                let update = || Update::Operation(Box::new(operation_to_api(operation, &principal)));
                 if is_news && updates.send(update()).await.is_err() {
                     return;
                 }
@@ -92,16 +92,17 @@ pub(super) async fn operations(bulk: Bulk, live: Arc<Live>, principal: Principal
     }
 }
 
-/// Sends a task after each change.
-pub(super) async fn task(events: Events, tenant: Arc<str>, id: TaskId, updates: Sender<Update>) {
+/// Sends a task after each change. One that the principal may not read does not exist.
+pub(super) async fn task(events: Events, principal: Principal, id: TaskId, updates: Sender<Update>) {
     let mut applied = None;
     let mut sent = None;
     loop {
         let wait = applied.map(|applied| (applied, Millis(KEEP_ALIVE.as_millis() as u64)));
-        let Ok(found) = events.watch(&tenant, id, wait).await else {
+        let Ok(found) = events.watch(&principal.tenant, id, wait).await else {
             sleep(ENDED_EVERY).await;
             continue;
         };
+        let found = found.filter(|found| principal.may_in(Action::ReadTask, &found.task.command));
         let version = found.as_ref().map(|found| (found.task.updated_at, found.task.state, found.task.history.clone()));
         if sent.as_ref() != Some(&version) {
             sent = Some(version);

@@ -13,6 +13,6 @@ mod subscription;
 mod viewer;
 
 pub use figures::{OverviewRequest, Range};
-pub use overviews::Overviews;
+pub use overviews::{Overviews, check_totals};
 pub use resume::ResumeId;
 pub use subscription::{StreamRequest, Subscription, Topic, Update};

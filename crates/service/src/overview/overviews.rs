@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::v1::dashboard::chart::{Chart, ChartRange};
 use api::v1::dashboard::overview::Overview;
 use api::{ApiResult, Code, Problem};
-use auth::Principal;
+use auth::{Action, Principal};
 use base::Position;
 use cluster::events::cursor::Cursor;
 use config::settings::Names;
@@ -19,7 +19,6 @@ use tokio::task::JoinSet;
 use crate::bulk::Bulk;
 use crate::error::LegacyErrorText;
 use crate::events::Events;
-use crate::filter::visible_queues;
 use crate::overview::chart::{chart_to_api, tier_of};
 use crate::overview::figures::{OverviewRequest, Range, overview, positions};
 use crate::overview::follow;
@@ -67,16 +66,17 @@ impl Overviews {
         principal: &Principal,
         mut request: OverviewRequest,
     ) -> ApiResult<(Vec<Position>, Overview)> {
+        check_totals(principal)?;
         // Only operators of the cluster can read other tenants.
-        request.with_tenants &= principal.operates();
-        let tenant = principal.tenant.clone();
+        request.with_tenants &= principal.may(Action::Operate);
+        let principal = principal.clone();
         let node = self.shards.node().identity().node.clone();
         let minutes = match request.range {
             Range::Seconds => Vec::new(),
-            Range::Minutes => self.minutes(&tenant, request.after).await?,
+            Range::Minutes => self.minutes(&principal.tenant, request.after).await?,
         };
         let read = self.live.read(move |figures| {
-            (figures.positions.values().copied().collect(), overview(figures, node, &tenant, request, minutes))
+            (figures.positions.values().copied().collect(), overview(figures, node, &principal, request, minutes))
         });
         read.await
     }
@@ -94,6 +94,7 @@ impl Overviews {
     /// The name of the queue is invalid, or this node cannot read its charts at the moment.
     pub async fn chart(&self, principal: &Principal, command: Option<&str>, range: ChartRange) -> ApiResult<Chart> {
         let command = command.map(|command| self.names.check(command)).transpose()?;
+        command.map_or_else(|| check_totals(principal), |command| principal.check_queue(Action::Read, command))?;
         let subject = Subject { tenant: principal.tenant.clone(), command: command.unwrap_or_default().into() };
         let tier = tier_of(range);
         let chart = self.charts.chart(subject, tier).await?;
@@ -105,7 +106,7 @@ impl Overviews {
     /// # Errors
     /// The request has an invalid id, or this node keeps too many lists of queues.
     pub async fn subscribe(&self, principal: &Principal, mut request: StreamRequest) -> ApiResult<Subscription> {
-        request.list.commands = visible_queues(request.list.commands.take(), &principal.event_types);
+        request.list.commands = principal.narrow(Action::List, request.list.commands.take());
         let task = request.task.as_deref().filter(|_| request.topics.contains(&Topic::Task));
         let task = task.map(|id| self.shards.task_id(id, LegacyErrorText::Tasks)).transpose()?;
         let resume_id = request.after.as_deref().map(ResumeId::parse).transpose()?;
@@ -131,9 +132,9 @@ impl Overviews {
             ));
         }
         if let Some(id) = task {
-            producers.spawn(follow::task(self.events.clone(), tenant.clone(), id, sender.clone()));
+            producers.spawn(follow::task(self.events.clone(), principal.clone(), id, sender.clone()));
         }
-        let viewer = Viewer::new(tenant.clone(), request, resume_id.sample, self.waiting.clone());
+        let viewer = Viewer::new(principal.clone(), request, resume_id.sample, self.waiting.clone());
         producers.spawn(follow::figures(self.live.clone(), viewer, sender));
         Ok(Subscription { position, updates, resume_id, _producers: producers })
     }
@@ -155,4 +156,12 @@ impl Overviews {
     fn after_last_event(&self) -> Cursor {
         Cursor::from(self.shards.node().events(0, 1, |_| true).last().map_or(0, |event| event.hlc))
     }
+}
+
+/// Checks that the principal may read the totals of its tenant, or of all tenants if it acts in none.
+///
+/// # Errors
+/// It acts in no tenant, and may not view the cluster.
+pub fn check_totals(principal: &Principal) -> ApiResult<()> {
+    if principal.tenant.is_empty() && !principal.may(Action::ViewCluster) { Err(principal.no_tenant()) } else { Ok(()) }
 }

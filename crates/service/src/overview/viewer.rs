@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::v1::dashboard::overview::{Alarm, Health};
 use api::v1::dashboard::stream::{QueueRow, QueueRows, Samples};
 use api::v1::resources::PerSecond;
+use auth::Principal;
 use observe::live::Figures;
 use observe::live::queues::Row;
 use observe::live::series::Sample;
@@ -19,7 +20,7 @@ const ROWS_MAX: usize = 200;
 
 /// What a subscriber has received of the figures.
 pub(super) struct Viewer {
-    tenant: Arc<str>,
+    principal: Principal,
     request: StreamRequest,
     waiting: Arc<Waiting>,
     /// The end of the last sample.
@@ -37,9 +38,9 @@ pub(super) struct Viewer {
 
 impl Viewer {
     /// Returns a viewer that has received the samples up to the time `sample`, and nothing else.
-    pub(super) fn new(tenant: Arc<str>, request: StreamRequest, sample: u64, waiting: Arc<Waiting>) -> Viewer {
+    pub(super) fn new(principal: Principal, request: StreamRequest, sample: u64, waiting: Arc<Waiting>) -> Viewer {
         Viewer {
-            tenant,
+            principal,
             request,
             waiting,
             sample,
@@ -69,8 +70,8 @@ impl Viewer {
     fn samples(&mut self, figures: &mut Figures) -> Option<Update> {
         // The wall clock was set back.
         self.sample = self.sample.min(figures.now);
-        figures.series.touch(&self.tenant, figures.now);
-        let samples = figures.series.samples(&self.tenant, self.sample);
+        figures.series.touch(&self.principal.tenant, figures.now);
+        let samples = figures.series.samples(&self.principal.tenant, self.sample);
         self.sample = samples.last()?.at;
         let rows = samples.iter().map(Sample::values).collect();
         Some(Update::Samples { last: self.sample, samples: Samples { rows } })
@@ -78,7 +79,8 @@ impl Viewer {
 
     fn rows(&mut self, figures: &mut Figures) -> Option<Update> {
         // Without room for another list, the dashboard keeps the queues that it shows.
-        let listed = figures.queues.shared(&self.tenant, &self.request.list, self.request.limit, figures.tick);
+        let listed =
+            figures.queues.shared(&self.principal.tenant, &self.request.list, self.request.limit, figures.tick);
         let is_first = !std::mem::replace(&mut self.has_listed, true);
         let order: Option<Vec<Arc<str>>> =
             listed.as_ref().map(|listed| listed.places.iter().map(|(_, command)| command.clone()).collect());
@@ -93,12 +95,12 @@ impl Viewer {
             let order: BTreeSet<&Arc<str>> = self.order.iter().collect();
             self.rows.retain(|command, _| order.contains(command));
         }
-        let tenant = figures.queues.tenant(&self.tenant);
+        let tenant = figures.queues.tenant(&self.principal.tenant);
         let commands: BTreeSet<Arc<str>> = self.order.iter().chain(self.rows.keys()).cloned().collect();
         let mut changed = Vec::new();
         for command in commands {
             let Some(queue) = tenant.and_then(|tenant| tenant.queue(&command)) else { continue };
-            let row = (queue.row(), self.waiting.for_work_of(&self.tenant, &command) as u64);
+            let row = (queue.row(), self.waiting.for_work_of(&self.principal.tenant, &command) as u64);
             if self.rows.get(&command) != Some(&row) {
                 self.rows.insert(command.clone(), row);
                 changed.push(row_to_api(&command, row));
@@ -117,7 +119,7 @@ impl Viewer {
     }
 
     fn health(&mut self, figures: &mut Figures) -> Option<Update> {
-        let health = health(figures, &self.tenant);
+        let health = health(figures, &self.principal);
         let alarms = health.alarms.iter().map(|alarm| Alarm { since: 0, ..alarm.clone() }).collect();
         let timeless = Some(Health { alarms, ..health.clone() });
         if self.health == timeless {

@@ -77,7 +77,7 @@ impl LiveFigures {
             let tenant = figures.queues.tenant(&tenant);
             let queues = places.iter().filter_map(|(_, command)| Some(tenant?.queue(command)?.stats.clone())).collect();
             let value = StatsPage { queues, next_cursor, is_partial: figures.queues.is_partial() };
-            Observed { value, positions: figures.positions.values().copied().collect(), age }
+            Observed { positions: figures.positions.values().copied().collect(), age, ..Observed::new(value) }
         };
         self.live.read(read).await
     }

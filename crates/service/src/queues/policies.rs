@@ -16,7 +16,6 @@ use queue::queue_policy::QueuePolicy;
 
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
-use crate::filter::visible_queues;
 use crate::operations::{self, PolicyChange};
 use crate::queries;
 use crate::queues::listing;
@@ -82,8 +81,7 @@ impl Policies {
     ) -> ApiResult<Observed<TopicPage>> {
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
-        let selection =
-            List { prefix, commands: visible_queues(None, &caller.principal.event_types), ..List::default() };
+        let selection = List { prefix, commands: caller.narrow(None), ..List::default() };
         let query = QueuesOf { with_policy: true, ..listing::query_of(caller.tenant(), selection) };
         let found = listing::by_name(&reading, query, page).await?;
         let limits = read_limits_of(&self.shards, &reading, caller.tenant()).await?.value;

@@ -14,7 +14,6 @@ use queue::search::ALL_TENANTS;
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::error::after_effect;
-use crate::filter::visible_queues;
 use crate::operations::{self, Pause, Proposal};
 use crate::parts::Parts;
 use crate::queries;
@@ -78,7 +77,7 @@ impl Queues {
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<QueuePage>> {
-        selection.commands = visible_queues(selection.commands, &caller.principal.event_types);
+        selection.commands = caller.narrow(selection.commands);
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let tenant = caller.tenant();
@@ -138,6 +137,7 @@ impl Queues {
         options: &ReadOptions,
     ) -> ApiResult<Observed<Box<QueueStats>>> {
         let command = self.names.check(command)?;
+        caller.check_queue(command)?;
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         self.shards.check_running()?;
         let shard = self.shards.of_queue(caller.tenant(), command);

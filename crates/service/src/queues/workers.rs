@@ -43,6 +43,8 @@ impl WorkerList {
         page: &PageRequest,
     ) -> ApiResult<resources::Workers> {
         let command = filter.command.as_deref().map(|command| self.names.check(command)).transpose()?;
+        command.map(|command| caller.check_queue(command)).transpose()?;
+        let own = caller.principal.queues(caller.action);
         let after = page.start(decode_name)?;
         self.shards.check_running()?;
         let (all, missing) = self.collect(caller.tenant()).await;
@@ -51,9 +53,15 @@ impl WorkerList {
             after.as_ref().is_none_or(|after| id > after)
                 && id.starts_with(&filter.prefix)
                 && command.is_none_or(serves)
+                && own.as_ref().is_none_or(|own| own.iter().copied().any(serves))
         };
         let selected = all.into_iter().filter(is_selected).take(page.limit + 1);
         let mut workers: Vec<_> = selected.map(|(id, worker)| worker.into_api(id, self.is_drained(caller))).collect();
+        for resources::Worker { commands, instances, .. } in &mut workers {
+            for commands in instances.iter_mut().map(|instance| &mut instance.commands).chain([commands]) {
+                commands.retain(|command| caller.principal.may_in(caller.action, command));
+            }
+        }
         let next_cursor = page.cut(&mut workers, |last, place| place.extend(last.worker_id.as_bytes()));
         Ok(resources::Workers { workers, missing, next_cursor })
     }

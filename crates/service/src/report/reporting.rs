@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::{ApiResult, Problem};
-use auth::Principal;
+use auth::{Action, Principal};
 use base::{Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use observe::workers::Workers;
@@ -19,6 +19,7 @@ use crate::report::check::ReportChecks;
 use crate::report::refusal::{earlier_refusal, log_refusal};
 use crate::report::request::{Lease, Report, Subject};
 use crate::shards::{Applied, Shards};
+use crate::sight;
 use crate::{artifacts, find, queries};
 
 /// Extends leases and ends attempts.
@@ -96,8 +97,18 @@ impl<T> Reports<T> {
         self.subjects.push(None);
     }
 
+    /// Returns the tasks whose queues [`Reporting::check_queues`] must check before the reports are submitted.
+    pub fn unchecked(&self, worker: &Principal) -> Vec<TaskId> {
+        self.subjects
+            .iter()
+            .flatten()
+            .filter(|subject| needs_check(worker, subject))
+            .map(|subject| subject.id)
+            .collect()
+    }
+
     /// Returns the tasks of the reports.
-    pub fn tasks(&self) -> impl Iterator<Item = TaskId> {
+    fn tasks(&self) -> impl Iterator<Item = TaskId> {
         self.subjects.iter().flatten().map(|subject| subject.id)
     }
 
@@ -105,6 +116,12 @@ impl<T> Reports<T> {
     pub fn shards(&self) -> impl Iterator<Item = ShardId> {
         self.tasks().map(|id| id.shard)
     }
+}
+
+/// Whether the queue of a report's task must be read. Tokens for different queues can have the same subject, so a name
+/// proves no right to a task. A lease token does, except for a token that is bound to a queue.
+fn needs_check<T>(worker: &Principal, subject: &Subject<T>) -> bool {
+    (subject.is_by_name || worker.is_bound()) && !worker.may_in_all(Action::Work)
 }
 
 impl Reporting {
@@ -135,12 +152,44 @@ impl Reporting {
         self.workers.on_extend(&worker.tenant, &worker.subject);
     }
 
+    /// Checks that the tasks of several reports are in the queues of the worker.
+    ///
+    /// # Errors
+    /// One of them is not, or a shard is not available.
+    pub async fn check_queues(&self, worker: &Principal, ids: &[TaskId]) -> ApiResult<()> {
+        let queues = sight::queues_of(self.shards(), &worker.tenant, ids).await?;
+        queues.iter().try_for_each(|queue| worker.check_queue(Action::Work, queue))
+    }
+
+    async fn check_queue<T>(&self, worker: &Principal, subject: &Subject<T>) -> ApiResult<()> {
+        if !needs_check(worker, subject) {
+            return Ok(());
+        }
+        let queues = Box::pin(sight::queues_of(self.shards(), &worker.tenant, &[subject.id])).await?;
+        queues.iter().try_for_each(|queue| sight::check_task(worker, Action::Work, queue))
+    }
+
+    /// Submits several reports, and returns their positions and the answer to each.
+    ///
+    /// # Errors
+    /// A task is outside the queues of the worker, or no report is known to have taken effect.
+    pub async fn submit_several<T>(
+        &self,
+        worker: &Principal,
+        reports: Reports<T>,
+    ) -> ApiResult<(Vec<Position>, Vec<Reported<T>>)> {
+        Box::pin(self.check_queues(worker, &reports.unchecked(worker))).await?;
+        self.answer_all(&worker.tenant, self.submit_all(reports)).await
+    }
+
     /// Submits one report.
     ///
     /// # Errors
     /// The report is invalid, the worker has lost the lease, or the shard is not available.
-    pub async fn submit<T>(&self, tenant: &Arc<str>, report: Report<'_, T>) -> ApiResult<(Position, T)> {
+    pub async fn submit<T>(&self, worker: &Principal, report: Report<'_, T>) -> ApiResult<(Position, T)> {
         self.shards().check_running()?;
+        self.check_queue(worker, &report.subject).await?;
+        let tenant = &worker.tenant;
         let has_files = report.has_files();
         let Report { proposal, subject, artifacts, .. } = report;
         let applied = match proposal {
@@ -158,8 +207,10 @@ impl Reporting {
     ///
     /// # Errors
     /// The worker does not hold the lease, or the shard is not available.
-    pub async fn leased_task(&self, tenant: &Arc<str>, lease: Lease<'_>) -> ApiResult<Arc<TaskView>> {
+    pub async fn leased_task(&self, worker: &Principal, lease: Lease<'_>) -> ApiResult<Arc<TaskView>> {
         let subject: Subject<()> = Subject::of(lease, LegacyErrorText::Leases);
+        self.check_queue(worker, &subject).await?;
+        let tenant = &worker.tenant;
         let (position, outcome) = self.read_lease(tenant, lease.id, lease.owned_credential()).await?;
         if let Err(rejection) = outcome {
             return Err(self.explain_rejection(tenant, &subject, rejection).await);

@@ -143,6 +143,8 @@ impl<'a, T> Report<'a, T> {
 pub(super) struct Subject<T> {
     pub(super) id: TaskId,
     pub(super) has_sent_token: bool,
+    /// Whether only the name of the worker proves the lease.
+    pub(super) is_by_name: bool,
     pub(super) error_text: LegacyErrorText,
     /// Set if the lease is checked by a read: for an invalid report, and before artifacts are written to files.
     pub(super) credential: Option<OwnedCredential>,
@@ -154,7 +156,8 @@ pub(super) struct Subject<T> {
 
 impl<T> Subject<T> {
     pub(super) fn of(lease: Lease<'_>, error_text: LegacyErrorText) -> Subject<T> {
-        let Lease { id, has_sent_token, .. } = lease;
-        Subject { id, has_sent_token, error_text, credential: None, refusal: None, fails: None }
+        let Lease { id, has_sent_token, credential } = lease;
+        let is_by_name = matches!(credential, Credential::Worker(_));
+        Subject { id, has_sent_token, is_by_name, error_text, credential: None, refusal: None, fails: None }
     }
 }

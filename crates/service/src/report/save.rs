@@ -18,6 +18,9 @@ use crate::writing::refusal;
 /// Size up to which a request saves values although the memory is full, so that tasks with steps can still end.
 const ALWAYS_BYTES_MAX: usize = 1 << 10;
 
+/// Size of a text beyond which its values are not parsed. It leaves room for escapes and white space.
+const TEXT_BYTES_MAX: usize = 8 * SAVED_BYTES_MAX;
+
 impl ReportChecks {
     /// Checks values for later attempts: the members of the object `state`.
     pub fn save<'a>(&self, caller: Caller<'a>, lease: Lease<'a>, state: Option<&RawValue>) -> Report<'a, ()> {
@@ -31,6 +34,9 @@ impl ReportChecks {
         state: Option<&RawValue>,
     ) -> ApiResult<Proposal<'static, ()>> {
         let invalid = |detail: String| Box::new(Problem::new(Code::InvalidField, detail).field("state"));
+        if state.is_some_and(|state| state.get().len() > TEXT_BYTES_MAX) {
+            return Err(refusal(&Rejection::StateTooLarge));
+        }
         let values: BTreeMap<String, &RawValue> = serde_json::from_str(state.map_or("", RawValue::get))
             .map_err(|_| invalid("state must be an object with the values by name".into()))?;
         if values.keys().any(|name| !(1..=NAME_BYTES_MAX).contains(&name.len())) {

@@ -18,9 +18,9 @@ use crate::caller::Caller;
 use crate::create::{Creating, NewTask, OwnValues, TraceContext};
 use crate::cursor::PageRequest;
 use crate::error::MapField;
-use crate::filter::visible_queues;
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
+use crate::room::Rooms;
 use crate::schedules::problem::invalid;
 use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::view::to_api;
@@ -33,6 +33,7 @@ pub struct Schedules {
     shards: Shards,
     settings: Arc<Settings>,
     creating: Creating,
+    rooms: Arc<Rooms>,
 }
 
 /// The valid name of a schedule, which need not exist.
@@ -59,7 +60,12 @@ type Found = (TaskSchedule, Option<Rejection>);
 
 impl Schedules {
     pub(crate) fn new(parts: &Parts, shards: &Shards) -> Schedules {
-        Schedules { shards: shards.clone(), settings: parts.settings.clone(), creating: Creating::new(parts, shards) }
+        Schedules {
+            shards: shards.clone(),
+            settings: parts.settings.clone(),
+            creating: Creating::new(parts, shards),
+            rooms: parts.rooms.clone(),
+        }
     }
 
     /// Checks the name of a schedule and of its queue.
@@ -69,6 +75,7 @@ impl Schedules {
             let detail = "the name of a schedule has 1 to 128 characters from A-Z, a-z, 0-9, '.', '_', ':' and '-'";
             return Err(invalid("name", detail));
         }
+        caller.check_queue(command)?;
         let tenant = caller.tenant();
         Ok(ScheduleRef { name: ScheduleName { tenant, command, name }, shard: self.shards.of_queue(tenant, command) })
     }
@@ -170,7 +177,11 @@ impl Schedules {
         };
         self.shards.check_running()?;
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
-        Ok(reading.read_all(|| queries::schedules(query.clone())).await?.map(|by_shard| {
+        let by_shard = reading.read_all(|| queries::schedules(query.clone())).await?;
+        // The response repeats the tasks, which the state machine shares until then.
+        let bytes = by_shard.value.iter().flat_map(|page| &page.found).map(|schedule| schedule.request.len()).sum();
+        let room = self.rooms.responses.reserve(bytes).await?;
+        Ok(Observed { room, ..by_shard }.map(|by_shard| {
             let mut found: Vec<Found> =
                 by_shard.into_iter().flat_map(|page| page.found.into_iter().zip(page.refusals)).collect();
             found.sort_by_key(|(schedule, _)| schedule.key());
@@ -179,9 +190,7 @@ impl Schedules {
                 place.put_bytes(last.command.as_bytes());
                 place.put_bytes(last.name.as_bytes());
             });
-            if let Some(visible) = visible_queues::<Arc<str>>(None, &caller.principal.event_types) {
-                found.retain(|(schedule, _)| visible.contains(&*schedule.command));
-            }
+            found.retain(|(schedule, _)| caller.principal.may_in(caller.action, &schedule.command));
             SchedulePage { schedules: found.iter().map(|found| self.describe(found)).collect(), next_cursor }
         }))
     }

@@ -2,7 +2,7 @@
 
 use api::Problem;
 use api::v1::resources::{Blocked, LastRun, NextRun, Schedule, SkippedRuns};
-use auth::Principal;
+use auth::{Action, Principal};
 use base::{Millis, ScheduleTime};
 use queue::schedules::{Next, Slots, TaskSchedule, Timetable};
 use serde_json::{Map, Value};
@@ -48,12 +48,15 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
     }
 }
 
-/// Replaces the payload of a schedule's task by `null`, unless `principal` may read it.
+/// Removes the payload of a schedule's task, and the path of its webhook, unless `principal` may read them.
 pub fn redact(principal: &Principal, schedule: &mut Schedule) {
-    if !principal.reads_payloads() {
+    if !principal.may_in(Action::ReadPayloads, &schedule.command) {
         let mut task: Map<String, Value> = serde_json::from_str(schedule.task.get()).unwrap_or_default();
         // A request can spell the name in another letter case.
         task.retain(|name, _| !name.to_ascii_lowercase().starts_with("payload"));
+        for (_, url) in task.iter_mut().filter(|(name, _)| name.to_ascii_lowercase().contains("hook")) {
+            *url = url.as_str().map(wire::origin_of).into();
+        }
         task.insert("payload".into(), Value::Null);
         schedule.task = serde_json::value::to_raw_value(&task).expect("it was JSON");
     }

@@ -7,7 +7,6 @@ use api::v1::limits::COMMANDS_MAX;
 use api::v1::resources::{self, Subscribed};
 use api::v1::{RenewBody, SubscribeBody};
 use api::{ApiResult, Code, Problem};
-use auth::EventTypes;
 use base::{Millis, Position, ShardId};
 use config::settings::{Names, is_webhook};
 use queue::Rejection;
@@ -57,7 +56,7 @@ impl Subscriptions {
         let settings = self.webhooks.settings();
         let url = check_url(body.callback_url.as_deref().unwrap_or_default())?;
         settings.check(url).map_err(|problem| Box::new(problem.field("callbackUrl")))?;
-        let commands = commands_of(body, &caller.principal.event_types, self.names)?;
+        let commands = commands_of(body, caller, self.names)?;
         let group = body.group.as_deref().unwrap_or("").trim();
         let mode = check_mode(body.mode.as_deref().unwrap_or_default(), group)?;
         let requested = body.min_interval.map(at_least_zero);
@@ -189,19 +188,14 @@ fn check_mode(name: &str, group: &str) -> ApiResult<Mode> {
 }
 
 /// The queues of a subscription. Empty: all queues of the tenant.
-fn commands_of<'a>(body: &'a SubscribeBody<'_>, allowed: &'a EventTypes, names: Names) -> ApiResult<Vec<&'a str>> {
+fn commands_of<'a>(body: &'a SubscribeBody<'_>, caller: Caller<'a>, names: Names) -> ApiResult<Vec<&'a str>> {
     let requested = body.event_types.as_deref().unwrap_or_default();
     if requested.len() > COMMANDS_MAX {
         return Err(invalid("eventTypes has at most 100 names", "eventTypes"));
     }
     let mut commands: Vec<&str> = Vec::new();
     for command in requested.iter().map(|command| &**command) {
-        let is_allowed = if command == "*" { *allowed == EventTypes::Any } else { allowed.allow(command) };
-        if !is_allowed {
-            let detail = format!("the token's event types do not include {command}");
-            let problem = Problem::new(Code::EventTypeNotAllowed, detail).error("event type not allowed");
-            return Err(Box::new(problem.field("eventTypes")));
-        }
+        caller.check_queue(command).map_err(|problem| Box::new(problem.field("eventTypes")))?;
         if command == "*" {
             return Ok(Vec::new());
         }
@@ -209,8 +203,5 @@ fn commands_of<'a>(body: &'a SubscribeBody<'_>, allowed: &'a EventTypes, names: 
             commands.push(command);
         }
     }
-    Ok(match allowed {
-        EventTypes::Listed(listed) if commands.is_empty() => listed.iter().map(String::as_str).collect(),
-        _ => commands,
-    })
+    Ok(if commands.is_empty() { caller.all_queues()? } else { commands })
 }

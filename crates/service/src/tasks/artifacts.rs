@@ -13,7 +13,7 @@ use crate::caller::Caller;
 use crate::error::{LegacyErrorText, rows_unavailable, task_not_found};
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::tasks::service::Tasks;
-use crate::{find, queries};
+use crate::{find, queries, sight};
 
 /// The content of an artifact, or its place.
 pub enum Download {
@@ -45,16 +45,22 @@ impl Tasks {
         self.shards.check_running()?;
         let (position, task) = find::task(&self.shards, caller.tenant(), id, reading.freshness(id.shard)).await?;
         let task = task.ok_or_else(|| task_not_found(LegacyErrorText::Tasks))?;
+        sight::check_task_or_batch(&self.shards, caller.principal, caller.action, &task).await?;
         let all = task.options.as_ref().map(|options| &options.artifacts[..]).unwrap_or_default();
         let artifact = all.iter().find(|artifact| *artifact.name == *name);
-        let artifact = artifact.ok_or_else(|| not_found("the result has no artifact with this name"))?;
+        let artifact = &artifact.ok_or_else(|| not_found("the result has no artifact with this name"))?.clone();
+        // The contents of a result are stored together.
+        let bytes: u64 = all.iter().filter_map(|artifact| artifact.size).sum();
+        drop(task);
+        let room = self.rooms.responses.reserve(bytes as usize).await?;
         // An artifact without a size has a URL that the worker chose, which must not select a file.
         if let Some(holder) = files::node_in(&artifact.url).filter(|_| artifact.size.is_some()) {
             let value = self.read_file(&id, artifact, holder).await?;
-            return Ok(Observed { value, positions: vec![position], age: None });
+            return Ok(Observed { value, positions: vec![position], age: None, room });
         }
         let bytes = self.read_replicated(id, name).await?;
-        reading.observed(position, Download::Content { content_type: artifact.content_type.clone(), bytes })
+        let content = Download::Content { content_type: artifact.content_type.clone(), bytes };
+        Ok(Observed { room, ..reading.observed(position, content)? })
     }
 
     async fn read_replicated(&self, id: TaskId, name: &str) -> ApiResult<Vec<u8>> {

@@ -7,6 +7,7 @@ use base::Millis;
 use cluster::Unavailable;
 use config::settings::Settings;
 use queue::TaskView;
+use queue::options::TaskMetadata;
 
 use crate::caller::Caller;
 use crate::create::WebhookGate;
@@ -15,10 +16,11 @@ use crate::lifecycle::Lifecycle;
 use crate::lookup::Search;
 use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
+use crate::room::Rooms;
 use crate::shards::Shards;
 use crate::waiting::{WaitTarget, Waiting};
 use crate::wire::has_ended;
-use crate::{find, queries};
+use crate::{find, queries, sight};
 
 /// Maximum wait for a task to end or change.
 const WAIT_MAX: Millis = Millis(60_000);
@@ -28,6 +30,7 @@ pub struct Tasks {
     pub(super) shards: Shards,
     pub(super) settings: Arc<Settings>,
     pub(super) webhooks: WebhookGate,
+    pub(super) rooms: Arc<Rooms>,
     waiting: Arc<Waiting>,
     lifecycle: Arc<Lifecycle>,
 }
@@ -56,6 +59,7 @@ impl Tasks {
             shards: shards.clone(),
             settings: parts.settings.clone(),
             webhooks: WebhookGate::new(parts, shards),
+            rooms: parts.rooms.clone(),
             waiting: parts.waiting.clone(),
             lifecycle: parts.lifecycle.clone(),
         }
@@ -110,7 +114,10 @@ impl Tasks {
         self.shards.check_running()?;
         let freshness = reading.freshness(id.shard);
         let (mut position, mut task) = find::task(&self.shards, tenant, id, freshness).await?;
-        if wait.up_to > Millis(0) && task.as_ref().is_some_and(|task| !has_ended(task.state)) {
+        if let Some(task) = &task {
+            sight::check_task_or_batch(&self.shards, caller.principal, caller.action, task).await?;
+        }
+        if wait.up_to > Millis(0) && task.take_if(|task| !has_ended(task.state)).is_some() {
             if self.lifecycle.is_draining() {
                 return Err(unavailable(Unavailable::Draining));
             }
@@ -120,6 +127,23 @@ impl Tasks {
             let search = Search { tenant, id, question, freshness, wait: Some(wait.up_to.min(WAIT_MAX)) };
             (position, task) = find::by_question(&self.shards, search).await?;
         }
-        reading.observed(position, task.ok_or_else(|| task_not_found(error_text))?)
+        let bytes = task.as_deref().map_or(0, response_bytes);
+        let room = match self.rooms.responses.try_reserve(bytes) {
+            Some(room) => room,
+            None => {
+                // A request that waits holds no payload.
+                drop(task);
+                let room = Box::pin(self.rooms.responses.reserve(bytes)).await?;
+                (position, task) = Box::pin(find::task(&self.shards, tenant, id, freshness)).await?;
+                room
+            }
+        };
+        Ok(Observed { room, ..reading.observed(position, task.ok_or_else(|| task_not_found(error_text))?)? })
     }
+}
+
+/// The size of the large parts of a task.
+fn response_bytes(task: &TaskView) -> usize {
+    let result = task.result.as_deref().map_or(0, <[u8]>::len);
+    task.payload.len() + result + task.options.as_deref().map_or(0, TaskMetadata::size)
 }

@@ -14,6 +14,9 @@ pub struct Me {
     pub subject: String,
     /// Its tenant. Empty if it has none.
     pub tenant_id: String,
+    /// The tenants among which the user chooses, if the token has roles in several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<String>,
     /// Its role in the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_role: Option<&'static str>,

@@ -12,7 +12,10 @@ pub struct Whoami {
     pub subject: String,
     /// The tenant.
     pub tenant_id: String,
-    /// `admin` for an administrator of the tenant.
+    /// The tenants among which a request chooses with the header `Codeq-Tenant`, if the token has roles in several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<String>,
+    /// The strongest of `admin`, `viewer` and `observer` whose rights the token has in the tenant.
     pub roles: Vec<&'static str>,
     /// The role in the cluster, if the token has one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -21,6 +24,8 @@ pub struct Whoami {
     pub scopes: Vec<String>,
     /// The queues from which the token can claim, or `*` for all.
     pub event_types: Vec<String>,
+    /// The queues whose tasks the token lists with their payloads, or `*` for all.
+    pub readable_queues: Vec<String>,
     /// The node that answers.
     pub node: String,
 }

@@ -39,7 +39,7 @@ pub(crate) struct ExportArgs {
 
 pub(crate) fn export(args: &ExportArgs) -> ExitCode {
     call(&args.endpoint, |client| async move {
-        check_reads_payloads(&client).await?;
+        check_reads_all(&client, &args.queues).await?;
         let file = Writer::create(&args.file)?;
         let _notice = Notice::new(format!("{} is incomplete; delete it and repeat the command", args.file.display()));
         let written = Export { client: &client, args }.write(file).await;
@@ -51,17 +51,35 @@ pub(crate) fn export(args: &ExportArgs) -> ExitCode {
     })
 }
 
-/// An observer would export `null` for each payload. Older servers have no such role, and some not this route.
-async fn check_reads_payloads(client: &Client) -> Result<(), CommandError> {
+/// Refuses a token whose lists would lack exported queues, or their payloads. `queues` is empty for all.
+async fn check_reads_all(client: &Client, queues: &[String]) -> Result<(), CommandError> {
     let rights: Value = match client.send(AnyRequest::get("/v1/codeq/whoami")).await {
-        Err(Error::Refused(_)) => return Ok(()),
+        // The oldest servers have neither this route nor such tokens.
+        Err(Error::Refused(refusal)) if refusal.status == 404 => return Ok(()),
         answer => answer?.json()?,
     };
-    if rights["roles"][0] == "observer" {
-        let why = anyhow::anyhow!("a token with the role observer cannot export, because it cannot read payloads");
-        return Err(why.into());
-    }
-    Ok(())
+    let names = |member: &str| serde_json::from_value::<Vec<String>>(rights[member].clone()).ok();
+    // Up to version 0.4, the event types of any token narrow its lists.
+    let older = || match rights["roles"][0] == "observer" {
+        true => Some(Vec::new()),
+        false => names("eventTypes").filter(|names| !names.is_empty()),
+    };
+    let why = match names("readableQueues").or_else(older) {
+        None => return Ok(()),
+        Some(own) if own == ["*"] || !queues.is_empty() && queues.iter().all(|queue| own.contains(queue)) => {
+            return Ok(());
+        }
+        // The lists that follow are refused with the reason.
+        Some(_) if rights["tenantId"] == "" => return Ok(()),
+        Some(own) if own.is_empty() => {
+            "a token with the role observer cannot export, because it cannot read payloads".into()
+        }
+        Some(own) => format!(
+            "the token reads only the queues {}; use a token for all queues, or name some with --queue",
+            own.join(", ")
+        ),
+    };
+    Err(anyhow::anyhow!(why).into())
 }
 
 struct Export<'a> {

@@ -1,35 +1,6 @@
-//! What a route requires of a token, and why a token is refused.
+//! Why a token itself is refused.
 
 use api::{Code, Problem};
-
-/// The access that a route requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// No token.
-    Open,
-    /// A producer token, or that of an operator of the cluster.
-    Producer,
-    /// A worker token with this scope.
-    Worker(&'static str),
-    /// A worker token. The stream checks the scope of each event.
-    WorkerStream,
-    /// Any valid token.
-    Any,
-    /// A producer token of a tenant administrator, or the token of an operator of the cluster.
-    Admin,
-    /// The same, or a producer token with a read-only role. Reads of a route with [`Access::Admin`] require it.
-    AdminRead,
-    /// A token with a cluster role that can view the cluster.
-    Viewer,
-    /// A token with a cluster role that can connect nodes to each other.
-    Join,
-    /// A token with a cluster role that can change the cluster.
-    Operator,
-    /// A token with the cluster role `admin`.
-    ClusterAdmin,
-    /// Any valid token, including one with the cluster role `metrics`.
-    Metrics,
-}
 
 /// The reason why a token was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
