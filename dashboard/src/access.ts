@@ -11,6 +11,9 @@ export function isOperator(): boolean {
   return who !== undefined && who.signIn !== "none" && ["operator", "admin"].includes(who.clusterRole ?? "");
 }
 
+/** Whether the user can act in more than one tenant. */
+export const choosesTenant = (): boolean => isOperator() || me.value?.tenants !== undefined;
+
 /** Whether lists show all tenants: an operator has chosen that, or has no tenant and has chosen none. */
 export const isAllTenants = (): boolean =>
   isOperator() && (addressedTenant === ALL_TENANTS || me.value?.tenantId === "");

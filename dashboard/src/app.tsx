@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import type { ComponentType, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
-import { isAllTenants, isOperator, permissionFor, samplesFit } from "./access";
+import { choosesTenant, isAllTenants, isOperator, permissionFor, samplesFit } from "./access";
 import { capital, clock, duration } from "./format";
 import { Failure, type Problem, problemOf } from "./http";
 import {
@@ -26,7 +26,7 @@ import { Overview } from "./pages/overview";
 import { SignIn } from "./pages/sign-in";
 import { NeedsTenant, NoAccess, TenantButton, tenantText } from "./pages/tenants";
 import { prefer, preferences, zone } from "./preferences";
-import { addressedTenant, go, place, to } from "./router";
+import { addressedTenant, go, inTenant, place, to } from "./router";
 import { samples, useSamples } from "./samples";
 import { signOut } from "./session";
 import { Badge, Button, Failed, Loading } from "./ui/basics";
@@ -141,6 +141,11 @@ export function App(): JSX.Element {
     });
   };
   useEffect(begin, []);
+  // A user with roles in several tenants begins in the first one.
+  const firstTenant = me.value?.tenantId === "" && !isOperator() ? me.value.tenants?.[0] : undefined;
+  useEffect(() => {
+    if (firstTenant !== undefined) go(inTenant(firstTenant, true), "replace");
+  }, [firstTenant]);
   useEffect(() => {
     if (problem === undefined) return;
     const timer = setTimeout(begin, AGAIN_MS);
@@ -158,7 +163,7 @@ export function App(): JSX.Element {
       </main>
     );
   }
-  if (me.value === undefined) return <Loading />;
+  if (me.value === undefined || firstTenant !== undefined) return <Loading />;
   return <Shell />;
 }
 
@@ -296,7 +301,7 @@ function Navigation(): JSX.Element {
         <img src="icon.svg" alt="" width="24" height="24" />
         <span>
           <b>codeq</b>
-          {!isOperator() && <small>{tenantText()}</small>}
+          {!choosesTenant() && <small>{tenantText()}</small>}
         </span>
       </a>
       <TenantButton />

@@ -15,7 +15,7 @@ function current(): Place {
 export const ALL_TENANTS = "*";
 
 /**
- * The tenant that an operator has chosen, or `ALL_TENANTS`. Every address has it, so that links and the browser's history keep it.
+ * The tenant that the user has chosen, or `ALL_TENANTS`. Every address has it, so that links and the browser's history keep it.
  * Another tenant loads the page again, which drops all data of this one.
  */
 export const addressedTenant: string | undefined = current().query.get("tenant") ?? undefined;

@@ -1166,6 +1166,8 @@ export interface components {
       subject: string;
       /** @description Its tenant. Empty if it has none. */
       tenantId: string;
+      /** @description The tenants among which the user chooses, if the token has roles in several. */
+      tenants?: string[];
       /**
        * @description Whether the dashboard of this node can change anything.
        * @enum {string}
@@ -3355,7 +3357,9 @@ export interface components {
       eventTypes: string[];
       /** @description The node that answers. */
       node: string;
-      /** @description `admin` for an administrator of the tenant. */
+      /** @description The queues whose tasks the token lists with their payloads, or `*` for all. */
+      readableQueues: string[];
+      /** @description The strongest of `admin`, `viewer` and `observer` whose rights the token has in the tenant. */
       roles: string[];
       /** @description The operations that the token allows a worker. */
       scopes: string[];
@@ -3363,6 +3367,8 @@ export interface components {
       subject: string;
       /** @description The tenant. */
       tenantId: string;
+      /** @description The tenants among which a request chooses with the header `Codeq-Tenant`, if the token has roles in several. */
+      tenants?: string[];
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };

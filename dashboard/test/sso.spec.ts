@@ -131,6 +131,23 @@ test("single sign-on: behind a proxy that changes the node", async ({ page, cont
   await front.stop();
 });
 
+/** Goal: a person with roles in two tenants begins in one, and has the role of the chosen one. */
+test("single sign-on: roles in two tenants", async ({ page, identity }) => {
+  const nodes = await serve(identity, 1, (yaml) => yaml.replace("acme, role: viewer", "globex, role: viewer"));
+  try {
+    identity.register([nodes.url]);
+    identity.accounts.set("both", { groups: [...ADMIN.groups, ...VIEWER.groups] });
+    await signIn(page, nodes.url, "both");
+    await page.getByRole("button", { name: "Tenant acme" }).click();
+    await expect(page.getByText("Read-only")).toHaveCount(0);
+    await page.getByRole("link", { name: "globex" }).click();
+    await expect(page.getByRole("button", { name: "Tenant globex" })).toBeVisible();
+    await expect(page.getByText("Read-only")).toBeVisible();
+  } finally {
+    await nodes.stop();
+  }
+});
+
 /** Goal: an open page renews a short token by itself, and follows the user's rights until the provider ends the session. */
 test("single sign-on: short tokens are renewed", async ({ page, identity, nodes }) => {
   identity.accounts.set("admin", ADMIN);

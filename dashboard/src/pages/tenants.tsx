@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
-import { isAllTenants, isOperator } from "../access";
+import { choosesTenant, isAllTenants, isOperator } from "../access";
 import { capital, plural } from "../format";
 import { readTenants } from "../http";
 import { me, now } from "../live";
@@ -17,7 +17,7 @@ const TENANTS_SHOWN = 20;
 
 /** The tenant in the navigation, with the way to another one. */
 export function TenantButton(): JSX.Element | null {
-  if (!isOperator()) return null;
+  if (!choosesTenant()) return null;
   return (
     <button type="button" class="button tenant" onClick={chooseTenant}>
       <small>Tenant</small>
@@ -33,11 +33,7 @@ export function tenantText(): string {
 }
 
 export function chooseTenant(): void {
-  openDialog(() => (
-    <Dialog title="Choose a tenant">
-      <Chooser hasAll />
-    </Dialog>
-  ));
+  openDialog(() => <Dialog title="Choose a tenant">{isOperator() ? <Chooser hasAll /> : <OwnTenants />}</Dialog>);
 }
 
 /** Replaces a page that shows one tenant at a time. */
@@ -71,6 +67,23 @@ export function NoAccess({ title, reason = "" }: { title: string; reason: string
         </Empty>
       </section>
     </>
+  );
+}
+
+/** Lists the tenants in which the user has a role. */
+function OwnTenants(): JSX.Element {
+  return (
+    <div class="tenants">
+      <ul aria-label="Tenants">
+        {me.value?.tenants?.map((tenant) => (
+          <li key={tenant}>
+            <a href={inTenant(tenant)}>
+              <b class="long">{tenant}</b>
+            </a>
+          </li>
+        ))}
+      </ul>
+    </div>
   );
 }
 
