@@ -79,6 +79,16 @@ impl Client {
         self.read_answer(method != "HEAD").map_err(Unknown)
     }
 
+    /// Sends only the head of a request whose body would have `bytes`, and reads the response.
+    ///
+    /// # Errors
+    /// Fails if there is no complete response.
+    pub fn announce(&mut self, method: &str, path: &str, bytes: usize) -> Result<Answer, Unknown> {
+        let head = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {bytes}\r\n\r\n");
+        self.stream.get_mut().write_all(head.as_bytes()).map_err(Unknown)?;
+        self.read_answer(true).map_err(Unknown)
+    }
+
     /// Sends a GET request.
     ///
     /// # Errors

@@ -41,6 +41,7 @@ faults! {
     transfers: Transfers,
     idle: Idle,
     illnesses: Illnesses,
+    bodies: Bodies,
     disk_frozen: DiskFrozen,
     power_loss: PowerLoss,
 }

@@ -4,6 +4,7 @@
 //! `docs/internals/faults.md` lists what each scenario asserts. The same seed gives the same plan, not the same run.
 
 mod addresses;
+mod bodies;
 mod canaries;
 mod disk;
 mod elections;
@@ -75,6 +76,8 @@ pub enum Scenario {
     Idle,
     /// Give the leader and a follower a wrong clock, a slow or hung disk, an incomplete log and other illnesses.
     Illnesses,
+    /// Send the widest and the deepest bodies to every route of a server with 256 MiB.
+    Bodies,
     /// Freeze the leader's disk. Requires root.
     DiskFrozen,
     /// Cut the power of all nodes at once, on real file systems. Requires root.
@@ -147,6 +150,7 @@ fn one(scenario: Scenario, run: &Run) -> Result<Vec<Duration>> {
         Scenario::Transfers => members::transfers(run),
         Scenario::Idle => idle::idle(run).map(nothing),
         Scenario::Illnesses => illnesses::illnesses(run).map(nothing),
+        Scenario::Bodies => bodies::bodies(run).map(nothing),
         Scenario::DiskFrozen => disk::disk_frozen(run).map(nothing),
         Scenario::PowerLoss => power::power_loss(run).map(nothing),
     };
