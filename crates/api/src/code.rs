@@ -189,7 +189,7 @@ codes! {
     WorkerDraining "worker_draining" 409 "worker draining";
     /// The claims of the process have no `run` in the header `Codeq-Worker`. Upgrade its SDK, or stop it with a signal.
     DrainUnsupported "drain_unsupported" 409 "worker cannot be drained";
-    /// The request body exceeds `limits.maxBodyBytes`, or 64 KiB on a route without payloads.
+    /// The request body exceeds `limits.maxBodyBytes`, or 256 KiB on a route without payloads.
     BodyTooLarge "body_too_large" 413 "body too large";
     /// The payload exceeds `limits.maxPayloadBytes`, or the limit of its queue.
     PayloadTooLarge "payload_too_large" 413 "payload too large";

@@ -1,6 +1,5 @@
 //! Turns the roles of a valid token into its principals.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Millis;
@@ -36,7 +35,7 @@ pub(crate) struct Identity {
     pub(crate) subject: String,
     /// The claim `codeq_binding`. It only takes rights away, so it also applies beside the rules of an issuer.
     pub(crate) binding: Option<Value>,
-    /// See [`Principal::until`].
+    /// The end of the token, in seconds since 1970. `None`: it has none.
     pub(crate) until: Option<u64>,
 }
 
@@ -89,12 +88,13 @@ fn bound(mut roles: Roles, claim: &Value) -> Result<Roles, &'static str> {
 /// Lets a producer work in all queues of its tenants, and an operator in those of every tenant.
 fn as_worker(mut roles: Roles) -> Option<Roles> {
     let operates = roles.cluster.iter().any(|role| role.operates());
-    let produces = |roles: &BTreeSet<Role>| operates || roles.contains(&Role::Producer) || roles.contains(&Role::Admin);
     if operates && roles.memberships.is_empty() {
         roles.memberships.push(Membership::default());
     }
     let mut works = false;
-    for member in roles.memberships.iter_mut().filter(|member| produces(&member.roles)) {
+    for member in
+        roles.memberships.iter_mut().filter(|member| operates || member.roles.iter().any(|role| role.produces()))
+    {
         member.roles.insert(Role::Worker);
         member.works_everywhere = operates;
         member.work_in_all_queues();

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::{Code, Problem};
 use data_encoding::BASE64;
@@ -146,13 +146,11 @@ impl Authenticator {
     /// Completes when `proof` no longer gives `principal`: its token has expired, was removed, or has other grants.
     /// Returns the error response. An issuer that is away ends no stream before its token expires.
     pub async fn revoked(&self, action: Action, proof: &Proof, principal: &Principal) -> Box<Problem> {
-        let end = principal.until.and_then(|until| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(until)));
         loop {
-            let left = match end.map(|end| end.duration_since(SystemTime::now())) {
-                Some(Err(_)) => return Refusal::Expired.problem(),
-                Some(Ok(left)) => left,
-                None => RECHECK,
-            };
+            let left = principal.time_left().unwrap_or(RECHECK);
+            if left.is_zero() {
+                return Refusal::Expired.problem();
+            }
             tokio::time::sleep(left.min(RECHECK)).await;
             match self.authenticate(action, &proof.credentials()).await {
                 Ok(current) if *current == *principal => {}
@@ -181,7 +179,9 @@ impl Authenticator {
             }
             (_, Ok(token)) => self.diagnose(&token),
         };
-        (owner, diagnosis)
+        let in_tenant =
+            |owner: Arc<Principal>| within(Action::Metrics, owner.clone(), credentials.tenant).unwrap_or(owner);
+        (owner.map(in_tenant), diagnosis)
     }
 
     /// Checks the token of a request, and counts it if it is invalid.
@@ -332,8 +332,13 @@ fn within(action: Action, principal: Arc<Principal>, named: Option<&str>) -> Res
         Some(named) if *named != *principal.tenant => {
             let there = principal.in_tenant(named);
             if !principal.may(Action::Operate) && !there.may(Action::ReadTask) {
-                let detail =
-                    "only an operator of the cluster can act in another tenant; send the request without a tenant";
+                let detail = match principal.choice_of_tenants().join(", ") {
+                    own if own.is_empty() => {
+                        "only an operator of the cluster can act in another tenant; send the request without a tenant"
+                            .into()
+                    }
+                    own => format!("the token has no role in this tenant; name one of {own}"),
+                };
                 return Err(Box::new(Problem::new(Code::OperatorRequired, detail)));
             }
             // Some lists show all tenants. The other reads refuse it later.

@@ -97,6 +97,7 @@ impl Grant {
         match role {
             Role::Observer => everything(OBSERVER),
             Role::Viewer => everything(VIEWER),
+            Role::ProducerWithQueues => everything(STATUS.and(LOOKUPS).with(&[Create, Manage])),
             Role::Producer => everything(PRODUCER),
             Role::Admin => everything(ADMIN),
             Role::Worker => {

@@ -7,6 +7,7 @@ mod forbidden;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use api::ApiResult;
 
@@ -23,7 +24,7 @@ pub struct Principal {
     /// Subject of the token. For a worker, the worker id.
     pub subject: Arc<str>,
     /// The end of its grants, in seconds since 1970. `None`: they have none.
-    pub until: Option<u64>,
+    until: Option<u64>,
     grants: Arc<[Grant]>,
     roles: Arc<Roles>,
 }
@@ -63,6 +64,12 @@ impl Principal {
         let Some(own) = self.queues(action) else { return requested };
         let is_requested = |queue: &T| requested.as_ref().is_none_or(|requested| requested.contains(queue));
         Some(own.into_iter().map(T::from).filter(is_requested).collect())
+    }
+
+    /// The time until its grants end. `None`: they have no end.
+    pub fn time_left(&self) -> Option<Duration> {
+        let end = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(self.until?))?;
+        Some(end.duration_since(SystemTime::now()).unwrap_or_default())
     }
 
     /// Checks [`Principal::may`].

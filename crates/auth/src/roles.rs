@@ -44,6 +44,8 @@ pub(crate) enum Role {
     /// Reads everything, and changes nothing.
     Viewer,
     Worker,
+    /// A token of the producers' provider that names queues and no role. It acts as a producer, but lists only these.
+    ProducerWithQueues,
     Producer,
     Admin,
 }
@@ -60,6 +62,10 @@ impl Role {
     /// The role with this name, in any letter case.
     pub(crate) fn named(name: &str) -> Option<Role> {
         Role::NAMES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(role, _)| role)
+    }
+
+    pub(crate) fn produces(self) -> bool {
+        matches!(self, Role::ProducerWithQueues | Role::Producer | Role::Admin)
     }
 
     pub(crate) fn only_reads(self) -> bool {

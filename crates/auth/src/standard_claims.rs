@@ -58,22 +58,23 @@ impl Claims {
         Accepted::of(&self.identity, self.roles(Side::Producers, rules), self.roles(Side::Workers, rules), rules)
     }
 
-    /// A token is a producer if the provider of producers knows it, and a worker if it has queues. With a read-only
-    /// role, it has only the roles that it names.
+    /// A token is a producer if the provider of producers knows it, and a worker if it has queues. A read-only role
+    /// prevents both, unless the token also names a stronger one.
     fn roles(&self, side: Side, rules: &Rules) -> Result<Roles, Refusal> {
         let scopes: BTreeSet<String> = self.scopes.iter().cloned().collect();
-        let only_reads = self.roles.iter().any(|role| role.only_reads());
+        let only_reads = !self.roles.is_empty() && self.roles.iter().all(|role| role.only_reads());
         let mut roles = self.roles.clone();
         roles.extend((scopes.contains(scope::ADMIN) && !only_reads).then_some(Role::Admin));
         let is_operator = scopes.contains(scope::OPERATOR) || (roles.contains(&Role::Admin) && rules.admin_is_operator);
         let cluster: BTreeSet<_> =
             self.cluster_role.into_iter().chain(is_operator.then_some(ClusterRole::Operator)).collect();
         let operates = cluster.iter().any(|role| role.operates());
-        if !only_reads || operates || roles.contains(&Role::Admin) || roles.contains(&Role::Producer) {
-            roles.extend([Role::Producer, Role::Worker]);
+        if !only_reads || operates {
+            let producer = if self.event_types.is_empty() { Role::Producer } else { Role::ProducerWithQueues };
+            roles.extend([producer, Role::Worker]);
         }
         if side == Side::Workers {
-            roles.retain(|role| !matches!(role, Role::Producer | Role::Admin));
+            roles.retain(|role| !role.produces());
         }
         let queues = self.event_types.iter().map(|name| name.trim().to_owned()).collect();
         let member =
@@ -161,6 +162,19 @@ mod tests {
         assert_eq!(rights(Some("king"), Some("codeq:administrator"), None, false), (false, None));
     }
 
+    /// Goal: the queues of a token narrow its lists, unless it names a role that reads all queues.
+    #[test]
+    fn queues_narrow_the_lists_of_a_token_without_a_role() {
+        for (role, lists_all) in
+            [(None, false), (Some("worker"), false), (Some("producer"), true), (Some("admin"), true)]
+        {
+            let principal =
+                producer(&json!({"sub": "acme", "role": role, "eventTypes": "mail"}), &Rules::default()).unwrap();
+            assert_eq!(principal.may_in(Action::List, "pay"), lists_all, "{role:?}");
+            assert!(principal.may_in(Action::List, "mail") && principal.may_in(Action::Create, "pay"), "{role:?}");
+        }
+    }
+
     /// Goal: beside a read-only role, only a known role adds rights.
     #[test]
     fn an_unknown_role_adds_nothing() {
@@ -173,8 +187,8 @@ mod tests {
         };
         assert_eq!(rights(json!(["observer", "staff"])), [0, 0, 0, 0]);
         assert_eq!(rights(json!(["Viewer", "observer", "staff", 7])), [1, 0, 0, 0]);
-        assert_eq!(rights(json!(["viewer", "worker"])), [1, 1, 0, 0]);
-        assert_eq!(rights(json!(["viewer", "producer"])), [1, 1, 1, 0]);
+        assert_eq!(rights(json!(["viewer", "worker"])), [1, 1, 1, 1]);
+        assert_eq!(rights(json!(["viewer", "producer"])), [1, 1, 1, 1]);
         assert_eq!(rights(json!(["viewer", "admin"])), [1, 1, 1, 1]);
     }
 }

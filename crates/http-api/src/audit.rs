@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::{ApiResult, Code, Problem};
-use auth::{Authenticator, Principal};
+use auth::{Authenticator, Principal, is_tenant};
 use cluster::AdminAction;
 use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use service::shards::Node;
 use transport::Source;
 
-use crate::call::Call;
+use crate::call::{Call, named_tenant};
 use crate::reply::Reply;
 use crate::route::Matched;
 
@@ -143,12 +143,14 @@ impl Audit {
         }
         let Some(principal) = self.auth.owner_of(authorization) else { return };
         let Some(count) = self.refusals.count(&principal.subject, matched.index, Instant::now()) else { return };
-        let (subject, tenant, code) = (&*principal.subject, &*principal.tenant, problem.code.name());
+        let named = named_tenant(head).filter(|named| is_tenant(named));
+        let tenant = named.as_deref().filter(|_| principal.tenant.is_empty()).unwrap_or(&principal.tenant);
+        let (subject, code) = (&*principal.subject, problem.code.name());
         if matched.changes_the_cluster() {
             let result = &format!("{code}: {}", problem.detail);
             return self.write(matched, head, &Line { principal: &principal, from, about: None, result });
         }
-        let request = format!("{} {}", head.method, matched.route.path);
+        let request = format!("{} {}", head.method, head.uri.path());
         let needed = &problem.detail;
         tracing::info!(
             event = "auth.forbidden", subject, tenant, %from, request, code, count,

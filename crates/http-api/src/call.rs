@@ -7,6 +7,7 @@ use api::json::Object;
 use api::v1::NoBody;
 use api::{ApiResult, Code, Problem, names};
 use auth::{Action, Principal};
+use base::Millis;
 use bytes::Bytes;
 use config::settings::Dialect;
 use hyper::HeaderMap;
@@ -46,6 +47,11 @@ impl Call {
             transport: Transport::Http,
             warnings: &self.warnings,
         }
+    }
+
+    /// Shortens the wait of a long poll, so that it ends with the token.
+    pub(crate) fn wait(&self, requested: Millis) -> Millis {
+        self.principal.time_left().map_or(requested, |left| requested.min(Millis(left.as_millis() as u64)))
     }
 
     /// Parses the body as JSON. An empty body and `null` count as an object without fields.

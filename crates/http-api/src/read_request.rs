@@ -71,9 +71,11 @@ pub(super) struct BodyLimit {
 
 impl BodyLimit {
     pub(super) fn of(route: &Route, settings: &Settings) -> BodyLimit {
-        match route.has_large_body {
-            true => BodyLimit { bytes: settings.limits.body_bytes_max, name: "limits.maxBodyBytes" },
-            false => BodyLimit { bytes: SMALL_BODY_BYTES_MAX, name: "the limit of routes without payloads" },
+        match settings.limits.body_bytes_max {
+            bytes if route.has_large_body || bytes <= SMALL_BODY_BYTES_MAX => {
+                BodyLimit { bytes, name: "limits.maxBodyBytes" }
+            }
+            _ => BodyLimit { bytes: SMALL_BODY_BYTES_MAX, name: "the limit of routes without payloads" },
         }
     }
 

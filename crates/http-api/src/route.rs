@@ -21,8 +21,8 @@ pub(crate) type Serving<'a> = Pin<Box<dyn Future<Output = ApiResult<Reply>> + Se
 /// Serves a route. The last argument is the parameter of the path.
 pub(crate) type Handler = for<'a> fn(&'a Context, &'a Call, &'a str) -> Serving<'a>;
 
-/// Maximum size of a body, unless its route states otherwise. It is the least value of `limits.maxBodyBytes`.
-pub(crate) const SMALL_BODY_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of a body, unless its route states otherwise. The largest policy has 140 KiB.
+pub(crate) const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
 
 /// A route of the API.
 pub(crate) struct Route {

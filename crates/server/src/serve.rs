@@ -101,6 +101,7 @@ impl Server {
             waiting: Arc::default(),
             brake: Arc::default(),
             rooms: Arc::new(Rooms::new(settings.limits.pending_body_bytes_max)),
+            batch_queues: Arc::default(),
             workers: Arc::default(),
             live: Arc::new(live),
             charts: Arc::new(charts),

@@ -57,6 +57,11 @@ impl<'a> Caller<'a> {
     where
         T: Ord + for<'n> From<&'n str>,
     {
-        self.principal.narrow(self.action, requested)
+        let named = requested.as_ref().map(BTreeSet::len);
+        let own = self.principal.narrow(self.action, requested);
+        if named > own.as_ref().map(BTreeSet::len) {
+            self.warnings.add("command", "the token does not read all of these queues; the list has only its own");
+        }
+        own
     }
 }

@@ -52,6 +52,7 @@ pub mod warnings;
 pub mod wire;
 
 // State of the whole server.
+pub mod batch_queues;
 pub mod lifecycle;
 pub mod parts;
 pub mod room;

@@ -9,6 +9,7 @@ use observe::live::Live;
 use observe::workers::Workers;
 use tokio::sync::Notify;
 
+use crate::batch_queues::BatchQueues;
 use crate::brake::Brake;
 use crate::lifecycle::Lifecycle;
 use crate::room::Rooms;
@@ -30,6 +31,8 @@ pub struct Parts {
     pub brake: Arc<Brake>,
     /// The memory of requests in progress.
     pub rooms: Arc<Rooms>,
+    /// The queues of the batches that workers have met.
+    pub batch_queues: Arc<BatchQueues>,
     /// The workers that use this node.
     pub workers: Arc<Workers>,
     /// The rates of the queues.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Up to this size, a request needs no reservation, so that small ones never wait for large ones.
-const UNCOUNTED_MAX: usize = 64 << 10;
+pub(crate) const UNCOUNTED_MAX: usize = 64 << 10;
 
 /// Longest wait for room. It is shorter than the time limits of the clients.
 const WAIT_MAX: Duration = Duration::from_secs(8);
@@ -72,6 +72,24 @@ impl Room {
             let detail = "the server is serving too many large requests (limits.pendingBodyBytes); retry the request";
             Box::new(Problem::new(Code::Overloaded, detail).retry_after(1000))
         })
+    }
+
+    /// Runs `whole`, a read of up to `bytes`, with room for it. If there is none now, first tries `if_small`: the same
+    /// read, which gives up beyond [`UNCOUNTED_MAX`].
+    pub(crate) async fn read<T>(
+        &self,
+        bytes: usize,
+        if_small: impl Future<Output = ApiResult<Option<T>>>,
+        whole: impl Future<Output = ApiResult<T>>,
+    ) -> ApiResult<(T, Reservation)> {
+        let room = match self.try_reserve(bytes) {
+            Some(room) => room,
+            None => match if_small.await? {
+                Some(small) => return Ok((small, Reservation::default())),
+                None => self.reserve(bytes).await?,
+            },
+        };
+        Ok((whole.await?, room))
     }
 
     /// A request that needs more than the whole room gets all of it.

@@ -14,6 +14,8 @@ use queue::listing::{Listing, Order, Reached, Search};
 use queue::search::Filter;
 use queue::{State, TaskId, TaskView};
 
+use crate::batch_queues::{BatchQueues, outermost_batch};
+use crate::caller::Caller;
 use crate::error::{LegacyErrorText, task_not_found};
 use crate::reading::{Consistency, ReadOptions};
 use crate::shards::Shards;
@@ -29,27 +31,35 @@ pub(crate) fn check_task(principal: &Principal, action: Action, queue: &str) -> 
     if is_hidden { Err(task_not_found(LegacyErrorText::Tasks)) } else { checked }
 }
 
-/// Checks `action` on a task, or on its result for the tasks of the principal that share its batch.
+/// Checks the caller's action on a task, or on its result for the caller's tasks that share its batch.
 pub(crate) async fn check_task_or_batch(
     shards: &Shards,
-    principal: &Principal,
-    action: Action,
+    known: &BatchQueues,
+    caller: Caller<'_>,
     task: &TaskView,
 ) -> ApiResult<()> {
-    let Err(refusal) = check_task(principal, action, &task.command) else { return Ok(()) };
-    let part = task.options.as_ref().and_then(|options| options.batch.as_deref()).filter(|_| !principal.is_bound());
-    let Some(outermost) = part.map(|part| part.ancestors.first().unwrap_or(&part.id)) else { return Err(refusal) };
+    let Err(refusal) = check_task(caller.principal, caller.action, &task.command) else { return Ok(()) };
+    let Some(batch) = outermost_batch(task).filter(|_| !caller.principal.is_bound()) else { return Err(refusal) };
     // Boxed, because few reads need it.
-    if Box::pin(has_task_in(shards, principal, action, outermost)).await? { Ok(()) } else { Err(refusal) }
+    if Box::pin(has_task_in(shards, known, caller, batch)).await? { Ok(()) } else { Err(refusal) }
 }
 
-/// Whether a queue on which the principal may do `action` has a task in `batch`, or in a batch within it.
+/// Whether a queue on which the caller may do its action has a task in an outermost batch of its tenant.
 pub(crate) async fn has_task_in(
     shards: &Shards,
-    principal: &Principal,
-    action: Action,
+    known: &BatchQueues,
+    caller: Caller<'_>,
     batch: &str,
 ) -> ApiResult<bool> {
+    let Caller { principal, action, .. } = caller;
+    if known.has(batch, |queue| principal.may_in(action, queue)) {
+        return Ok(true);
+    }
+    Ok(find_in(shards, principal, action, batch).await?.inspect(|task| known.note(task)).is_some())
+}
+
+/// Searches `batch`, and the batches within it, for a task in a queue on which the principal may do `action`.
+async fn find_in(shards: &Shards, principal: &Principal, action: Action, batch: &str) -> ApiResult<Option<TaskView>> {
     let filter =
         Filter { commands: principal.narrow(action, None), batch: Some(batch.into()), ..Filter::of(&principal.tenant) };
     let reading = ReadOptions::default().reading(shards, Consistency::Linearizable)?;
@@ -61,10 +71,10 @@ pub(crate) async fn has_task_in(
     // A running task must always be found. It is usually among the oldest live tasks of its queue.
     let (running, mut places) = (Filter { states: [State::Leased].into(), ..filter.clone() }, BTreeMap::new());
     loop {
-        let found = search(&running, false, places).await?;
+        let mut found = search(&running, false, places).await?;
         match found.reached {
-            _ if !found.tasks.is_empty() => return Ok(true),
-            Reached::End => return Ok(!search(&filter, true, BTreeMap::new()).await?.tasks.is_empty()),
+            _ if !found.tasks.is_empty() => return Ok(found.tasks.pop()),
+            Reached::End => return Ok(search(&filter, true, BTreeMap::new()).await?.tasks.pop()),
             Reached::Full | Reached::OutOfTime => places = found.places,
         }
     }

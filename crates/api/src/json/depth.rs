@@ -1,4 +1,4 @@
-//! The limit on the nesting of a request body.
+//! The depth and the width of a request body, found without parsing it.
 
 /// Maximum nesting of objects and arrays in a body.
 pub const DEPTH_MAX: usize = 128;
@@ -13,31 +13,41 @@ pub fn is_too_deep(json: &[u8]) -> bool {
     if json.len() <= DEPTH_MAX || json.chunks(224).map(brackets).sum::<usize>() <= DEPTH_MAX {
         return false;
     }
-    let (mut depth, mut in_string, mut escaped) = (0usize, false, false);
-    for byte in json {
-        if in_string {
-            in_string = escaped || *byte != b'"';
-            escaped = !escaped && *byte == b'\\';
-        } else {
-            match byte {
-                b'"' => in_string = true,
-                b'[' | b'{' => {
-                    depth += 1;
-                    if depth > DEPTH_MAX {
-                        return true;
-                    }
-                }
-                b']' | b'}' => depth = depth.saturating_sub(1),
-                _ => {}
-            }
+    let mut depth = 0usize;
+    outside_strings(json).any(|byte| {
+        match byte {
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
         }
-    }
-    false
+        depth > DEPTH_MAX
+    })
+}
+
+/// Whether JSON has more than `most` items and members, at any depth. An empty list or object counts as one.
+pub fn is_too_wide(json: &[u8], most: usize) -> bool {
+    outside_strings(json).filter(|byte| matches!(byte, b'[' | b'{' | b',')).nth(most).is_some()
+}
+
+fn outside_strings(json: &[u8]) -> impl Iterator<Item = u8> {
+    let (mut in_string, mut escaped) = (false, false);
+    json.iter().copied().filter(move |byte| {
+        let is_outside = !in_string;
+        in_string = if in_string { escaped || *byte != b'"' } else { *byte == b'"' };
+        escaped = !is_outside && !escaped && *byte == b'\\';
+        is_outside
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn items_are_counted_outside_strings() {
+        let json = br#"{"a": [1, {"b,[": "\",{"}], "c": 2}"#;
+        assert!(is_too_wide(json, 4) && !is_too_wide(json, 5));
+    }
 
     #[test]
     fn depth_is_counted_outside_strings() {

@@ -13,7 +13,7 @@ mod scalars;
 mod write;
 mod wrong_type;
 
-pub use depth::{DEPTH_MAX, is_too_deep};
+pub use depth::{DEPTH_MAX, is_too_deep, is_too_wide};
 pub use list::{ITEMS_MAX, Item, is_too_long};
 pub use object::{Member, Object, count_member};
 pub use scalars::{Any, Int, Key, RawJson, Seconds, Text};

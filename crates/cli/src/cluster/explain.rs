@@ -44,6 +44,9 @@ struct Rights {
     roles: Vec<String>,
     cluster_role: Option<String>,
     event_types: Vec<String>,
+    /// Servers before 0.5 do not send it.
+    #[serde(default)]
+    readable_queues: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -53,7 +56,8 @@ struct Permission {
 }
 
 pub(super) fn run(args: &ExplainArgs) -> ExitCode {
-    let response = match args.endpoint.get("/v1/codeq/whoami/explain") {
+    let tenant = args.endpoint.tenant().map(|tenant| format!("?tenant={}", client::path_segment(tenant)));
+    let response = match args.endpoint.get(&format!("/v1/codeq/whoami/explain{}", tenant.unwrap_or_default())) {
         Ok(response) if response.status == 200 => response,
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),
@@ -79,13 +83,14 @@ fn describe(Explanation { code, reason, claims, rules, rights, permissions }: &E
         None => "accepted".into(),
     };
     let mut facts = Vec::new();
-    if let Some(Rights { subject, tenant_id, roles, cluster_role, event_types }) = rights {
+    if let Some(Rights { subject, tenant_id, roles, cluster_role, event_types, readable_queues }) = rights {
         facts.extend([
             ("subject", subject.clone()),
             ("tenant", tenant_id.clone()),
             ("role", roles.join(", ")),
             ("cluster role", cluster_role.clone().unwrap_or_default()),
             ("queues", event_types.join(", ")),
+            ("lists queues", readable_queues.join(", ")),
         ]);
     }
     facts.push(("rules", rules.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));

@@ -65,7 +65,7 @@ async fn apply(
     change: SubscriptionChange<'_>,
 ) -> ApiResult<Reply> {
     redirects.check(call, [change.shard])?;
-    Ok(match subscriptions.change(change).await? {
+    Ok(match subscriptions.change(call.caller(), change).await? {
         (position, Some(subscribed)) => Reply::of(200, &subscribed).at(position),
         (position, None) => Reply::empty(204).at(position),
     })

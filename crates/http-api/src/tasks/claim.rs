@@ -102,7 +102,7 @@ async fn claim(
     };
     redirects.check(call, claiming.shards_of(claimant.tenant, &claim))?;
     let wait = Millis(body.wait.map_or(0, |Seconds(ms)| ms.max(0) as u64));
-    claiming.claim(claimant, &claim, wait, &call.warnings).await
+    claiming.claim(claimant, &claim, call.wait(wait), &call.warnings).await
 }
 
 fn token_of(grant: &Grant) -> String {

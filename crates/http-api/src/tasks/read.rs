@@ -41,13 +41,15 @@ async fn get_task(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
         Some("change") => WaitFor::Change,
         Some(other) => return Err(bad("waitFor", other, "finished or change")),
     };
-    let wait = Wait { up_to: seconds(call.query("waitSeconds")), until };
+    let wait = Wait { up_to: call.wait(seconds(call.query("waitSeconds"))), until };
     let found = tasks.read(call.caller(), id, wait, &options).await?;
     Ok(with_state(Reply::of(200, &wire::visible_to(&call.principal, wire::task(&found.value))), &found))
 }
 
 async fn get_result(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
-    let found = tasks.read_ended(call.caller(), id, seconds(call.query("waitSeconds")), &read_options(call)?).await?;
+    let found = tasks
+        .read_ended(call.caller(), id, call.wait(seconds(call.query("waitSeconds"))), &read_options(call)?)
+        .await?;
     let body = TaskAndResult {
         task: wire::visible_to(&call.principal, wire::task(&found.value)),
         result: wire::result(&found.value),

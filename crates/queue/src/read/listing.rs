@@ -61,7 +61,9 @@ pub struct Listing {
     preview_bytes: usize,
     /// The beginning of the payload of each task found.
     pub previews: Vec<Vec<u8>>,
-    included_bytes: usize,
+    /// The size of the tasks found, and the size after which the page ends.
+    pub bytes: usize,
+    bytes_max: usize,
     /// The number of tasks that were compared with the filter. Those of other tenants and queues stay secret.
     pub scanned: u64,
 }
@@ -105,7 +107,8 @@ impl Listing {
             found: Vec::new(),
             preview_bytes: 0,
             previews: Vec::new(),
-            included_bytes: 0,
+            bytes: 0,
+            bytes_max: PAGE_BYTES_MAX,
             scanned: 0,
         }
     }
@@ -114,6 +117,12 @@ impl Listing {
     #[must_use]
     pub fn with_previews(self, bytes: usize) -> Listing {
         Listing { preview_bytes: bytes, ..self }
+    }
+
+    /// Ends the page after `bytes_max` instead of [`PAGE_BYTES_MAX`].
+    #[must_use]
+    pub fn with_bytes_max(self, bytes_max: usize) -> Listing {
+        Listing { bytes_max, ..self }
     }
 
     /// Reads tasks until the page is full, no tasks are left or `has_time` returns false. `places` is then the start of
@@ -166,7 +175,7 @@ impl Listing {
                 Some(((frontier.map(|at| (at.order, source.shard, at.key)), has_rows), source))
             });
             let Some((_, source)) = behind.min_by_key(|(frontier, _)| *frontier) else { return Ok(Reached::End) };
-            let is_full = self.found.len() >= self.search.limit || self.included_bytes >= PAGE_BYTES_MAX;
+            let is_full = self.found.len() >= self.search.limit || self.bytes >= self.bytes_max;
             let shard = &mut shards[source.shard];
             match source.found.pop_front() {
                 // This check is slow for large payloads, so it happens for one task at a time.
@@ -213,7 +222,7 @@ impl Listing {
         let is_live = source.table == LIVE;
         let with_preview = self.preview_bytes > 0;
         if !with_payload {
-            self.included_bytes += view.error.len() + view.options.as_deref().map_or(0, TaskMetadata::size);
+            self.bytes += view.error.len() + view.options.as_deref().map_or(0, TaskMetadata::size);
         }
         if !with_payload && !with_preview && (!with_result || is_live) {
             return Ok(());
@@ -227,7 +236,7 @@ impl Listing {
         }
         view.result = whole.result.filter(|_| with_result);
         if with_payload || with_result {
-            self.included_bytes += bytes;
+            self.bytes += bytes;
         }
         Ok(())
     }

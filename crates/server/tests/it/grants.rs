@@ -346,6 +346,12 @@ async fn a_worker_reads_the_results_of_its_batches() {
     }
     let refused = mailer.get(&format!("/v1/codeq/tasks/{}", foreign.task)).await.problem(403, "event_type_not_allowed");
     assert!(text(&refused, "detail").contains("auth.wideReads"), "{refused}");
+    let listed = mailer.get("/v1/codeq/tasks?command=pay").await.expect(200);
+    assert_eq!((&listed["tasks"], &listed["warnings"][0]["field"]), (&json!([]), &json!("command")));
+    // This queue has a task in the batch that no worker has claimed, so the server must search for it.
+    let tasks = json!([{"command": "pay", "payload": 1}, {"command": "mail", "payload": 1}]);
+    let batch = producer.post("/batches", json!({"tasks": tasks})).await.expect(201);
+    mailer.get(&format!("/v1/codeq/batches/{}", text(&batch, "batchId"))).await.expect(200);
     let workers = mailer.get("/v1/codeq/workers").await.text();
     assert!(workers.contains("\"mail\"") && !workers.contains("\"pay\""), "{workers}");
     scene.server.stop().await;
@@ -377,6 +383,8 @@ async fn a_token_of_two_tenants_chooses_one() {
         let refused = client.get(&format!("/v1/codeq/{path}")).await.problem(403, "tenant_invalid");
         assert!(text(&refused, "detail").contains("acme, other"), "{refused}");
     }
+    let explained = client.get("/v1/codeq/whoami/explain?tenant=other").await.expect(200);
+    assert_eq!(explained["rights"]["roles"], json!(["admin"]));
     client.get("/v1/codeq/tasks?tenant=*").await.problem(403, "operator_required");
     assert_eq!(client.get("/v1/codeq/whoami?tenant=acme").await.expect(200)["roles"], json!(["viewer"]));
     scene.server.stop().await;
@@ -406,6 +414,43 @@ async fn streams_end_with_their_token() {
         assert!(now() >= expiry, "{path} has ended early");
     }))
     .await;
+    scene.server.stop().await;
+}
+
+/// Goal: a long poll ends with its token.
+#[tokio::test]
+async fn long_polls_end_with_their_token() {
+    let scene = Scene::start(json!({})).await;
+    let task = scene.client(&["acme/producer"]).create(json!({"command": "pay", "payload": 1})).await;
+    let expiry = now() + 5;
+    let client =
+        scene.server.with_token(&scene.key.token(&json!({"groups": ["mailer", "acme/viewer"], "exp": expiry})));
+    let (path, body) = (format!("/v1/codeq/tasks/{task}?waitSeconds=30"), json!({"waitSeconds": 30}));
+    let (read, claimed) = tokio::join!(client.get(&path), client.post("/tasks/claim", body));
+    assert_eq!((read.status, claimed.status), (200, 204));
+    assert!((expiry - 1..expiry + 20).contains(&now()), "they have waited for {} s", now() + 5 - expiry);
+    scene.server.stop().await;
+}
+
+/// Goal: a worker lists, extends and deletes only subscriptions within its queues.
+#[tokio::test]
+async fn subscriptions_belong_to_their_queues() {
+    let scene = Scene::start(json!({})).await;
+    let [mailer, both] = [&["mailer"][..], &["mailer", "payer"]].map(|groups| scene.client(groups));
+    let mut paths = Vec::new();
+    for queues in [json!(["mail"]), json!(["pay"]), json!(null)] {
+        let added =
+            both.post("/workers/subscriptions", json!({"callbackUrl": scene.hook(), "eventTypes": queues})).await;
+        paths.push(format!("/v1/codeq/workers/subscriptions/{}", text(&added.expect(200), "subscriptionId")));
+    }
+    let count = async |client: &Client| {
+        client.get("/v1/codeq/workers/subscriptions").await.expect(200)["subscriptions"].as_array().map(Vec::len)
+    };
+    assert_eq!((count(&mailer).await, count(&both).await), (Some(1), Some(3)));
+    for (path, statuses) in paths.iter().zip([(200, 204), (403, 403), (403, 403)]) {
+        let extended = mailer.send("POST", &format!("{path}/heartbeat"), Some(b"{}")).await;
+        assert_eq!((extended.status, mailer.send("DELETE", path, None).await.status), statuses);
+    }
     scene.server.stop().await;
 }
 

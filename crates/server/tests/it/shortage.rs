@@ -22,17 +22,50 @@ async fn lists_and_labels_are_limited_while_they_are_read() {
     let empty = |count| vec![json!({}); count];
     for (path, body) in [
         ("/tasks/batch", json!({"tasks": empty(25_001)})),
+        ("/tasks/claim", json!({"commands": vec!["mail"; 25_001]})),
         ("/tasks/batch/results", json!({"results": vec![json!({"artifacts": empty(1_000)}); 25]})),
     ] {
         let problem = client.post(path, body).await.problem(400, "batch_too_large");
         assert_eq!(problem["detail"], "a list in the body has more than 25000 items");
     }
-    let claim = json!({"commands": vec!["mail"; 25_001]});
+    let claim = json!({"commands": vec!["mail"; 40_000]});
     let problem = client.post("/tasks/claim", claim).await.problem(413, "body_too_large");
-    assert_eq!(problem["detail"], "a body has at most 65536 bytes (the limit of routes without payloads)");
+    assert_eq!(problem["detail"], "a body has at most 262144 bytes (the limit of routes without payloads)");
+    let patch = async |policy: serde_json::Value| {
+        client.send("PATCH", "/v1/codeq/admin/topics/mail", Some(policy.to_string().as_bytes())).await
+    };
+    let weights: serde_json::Map<_, _> = (0..1_000).map(|key| (format!("{key:0128}"), json!(100))).collect();
+    patch(json!({"fairnessWeights": weights})).await.expect(201);
+    let problem = patch(json!({"priorityTiers": empty(5_000)})).await.problem(400, "invalid_body");
+    assert_eq!(problem["detail"], "the body has more than 5000 values");
     let task = json!({"command": "mail", "payload": 1, "labels": {"a": "x".repeat(64 << 10)}});
     let problem = client.post("/tasks", task).await.problem(400, "invalid_field");
     assert!(text(&problem, "detail").starts_with("labels has 65544 bytes"), "{problem}");
+    server.stop().await;
+}
+
+/// Goal: while a client that does not read holds the room for responses, small responses do not wait for it.
+#[tokio::test]
+async fn small_responses_do_not_wait_for_large_ones() {
+    let mut small = settings();
+    let limits = &mut small.limits;
+    (limits.pending_body_bytes_max, limits.body_bytes_max, limits.payload_bytes_max) = (1 << 20, 4 << 20, 3 << 20);
+    let server = Running::start(small).await;
+    let client = server.client();
+    // A page of two such tasks exceeds the buffers of a socket.
+    create_tasks(&client, 2, (3 << 20) - 100).await;
+    let batch = client.post("/batches", json!({"tasks": [{"command": "other", "payload": 1}]})).await.expect(201);
+    let large = "/v1/codeq/tasks?command=mail&include=payload&consistency=linearizable&wait=30s";
+    let mut slow = client.connect().await;
+    slow.write(&client.request("GET", large, None)).await;
+    assert_eq!(slow.head().await.status, 200);
+    for path in ["tasks?command=other&include=payload", "dlq", &format!("batches/{}/results", text(&batch, "batchId"))]
+    {
+        client.get(&format!("/v1/codeq/{path}")).await.expect(200);
+    }
+    client.get(large).await.problem(503, "overloaded");
+    drop(slow);
+    client.get(large).await.expect(200);
     server.stop().await;
 }
 

@@ -20,6 +20,7 @@ use crate::batches::stored::{self, not_found, summary_of};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::reading::{Consistency, Observed, ReadOptions};
+use crate::room::UNCOUNTED_MAX;
 use crate::sight::has_task_in;
 
 /// Size of the results after which a page ends, in bytes.
@@ -29,7 +30,16 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 const CONCURRENT_READS: usize = 16;
 
 /// The memory that a page of results reserves: for itself, and for the results that it has read beyond its end.
-const RESULTS_BYTES: usize = 3 * PAGE_BYTES_MAX;
+const RESULTS_BYTES: usize = 2 * PAGE_BYTES_MAX;
+
+/// The results of the first tasks of a page.
+#[derive(Default)]
+struct Results {
+    results: Vec<BatchResult>,
+    /// The number of tasks that were read, also those without a result.
+    parts: usize,
+    bytes: usize,
+}
 
 impl Batches {
     /// Reads a batch.
@@ -72,19 +82,34 @@ impl Batches {
         let caller = Caller { action: Action::ReadPayloads, ..caller };
         caller.principal.check(caller.action)?;
         let Observed { value: batch, positions, age, .. } = self.page(caller, id, page, options).await?;
-        let room = self.rooms.responses.reserve(RESULTS_BYTES).await?;
-        let reads: Vec<_> = batch.tasks.iter().take(page.limit).map(|part| self.result(&batch, part)).collect();
-        let mut reads = pin!(stream::iter(reads).buffered(CONCURRENT_READS));
-        let (mut results, mut read, mut bytes) = (Vec::new(), 0, 0);
-        while bytes < PAGE_BYTES_MAX
+        let parts = &batch.tasks[..batch.tasks.len().min(page.limit)];
+        let read = |bytes_max, at_once| self.results_of(&batch, parts, bytes_max, at_once);
+        let if_small = async { Ok(Some(read(UNCOUNTED_MAX, 1).await?).filter(|found| found.bytes < UNCOUNTED_MAX)) };
+        let whole = read(PAGE_BYTES_MAX, CONCURRENT_READS);
+        let (Results { results, parts, .. }, room) = self.rooms.responses.read(RESULTS_BYTES, if_small, whole).await?;
+        let next_cursor = batch.tasks.get(parts).map(|next| cursor_at(page, next));
+        Ok(Observed { value: BatchResultPage { results, next_cursor }, positions, age, room })
+    }
+
+    /// Reads the results of `parts`, `at_once` at a time, until they have `bytes_max`.
+    async fn results_of(
+        &self,
+        batch: &BatchView,
+        parts: &[PartView],
+        bytes_max: usize,
+        at_once: usize,
+    ) -> ApiResult<Results> {
+        let reads: Vec<_> = parts.iter().map(|part| self.result(batch, part)).collect();
+        let mut reads = pin!(stream::iter(reads).buffered(at_once));
+        let mut all = Results::default();
+        while all.bytes < bytes_max
             && let Some(found) = reads.next().await.transpose()?
         {
-            bytes += found.as_ref().and_then(|found| found.result.as_ref()).map_or(0, |result| result.get().len());
-            results.extend(found);
-            read += 1;
+            all.bytes += found.as_ref().and_then(|found| found.result.as_ref()).map_or(0, |result| result.get().len());
+            all.results.extend(found);
+            all.parts += 1;
         }
-        let next_cursor = batch.tasks.get(read).map(|next| cursor_at(page, next));
-        Ok(Observed { value: BatchResultPage { results, next_cursor }, positions, age, room })
+        Ok(all)
     }
 
     async fn result(&self, batch: &BatchView, part: &PartView) -> ApiResult<Option<BatchResult>> {
@@ -144,7 +169,7 @@ impl Batches {
             let (_, found) = stored::find(&self.shards, &of, Freshness::Linearizable, None).await?;
             (outermost, parent) = (id, found.and_then(|found| found.view(&of).parent));
         }
-        has_task_in(&self.shards, caller.principal, caller.action, &batch_text(&outermost)).await
+        has_task_in(&self.shards, &self.batch_queues, caller, &batch_text(&outermost)).await
     }
 }
 

@@ -11,6 +11,7 @@ use queue::batches::{AddTasks, BatchId, batch_id, batch_text, home_of, new_id};
 use queue::idempotency;
 use queue::op::ReadyAt;
 
+use crate::batch_queues::BatchQueues;
 use crate::batches::changes::Change;
 use crate::batches::members::{Admission, Member, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::resources::batch_to_api;
@@ -27,6 +28,7 @@ use crate::shards::Shards;
 pub struct Batches {
     pub(super) shards: Shards,
     pub(super) rooms: Arc<Rooms>,
+    pub(super) batch_queues: Arc<BatchQueues>,
     settings: Arc<Settings>,
     creating: Creating,
     bulk: Bulk,
@@ -61,6 +63,7 @@ impl Batches {
         Batches {
             shards: shards.clone(),
             rooms: parts.rooms.clone(),
+            batch_queues: parts.batch_queues.clone(),
             settings: parts.settings.clone(),
             creating: Creating::new(parts, shards),
             bulk: Bulk::new(parts, shards),

@@ -12,6 +12,7 @@ use observe::workers::{Process, Profile, Run, Workers};
 use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
 
+use crate::batch_queues::BatchQueues;
 use crate::brake::Brake;
 use crate::caller::Caller;
 use crate::claim::request::{ClaimRequest, ValidClaim};
@@ -44,6 +45,7 @@ pub struct Claiming {
     waiting: Arc<Waiting>,
     brake: Arc<Brake>,
     rooms: Arc<Rooms>,
+    batch_queues: Arc<BatchQueues>,
     workers: Arc<Workers>,
     lifecycle: Arc<Lifecycle>,
 }
@@ -84,6 +86,7 @@ impl Claiming {
             waiting: parts.waiting.clone(),
             brake: parts.brake.clone(),
             rooms: parts.rooms.clone(),
+            batch_queues: parts.batch_queues.clone(),
             workers: parts.workers.clone(),
             lifecycle: parts.lifecycle.clone(),
         }
@@ -152,7 +155,13 @@ impl Claiming {
             };
         }
         claim.warn_of_leases(&grants, warnings);
-        Ok((position, with_payloads(&self.shards, &self.rooms.claims, position, grants).await?))
+        Ok((position, self.deliverable(position, grants).await?))
+    }
+
+    /// Prepares tasks for their worker.
+    async fn deliverable(&self, position: Position, grants: Vec<Grant>) -> ApiResult<Vec<Grant>> {
+        grants.iter().for_each(|grant| self.batch_queues.note(&grant.task));
+        with_payloads(&self.shards, &self.rooms.claims, position, grants).await
     }
 
     /// Checks that the process may claim.
@@ -201,7 +210,7 @@ impl Claiming {
                 }
                 // After an error, the tasks have returned to their queues.
                 Ok((position, grants)) => {
-                    if let Ok(grants) = with_payloads(&self.shards, &self.rooms.claims, position, grants).await {
+                    if let Ok(grants) = self.deliverable(position, grants).await {
                         return (position, grants);
                     }
                 }

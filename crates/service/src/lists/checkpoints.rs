@@ -16,7 +16,7 @@ use queue::search::Filter;
 use crate::error::{damaged, rows_unavailable, unavailable};
 use crate::queries;
 use crate::reading::{Observed, Reading};
-use crate::room::{Reservation, Room};
+use crate::room::{Room, UNCOUNTED_MAX};
 use crate::shards::Shards;
 
 /// The rows of the shards that a search reads.
@@ -32,6 +32,8 @@ pub(crate) struct Matches {
     pub(crate) reached: Reached,
     /// The number of tasks that it has examined.
     pub(crate) scanned: u64,
+    /// The size of the tasks.
+    bytes: usize,
 }
 
 /// Finds the next tasks of a listing whose filter is `filter`. With `room`, reserves the memory of a page first.
@@ -39,24 +41,27 @@ pub(crate) async fn search(
     shards: &Shards,
     reading: &Reading<'_>,
     filter: &Filter,
-    mut listing: Listing,
+    listing: Listing,
     room: Option<&Room>,
 ) -> ApiResult<Observed<Matches>> {
-    let read = move |rows: Rows<'_>, time: &Time| {
-        let reached = listing.read(rows, &|| time.is_left())?;
-        if reached == Reached::OutOfTime && !time.is_last() {
-            return Ok(None);
-        }
-        let (tasks, previews) = (std::mem::take(&mut listing.found), std::mem::take(&mut listing.previews));
-        Ok(Some(Matches { tasks, previews, places: listing.places.clone(), reached, scanned: listing.scanned }))
-    };
     let selected = make_visible(shards, reading, filter).await?;
-    // Only now, because a client chooses how long it waits for a state.
-    let room = match room {
-        Some(room) => room.reserve(PAGE_BYTES_MAX).await?,
-        None => Reservation::default(),
+    let read = |mut listing: Listing| {
+        look(shards, reading, selected.clone(), move |rows: Rows<'_>, time: &Time| {
+            let reached = listing.read(rows, &|| time.is_left())?;
+            if reached == Reached::OutOfTime && !time.is_last() {
+                return Ok(None);
+            }
+            let (tasks, previews) = (std::mem::take(&mut listing.found), std::mem::take(&mut listing.previews));
+            let (places, scanned, bytes) = (listing.places.clone(), listing.scanned, listing.bytes);
+            Ok(Some(Matches { tasks, previews, places, reached, scanned, bytes }))
+        })
     };
-    Ok(Observed { room, ..look(shards, reading, selected, read).await? })
+    // The room is reserved only now, because a client chooses how long it waits for a state.
+    let Some(room) = room else { return read(listing).await };
+    let small = read(listing.clone().with_bytes_max(UNCOUNTED_MAX));
+    let if_small = async { Ok(Some(small.await?).filter(|found| found.value.bytes < UNCOUNTED_MAX)) };
+    let (found, room) = room.read(PAGE_BYTES_MAX, if_small, read(listing)).await?;
+    Ok(Observed { room, ..found })
 }
 
 /// Calls `read` with the rows of the shards that can have tasks that match `filter`, until it returns a result.

@@ -9,9 +9,15 @@ use crate::error::invalid_body;
 /// The members of a policy that are objects.
 pub(super) const POLICY_PARTS: [&str; 4] = ["retention", "backoff", "lease", "limits"];
 
+/// Maximum number of values in a body, of which each can take 700 bytes. The largest policy has about 1,050.
+const VALUES_MAX: usize = 5_000;
+
 /// Reads a body whose members `parts` are objects.
 pub(super) fn read_strictly<T: DeserializeOwned>(body: &[u8], parts: &[&str]) -> ApiResult<T> {
     let invalid = |why: String| Box::new(invalid_body(&*why).error(format!("invalid request body: {why}")));
+    if api::json::is_too_wide(body, VALUES_MAX) {
+        return Err(invalid(format!("the body has more than {VALUES_MAX} values")));
+    }
     let json: Value = serde_json::from_slice(body).map_err(|why| invalid(why.to_string()))?;
     // `serde` reads an array as an object without names.
     let mut objects = std::iter::once(&json).chain(parts.iter().map(|name| &json[*name]));

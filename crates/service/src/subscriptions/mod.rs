@@ -8,6 +8,7 @@ use api::v1::resources::{self, Subscribed};
 use api::v1::{RenewBody, SubscribeBody};
 use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ShardId};
+use cluster::Freshness;
 use config::settings::{Names, is_webhook};
 use queue::Rejection;
 use queue::subscriptions::{HOME, Mode, Subscribe, Subscription, SubscriptionId, SubscriptionOp, subscription_text};
@@ -100,13 +101,22 @@ impl Subscriptions {
     }
 
     /// Applies a change, and returns the subscription unless it is deleted.
-    pub async fn change(&self, change: SubscriptionChange<'_>) -> ApiResult<(Position, Option<Subscribed>)> {
+    pub async fn change(
+        &self,
+        caller: Caller<'_>,
+        change: SubscriptionChange<'_>,
+    ) -> ApiResult<(Position, Option<Subscribed>)> {
+        if !matches!(change.op, SubscriptionOp::Add(_)) && !caller.principal.may_in_all(caller.action) {
+            let question = queries::subscriptions(Some(caller.tenant().clone()));
+            let (_, all) = self.shards.read(HOME, question, Freshness::Linearizable).await?;
+            all.iter().filter(|one| one.id == change.id).try_for_each(|one| check_queues(caller, one))?;
+        }
         let (position, end) = apply(&self.shards, change.shard, &operations::subscription(change.op)).await?;
         let subscription_id = subscription_text(&change.id);
         Ok((position, end.map(|end| Subscribed { subscription_id, expires_at: wire::time(end) })))
     }
 
-    /// Lists the subscriptions of the tenant.
+    /// Lists the subscriptions of the tenant that lie within the queues of the caller.
     pub async fn list(
         &self,
         caller: Caller<'_>,
@@ -115,7 +125,8 @@ impl Subscriptions {
         let reading = options.reading(&self.shards, Consistency::Linearizable)?;
         self.shards.check_running()?;
         let (position, all) = reading.read(HOME, queries::subscriptions(Some(caller.tenant().clone()))).await?;
-        reading.observed(position, resources::Subscriptions { subscriptions: all.iter().map(to_api).collect() })
+        let own = all.iter().filter(|one| check_queues(caller, one).is_ok());
+        reading.observed(position, resources::Subscriptions { subscriptions: own.map(to_api).collect() })
     }
 
     fn change_of<'a>(&self, id: SubscriptionId, op: SubscriptionOp<'a>) -> ApiResult<SubscriptionChange<'a>> {
@@ -129,6 +140,14 @@ impl Subscriptions {
         let rule = "this is the nearest length that a subscription can have";
         caller.warnings.changed_length("ttlSeconds", requested.unwrap_or(length), length, rule);
         length
+    }
+}
+
+/// Checks that all queues of a subscription are those of the caller.
+fn check_queues(caller: Caller<'_>, subscription: &Subscription) -> ApiResult<()> {
+    match &subscription.commands[..] {
+        [] => caller.principal.check_all(caller.action),
+        commands => commands.iter().try_for_each(|command| caller.check_queue(command)),
     }
 }
 

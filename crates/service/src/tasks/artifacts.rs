@@ -45,7 +45,7 @@ impl Tasks {
         self.shards.check_running()?;
         let (position, task) = find::task(&self.shards, caller.tenant(), id, reading.freshness(id.shard)).await?;
         let task = task.ok_or_else(|| task_not_found(LegacyErrorText::Tasks))?;
-        sight::check_task_or_batch(&self.shards, caller.principal, caller.action, &task).await?;
+        sight::check_task_or_batch(&self.shards, &self.batch_queues, caller, &task).await?;
         let all = task.options.as_ref().map(|options| &options.artifacts[..]).unwrap_or_default();
         let artifact = all.iter().find(|artifact| *artifact.name == *name);
         let artifact = &artifact.ok_or_else(|| not_found("the result has no artifact with this name"))?.clone();

@@ -9,6 +9,7 @@ use config::settings::Settings;
 use queue::TaskView;
 use queue::options::TaskMetadata;
 
+use crate::batch_queues::BatchQueues;
 use crate::caller::Caller;
 use crate::create::WebhookGate;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
@@ -31,6 +32,7 @@ pub struct Tasks {
     pub(super) settings: Arc<Settings>,
     pub(super) webhooks: WebhookGate,
     pub(super) rooms: Arc<Rooms>,
+    pub(super) batch_queues: Arc<BatchQueues>,
     waiting: Arc<Waiting>,
     lifecycle: Arc<Lifecycle>,
 }
@@ -60,6 +62,7 @@ impl Tasks {
             settings: parts.settings.clone(),
             webhooks: WebhookGate::new(parts, shards),
             rooms: parts.rooms.clone(),
+            batch_queues: parts.batch_queues.clone(),
             waiting: parts.waiting.clone(),
             lifecycle: parts.lifecycle.clone(),
         }
@@ -115,7 +118,7 @@ impl Tasks {
         let freshness = reading.freshness(id.shard);
         let (mut position, mut task) = find::task(&self.shards, tenant, id, freshness).await?;
         if let Some(task) = &task {
-            sight::check_task_or_batch(&self.shards, caller.principal, caller.action, task).await?;
+            sight::check_task_or_batch(&self.shards, &self.batch_queues, caller, task).await?;
         }
         if wait.up_to > Millis(0) && task.take_if(|task| !has_ended(task.state)).is_some() {
             if self.lifecycle.is_draining() {

@@ -137,12 +137,13 @@ impl<'a> Fields<'a> {
 }
 
 /// The kinds of values that take much memory when they are parsed, each as a function of its size.
-const SHAPES: [fn(usize) -> String; 5] = [
+const SHAPES: [fn(usize) -> String; 6] = [
     |bytes| format!("[{}{{}}]", "{},".repeat(bytes / 3)),
     |bytes| format!("{{{}\"\":0}}", (0..bytes / 11).map(|name| format!("\"{name:06x}\":0,")).collect::<String>()),
     |bytes| format!("[{}\"\"]", "\"a\",".repeat(bytes / 4)),
     |bytes| format!("\"\\n{}\"", "\u{7f}".repeat(bytes)),
     |bytes| "[".repeat(bytes / 2) + &"]".repeat(bytes / 2),
+    |bytes| format!("[{}0]", "{\"a\":0},".repeat(bytes / 8)),
 ];
 
 /// Sends every shape in every field alone, so that the server parses it; with `quick`, one shape in each. Then sends
