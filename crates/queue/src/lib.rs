@@ -79,6 +79,7 @@ pub fn schema() -> base::rows::Schema {
 
 /// The operations that log entries contain.
 pub mod op {
+    pub use crate::types::backoff::RetryDelay;
     pub use crate::types::bulk::{BulkStart, BulkStep};
     pub use crate::types::create::*;
     pub use crate::types::op::*;

@@ -21,12 +21,9 @@ use crate::rules::admission::{Capacity, NodeLimits};
 use crate::rules::{cancel, claim, create, delete, edit, lease, policy, redrive};
 use crate::state::wait_keys::work_of;
 use crate::task::entry::earliest;
-use crate::task::lifecycle::Ending;
 use crate::task::restore;
 use crate::task::store::TaskStore;
-use crate::types::backoff::RetryDelay;
 use crate::types::batch_limits::BatchLimits;
-use crate::types::failure::Failure;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::policy::Policy;
@@ -117,29 +114,12 @@ impl QueueMachine {
             Op::Create(op) => create::create(store, op, observers),
             Op::Claim(op) => Ok(Outcome::Claimed(claim::grants(store, op, observers))),
             Op::Extend { lease, length } => lease::extend(store, lease, *length),
-            Op::Release { lease } => lease::release(store, lease, Millis(0), observers),
-            Op::Snooze { lease, delay } => lease::release(store, lease, *delay, observers),
             Op::Progress { lease, length, percent, text } => {
                 lease::report_progress(store, lease, *length, *percent, text)
             }
             Op::Save { lease, values } => lease::save(store, lease, values),
             Op::Log { lease, offset, text } => lease::log(store, lease, *offset, text),
-            Op::Nack { lease, delay, reason } => {
-                let delay = delay.map_or(RetryDelay::Backoff, RetryDelay::Limited);
-                lease::nack(store, lease, delay, Failure::plain(reason), observers)
-            }
-            Op::Retry { lease, delay, reason } => {
-                lease::nack(store, lease, RetryDelay::Exact(*delay), Failure::plain(reason), observers)
-            }
-            Op::Complete { lease, result, error } => {
-                lease::end(store, lease, &Ending::Completed { result, error, artifacts: &[] }, observers)
-            }
-            Op::Fail { lease, result, error } => {
-                let failure = Failure::plain(error);
-                lease::end(store, lease, &Ending::Failed { result: *result, failure, artifacts: &[] }, observers)
-            }
-            Op::ReportWithArtifacts(op) => lease::report_with_artifacts(store, op, None, observers),
-            Op::ReportWithDetails { details, report } => lease::report_with_details(store, report, *details, observers),
+            Op::EndAttempt { lease, end } => lease::end_attempt(store, lease, end, observers),
             Op::Cancel { tenant, task, reason, force } => {
                 cancel::cancel(store, tenant, *task, reason, *force, observers)
             }

@@ -30,7 +30,9 @@ use queue::bulk::{BulkId, BulkKind, BulkState};
 use queue::history::{HistoryKind, entries};
 use queue::idempotency::SessionKey;
 use queue::listing::decode_places;
-use queue::op::{Amend, Claim, ClaimOrder, Create, Credential, Discard, Edit, LeaseRef, ReadyAt, Redrive, SetPolicy};
+use queue::op::{
+    Amend, Claim, ClaimOrder, Create, Credential, Discard, Edit, End, LeaseRef, ReadyAt, Redrive, SetPolicy,
+};
 use queue::options::{BatchPart, IdempotencyMode, TaskMetadata};
 use queue::outbox::{Delivery, OutboxOp};
 use queue::outcome::{Outcome, Query, State, TaskView};
@@ -679,22 +681,22 @@ impl World {
             }
             Step::Release { task, delay, as_token, worker } => {
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match delay {
-                    None => Op::Release { lease },
-                    Some(delay) => Op::Snooze { lease, delay: Millis(u64::from(*delay)) },
+                    None => lease.end(End::Release { delay: Millis(0) }),
+                    Some(delay) => lease.end(End::Release { delay: Millis(u64::from(*delay)) }),
                 })
             }
             Step::Nack { task, delay, why, as_token, worker } => {
                 let delay = delay.map(|delay| Millis(if delay % 5 == 0 { 0 } else { u64::from(delay) }));
                 let reason = if *why { "why" } else { "" };
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match delay {
-                    Some(delay) if delay.0.is_multiple_of(2) => Op::Retry { lease, delay, reason },
-                    _ => Op::Nack { lease, delay, reason },
+                    Some(delay) if delay.0.is_multiple_of(2) => lease.end(End::retry(delay, reason)),
+                    _ => lease.end(End::nack(delay, reason)),
                 })
             }
             Step::End { task, fail, as_token, worker } => {
                 self.with_lease(*task, *as_token, *worker, joined, |lease| match fail {
-                    true => Op::Fail { lease, result: None, error: "why" },
-                    false => Op::Complete { lease, result: b"{}", error: "" },
+                    true => lease.end(End::fail(None, "why")),
+                    false => lease.end(End::complete(b"{}", "")),
                 })
             }
             Step::Cancel { task, force, why, foreign } => {

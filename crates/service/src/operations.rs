@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use base::{Millis, ScheduleTime};
 use cluster::Unavailable;
-use queue::artifacts::{Artifact, ReportWithArtifacts};
+use queue::artifacts::Artifact;
 use queue::batches::BatchOp;
 use queue::bulk::{BulkId, BulkState};
-use queue::failure::ErrorDetails;
-use queue::op::{Amend, BulkStart, Claim, Create, Delete, Discard, Edit, LeaseRef, Redrive, SetPolicy};
+use queue::op::{Amend, BulkStart, Claim, Create, Delete, Discard, Edit, End, LeaseRef, Redrive, SetPolicy};
 use queue::outcome::{Created, Grant};
 use queue::queue_policy::{PolicyView, Quota, TenantLimits};
 use queue::schedules::ScheduleOp;
@@ -56,22 +55,6 @@ impl<'a, T> Proposal<'a, T> {
         let mut bytes = Vec::with_capacity(self.size_hint());
         self.encode(&mut bytes);
         Proposal { body: Body::Encoded { bytes, since }, outcome_type: self.outcome_type }
-    }
-
-    /// Adds artifacts to [`complete`] or [`fail`].
-    pub(crate) fn with_artifacts(self, artifacts: Vec<(Artifact, Option<&[u8]>)>) -> Proposal<'static, T> {
-        let mut result = Vec::new();
-        self.encode(&mut result);
-        let op = Op::ReportWithArtifacts(ReportWithArtifacts { artifacts, result: &result });
-        Proposal { body: Body::Op(op), outcome_type: self.outcome_type }.into_owned()
-    }
-
-    /// Adds the details of the error to [`fail`], [`nack`] or [`retry`], after any artifacts.
-    pub(crate) fn with_details(self, details: ErrorDetails<'_>) -> Proposal<'static, T> {
-        let mut report = Vec::with_capacity(self.size_hint());
-        self.encode(&mut report);
-        let op = Op::ReportWithDetails { details, report: &report };
-        Proposal { body: Body::Op(op), outcome_type: self.outcome_type }.into_owned()
     }
 
     pub(crate) fn size_hint(&self) -> usize {
@@ -206,30 +189,9 @@ pub enum AttemptEnd {
     },
 }
 
-/// Completes a task.
-pub fn complete<'a, T: From<AttemptEnd>>(lease: LeaseRef<'a>, result: &'a [u8], error: &'a str) -> Proposal<'a, T> {
-    Proposal::new(Op::Complete { lease, result, error }, attempt_end)
-}
-
-/// Fails a task without a retry.
-pub fn fail<'a, T: From<AttemptEnd>>(lease: LeaseRef<'a>, result: Option<&'a [u8]>, error: &'a str) -> Proposal<'a, T> {
-    Proposal::new(Op::Fail { lease, result, error }, attempt_end)
-}
-
-/// Fails an attempt. The backoff limits `delay`, and replaces an absent one.
-pub fn nack<'a, T: From<AttemptEnd>>(lease: LeaseRef<'a>, delay: Option<Millis>, reason: &'a str) -> Proposal<'a, T> {
-    Proposal::new(Op::Nack { lease, delay, reason }, attempt_end)
-}
-
-/// Fails an attempt, with a delay that the backoff does not limit.
-pub fn retry<'a, T: From<AttemptEnd>>(lease: LeaseRef<'a>, delay: Millis, reason: &'a str) -> Proposal<'a, T> {
-    Proposal::new(Op::Retry { lease, delay, reason }, attempt_end)
-}
-
-/// Returns a task to its queue, where it is ready after `delay`. The attempt does not count.
-pub fn release<T: From<AttemptEnd>>(lease: LeaseRef<'_>, delay: Millis) -> Proposal<'_, T> {
-    let op = if delay == Millis(0) { Op::Release { lease } } else { Op::Snooze { lease, delay } };
-    Proposal::new(op, attempt_end)
+/// Ends an attempt.
+pub fn end_attempt<'a, T: From<AttemptEnd>>(lease: LeaseRef<'a>, end: End<'a>) -> Proposal<'a, T> {
+    Proposal::new(Op::EndAttempt { lease, end }, attempt_end)
 }
 
 fn attempt_end<T: From<AttemptEnd>>(outcome: Outcome) -> Option<T> {
@@ -242,16 +204,6 @@ fn attempt_end<T: From<AttemptEnd>>(outcome: Outcome) -> Option<T> {
         _ => return None,
     };
     Some(end.into())
-}
-
-/// Returns the first version that can store artifacts.
-pub(crate) fn artifacts_since() -> Version {
-    Op::ReportWithArtifacts(ReportWithArtifacts { artifacts: Vec::new(), result: &[] }).since()
-}
-
-/// Returns the first version that can store the details of an error.
-pub(crate) fn details_since() -> Version {
-    Op::ReportWithDetails { details: ErrorDetails::default(), report: &[] }.since()
 }
 
 /// The outcome of [`cancel`].

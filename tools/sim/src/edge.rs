@@ -8,7 +8,7 @@ use base::codec::Reader;
 use base::{Millis, Position, ShardId};
 use history::record::{Line, Op, Outcome, Refusal};
 use queue::listing::{Listing, Reached};
-use queue::op::{Credential, LeaseRef};
+use queue::op::{Credential, End, LeaseRef};
 use queue::{Answer, Outcome as QueueOutcome, Payload, Query, TaskView};
 use replica::{Freshness, Operations, Unavailable, Wait};
 
@@ -265,7 +265,7 @@ impl World {
             let QueueOutcome::Claimed(grants) = outcome else { continue };
             for queue::outcome::Grant { task, token, .. } in grants {
                 let lease = LeaseRef { tenant: &task.tenant, task: task.id.key, credential: Credential::Token(*token) };
-                self.propose_op(n, position.shard, &queue::Op::Release { lease });
+                self.propose_op(n, position.shard, &lease.end(End::Release { delay: Millis(0) }));
             }
         }
     }

@@ -9,31 +9,26 @@ use base::codec::{Malformed, Reader, Write};
 
 use crate::format::fields;
 use crate::format::tables::ARTIFACTS;
-use crate::types::artifacts::{ReportWithArtifacts, Upload};
+use crate::types::artifacts::Upload;
 
 /// The table with the contents of artifacts, under the keys of their tasks.
 pub const TABLE: base::rows::TableId = ARTIFACTS;
 
-impl<'a> ReportWithArtifacts<'a> {
-    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
-        bytes.put_varint(self.artifacts.len() as u64);
-        for (artifact, content) in &self.artifacts {
-            bytes.put_bytes(serde_json::to_string(artifact).expect("texts and numbers are JSON values").as_bytes());
-            bytes.put_u8(u8::from(content.is_some()));
-            content.iter().for_each(|content| bytes.put_bytes(content));
-        }
-        bytes.put_bytes(self.result);
+pub(crate) fn put_uploads(artifacts: &[Upload<'_>], bytes: &mut Vec<u8>) {
+    bytes.put_varint(artifacts.len() as u64);
+    for (artifact, content) in artifacts {
+        bytes.put_bytes(serde_json::to_string(artifact).expect("texts and numbers are JSON values").as_bytes());
+        bytes.put_u8(u8::from(content.is_some()));
+        content.iter().for_each(|content| bytes.put_bytes(content));
     }
+}
 
-    pub(crate) fn decode(r: &mut Reader<'a>) -> Result<ReportWithArtifacts<'a>, Malformed> {
-        let count = r.varint()?;
-        let one = |r: &mut Reader<'a>| {
-            let artifact = serde_json::from_str(r.text()?).map_err(|_| Malformed)?;
-            Ok((artifact, if fields::flag(r)? { Some(r.bytes()?) } else { None }))
-        };
-        let artifacts = (0..count).map(|_| one(r)).collect::<Result<_, Malformed>>()?;
-        Ok(ReportWithArtifacts { artifacts, result: r.bytes()? })
-    }
+pub(crate) fn uploads<'a>(r: &mut Reader<'a>) -> Result<Vec<Upload<'a>>, Malformed> {
+    let one = |r: &mut Reader<'a>| {
+        let artifact = serde_json::from_str(r.text()?).map_err(|_| Malformed)?;
+        Ok((artifact, if fields::flag(r)? { Some(r.bytes()?) } else { None }))
+    };
+    (0..r.varint()?).map(|_| one(r)).collect()
 }
 
 /// Finds an artifact in the contents of a task.

@@ -6,30 +6,25 @@ use std::sync::Arc;
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, Millis, ScheduleTime};
 
+use crate::format::attempt::{WITH_ARTIFACTS, WITH_DETAILS, ends_attempt, lease, put_end, put_lease, read_end};
 use crate::format::batches::list;
 use crate::format::bulk::{put_start, put_step, start, step};
 use crate::format::create::{CREATE, CREATE_WITH_OPTIONS, encode_creation, put_ready_at, read_creation, ready_at};
-use crate::format::fields::{flag, millis, put_millis, put_token, token};
-use crate::types::artifacts::ReportWithArtifacts;
+use crate::format::fields::{flag, millis, put_millis};
 use crate::types::batches::BatchOp;
 use crate::types::bulk::BulkState;
 use crate::types::callbacks::CallbackOp;
-use crate::types::failure::ErrorDetails;
 use crate::types::id::TaskKey;
-use crate::types::op::{Amend, Claim, ClaimOrder, Credential, Delete, Discard, Edit, LeaseRef, Op, Redrive, SetPolicy};
+use crate::types::op::{Amend, Claim, ClaimOrder, Delete, Discard, Edit, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
 use crate::types::policy::Policy;
 use crate::types::queue_policy::{QueuePolicy, Quota, Rate, TenantLimits};
 use crate::types::schedules::ScheduleOp;
 use crate::types::subscriptions::SubscriptionOp;
 
-// The kinds 1 and 19 are creations.
+// The kinds 1 and 19 are creations. The kinds 4 to 7, 32, 33, 35 and 36 end an attempt.
 const CLAIM: u8 = 2;
 const EXTEND: u8 = 3;
-const RELEASE: u8 = 4;
-const NACK: u8 = 5;
-const COMPLETE: u8 = 6;
-const FAIL: u8 = 7;
 const CANCEL: u8 = 8;
 const REDRIVE: u8 = 9;
 const CONFIGURE: u8 = 10;
@@ -54,11 +49,7 @@ const LIMIT_TENANT_WITH_PERIOD: u8 = 26;
 const CLAIM_RECORDING_INSTANCES: u8 = 27;
 const CALLBACK: u8 = 30;
 const SUBSCRIPTION: u8 = 31;
-const REPORT_WITH_ARTIFACTS: u8 = 32;
-const SNOOZE: u8 = 33;
 const PROGRESS: u8 = 34;
-const RETRY: u8 = 35;
-const REPORT_WITH_DETAILS: u8 = 36;
 const SAVE: u8 = 37;
 const LOG: u8 = 38;
 const SCHEDULE: u8 = 40;
@@ -92,15 +83,6 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             put_lease(lease, bytes);
             put_millis(*length, bytes);
         }
-        Op::Release { lease } => {
-            bytes.put_u8(RELEASE);
-            put_lease(lease, bytes);
-        }
-        Op::Snooze { lease, delay } => {
-            bytes.put_u8(SNOOZE);
-            put_lease(lease, bytes);
-            bytes.put_varint(delay.0);
-        }
         Op::Progress { lease, length, percent, text } => {
             bytes.put_u8(PROGRESS);
             put_lease(lease, bytes);
@@ -123,31 +105,7 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_option(*offset);
             bytes.put_bytes(text.as_bytes());
         }
-        Op::Nack { lease, delay, reason } => {
-            bytes.put_u8(NACK);
-            put_lease(lease, bytes);
-            put_millis(*delay, bytes);
-            bytes.put_bytes(reason.as_bytes());
-        }
-        Op::Retry { lease, delay, reason } => {
-            bytes.put_u8(RETRY);
-            put_lease(lease, bytes);
-            bytes.put_varint(delay.0);
-            bytes.put_bytes(reason.as_bytes());
-        }
-        Op::Complete { lease, result, error } => {
-            bytes.put_u8(COMPLETE);
-            put_lease(lease, bytes);
-            bytes.put_bytes(result);
-            bytes.put_bytes(error.as_bytes());
-        }
-        Op::Fail { lease, result, error } => {
-            bytes.put_u8(FAIL);
-            put_lease(lease, bytes);
-            bytes.put_u8(u8::from(result.is_some()));
-            bytes.put_bytes(result.unwrap_or_default());
-            bytes.put_bytes(error.as_bytes());
-        }
+        Op::EndAttempt { lease, end } => put_end(lease, end, bytes),
         Op::Cancel { tenant, task, reason, force } => {
             bytes.put_u8(CANCEL);
             bytes.put_bytes(tenant.as_bytes());
@@ -249,15 +207,6 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_bytes(command.as_bytes());
             bytes.put_bytes(by.as_bytes());
         }
-        Op::ReportWithArtifacts(report) => {
-            bytes.put_u8(REPORT_WITH_ARTIFACTS);
-            report.encode(bytes);
-        }
-        Op::ReportWithDetails { details, report } => {
-            bytes.put_u8(REPORT_WITH_DETAILS);
-            details.put(bytes);
-            bytes.put_bytes(report);
-        }
         Op::Callback(op) => {
             bytes.put_u8(CALLBACK);
             op.encode(bytes);
@@ -313,20 +262,10 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
             Op::Claim(Claim { instance, records_instances, bytes_max, count, ..claim(r)? })
         }
         EXTEND => Op::Extend { lease: lease(r)?, length: millis(r)? },
-        RELEASE => Op::Release { lease: lease(r)? },
-        SNOOZE => Op::Snooze { lease: lease(r)?, delay: Millis(r.varint()?) },
         SAVE => Op::Save { lease: lease(r)?, values: list(r, |r| Ok((r.text()?, r.text()?)))? },
         LOG => Op::Log { lease: lease(r)?, offset: r.option()?, text: r.text()? },
         PROGRESS => Op::Progress { lease: lease(r)?, length: millis(r)?, percent: r.u8()?, text: r.text()? },
-        NACK => Op::Nack { lease: lease(r)?, delay: millis(r)?, reason: r.text()? },
-        RETRY => Op::Retry { lease: lease(r)?, delay: Millis(r.varint()?), reason: r.text()? },
-        COMPLETE => Op::Complete { lease: lease(r)?, result: r.bytes()?, error: r.text()? },
-        FAIL => {
-            let lease = lease(r)?;
-            let given = flag(r)?;
-            let result = r.bytes()?;
-            Op::Fail { lease, result: given.then_some(result), error: r.text()? }
-        }
+        kind if ends_attempt(kind) => read_end(kind, r).map(|(lease, end)| Op::EndAttempt { lease, end })?,
         CANCEL => Op::Cancel { tenant: r.text()?, task: TaskKey(r.varint()?), reason: r.text()?, force: flag(r)? },
         REDRIVE => Op::Redrive(Redrive {
             tenant: r.text()?,
@@ -394,8 +333,6 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         }
         SET_QUOTA => Op::SetQuota { tenant: r.text()?, quota: Quota { tasks: r.option()?, bytes: r.option()? } },
         DELETE_QUEUE => Op::DeleteQueue { tenant: r.text()?, command: r.text()?, by: r.text()? },
-        REPORT_WITH_ARTIFACTS => Op::ReportWithArtifacts(ReportWithArtifacts::decode(r)?),
-        REPORT_WITH_DETAILS => Op::ReportWithDetails { details: ErrorDetails::read(r)?, report: r.bytes()? },
         CALLBACK => Op::Callback(CallbackOp::decode(r)?),
         SUBSCRIPTION => Op::Subscription(SubscriptionOp::decode(r)?),
         SCHEDULE => Op::Schedule(ScheduleOp::decode(r)?),
@@ -455,8 +392,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
         SUBSCRIPTION => {
             let _ = r.u8().ok()?;
         }
-        REPORT_WITH_ARTIFACTS => return tenant(ReportWithArtifacts::decode(r).ok()?.result),
-        REPORT_WITH_DETAILS => return ErrorDetails::read(r).and_then(|_| r.bytes()).ok().and_then(tenant),
+        kind @ (WITH_ARTIFACTS | WITH_DETAILS) => return Some(read_end(kind, r).ok()?.0.tenant),
         CLAIM_WITH_OPTIONS | CLAIM_RECORDING_INSTANCES => {
             let _ = (r.bytes().ok()?, r.option().ok()?, r.varint().ok()?);
         }
@@ -523,35 +459,6 @@ fn claim<'a>(r: &mut Reader<'a>) -> Result<Claim<'a>, Malformed> {
         lease: millis(r)?,
         bytes_max: None,
         commands: (0..r.varint()?).map(|_| r.text()).collect::<Result<_, _>>()?,
-    })
-}
-
-fn put_lease(lease: &LeaseRef<'_>, bytes: &mut Vec<u8>) {
-    bytes.put_bytes(lease.tenant.as_bytes());
-    bytes.put_varint(lease.task.0);
-    match lease.credential {
-        Credential::Worker(worker) => {
-            bytes.put_u8(0);
-            bytes.put_bytes(worker.as_bytes());
-        }
-        Credential::Token(token) => {
-            bytes.put_u8(1);
-            put_token(&token, bytes);
-        }
-        Credential::Unknown => bytes.put_u8(2),
-    }
-}
-
-fn lease<'a>(r: &mut Reader<'a>) -> Result<LeaseRef<'a>, Malformed> {
-    Ok(LeaseRef {
-        tenant: r.text()?,
-        task: TaskKey(r.varint()?),
-        credential: match r.u8()? {
-            0 => Credential::Worker(r.text()?),
-            1 => Credential::Token(token(r)?),
-            2 => Credential::Unknown,
-            _ => return Err(Malformed),
-        },
     })
 }
 

@@ -7,6 +7,7 @@
 //! columns of all rows.
 
 pub(crate) mod artifacts;
+pub(crate) mod attempt;
 pub(crate) mod batches;
 pub(crate) mod bulk;
 pub(crate) mod callbacks;

@@ -7,10 +7,11 @@
 use base::Index;
 
 use crate::format::codec::decode;
+use crate::types::backoff::RetryDelay;
 use crate::types::batches::BatchOp;
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, CreationKey};
-use crate::types::op::{Claim, Op};
+use crate::types::op::{Claim, End, Op};
 use crate::types::options::{BatchPart, Dependency, TaskMetadata};
 use crate::types::outbox::OutboxOp;
 use crate::types::queue_policy::{OwnBackoff, OwnLease, OwnRetention, QueueLimits, QueuePolicy, Rate, TenantLimits};
@@ -44,10 +45,6 @@ impl Op<'_> {
     pub fn since(&self) -> Version {
         match self {
             Op::Extend { .. }
-            | Op::Release { .. }
-            | Op::Nack { .. }
-            | Op::Complete { .. }
-            | Op::Fail { .. }
             | Op::Cancel { .. }
             | Op::Redrive(_)
             | Op::Edit(_)
@@ -59,19 +56,11 @@ impl Op<'_> {
             | Op::Pause { .. }
             | Op::Resume { .. }
             | Op::Configure(_) => ALWAYS,
-            Op::Snooze { .. }
-            | Op::Progress { .. }
-            | Op::Discard(_)
-            | Op::ReportWithArtifacts(_)
-            | Op::Subscription(_) => V0_3,
-            Op::Retry { .. }
-            | Op::Save { .. }
-            | Op::Log { .. }
-            | Op::ReportWithDetails { .. }
-            | Op::SetQuota { .. }
-            | Op::DeleteQueue { .. } => V0_4,
+            Op::Progress { .. } | Op::Discard(_) | Op::Subscription(_) => V0_3,
+            Op::Save { .. } | Op::Log { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
             Op::PostponeDeletion(_) | Op::ResetTime => V0_5,
             Op::Create(create) => create.since(),
+            Op::EndAttempt { end, .. } => end.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),
             Op::LimitTenant { limits, .. } => limits.since(),
@@ -94,6 +83,16 @@ impl Create<'_> {
             Some(CreationKey::Session { .. }) => Create::SESSION_SINCE,
         };
         self.options.as_deref().map_or(ALWAYS, |options| options.since().max(V0_3)).max(of_key)
+    }
+}
+
+impl End<'_> {
+    fn since(&self) -> Version {
+        latest([
+            (matches!(self, End::Release { delay } if delay.0 > 0) || !self.artifacts().is_empty(), V0_3),
+            (matches!(self, End::Retry { delay: RetryDelay::Exact(_), .. }), V0_4),
+            (self.failure().is_some_and(|failure| failure.details.is_some()), V0_4),
+        ])
     }
 }
 

@@ -4,18 +4,16 @@ use std::sync::Arc;
 
 use base::{LeaseTime, Millis};
 
-use crate::format::codec;
 use crate::state::task::{Due, Slot, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::lifecycle::{AttemptEnd, Ending};
 use crate::task::store::TaskStore;
-use crate::types::artifacts::ReportWithArtifacts;
 use crate::types::backoff::RetryDelay;
-use crate::types::failure::{ErrorDetails, Failure};
+use crate::types::failure::Failure;
 use crate::types::history::HistoryKind;
 use crate::types::logs::AttemptLog;
-use crate::types::op::{Credential, LeaseRef, Op};
+use crate::types::op::{Credential, End, LeaseRef};
 use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, SAVED_BYTES_MAX, TaskMetadata};
 use crate::types::outcome::Outcome;
 use crate::types::policy::LeaseBounds;
@@ -140,8 +138,27 @@ fn note_refused(store: &mut TaskStore, lease: &LeaseRef<'_>, why: Rejection) {
     );
 }
 
+/// Ends an attempt as its worker reports.
+pub(crate) fn end_attempt(
+    store: &mut TaskStore,
+    lease: &LeaseRef<'_>,
+    end: &End<'_>,
+    observer: &mut impl TaskObserver,
+) -> Result<Outcome, Rejection> {
+    match *end {
+        End::Release { delay } => release(store, lease, delay, observer),
+        End::Retry { delay, failure } => retry(store, lease, delay, failure, observer),
+        End::Complete { result, remark, ref artifacts } => {
+            finish(store, lease, &Ending::Completed { result, error: remark, artifacts }, observer)
+        }
+        End::Fail { result, failure, ref artifacts } => {
+            finish(store, lease, &Ending::Failed { result, failure, artifacts }, observer)
+        }
+    }
+}
+
 /// Returns a task to its queue, from which workers get it after `delay`.
-pub(crate) fn release(
+fn release(
     store: &mut TaskStore,
     lease: &LeaseRef<'_>,
     delay: Millis,
@@ -174,7 +191,7 @@ pub(crate) fn release(
 }
 
 /// Ends a failed attempt.
-pub(crate) fn nack(
+fn retry(
     store: &mut TaskStore,
     lease: &LeaseRef<'_>,
     delay: RetryDelay,
@@ -190,7 +207,7 @@ pub(crate) fn nack(
 }
 
 /// Completes or fails a task. The history of the task records a result that is refused.
-pub(crate) fn end(
+fn finish(
     store: &mut TaskStore,
     lease: &LeaseRef<'_>,
     ending: &Ending<'_>,
@@ -206,51 +223,6 @@ pub(crate) fn end(
     let attempt = store.tasks().get(slot).attempts;
     store.finish(slot, ending, observer);
     Ok(Outcome::Finished { at: store.clocks().schedule, attempt })
-}
-
-/// Ends a task as its result says, and stores the artifacts with it.
-pub(crate) fn report_with_artifacts(
-    store: &mut TaskStore,
-    report: &ReportWithArtifacts<'_>,
-    details: Option<ErrorDetails<'_>>,
-    observer: &mut impl TaskObserver,
-) -> Result<Outcome, Rejection> {
-    let artifacts = &report.artifacts;
-    match codec::decode(report.result) {
-        Ok(Op::Complete { lease, result, error }) => {
-            end(store, &lease, &Ending::Completed { result, error, artifacts }, observer)
-        }
-        Ok(Op::Fail { lease, result, error }) => end(
-            store,
-            &lease,
-            &Ending::Failed { result, failure: Failure { message: error, details }, artifacts },
-            observer,
-        ),
-        _ => Err(Rejection::NotLeased),
-    }
-}
-
-/// Ends an attempt as the encoded `report` says, and keeps the details of its error.
-pub(crate) fn report_with_details(
-    store: &mut TaskStore,
-    report: &[u8],
-    details: ErrorDetails<'_>,
-    observer: &mut impl TaskObserver,
-) -> Result<Outcome, Rejection> {
-    let failure = |message| Failure { message, details: Some(details) };
-    match codec::decode(report) {
-        Ok(Op::Nack { lease, delay, reason }) => {
-            nack(store, &lease, delay.map_or(RetryDelay::Backoff, RetryDelay::Limited), failure(reason), observer)
-        }
-        Ok(Op::Retry { lease, delay, reason }) => {
-            nack(store, &lease, RetryDelay::Exact(delay), failure(reason), observer)
-        }
-        Ok(Op::Fail { lease, result, error }) => {
-            end(store, &lease, &Ending::Failed { result, failure: failure(error), artifacts: &[] }, observer)
-        }
-        Ok(Op::ReportWithArtifacts(report)) => report_with_artifacts(store, &report, Some(details), observer),
-        _ => Err(Rejection::NotLeased),
-    }
 }
 
 fn check(task: &Task, credential: &Credential<'_>, now: LeaseTime) -> Result<(), Rejection> {

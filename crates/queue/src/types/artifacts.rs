@@ -20,12 +20,3 @@ pub struct Artifact {
 
 /// An artifact, with its content if the shard stores it.
 pub type Upload<'a> = (Artifact, Option<&'a [u8]>);
-
-/// A result with artifacts.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ReportWithArtifacts<'a> {
-    /// The artifacts.
-    pub artifacts: Vec<Upload<'a>>,
-    /// The result: [`crate::Op::Complete`] or [`crate::Op::Fail`], encoded by `codec::encode`.
-    pub result: &'a [u8],
-}

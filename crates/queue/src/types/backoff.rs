@@ -44,7 +44,7 @@ pub struct Backoff {
 
 /// The delay after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RetryDelay {
+pub enum RetryDelay {
     /// The delay of the backoff.
     Backoff,
     /// This delay, or the maximum of the backoff if that is shorter.

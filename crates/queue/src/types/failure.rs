@@ -42,11 +42,12 @@ pub struct StoredDetails {
 }
 
 /// The error of an attempt.
-#[derive(Clone, Copy)]
-pub(crate) struct Failure<'a> {
-    pub(crate) message: &'a str,
-    /// `None` unless the operation is [`crate::Op::ReportWithDetails`].
-    pub(crate) details: Option<ErrorDetails<'a>>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failure<'a> {
+    /// The reason, for people.
+    pub message: &'a str,
+    /// With details, even empty ones, the history keeps both ends of a long message. Otherwise it keeps the beginning.
+    pub details: Option<ErrorDetails<'a>>,
 }
 
 impl<'a> Failure<'a> {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use base::{Millis, ScheduleTime};
 
-use crate::types::artifacts::ReportWithArtifacts;
+use crate::types::artifacts::Upload;
+use crate::types::backoff::RetryDelay;
 use crate::types::batches::BatchOp;
 use crate::types::bulk::{BulkId, BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, ReadyAt};
-use crate::types::failure::ErrorDetails;
+use crate::types::failure::Failure;
 use crate::types::history::Actor;
 use crate::types::id::{LeaseToken, TaskKey};
 use crate::types::outbox::OutboxOp;
@@ -31,18 +32,6 @@ pub enum Op<'a> {
         lease: LeaseRef<'a>,
         /// New length from now. `None` uses the default.
         length: Option<Millis>,
-    },
-    /// Releases a task. The attempt does not count.
-    Release {
-        /// The task and the proof that the caller holds its lease.
-        lease: LeaseRef<'a>,
-    },
-    /// Returns a task to its queue for later. The attempt does not count.
-    Snooze {
-        /// The task and the proof that the caller holds its lease.
-        lease: LeaseRef<'a>,
-        /// Time until the task is ready.
-        delay: Millis,
     },
     /// Extends the lease of a task, and records the progress of the attempt.
     Progress {
@@ -71,41 +60,12 @@ pub enum Op<'a> {
         /// The text.
         text: &'a str,
     },
-    /// Reports a failed attempt that may be retried.
-    Nack {
+    /// Ends an attempt, and with it the lease.
+    EndAttempt {
         /// The task and the proof that the caller holds its lease.
         lease: LeaseRef<'a>,
-        /// Delay until the next attempt, limited to the maximum of the backoff. `None` uses the backoff.
-        delay: Option<Millis>,
-        /// The reason, for people.
-        reason: &'a str,
-    },
-    /// The same as [`Op::Nack`], with a delay that the backoff does not limit.
-    Retry {
-        /// The task and the proof that the caller holds its lease.
-        lease: LeaseRef<'a>,
-        /// Delay until the next attempt.
-        delay: Millis,
-        /// The reason, for people.
-        reason: &'a str,
-    },
-    /// Completes a task.
-    Complete {
-        /// The task and the proof that the caller holds its lease.
-        lease: LeaseRef<'a>,
-        /// The result, as JSON.
-        result: &'a [u8],
-        /// A remark of the worker. May be empty.
-        error: &'a str,
-    },
-    /// Fails a task without a retry.
-    Fail {
-        /// The task and the proof that the caller holds its lease.
-        lease: LeaseRef<'a>,
-        /// The result, as JSON, if any.
-        result: Option<&'a [u8]>,
-        /// The reason, for people.
-        error: &'a str,
+        /// How the attempt ends.
+        end: End<'a>,
     },
     /// Cancels a delayed or ready task, or asks the worker of a leased one to stop.
     Cancel {
@@ -188,15 +148,6 @@ pub enum Op<'a> {
         /// The name of the client that requested it, for people.
         by: &'a str,
     },
-    /// Completes or fails a task with artifacts.
-    ReportWithArtifacts(ReportWithArtifacts<'a>),
-    /// Fails an attempt, and keeps the details of its error. The history keeps both ends of a long message.
-    ReportWithDetails {
-        /// The type and the stack trace.
-        details: ErrorDetails<'a>,
-        /// [`Op::Nack`], [`Op::Retry`], [`Op::Fail`] or [`Op::ReportWithArtifacts`], encoded by `codec::encode`.
-        report: &'a [u8],
-    },
     /// Records what happened to callbacks.
     Callback(CallbackOp<'a>),
     /// Changes the subscriptions of a tenant.
@@ -214,6 +165,79 @@ pub enum Op<'a> {
     PostponeDeletion(Millis),
     /// Sets the schedule clock to that of the entry, even if that is earlier.
     ResetTime,
+}
+
+/// How a worker ends its attempt.
+#[derive(Clone, Debug, PartialEq)]
+pub enum End<'a> {
+    /// The task returns to its queue. The attempt does not count.
+    Release {
+        /// Time until the task is ready.
+        delay: Millis,
+    },
+    /// The attempt has failed, and the task may be retried.
+    Retry {
+        /// Time until the next attempt.
+        delay: RetryDelay,
+        /// The error.
+        failure: Failure<'a>,
+    },
+    /// The task is completed.
+    Complete {
+        /// The result, as JSON.
+        result: &'a [u8],
+        /// A remark of the worker. May be empty.
+        remark: &'a str,
+        /// The artifacts of the result.
+        artifacts: Vec<Upload<'a>>,
+    },
+    /// The task has failed, without a retry.
+    Fail {
+        /// The result, as JSON, if any.
+        result: Option<&'a [u8]>,
+        /// The error.
+        failure: Failure<'a>,
+        /// The artifacts of the result.
+        artifacts: Vec<Upload<'a>>,
+    },
+}
+
+impl<'a> End<'a> {
+    /// Returns a completion without artifacts.
+    pub fn complete(result: &'a [u8], remark: &'a str) -> End<'a> {
+        End::Complete { result, remark, artifacts: Vec::new() }
+    }
+
+    /// Returns a failure without details and artifacts.
+    pub fn fail(result: Option<&'a [u8]>, message: &'a str) -> End<'a> {
+        End::Fail { result, failure: Failure::plain(message), artifacts: Vec::new() }
+    }
+
+    /// Returns a retry without details, after exactly `delay`.
+    pub fn retry(delay: Millis, message: &'a str) -> End<'a> {
+        End::Retry { delay: RetryDelay::Exact(delay), failure: Failure::plain(message) }
+    }
+
+    /// Returns a retry without details. The backoff limits `delay`, and replaces an absent one.
+    pub fn nack(delay: Option<Millis>, message: &'a str) -> End<'a> {
+        End::Retry { delay: delay.map_or(RetryDelay::Backoff, RetryDelay::Limited), failure: Failure::plain(message) }
+    }
+
+    /// Returns the error of a failed attempt.
+    pub fn failure(&self) -> Option<Failure<'a>> {
+        match self {
+            End::Retry { failure, .. } | End::Fail { failure, .. } => Some(*failure),
+            End::Release { .. } | End::Complete { .. } => None,
+        }
+    }
+
+    /// Returns the artifacts of a result.
+    pub fn artifacts(&self) -> &[Upload<'a>] {
+        match self {
+            End::Complete { artifacts, .. } | End::Fail { artifacts, .. } => artifacts,
+            End::Release { .. } | End::Retry { .. } => &[],
+        }
+    }
 }
 
 /// A worker's request for tasks.
@@ -276,6 +300,13 @@ pub struct LeaseRef<'a> {
     pub task: TaskKey,
     /// The proof.
     pub credential: Credential<'a>,
+}
+
+impl<'a> LeaseRef<'a> {
+    /// Returns the operation that ends the attempt of this lease.
+    pub fn end(self, end: End<'a>) -> Op<'a> {
+        Op::EndAttempt { lease: self, end }
+    }
 }
 
 /// The proof that the caller holds a lease.
@@ -387,17 +418,10 @@ impl Originator {
             Op::Create(_) | Op::Cancel { .. } | Op::Edit(_) | Op::Amend(_) => Actor::Producer,
             Op::Claim(_)
             | Op::Extend { .. }
-            | Op::Release { .. }
-            | Op::Snooze { .. }
             | Op::Progress { .. }
             | Op::Save { .. }
             | Op::Log { .. }
-            | Op::Nack { .. }
-            | Op::Retry { .. }
-            | Op::Complete { .. }
-            | Op::Fail { .. }
-            | Op::ReportWithArtifacts(_)
-            | Op::ReportWithDetails { .. }
+            | Op::EndAttempt { .. }
             | Op::Subscription(_) => Actor::Worker,
             Op::Redrive(_)
             | Op::Delete(_)

@@ -3,7 +3,7 @@
 use base::{Millis, ShardId};
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchId, BatchOf, BatchOp, BatchView, NewPart, When, new_id};
-use queue::op::{Create, Redrive};
+use queue::op::{Create, End, Redrive};
 use queue::outcome::Grant;
 use queue::{Answer, Op, Outcome, Query, TaskId, codec};
 
@@ -73,14 +73,14 @@ pub(crate) fn send(shard: &mut Shard) {
 
 pub(crate) fn complete(shard: &mut Shard, result: &str) -> Grant {
     let grant = claim(shard, "w").expect("a task is ready");
-    shard.apply(&Op::Complete { lease: lease(&grant), result: result.as_bytes(), error: "" });
+    shard.apply(&lease(&grant).end(End::complete(result.as_bytes(), "")));
     send(shard);
     grant
 }
 
 pub(crate) fn fail(shard: &mut Shard) -> TaskId {
     let grant = claim(shard, "w").expect("a task is ready");
-    shard.apply(&Op::Fail { lease: lease(&grant), result: None, error: "no" });
+    shard.apply(&lease(&grant).end(End::fail(None, "no")));
     send(shard);
     grant.task.id
 }

@@ -4,7 +4,7 @@ use base::machine::{Admission, StateMachine};
 use base::{Index, Millis};
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, NewPart, Report, When};
-use queue::op::Create;
+use queue::op::{Create, End};
 use queue::{Answer, Op, Outcome, Query, Rejection, State, codec};
 
 use crate::batch_steps::{
@@ -27,7 +27,7 @@ fn every_dependent_receives_its_input() {
         }
         let grant = claim(&mut shard, "w").unwrap();
         assert!(shard.inputs(&grant.task) == [Some(result)], "batch {number}");
-        shard.apply(&Op::Complete { lease: lease(&grant), result: b"1", error: "" });
+        shard.apply(&lease(&grant).end(End::complete(b"1", "")));
     }
     shard.restart();
     assert_eq!((duties(&shard).resident, rows(&shard, "batch_results"), rows(&shard, "closed_batches")), (0, 0, 1_400));
@@ -77,7 +77,7 @@ fn a_batch_with_a_waiting_task_is_never_evicted() {
     assert_eq!(with_record(&mut shard, 0, false), Outcome::Done);
     let ship = claim(&mut shard, "w").unwrap();
     assert_eq!(shard.inputs(&ship.task), [Some("7".into()), Some("8".into())]);
-    shard.apply(&Op::Complete { lease: lease(&ship), result: b"1", error: "" });
+    shard.apply(&lease(&ship).end(End::complete(b"1", "")));
     send(&mut shard);
     assert_eq!(called(&shard, 0), [When::Succeeded]);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::Millis;
 use base::machine::StateMachine;
-use queue::op::{Create, Redrive, SetPolicy};
+use queue::op::{Create, End, Redrive, SetPolicy};
 use queue::outcome::Since;
 use queue::queue_policy::QueuePolicy;
 use queue::{Answer, Op, Outcome, Query, QueueMachine, Rejection, TaskId};
@@ -85,7 +85,7 @@ fn a_failed_task_outlives_its_queue() {
     let id = create(&mut shard, "mail");
     let grant = claim(&mut shard, "w").expect("a task is ready");
     assert_eq!(delete(&mut shard, "mail"), Outcome::Rejected(Rejection::QueueHasTasks));
-    shard.apply(&Op::Fail { lease: lease(&grant), result: None, error: "no" });
+    shard.apply(&lease(&grant).end(End::fail(None, "no")));
     assert_eq!(delete(&mut shard, "mail"), Outcome::Done);
     pause(&mut shard, "other");
     shard.restart();

@@ -1,13 +1,13 @@
 //! The type and the stack trace of an error belong to its message: they stay and end with it, within their limits.
 
 use base::Millis;
-use queue::artifacts::{Artifact, ReportWithArtifacts};
-use queue::failure::{ErrorDetails, HISTORY_STACK_BYTES_MAX, STACK_BYTES_MAX};
+use queue::artifacts::Artifact;
+use queue::failure::{ErrorDetails, Failure, HISTORY_STACK_BYTES_MAX, STACK_BYTES_MAX};
 use queue::history::{HistoryKind, REASON_BYTES_MAX, entries};
-use queue::op::{Create, LeaseRef, Redrive};
+use queue::op::{Create, End, LeaseRef, Redrive};
 use queue::outcome::Grant;
 use queue::version::V0_4;
-use queue::{Op, Outcome, Rejection, State, TaskView, codec};
+use queue::{Op, Outcome, State, TaskView, codec};
 
 use crate::support::{Shard, claim, lease};
 
@@ -27,13 +27,16 @@ fn encoded(op: &Op<'_>) -> Vec<u8> {
 }
 
 fn report(shard: &mut Shard, report: &Op<'_>, details: ErrorDetails<'_>) -> Outcome {
-    let op = Op::ReportWithDetails { details, report: &encoded(report) };
+    let mut op = report.clone();
+    if let Op::EndAttempt { end: End::Retry { failure, .. } | End::Fail { failure, .. }, .. } = &mut op {
+        failure.details = Some(details);
+    }
     assert_eq!(op.since(), V0_4);
     shard.apply(&op)
 }
 
 fn nack<'a>(lease: LeaseRef<'a>, reason: &'a str) -> Op<'a> {
-    Op::Nack { lease, delay: Some(Millis(0)), reason }
+    lease.end(End::nack(Some(Millis(0)), reason))
 }
 
 fn task(shard: &Shard, grant: &Grant) -> TaskView {
@@ -45,15 +48,16 @@ fn task(shard: &Shard, grant: &Grant) -> TaskView {
 fn every_failure_keeps_its_details() {
     let (_, first) = leased(2);
     let held = lease(&first);
-    let fail = Op::Fail { lease: held, result: None, error: "no card" };
+    let fail = held.end(End::fail(None, "no card"));
     let artifact = Artifact { name: "log".into(), url: "/log".into(), content_type: None, size: None };
-    let with_artifact = ReportWithArtifacts { artifacts: vec![(artifact, None)], result: &encoded(&fail) };
+    let failure = Failure { message: "no card", details: None };
+    let with_artifact = held.end(End::Fail { result: None, failure, artifacts: vec![(artifact, None)] });
     for (max_attempts, op, state) in [
         (2, nack(held, "no card"), State::Ready),
         (1, nack(held, "no card"), State::Dead),
-        (2, Op::Retry { lease: held, delay: Millis(5), reason: "no card" }, State::Delayed),
+        (2, held.end(End::retry(Millis(5), "no card")), State::Delayed),
         (2, fail, State::Failed),
-        (2, Op::ReportWithArtifacts(with_artifact), State::Failed),
+        (2, with_artifact.clone(), State::Failed),
     ] {
         // Equal entries give equal leases.
         let (mut shard, grant) = leased(max_attempts);
@@ -64,11 +68,27 @@ fn every_failure_keeps_its_details() {
         let last = entries(&task).expect("it reads back").pop().expect("it has entries");
         assert_eq!((last.reason, last.details), ("no card", DETAILS));
         let artifacts = task.options.iter().flat_map(|options| &options.artifacts);
-        assert_eq!(artifacts.count(), usize::from(matches!(op, Op::ReportWithArtifacts(_))));
+        assert_eq!(artifacts.count(), usize::from(op == with_artifact));
     }
-    let (mut shard, _) = leased(2);
-    let completion = Op::Complete { lease: held, result: b"{}", error: "" };
-    assert_eq!(report(&mut shard, &completion, DETAILS), Outcome::Rejected(Rejection::NotLeased));
+}
+
+/// Goal: in the log, details wrap only a failure, artifacts wrap only a result, and neither wraps itself.
+#[test]
+fn only_a_failure_has_details() {
+    let (_, grant) = leased(2);
+    let held = lease(&grant);
+    let with_details = |inner: &[u8]| [&[36, 0, 0, inner.len() as u8], inner].concat();
+    let with_artifacts = |inner: &[u8]| [&[32, 0, inner.len() as u8], inner].concat();
+    let fail = encoded(&held.end(End::fail(None, "no")));
+    assert!(codec::decode(&with_details(&with_artifacts(&fail))).is_ok());
+    for malformed in [
+        with_details(&encoded(&held.end(End::complete(b"{}", "")))),
+        with_details(&with_details(&fail)),
+        with_artifacts(&encoded(&nack(held, "no"))),
+        with_artifacts(&with_artifacts(&fail)),
+    ] {
+        assert!(codec::decode(&malformed).is_err(), "{malformed:?}");
+    }
 }
 
 /// Goal: no later error or end shows the details of an earlier attempt. The history keeps them.
@@ -76,8 +96,8 @@ fn every_failure_keeps_its_details() {
 fn details_end_with_their_message() {
     let steps: [fn(&mut Shard, LeaseRef<'_>); 5] = [
         |shard, lease| drop(shard.apply(&nack(lease, "busy"))),
-        |shard, lease| drop(shard.apply(&Op::Complete { lease, result: b"{}", error: "" })),
-        |shard, lease| drop(shard.apply(&Op::Fail { lease, result: None, error: "no" })),
+        |shard, lease| drop(shard.apply(&lease.end(End::complete(b"{}", "")))),
+        |shard, lease| drop(shard.apply(&lease.end(End::fail(None, "no")))),
         |shard, lease| drop(shard.apply(&Op::Cancel { tenant: "acme", task: lease.task, reason: "", force: true })),
         |shard, _| {
             shard.advance(shard.policy().lease.default);

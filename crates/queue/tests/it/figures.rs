@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::Millis;
 use base::rng::mix;
-use queue::op::{Create, ReadyAt};
+use queue::op::{Create, End, ReadyAt};
 use queue::options::TaskMetadata;
 use queue::outcome::{Grant, Outcome, QueueStats, Since};
 use queue::{Answer, Op, Query};
@@ -63,10 +63,8 @@ fn changes_suffice_for_a_copy() {
         match random / 7 % 8 {
             0..3 => drop(shard.apply(&create(if random.is_multiple_of(3) { "other" } else { "acme" }, &command))),
             3..5 => held.extend(claim(&mut shard, "w")),
-            5 => drop(
-                held.pop().map(|grant| shard.apply(&Op::Complete { lease: lease(&grant), result: b"{}", error: "" })),
-            ),
-            6 => drop(held.pop().map(|grant| shard.apply(&Op::Nack { lease: lease(&grant), delay: None, reason: "" }))),
+            5 => drop(held.pop().map(|grant| shard.apply(&lease(&grant).end(End::complete(b"{}", ""))))),
+            6 => drop(held.pop().map(|grant| shard.apply(&lease(&grant).end(End::nack(None, ""))))),
             _ => {
                 shard.advance(Millis(3_000));
                 shard.tick();
@@ -114,7 +112,7 @@ fn workers_and_retries_are_counted() {
     assert_eq!(all.iter().map(|(.., leases)| leases).sum::<u64>(), 4);
     shard.restart();
     assert_eq!(holdings(&shard), all);
-    shard.apply(&Op::Nack { lease: lease(&grants[0]), delay: Some(Millis(60_000)), reason: "" });
+    shard.apply(&lease(&grants[0]).end(End::nack(Some(Millis(60_000)), "")));
     assert_eq!(holdings(&shard).iter().map(|(.., leases)| leases).sum::<u64>(), 3);
     let delayed = ReadyAt::After(Millis(60_000));
     let Op::Create(later) = create("acme", &grants[0].task.command) else { panic!("it creates") };

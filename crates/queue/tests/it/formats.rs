@@ -9,14 +9,14 @@ use base::codec::Malformed;
 use base::machine::StateMachine;
 use base::rows::RowSource;
 use base::{Index, Millis, ScheduleTime, ShardId};
-use queue::artifacts::{Artifact, ReportWithArtifacts};
+use queue::artifacts::Artifact;
 use queue::batches::{AddTasks, BatchLimit, BatchOp, Description, IfFailed, NewPart, Parent, Report, When, new_id};
 use queue::bulk::{BulkKind, BulkState};
-use queue::failure::ErrorDetails;
+use queue::failure::{ErrorDetails, Failure};
 use queue::idempotency::SessionKey;
 use queue::op::{
-    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit,
-    IdempotencyKey, LeaseRef, ReadyAt, Redrive, SetPolicy,
+    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit, End,
+    IdempotencyKey, LeaseRef, ReadyAt, Redrive, RetryDelay, SetPolicy,
 };
 use queue::options::{
     BatchPart, Dependency, IdempotencyMode, PayloadEncoding, Progress, Scheduled, StoredResult, TaskMetadata,
@@ -240,8 +240,9 @@ fn operations() {
     let step =
         ScheduleStep { of: schedule, version: 1, run: None, skipped: None, next: Some(slot), skips_overlap: false };
     let ended = CallbackEnd { id: callback, is_delivered: true, reason: "200", ended_at: Index(99), record };
-    let mut nack = Vec::new();
-    codec::encode(&Op::Nack { lease: lease(Credential::Token(token)), delay: None, reason: "busy" }, &mut nack);
+    let mut completion = Vec::new();
+    codec::encode(&lease(Credential::Token(token)).end(End::complete(b"{}", "")), &mut completion);
+    completion.insert(0, completion.len() as u8);
     let operations = [
         Op::Create(mail()),
         Op::Create(Create {
@@ -257,12 +258,12 @@ fn operations() {
         Op::Claim(Claim { order: ClaimOrder::Priority, ..claim.clone() }),
         Op::Extend { lease: lease(Credential::Token(token)), length: Some(Millis(60_000)) },
         Op::Extend { lease: lease(Credential::Worker("w1")), length: None },
-        Op::Release { lease: lease(Credential::Unknown) },
-        Op::Nack { lease: lease(Credential::Token(token)), delay: Some(Millis(0)), reason: "busy" },
-        Op::Nack { lease: lease(Credential::Token(token)), delay: None, reason: "" },
-        Op::Complete { lease: lease(Credential::Token(token)), result: b"{}", error: "" },
-        Op::Fail { lease: lease(Credential::Token(token)), result: Some(b"[1]"), error: "no" },
-        Op::Fail { lease: lease(Credential::Token(token)), result: None, error: "no" },
+        lease(Credential::Unknown).end(End::Release { delay: Millis(0) }),
+        lease(Credential::Token(token)).end(End::nack(Some(Millis(0)), "busy")),
+        lease(Credential::Token(token)).end(End::nack(None, "")),
+        lease(Credential::Token(token)).end(End::complete(b"{}", "")),
+        lease(Credential::Token(token)).end(End::fail(Some(b"[1]"), "no")),
+        lease(Credential::Token(token)).end(End::fail(None, "no")),
         Op::Cancel { tenant: "acme", task: TaskKey(300), reason: "typo", force: true },
         Op::Redrive(redrive.clone()),
         Op::Redrive(Redrive { keep_attempts: false, priority: None, ..redrive }),
@@ -335,9 +336,10 @@ fn operations() {
         Op::LimitTenant { tenant: "acme", limits: TenantLimits::default() },
         Op::SetQuota { tenant: "acme", quota: Quota { tasks: Some(300), bytes: Some(1 << 30) } },
         Op::DeleteQueue { tenant: "acme", command: "mail", by: "ada" },
-        Op::ReportWithArtifacts(ReportWithArtifacts {
+        lease(Credential::Token(token)).end(End::Complete {
             artifacts: vec![(artifact(), Some(b"abc")), (artifact(), None)],
-            result: b"result",
+            result: b"{}",
+            remark: "",
         }),
         Op::Callback(CallbackOp::Begin),
         Op::Callback(CallbackOp::Retry { id: callback, tries: 1, delay: Millis(2_000), error: "503" }),
@@ -367,7 +369,7 @@ fn operations() {
         })),
         Op::Subscription(SubscriptionOp::Renew { tenant: "acme", id: [7; 16], length: Millis(300_000) }),
         Op::Subscription(SubscriptionOp::Remove { tenant: "acme", id: [7; 16] }),
-        Op::Snooze { lease: lease(Credential::Token(token)), delay: Millis(60_000) },
+        lease(Credential::Token(token)).end(End::Release { delay: Millis(60_000) }),
         Op::Progress { lease: lease(Credential::Token(token)), length: None, percent: 40, text: "page 4" },
         Op::Create(Create { options: rare_options(), ..mail() }),
         Op::Schedule(ScheduleOp::Set(Box::new(SetSchedule {
@@ -410,9 +412,12 @@ fn operations() {
         Op::Batch(BatchOp::Adopt),
         Op::Batch(BatchOp::Wake { id: [7; 16], updated_at: ScheduleTime(300), record: b"record" }),
         Op::Batch(BatchOp::Expire { id: [7; 16], updated_at: ScheduleTime(300), record: b"" }),
-        Op::Retry { lease: lease(Credential::Token(token)), delay: Millis(300), reason: "busy" },
+        lease(Credential::Token(token)).end(End::retry(Millis(300), "busy")),
         Op::Create(mail().in_session(SessionKey { session: [7; 16], sequence: 300, floor: 299 })),
-        Op::ReportWithDetails { details: ErrorDetails { kind: "KeyError", stack: "at x" }, report: &nack },
+        lease(Credential::Token(token)).end(End::Retry {
+            delay: RetryDelay::Backoff,
+            failure: Failure { message: "busy", details: Some(ErrorDetails { kind: "KeyError", stack: "at x" }) },
+        }),
         Op::Schedule(ScheduleOp::Step(ScheduleStep { run: Some(slot), skips_overlap: true, ..step })),
         Op::Schedule(ScheduleOp::Step(ScheduleStep { next: None, ..step })),
         Op::Batch(BatchOp::Add(child_batch())),
@@ -432,11 +437,12 @@ fn operations() {
         let mut bytes = Vec::new();
         codec::encode(operation, &mut bytes);
         assert_eq!(codec::decode(&bytes).as_ref(), Ok(operation), "it reads back");
-        // The result in this `ReportWithArtifacts` is not an operation.
-        if !matches!(operation, Op::ReportWithArtifacts(_)) {
-            let originator = QueueMachine::originator(&bytes);
-            let expected = if is_the_servers(operation) { 0 } else { *tenant.get_or_insert(originator) };
-            assert_eq!(originator, expected, "{operation:?}");
+        let originator = QueueMachine::originator(&bytes);
+        let expected = if is_the_servers(operation) { 0 } else { *tenant.get_or_insert(originator) };
+        assert_eq!(originator, expected, "{operation:?}");
+        // The golden file has a placeholder for the completion that artifacts wrap.
+        if let Some(artifacts) = bytes.strip_suffix(completion.as_slice()) {
+            bytes = [artifacts, b"\x06result"].concat();
         }
         writeln!(found, "{}", hex(&bytes)).expect("a string takes all");
     }
@@ -642,9 +648,9 @@ fn checkpoint() {
         task: grants[nth].task.id.key,
         credential: Credential::Token(grants[nth].token),
     };
-    shard.apply(&Op::Complete { lease: lease(0), result: b"{\"sent\":true}", error: "" });
-    shard.apply(&Op::Fail { lease: lease(1), result: None, error: "no such address" });
-    shard.apply(&Op::Nack { lease: lease(2), delay: None, reason: "busy" });
+    shard.apply(&lease(0).end(End::complete(b"{\"sent\":true}", "")));
+    shard.apply(&lease(1).end(End::fail(None, "no such address")));
+    shard.apply(&lease(2).end(End::nack(None, "busy")));
     shard.apply(&Op::Create(Create { options: options(), ..mail() }));
     let policy = Some(Arc::new(QueuePolicy { max_run: Some(Millis(60_000)), ..queue_policy() }));
     shard.apply(&Op::SetPolicy(SetPolicy { tenant: "acme", command: "ruled", policy, version: None, by: "" }));
@@ -656,7 +662,7 @@ fn checkpoint() {
     let both = Claim { commands: vec!["ruled"], instance: "host-7", count: 2, ..claim };
     let Outcome::Claimed(grants) = shard.apply(&Op::Claim(both)) else { panic!("two tasks are ready") };
     let lease = LeaseRef { tenant: "acme", task: grants[0].task.id.key, credential: Credential::Worker("w1") };
-    shard.apply(&Op::Complete { lease, result: b"1", error: "" });
+    shard.apply(&lease.end(End::complete(b"1", "")));
     shard.apply(&Op::Callback(CallbackOp::Begin));
     let webhook = "https://example.org/done";
     let Outcome::Created(created) = shard.apply(&Op::Create(Create { webhook, ..mail() })) else { panic!("it is new") };

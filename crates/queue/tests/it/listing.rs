@@ -10,7 +10,7 @@ use base::rowstore::StoreLook;
 use base::{Millis, ShardId};
 use proptest::prelude::*;
 use queue::listing::{Listing, Order, Place, Reached, Search, Unlisted};
-use queue::op::{Claim, ClaimOrder, Create, CreationKey, Credential, IdempotencyKey, LeaseRef, ReadyAt};
+use queue::op::{Claim, ClaimOrder, Create, CreationKey, Credential, End, IdempotencyKey, LeaseRef, ReadyAt};
 use queue::options::TaskMetadata;
 use queue::outcome::{Outcome, State, TaskView};
 use queue::search::{Filter, fingerprint};
@@ -158,10 +158,10 @@ impl World {
                 let lease = LeaseRef { tenant: "acme", task: id.key, credential: Credential::Token(token) };
                 let reason = format!("Error {task} of 'x{task}'");
                 let op = match how {
-                    0 | 1 => Op::Complete { lease, result: b"{}", error: "" },
-                    2 => Op::Fail { lease, result: None, error: &reason },
-                    3 => Op::Release { lease },
-                    4 => Op::Nack { lease, delay: Some(Millis(0)), reason: &reason },
+                    0 | 1 => lease.end(End::complete(b"{}", "")),
+                    2 => lease.end(End::fail(None, &reason)),
+                    3 => lease.end(End::Release { delay: Millis(0) }),
+                    4 => lease.end(End::nack(Some(Millis(0)), &reason)),
                     _ => Op::Cancel { tenant: "acme", task: id.key, reason: "", force: true },
                 };
                 self.shard.apply(&op);

@@ -1,6 +1,6 @@
 //! The usage of tenants does not depend on what a replica has in memory. The model test covers the rule itself.
 
-use queue::op::Create;
+use queue::op::{Create, End};
 use queue::queue_policy::{Quota, Usage};
 use queue::{Answer, Op, Outcome, Payload, Query, Rejection};
 
@@ -39,7 +39,7 @@ fn a_quota_counts_payloads_outside_memory() {
         let grant = claim(&mut shard, "w").expect("claims continue");
         assert!(matches!(grant.task.payload, Payload::Stored(4)));
         assert_eq!(create(&mut shard, "acme"), Err(Rejection::ByteQuota { most: 7 }), "a leased task counts");
-        shard.apply(&Op::Complete { lease: lease(&grant), result: b"{}", error: "" });
+        shard.apply(&lease(&grant).end(End::complete(b"{}", "")));
         assert_eq!(usage(&shard), Usage { tasks: 1, bytes: 4 });
         assert_eq!(create(&mut shard, "acme"), Ok(()));
     }

@@ -6,7 +6,7 @@ use base::Millis;
 use base::machine::StateMachine;
 use base::rows::Changes;
 use queue::idempotency::scope_digest;
-use queue::op::{Create, CreationKey, IdempotencyKey, ReadyAt, Redrive, SetPolicy};
+use queue::op::{Create, CreationKey, End, IdempotencyKey, ReadyAt, Redrive, SetPolicy};
 use queue::outcome::{Outcome, State};
 use queue::policy::Retention;
 use queue::queue_policy::QueuePolicy;
@@ -34,7 +34,7 @@ fn create(command: &str) -> Op<'_> {
 /// Claims and completes a task.
 fn work(shard: &mut Shard) {
     let grant = claim(shard, "w").expect("a task is ready");
-    shard.apply(&Op::Complete { lease: lease(&grant), result: b"{}", error: "" });
+    shard.apply(&lease(&grant).end(End::complete(b"{}", "")));
 }
 
 /// Saves the current state in turns while `meanwhile` applies further operations. Returns the number of rows in each
@@ -138,7 +138,7 @@ fn an_end_that_was_taken_back_is_not_shown_again() {
         let Outcome::Created(created) = shard.apply(&create("mail")) else { panic!("it is created") };
         let id = created.id;
         let grant = claim(&mut shard, "w").expect("a task is ready");
-        shard.apply(&Op::Nack { lease: lease(&grant), delay: None, reason: "" });
+        shard.apply(&lease(&grant).end(End::nack(None, "")));
         let dead = shard.task(id).expect("it is kept");
         assert_eq!(dead.state, State::Dead);
         let come_and_go = |shard: &mut Shard| {
@@ -237,7 +237,7 @@ fn large_tasks_are_saved_in_small_parts_and_early() {
     let result = format!("{{\"text\":\"{}\"}}", "x".repeat(16 << 10));
     for _ in 0..600 {
         let grant = claim(&mut shard, "w").expect("a task is ready");
-        shard.apply(&Op::Complete { lease: lease(&grant), result: result.as_bytes(), error: "" });
+        shard.apply(&lease(&grant).end(End::complete(result.as_bytes(), "")));
     }
     assert!(shard.machine.wants_save());
     assert!(save(&mut shard, |_| ()).len() >= 600 / 16);

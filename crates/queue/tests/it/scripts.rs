@@ -13,7 +13,7 @@ use goldenscript::{ArgumentConsumer, Command, Context};
 use queue::batches::{AddTasks, BatchId, BatchOf, BatchOp, NewPart, When};
 use queue::history::{HistoryKind, entries, numbered};
 use queue::op::{
-    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit,
+    Amend, BulkStart, BulkStep, Claim, ClaimOrder, Create, CreationKey, Credential, Delete, Discard, Edit, End,
     IdempotencyKey, LeaseRef, ReadyAt, Redrive, SetPolicy,
 };
 use queue::options::TaskMetadata;
@@ -724,13 +724,13 @@ impl goldenscript::Runner for Script {
             // release tN [token=N | worker=W]
             "release" => {
                 let lease = self.lease(&mut args)?;
-                self.apply(&Op::Release { lease })
+                self.apply(&lease.end(End::Release { delay: Millis(0) }))
             }
             // snooze tN [token=N | worker=W] delay=D
             "snooze" => {
                 let lease = self.lease(&mut args)?;
                 let delay = millis(args.take_key("delay").ok_or("for how long?")?)?;
-                self.apply(&Op::Snooze { lease, delay })
+                self.apply(&lease.end(End::Release { delay }))
             }
             // progress tN [token=N | worker=W] [by=D] percent=N [text=TEXT]
             "progress" => {
@@ -744,25 +744,25 @@ impl goldenscript::Runner for Script {
             "nack" => {
                 let lease = self.lease(&mut args)?;
                 let delay = args.take_key("delay").map(millis).transpose()?;
-                self.apply(&Op::Nack { lease, delay, reason: args.take_key("reason").unwrap_or("") })
+                self.apply(&lease.end(End::nack(delay, args.take_key("reason").unwrap_or(""))))
             }
             // retry tN [token=N | worker=W] delay=D
             "retry" => {
                 let lease = self.lease(&mut args)?;
                 let delay = millis(args.take_key("delay").ok_or("which delay?")?)?;
-                self.apply(&Op::Retry { lease, delay, reason: "" })
+                self.apply(&lease.end(End::retry(delay, "")))
             }
             // complete tN [token=N | worker=W] [result=JSON] [error=TEXT]
             "complete" => {
                 let lease = self.lease(&mut args)?;
                 let result = args.take_key("result").unwrap_or("{}").as_bytes();
-                self.apply(&Op::Complete { lease, result, error: args.take_key("error").unwrap_or("") })
+                self.apply(&lease.end(End::complete(result, args.take_key("error").unwrap_or(""))))
             }
             // fail tN [token=N | worker=W] error=TEXT
             "fail" => {
                 let lease = self.lease(&mut args)?;
                 let error = args.take_key("error").ok_or("why?")?;
-                self.apply(&Op::Fail { lease, result: None, error })
+                self.apply(&lease.end(End::fail(None, error)))
             }
             // cancel tN [tenant=T] [reason=TEXT] [force=yes]
             "cancel" => {

@@ -7,7 +7,7 @@ use base::Millis;
 use base::machine::{Admission, StateMachine};
 use proptest::prelude::*;
 use queue::idempotency::SessionKey;
-use queue::op::{Create, SetPolicy};
+use queue::op::{Create, End, SetPolicy};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::{QueueLimits, QueuePolicy};
 use queue::version::{ALWAYS, V0_4};
@@ -65,7 +65,7 @@ fn a_repeat_returns_the_first_task_until_the_floor_has_passed_it() {
     let first = new(&send(&mut shard, mail(), key(1, 1)));
     let grant = claim(&mut shard, "w1").expect("a task is ready");
     assert_eq!(&*grant.task.idempotency_key, "");
-    shard.apply(&Op::Complete { lease: lease(&grant), result: b"1", error: "" });
+    shard.apply(&lease(&grant).end(End::complete(b"1", "")));
     shard.restart();
     assert_eq!(send(&mut shard, mail(), key(1, 1)), Outcome::Replayed(first));
 
@@ -112,7 +112,7 @@ fn a_session_has_one_row_and_its_tasks_outlast_no_retention() {
     for sequence in 1..=100 {
         last = Some(new(&send(&mut shard, mail(), key(sequence, sequence))));
         let grant = claim(&mut shard, "w1").expect("a task is ready");
-        shard.apply(&Op::Complete { lease: lease(&grant), result: b"1", error: "" });
+        shard.apply(&lease(&grant).end(End::complete(b"1", "")));
     }
     shard.advance(Millis(5_000));
     shard.tick();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::Millis;
 use base::machine::{Admission, StateMachine, WaitKey};
 use base::rng::SplitMix;
-use queue::op::{Claim, ClaimOrder, Create, Credential, LeaseRef, SetPolicy};
+use queue::op::{Claim, ClaimOrder, Create, Credential, End, LeaseRef, SetPolicy};
 use queue::outcome::Outcome;
 use queue::queue_policy::{QueuePolicy, Rate, TenantLimits};
 use queue::{LeaseToken, Op, TaskKey, codec};
@@ -144,7 +144,7 @@ fn room_without_a_task_moves_all_claims() {
     }
     let (task, token) = line.leases[0];
     let lease = LeaseRef { tenant: "acme", task, credential: Credential::Token(token) };
-    line.apply(&Op::Complete { lease, result: b"{}", error: "" });
+    line.apply(&lease.end(End::complete(b"{}", "")));
     let entry = line.shard.entry();
     line.serve("the tenant has room");
     assert_eq!((line.shard.entry(), line.waiting.len()), (entry, 2));
@@ -184,8 +184,8 @@ fn no_claim_waits_beside_a_task_for_it() {
                     let lease = LeaseRef { tenant: "acme", task, credential: Credential::Token(token) };
                     let ends = rng.one_in(2);
                     let op = match ends {
-                        true => Op::Complete { lease, result: b"{}", error: "" },
-                        false => Op::Release { lease },
+                        true => lease.end(End::complete(b"{}", "")),
+                        false => lease.end(End::Release { delay: Millis(0) }),
                     };
                     line.apply(&op);
                 }

@@ -9,7 +9,7 @@ use queue::batches::{
     AddTasks, BatchLimit, BatchLimits, BatchOp, BatchRow, BatchState, DependsOn, Description, IfFailed, NewPart,
     Parent, When, batch_id,
 };
-use queue::op::{Create, SetPolicy};
+use queue::op::{Create, End, SetPolicy};
 use queue::options::SAVED_BYTES_MAX;
 use queue::outcome::Grant;
 use queue::queue_policy::{QueueLimits, QueuePolicy};
@@ -39,7 +39,7 @@ fn children<'a>(parent: &Grant, key: u8, child: Option<u64>, tasks: Vec<NewPart<
 }
 
 fn finish(shard: &mut Shard, grant: &Grant) {
-    shard.apply(&Op::Complete { lease: lease(grant), result: b"1", error: "" });
+    shard.apply(&lease(grant).end(End::complete(b"1", "")));
     send(shard);
 }
 
@@ -70,7 +70,7 @@ fn a_running_task_extends_its_batch_once() {
     create(&mut shard, 1, vec![task("", &[]), after_all(IfFailed::Wait), callback(When::Succeeded)]);
     let first = claim(&mut shard, "w").unwrap();
     assert_eq!(add(&mut shard, children(&first, 1, None, vec![task("", &[])])), Outcome::Done);
-    shard.apply(&Op::Release { lease: lease(&first) });
+    shard.apply(&lease(&first).end(End::Release { delay: Millis(0) }));
     shard.restart();
     let grants = [claim(&mut shard, "w").unwrap(), claim(&mut shard, "w").unwrap()];
     assert_eq!(add(&mut shard, children(&first, 1, None, vec![task("", &[])])), Outcome::Done);
@@ -175,7 +175,7 @@ fn a_large_batch_starts_and_closes_in_steps() {
     let step = BatchLimits::DEFAULT.step as u64;
     gated(&mut shard);
     let gate = claim(&mut shard, "w").unwrap();
-    shard.apply(&Op::Complete { lease: lease(&gate), result: b"1", error: "" });
+    shard.apply(&lease(&gate).end(End::complete(b"1", "")));
     shard.restart();
     shard.tick();
     assert_eq!(view(&shard, 1).unwrap().counts.active, step, "the next step waits for the outbox");
@@ -292,7 +292,7 @@ fn a_task_resumes_with_its_saved_state() {
     }
     let large = "7".repeat(SAVED_BYTES_MAX - 4);
     assert_eq!(save(&mut shard, &first, "c", &large), Outcome::Rejected(Rejection::StateTooLarge));
-    shard.apply(&Op::Fail { lease: lease(&first), result: None, error: "no" });
+    shard.apply(&lease(&first).end(End::fail(None, "no")));
     shard.restart();
     redrive(&mut shard, first.task.id);
     let second = claim(&mut shard, "w").unwrap();

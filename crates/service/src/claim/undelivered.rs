@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ShardId};
 use cluster::Operations;
-use queue::op::{Credential, LeaseRef};
+use queue::op::{Credential, End, LeaseRef};
 use queue::outcome::Grant;
 use queue::{LeaseToken, Outcome, TaskId};
 
@@ -47,7 +47,10 @@ async fn load(shards: &Shards, room: &Room, position: Position, grants: Vec<Gran
         match with_payload_at(shards, position, Arc::new(grant.task)).await {
             Ok(task) => whole.push(Grant { task: Arc::unwrap_or_clone(task), ..grant }),
             Err(why) if why.code == Code::DataDamaged => {
-                delays.push(id.shard, &operations::release(lease(&tenant, id, grant.token), DAMAGED_DELAY));
+                delays.push(
+                    id.shard,
+                    &operations::end_attempt(lease(&tenant, id, grant.token), End::Release { delay: DAMAGED_DELAY }),
+                );
                 damaged = Some(id);
             }
             Err(why) => return Err(after_effect("the claim leased tasks, which now return to the queue", &why)),
@@ -87,7 +90,7 @@ impl Drop for ReleaseOnDrop<'_> {
 pub fn release(shards: &Shards, tenant: &str, leases: impl IntoIterator<Item = (TaskId, LeaseToken)>) {
     let mut releases = MultiSubmit::<AttemptEnd>::default();
     for (id, token) in leases {
-        releases.push(id.shard, &operations::release(lease(tenant, id, token), Millis(0)));
+        releases.push(id.shard, &operations::end_attempt(lease(tenant, id, token), End::Release { delay: Millis(0) }));
     }
     drop(releases.submit(shards));
 }
@@ -105,7 +108,10 @@ pub fn give_back(position: Position, outcomes: &[Outcome]) -> Vec<(ShardId, Oper
 fn releases<'a>(grants: impl IntoIterator<Item = &'a Grant>) -> Operations {
     let mut releases = Operations::default();
     for Grant { task, token, .. } in grants {
-        let release = operations::release::<AttemptEnd>(lease(&task.tenant, task.id, *token), Millis(0));
+        let release = operations::end_attempt::<AttemptEnd>(
+            lease(&task.tenant, task.id, *token),
+            End::Release { delay: Millis(0) },
+        );
         releases.push(|bytes| release.encode(bytes));
     }
     releases

@@ -10,8 +10,9 @@ use api::{ApiResult, Code, Problem};
 use base::Millis;
 use config::settings::Settings;
 use queue::failure::STACK_BYTES_MAX;
-use queue::op::LeaseRef;
+use queue::op::{End, LeaseRef, RetryDelay};
 use queue::options::PROGRESS_BYTES_MAX;
+use queue::version::{V0_3, V0_4};
 
 use crate::artifacts::{self, OfferedArtifact, Receiver};
 use crate::brake::Brake;
@@ -67,9 +68,9 @@ impl ReportChecks {
     ) -> Report<'a, T> {
         let held = lease.of_tenant(caller.tenant());
         let proposal = checks::delay(delay, &self.settings.limits).map(|delay| {
-            let delayed = operations::release(held, delay);
+            let delayed = operations::end_attempt(held, End::Release { delay });
             let is_left_out = delay > Millis(0) && self.leaves_out(caller, "delaySeconds", &delayed);
-            if is_left_out { operations::release(held, Millis(0)) } else { delayed }
+            if is_left_out { operations::end_attempt(held, End::Release { delay: Millis(0) }) } else { delayed }
         });
         self.report(lease, proposal, LegacyErrorText::Leases)
     }
@@ -150,27 +151,22 @@ impl ReportChecks {
         warnings: &Warnings,
     ) -> ApiResult<Proposal<'a, T>> {
         let reason = message_of_retry(&self.shards, reason, warnings);
-        let proposal = self.retry_after(lease, delay, &reason, warnings)?;
+        let delay = self.retry_delay(delay, warnings)?;
         self.brake.on_report(&self.shards, true);
-        Ok(KeptDetails::of_retry(&self.shards, details, warnings).add_to(proposal, &reason, &self.shards).into_owned())
+        let details = KeptDetails::of_retry(&self.shards, details, warnings);
+        let end = End::Retry { delay, failure: details.failure(&reason, &self.shards) };
+        Ok(operations::end_attempt(lease, end).into_owned())
     }
 
-    fn retry_after<'a, T: From<AttemptEnd>>(
-        &self,
-        lease: LeaseRef<'a>,
-        delay: Option<Seconds>,
-        reason: &'a str,
-        warnings: &Warnings,
-    ) -> ApiResult<Proposal<'a, T>> {
+    fn retry_delay(&self, delay: Option<Seconds>, warnings: &Warnings) -> ApiResult<RetryDelay> {
         let delay = match delay {
-            None | Some(Seconds(..0)) => return Ok(operations::nack(lease, None, reason)),
-            Some(Seconds(0)) => return Ok(operations::nack(lease, Some(Millis(0)), reason)),
+            None | Some(Seconds(..0)) => return Ok(RetryDelay::Backoff),
+            Some(Seconds(0)) => return Ok(RetryDelay::Limited(Millis(0))),
             Some(_) => checks::delay(delay, &self.settings.limits)?,
         };
-        let retry = operations::retry(lease, delay, reason);
-        let Some(member) = self.shards.node().behind(retry.since()) else { return Ok(retry) };
+        let Some(member) = self.shards.node().behind(V0_4) else { return Ok(RetryDelay::Exact(delay)) };
         warnings.add("delaySeconds", format!("the maximum of the backoff limits delaySeconds, because {member}"));
-        Ok(operations::nack(lease, Some(delay), reason))
+        Ok(RetryDelay::Limited(delay))
     }
 
     fn check_result<'a, T: From<AttemptEnd>>(
@@ -202,28 +198,29 @@ impl ReportChecks {
         if delay.is_some_and(|Seconds(ms)| ms > 0) {
             warnings.add("delaySeconds", "delaySeconds has no effect unless the status is FAILED with retryable");
         }
-        let mut proposal = match status {
-            "FAILED" => operations::fail(held, result, error),
-            _ => operations::complete(held, result.get_or_insert(dialect::default_result(caller)), error),
-        };
+        let completion = (status != "FAILED").then(|| *result.get_or_insert(dialect::default_result(caller)));
         let artifacts = self.check_artifacts(caller, lease, sent.artifacts)?;
         let contents = artifacts.iter().filter_map(|(_, content)| content.as_ref()).map(Vec::len).sum::<usize>();
         let stack = details.stack.len().min(STACK_BYTES_MAX);
         self.shards.check_disk_for_result(result.map_or(0, <[u8]>::len) + error.len() + stack + contents)?;
         self.brake.on_report(&self.shards, false);
-        if !artifacts.is_empty() {
-            // With a directory, the log has only the URLs.
-            let is_in_log = self.settings.artifacts.directory.is_none();
-            let logged =
-                artifacts.iter().map(|(about, content)| (about.clone(), content.as_deref().filter(|_| is_in_log)));
-            proposal = proposal.with_artifacts(logged.collect());
-        }
-        if status != "FAILED" {
+        // With a directory, the log has only the URLs.
+        let is_in_log = self.settings.artifacts.directory.is_none();
+        let logged = artifacts.iter().map(|(about, content)| (about.clone(), content.as_deref().filter(|_| is_in_log)));
+        if let Some(completion) = completion {
+            // Most results have no artifacts. Their proposal borrows from the request, which saves a copy.
+            let proposal = if artifacts.is_empty() {
+                operations::end_attempt(held, End::complete(completion, error))
+            } else {
+                let end = End::Complete { result: completion, remark: error, artifacts: logged.collect() };
+                operations::end_attempt(held, end).into_owned()
+            };
             let details = KeptDetails::of_completion(details, warnings);
             return Ok(ValidResult { proposal, result, artifacts, details });
         }
         let details = KeptDetails::of_failure(&self.shards, details, warnings);
-        Ok(ValidResult { proposal: details.add_to(proposal, error, &self.shards), result, artifacts, details })
+        let end = End::Fail { result, failure: details.failure(error, &self.shards), artifacts: logged.collect() };
+        Ok(ValidResult { proposal: operations::end_attempt(held, end).into_owned(), result, artifacts, details })
     }
 
     fn check_artifacts(
@@ -233,7 +230,7 @@ impl ReportChecks {
         offered: Vec<OfferedArtifact<'_>>,
     ) -> ApiResult<Vec<StoredArtifact>> {
         let count = offered.len();
-        if count == 0 || self.shards.versions().leaves_out(caller, "artifacts", operations::artifacts_since()) {
+        if count == 0 || self.shards.versions().leaves_out(caller, "artifacts", V0_3) {
             return Ok(Vec::new());
         }
         let (node, settings) = (self.shards.node(), &self.settings.artifacts);

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use queue::failure::{ErrorDetails, STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
+use queue::failure::{ErrorDetails, Failure, STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
 use queue::history::REASON_BYTES_MAX;
+use queue::version::V0_4;
 
-use crate::operations::{Proposal, details_since};
 use crate::shards::Shards;
 use crate::warnings::Warnings;
 
@@ -21,7 +21,7 @@ pub struct KeptDetails<'a> {
 impl<'a> KeptDetails<'a> {
     /// Returns the details of a failure. While a member is older, the failure keeps only its message.
     pub(super) fn of_failure(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
-        let unsupported = fields(sent).filter(|field| !shards.versions().supports(field, details_since(), warnings));
+        let unsupported = fields(sent).filter(|field| !shards.versions().supports(field, V0_4, warnings));
         if unsupported.count() > 0 {
             return KeptDetails::default();
         }
@@ -53,13 +53,13 @@ impl<'a> KeptDetails<'a> {
         KeptDetails::default()
     }
 
-    /// Adds the details to the report of a failure with this `message`.
-    pub(super) fn add_to<'p, T>(&self, report: Proposal<'p, T>, message: &str, shards: &Shards) -> Proposal<'p, T> {
+    /// Returns the failure with this `message` and these details.
+    pub(super) fn failure<'f>(&'f self, message: &'f str, shards: &Shards) -> Failure<'f> {
         let details = ErrorDetails { kind: self.kind, stack: &self.stack };
         // A long message can be a trace that names its exception last. Only a report with details keeps that end in the
         // history.
-        let needs_both_ends = message.len() > REASON_BYTES_MAX && shards.node().behind(details_since()).is_none();
-        if details.is_empty() && !needs_both_ends { report } else { report.with_details(details) }
+        let needs_both_ends = message.len() > REASON_BYTES_MAX && shards.node().behind(V0_4).is_none();
+        Failure { message, details: (needs_both_ends || !details.is_empty()).then_some(details) }
     }
 }
 

@@ -10,7 +10,7 @@ use api::{Code, Problem};
 use cluster::Freshness;
 use queue::failure::cut_middle;
 use queue::history::REASON_BYTES_MAX;
-use queue::op::LeaseRef;
+use queue::op::{End, LeaseRef};
 use queue::{State, TaskId};
 
 use crate::find;
@@ -46,9 +46,9 @@ impl Refusal {
         match retried {
             Some(cause) => {
                 let error = format!("{error}; the attempt had failed: {}", cut_middle(cause, REASON_BYTES_MAX));
-                operations::nack(lease, None, &error).into_owned()
+                operations::end_attempt(lease, End::nack(None, &error)).into_owned()
             }
-            None => operations::fail(lease, None, &error).into_owned(),
+            None => operations::end_attempt(lease, End::fail(None, &error)).into_owned(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use base::{Millis, ShardId};
 use history::record::{Line, Work};
 use queue::id::shard_of;
-use queue::op::{Claim, ClaimOrder};
+use queue::op::{Claim, ClaimOrder, End};
 use queue::outcome::Grant;
 use queue::{Op, Outcome};
 
@@ -95,12 +95,12 @@ fn report(world: &mut World, by: Requester, style: Style, action: &Action) {
     let result = text.as_bytes();
     let rng = &mut world.clients.rng;
     let op = match action.kind {
-        ActionKind::Complete => Op::Complete { lease, result, error: &remark },
-        ActionKind::Fail => Op::Fail { lease, result: rng.one_in(2).then_some(result), error: &remark },
-        ActionKind::Nack if rng.one_in(4) => Op::Retry { lease, delay: Millis(rng.below(2_000)), reason: &remark },
-        ActionKind::Nack => Op::Nack { lease, delay: rng.one_in(2).then(|| Millis(rng.below(2_000))), reason: &remark },
-        ActionKind::Release if rng.one_in(2) => Op::Snooze { lease, delay: Millis(100 + rng.below(2_000)) },
-        ActionKind::Release => Op::Release { lease },
+        ActionKind::Complete => lease.end(End::complete(result, &remark)),
+        ActionKind::Fail => lease.end(End::fail(rng.one_in(2).then_some(result), &remark)),
+        ActionKind::Nack if rng.one_in(4) => lease.end(End::retry(Millis(rng.below(2_000)), &remark)),
+        ActionKind::Nack => lease.end(End::nack(rng.one_in(2).then(|| Millis(rng.below(2_000))), &remark)),
+        ActionKind::Release if rng.one_in(2) => lease.end(End::Release { delay: Millis(100 + rng.below(2_000)) }),
+        ActionKind::Release => lease.end(End::Release { delay: Millis(0) }),
         ActionKind::Extend(_) => {
             let length = rng.one_in(2).then_some(action.grant.length);
             match rng.below(100) {

@@ -2,6 +2,7 @@
 
 use base::ShardId;
 use history::record::{self as judged, Call, Digest};
+use queue::op::{End, LeaseRef, RetryDelay};
 use queue::outbox::OutboxOp;
 use queue::queue_policy::Quota;
 use queue::{Op, TaskId, TaskKey, TaskView, codec};
@@ -36,14 +37,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::Callback(callback) => Call::Callback(callback.translate(names)),
         Op::Schedule(schedule) => Call::Schedule(Box::new(schedule.translate(names))),
         Op::Batch(batch) => Call::Batch(Box::new(batch.translate(names))),
-        Op::Complete { lease, result, error, .. } => Call::Complete {
-            lease: lease.translate(names),
-            result: result.translate(names),
-            error: error.translate(names),
-        },
-        Op::Fail { lease, result, error, .. } => {
-            Call::Fail { lease: lease.translate(names), result: result.translate(names), error: error.translate(names) }
-        }
+        Op::EndAttempt { lease, end } => end_attempt(names, lease, end),
         Op::Cancel { tenant, task, reason, force, .. } => Call::Cancel {
             tenant: tenant.translate(names),
             task: task.translate(names),
@@ -82,8 +76,6 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::Log { lease, offset, text } => {
             Call::Log { lease: lease.translate(names), offset: *offset, bytes: text.len() as u64 }
         }
-        Op::Release { lease } => Call::Release { lease: lease.translate(names), delay: 0 },
-        Op::Snooze { lease, delay } => Call::Release { lease: lease.translate(names), delay: delay.0 },
         Op::Redrive(redrive) => Call::Redrive(judged::Redrive {
             tenant: redrive.tenant.translate(names),
             task: redrive.task.translate(names),
@@ -166,21 +158,28 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             items: delivery.operations.iter().map(|item| call(names, shard, &decode(item))).collect(),
         },
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
-        Op::Nack { lease, delay, reason } => Call::Nack {
-            lease: lease.translate(names),
-            delay: delay.translate(names),
-            is_exact: false,
-            reason: reason.translate(names),
-        },
-        Op::Retry { lease, delay, reason } => Call::Nack {
-            lease: lease.translate(names),
-            delay: Some(delay.0),
-            is_exact: true,
-            reason: reason.translate(names),
-        },
-        Op::ReportWithDetails { report, .. } => call(names, shard, &decode(report)),
-        Op::Subscription(_) | Op::ReportWithArtifacts(_) => {
-            panic!("no client of the simulator subscribes or has artifacts")
+        Op::Subscription(_) => panic!("no client of the simulator subscribes"),
+    }
+}
+
+fn end_attempt(names: &mut Names, lease: &LeaseRef<'_>, end: &End<'_>) -> Call {
+    assert!(end.artifacts().is_empty(), "no client of the simulator has artifacts");
+    let lease = lease.translate(names);
+    match end {
+        End::Release { delay } => Call::Release { lease, delay: delay.0 },
+        End::Retry { delay, failure } => {
+            let (delay, is_exact) = match delay {
+                RetryDelay::Backoff => (None, false),
+                RetryDelay::Limited(delay) => (Some(delay.0), false),
+                RetryDelay::Exact(delay) => (Some(delay.0), true),
+            };
+            Call::Nack { lease, delay, is_exact, reason: failure.message.translate(names) }
+        }
+        End::Complete { result, remark, .. } => {
+            Call::Complete { lease, result: result.translate(names), error: remark.translate(names) }
+        }
+        End::Fail { result, failure, .. } => {
+            Call::Fail { lease, result: result.translate(names), error: failure.message.translate(names) }
         }
     }
 }
