@@ -52,8 +52,8 @@ impl Duty for BatchWaking {
                 age = duties
                     .oldest_unfinished
                     .map_or(age, |created_at| age.max(shards.now().max(created_at) - created_at));
-                if duties.is_legacy && duties.resident > 0 && shards.versions().require(BatchOp::ADOPT_SINCE).is_ok() {
-                    // The next turn repeats a proposal that failed.
+                if duties.is_legacy && duties.resident > 0 {
+                    // The node refuses this while a member is older. The next turn repeats it.
                     let _ = shards.submit(shard, &operations::batch(BatchOp::Adopt)).await;
                 }
                 let waking = duties.to_wake.iter().map(|id| stored::wake(shards, *id, Freshness::STALE));

@@ -56,7 +56,7 @@ mod read;
 
 mod machine;
 
-pub use format::{codec, record, version};
+pub use format::{codec, fit, record, version};
 pub use machine::QueueMachine;
 pub use read::groups;
 pub use state::queue::QUEUES_MAX;

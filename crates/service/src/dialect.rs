@@ -66,12 +66,6 @@ pub(crate) fn default_result(caller: Caller<'_>) -> &'static [u8] {
     }
 }
 
-/// Returns whether the parts of a request that an older member cannot apply are left out, with a warning. Version 0.1
-/// ignored them in HTTP requests, so these must still succeed. It had no streams, and these refuse such a request.
-pub(crate) fn leaves_out_for_older_members(caller: Caller<'_>) -> bool {
-    caller.transport == Transport::Http
-}
-
 /// Returns one of the `error` texts that codeQ has for the same mistake.
 pub(crate) fn error_text<'t>(caller: Caller<'_>, over_http: &'t str, over_grpc: &'t str) -> &'t str {
     match caller.transport {

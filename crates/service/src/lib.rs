@@ -32,7 +32,7 @@ pub mod operations;
 pub mod queries;
 pub mod reading;
 pub mod shards;
-pub mod version_gate;
+mod version_gate;
 mod writing;
 
 // What requests share.

@@ -165,21 +165,6 @@ fn check_expiry(
     Ok(if length.is_some() { (None, length) } else { (Some(time), None) })
 }
 
-/// Returns the fields of a request that have set these options.
-pub(crate) fn chosen_fields(options: &TaskMetadata) -> impl Iterator<Item = &'static str> {
-    let fields = [
-        ("retry", options.retry.is_some()),
-        ("expiresAt", options.expires_at.is_some()),
-        ("expiresInSeconds", options.expires_in.is_some()),
-        ("attemptTimeoutSeconds", options.attempt_timeout.is_some()),
-        ("labels", !options.labels.is_empty()),
-        ("idempotencyMode", options.idempotency_mode.is_some()),
-        ("orderingKey", options.ordering_key.is_some()),
-        ("fairnessKey", options.fairness_key.is_some()),
-    ];
-    fields.into_iter().filter_map(|(field, is_set)| is_set.then_some(field))
-}
-
 /// Checks an ordering key or a fairness key.
 fn check_key(field: &str, key: &str) -> ApiResult<Option<Box<str>>> {
     match key {

@@ -57,7 +57,7 @@ impl Shards {
     }
 
     /// Returns the gate for requests that an older member cannot apply.
-    pub fn versions(&self) -> VersionGate<'_> {
+    pub(crate) fn versions(&self) -> VersionGate<'_> {
         VersionGate::of(&self.node)
     }
 

@@ -40,8 +40,10 @@ impl Keeper {
         let shards = &self.0.shards;
         let question = queries::callbacks(CallbacksOf { is_overdue: true, limit: PAGE, ..CallbacksOf::default() });
         let Ok((_, page)) = shards.read(shard, question, Freshness::STALE).await else { return false };
-        if page.has_begun && !page.has_adopted && shards.versions().require(CallbackOp::ADOPT_SINCE).is_ok() {
-            return shards.submit(shard, &operations::callback(CallbackOp::Adopt)).await.is_ok();
+        // The node refuses this while a member is older.
+        let adopt = operations::callback(CallbackOp::Adopt);
+        if page.has_begun && !page.has_adopted && shards.submit(shard, &adopt).await.is_ok() {
+            return true;
         }
         if page.kept_bytes >= KEPT_BYTES_MAX {
             return false;

@@ -58,7 +58,7 @@ impl Arrived {
         problem: Option<&Problem>,
     ) {
         let traces = &grpc.shared.traces;
-        let is_traced = traces.is_on() && grpc.creating.can_store_traces();
+        let is_traced = traces.is_on();
         for task in tasks {
             let (mut text, warnings) = (String::new(), Warnings::default());
             let checked = match problem {
@@ -195,7 +195,7 @@ fn check<'a>(
     if !task.trace_parent.is_empty() {
         let mut traced = TaskMetadata::default();
         keep_trace(task.trace_parent, task.trace_state, &mut traced);
-        trace = grpc.creating.trace_context(traced, caller.warnings);
+        trace = TraceContext::new(traced);
     }
     grpc.creating.check_at(now, caller, new, &trace)
 }

@@ -9,7 +9,6 @@ use hyper::Method;
 use queue::batches::listing::BatchFilter;
 use service::batches::{Batches, Submission, add_condition};
 use service::checks::no_unknown_field;
-use service::create::Creating;
 use service::filter::unknown_parameter;
 
 use crate::call::Call;
@@ -23,7 +22,7 @@ use crate::tasks::lease::lease_of;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::POST, "/v1/codeq/batches", Action::Manage, |ctx, call, _| {
-            Box::pin(create(&ctx.service.batches, &ctx.service.creating, call))
+            Box::pin(create(&ctx.service.batches, call))
         })
         .named("createBatch", "Create a batch of tasks")
         .large_body()
@@ -55,7 +54,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .query(&["page", "read"])
         .returns::<BatchResultPage>(200),
         Route::new(Method::POST, "/v1/codeq/batches/{id}/tasks", Action::Manage, |ctx, call, id| {
-            Box::pin(add(&ctx.service.batches, &ctx.service.creating, call, id))
+            Box::pin(add(&ctx.service.batches, call, id))
         })
         .named("addBatchTasks", "Add tasks to an open batch, or seal it")
         .large_body()
@@ -80,17 +79,17 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn create(batches: &Batches, creating: &Creating, call: &Call) -> ApiResult<Reply> {
+async fn create(batches: &Batches, call: &Call) -> ApiResult<Reply> {
     let body: BatchBody<'_> = call.required_json()?;
     no_unknown_field(body.unknown.as_deref())?;
-    let (position, batch) = batches.create(call.caller(), &body, &submission(creating, call)?).await?;
+    let (position, batch) = batches.create(call.caller(), &body, &submission(call)?).await?;
     Ok(Reply::of(201, &batch).at(position))
 }
 
-async fn add(batches: &Batches, creating: &Creating, call: &Call, id: &str) -> ApiResult<Reply> {
+async fn add(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
     let body: AddTasksBody<'_> = call.required_json()?;
     no_unknown_field(body.unknown.as_deref())?;
-    let (position, batch) = batches.add(call.caller(), id, &body, &submission(creating, call)?).await?;
+    let (position, batch) = batches.add(call.caller(), id, &body, &submission(call)?).await?;
     Ok(Reply::of(200, &batch).at(position))
 }
 
@@ -101,7 +100,7 @@ async fn add_children(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> 
     check_parameters(call)?;
     let lease = lease_of(&service.reporting, call, id, body.lease_token.as_deref())?;
     let task = service.reporting.leased_task(&call.principal, lease).await?;
-    let trace = trace_context(&service.creating, call);
+    let trace = trace_context(call);
     let added = service.batches.add_children(call.caller(), &task, &body, &trace).await;
     if added.as_ref().is_err_and(|problem| matches!(problem.code, Code::BatchNotFound | Code::Overloaded)) {
         // The cause can be that the task has ended meanwhile.
@@ -111,10 +110,10 @@ async fn add_children(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> 
     Ok(Reply::of(200, &batch).at(position))
 }
 
-fn submission<'a>(creating: &Creating, call: &'a Call) -> ApiResult<Submission<'a>> {
+fn submission(call: &Call) -> ApiResult<Submission<'_>> {
     let key = header_key(call)?;
     check_parameters(call)?;
-    Ok(Submission { key, json: &call.body, trace: trace_context(creating, call) })
+    Ok(Submission { key, json: &call.body, trace: trace_context(call) })
 }
 
 async fn cancel(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {

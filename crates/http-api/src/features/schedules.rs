@@ -147,7 +147,7 @@ async fn run(
     let key = header_key(call)?;
     redirects.check(call, [of.shard])?;
     let schedule = schedules.load(of).await?;
-    let task = schedules.extra_run(&schedule, key.as_deref(), &trace_context(creating, call))?;
+    let task = schedules.extra_run(&schedule, key.as_deref(), &trace_context(call));
     let (position, result) = creating.create(call.caller(), &task).await?;
     Ok(created(&task, position, &result, &call.warnings))
 }

@@ -52,7 +52,7 @@ async fn create(creating: &Creating, redirects: &Redirects, call: &Call) -> ApiR
     call.warn_of_parameters();
     outside_batch(&body, &call.warnings)?;
     let task = NewTask { request_key: key.as_deref(), ..NewTask::of_body(&body, &call.warnings)? };
-    let create = creating.check(call.caller(), task, &trace_context(creating, call))?;
+    let create = creating.check(call.caller(), task, &trace_context(call))?;
     creating.check_open()?;
     redirects.check(call, [creating.shard_of(&create)])?;
     let (position, result) = creating.create(call.caller(), &create).await?;
@@ -83,7 +83,7 @@ async fn create_several(creating: &Creating, redirects: &Redirects, call: &Call)
         Some(format!("{key}#{index}"))
     };
     let keys: Vec<Option<String>> = tasks.iter().enumerate().map(derived_key).collect();
-    let trace = trace_context(creating, call);
+    let trace = trace_context(call);
     let mut creations = Creations::default();
     let mut creates = Vec::with_capacity(tasks.len());
     for (index, (body, key)) in tasks.iter().zip(&keys).enumerate() {
@@ -127,13 +127,13 @@ fn created_task<'a>(create: &'a Create<'_>, result: &'a CreateResult) -> Created
 }
 
 /// Returns the trace context in the headers of a request.
-pub(crate) fn trace_context(creating: &Creating, call: &Call) -> TraceContext {
+pub(crate) fn trace_context(call: &Call) -> TraceContext {
     if headers::first(&call.head.headers, "traceparent").is_none() {
         return TraceContext::default();
     }
     let mut traced = TaskMetadata::default();
     read_trace(&call.head.headers, &mut traced);
-    creating.trace_context(traced, &call.warnings)
+    TraceContext::new(traced)
 }
 
 /// The key in the header `Idempotency-Key`, with or without quotes. A key of white space counts as absent.

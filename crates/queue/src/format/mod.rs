@@ -1,7 +1,8 @@
 //! The bytes of operations, outcomes, events and checkpoint rows.
 //!
 //! Logs, checkpoints and members of older versions depend on them, so a released format never changes.
-//! `testdata/golden/` has an example of each. `version` names the release that introduced each operation and option.
+//! `testdata/golden/` has an example of each. `version` names the release that introduced each operation and option,
+//! and `fit` has their older forms.
 //!
 //! A row that mirrors private state is encoded beside that state, in `state`, `task` or `features`. `tables` lists the
 //! columns of all rows.
@@ -15,6 +16,7 @@ pub mod codec;
 pub(crate) mod create;
 pub(crate) mod events;
 pub(crate) mod fields;
+pub mod fit;
 pub(crate) mod history;
 pub(crate) mod outbox;
 pub(crate) mod outcome_codec;

@@ -20,11 +20,9 @@ use crate::types::schedules::ScheduleOp;
 /// A program version: major and minor. Releases that differ only in the third number apply the same operations.
 pub type Version = (u32, u32);
 
-/// What every release can apply, including a member that has not reported its version yet.
+/// What every member can apply, also one that has not reported its version yet: all of version 0.3. A cluster has no
+/// older member.
 pub const ALWAYS: Version = (0, 0);
-
-/// Version 0.3.
-pub const V0_3: Version = (0, 3);
 
 /// Version 0.4.
 pub const V0_4: Version = (0, 4);
@@ -34,6 +32,19 @@ pub const V0_5: Version = (0, 5);
 
 /// The version that can apply every operation.
 pub const NEWEST: Version = V0_5;
+
+/// The versions after [`ALWAYS`], ascending.
+pub const LATER: [Version; 2] = [V0_4, V0_5];
+
+/// The version of a schedule's start, end and overlap. They are in its rule, which only leaders read.
+pub const TIMETABLE_SINCE: Version = V0_4;
+
+/// The version of a bulk operation that selects by batch, key, instance or payload, or redrives by state. Only leaders
+/// read its filter.
+pub const WIDE_FILTER_SINCE: Version = V0_4;
+
+/// The version of [`CallbackOp::Restart`].
+pub const RESTART_SINCE: Version = V0_4;
 
 /// Returns the latest of the versions whose fields are set.
 fn latest<const N: usize>(fields: [(bool, Version); N]) -> Version {
@@ -55,14 +66,16 @@ impl Op<'_> {
             | Op::BulkSetState { .. }
             | Op::Pause { .. }
             | Op::Resume { .. }
-            | Op::Configure(_) => ALWAYS,
-            Op::Progress { .. } | Op::Discard(_) | Op::Subscription(_) => V0_3,
+            | Op::Configure(_)
+            | Op::Progress { .. }
+            | Op::Discard(_)
+            | Op::Subscription(_) => ALWAYS,
             Op::Save { .. } | Op::Log { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
             Op::PostponeDeletion(_) | Op::ResetTime => V0_5,
             Op::Create(create) => create.since(),
             Op::EndAttempt { end, .. } => end.since(),
             Op::Claim(claim) => claim.since(),
-            Op::SetPolicy(set) => set.policy.as_deref().map_or(V0_3, QueuePolicy::since),
+            Op::SetPolicy(set) => set.policy.as_deref().map_or(ALWAYS, QueuePolicy::since),
             Op::LimitTenant { limits, .. } => limits.since(),
             Op::Callback(op) => op.since(),
             Op::Schedule(op) => op.since(),
@@ -73,23 +86,19 @@ impl Op<'_> {
 }
 
 impl Create<'_> {
-    /// The version of [`CreationKey::Session`].
-    pub const SESSION_SINCE: Version = V0_4;
-
     /// Returns the first version that can apply the creation.
     pub fn since(&self) -> Version {
         let of_key = match self.key {
             None | Some(CreationKey::Ordinary(_)) => ALWAYS,
-            Some(CreationKey::Session { .. }) => Create::SESSION_SINCE,
+            Some(CreationKey::Session { .. }) => V0_4,
         };
-        self.options.as_deref().map_or(ALWAYS, |options| options.since().max(V0_3)).max(of_key)
+        self.options.as_deref().map_or(ALWAYS, TaskMetadata::since).max(of_key)
     }
 }
 
 impl End<'_> {
     fn since(&self) -> Version {
         latest([
-            (matches!(self, End::Release { delay } if delay.0 > 0) || !self.artifacts().is_empty(), V0_3),
             (matches!(self, End::Retry { delay: RetryDelay::Exact(_), .. }), V0_4),
             (self.failure().is_some_and(|failure| failure.details.is_some()), V0_4),
         ])
@@ -97,22 +106,8 @@ impl End<'_> {
 }
 
 impl Claim<'_> {
-    /// The version of [`Claim::instance`].
-    pub const INSTANCE_SINCE: Version = V0_3;
-
-    /// The version of [`Claim::records_instances`].
-    pub const RECORDS_INSTANCES_SINCE: Version = V0_4;
-
-    /// The version of [`Claim::bytes_max`].
-    pub const BYTES_MAX_SINCE: Version = V0_3;
-
     fn since(&self) -> Version {
-        latest([
-            (!self.instance.is_empty(), Claim::INSTANCE_SINCE),
-            (self.records_instances, Claim::RECORDS_INSTANCES_SINCE),
-            (self.bytes_max.is_some(), Claim::BYTES_MAX_SINCE),
-            (self.count > u16::from(u8::MAX), V0_3),
-        ])
+        latest([(self.records_instances, V0_4)])
     }
 }
 
@@ -120,45 +115,30 @@ impl TaskMetadata {
     /// Returns the first version that can store these options.
     pub fn since(&self) -> Version {
         let TaskMetadata {
-            trace_parent,
-            trace_state,
-            payload_encoding,
-            dead_letter_topic,
-            endings,
-            scheduled,
-            artifacts,
+            trace_parent: _,
+            trace_state: _,
+            payload_encoding: _,
+            dead_letter_topic: _,
+            endings: _,
+            scheduled: _,
+            artifacts: _,
             retry,
-            expires_at,
-            expires_in,
-            attempt_timeout,
-            labels,
-            progress,
-            idempotency_mode,
-            ordering_key,
-            fairness_key,
+            expires_at: _,
+            expires_in: _,
+            attempt_timeout: _,
+            labels: _,
+            progress: _,
+            idempotency_mode: _,
+            ordering_key: _,
+            fairness_key: _,
             batch,
             error,
             saved,
             logs,
         } = self;
         latest([
-            (trace_parent.is_some(), V0_3),
-            (trace_state.is_some(), V0_3),
-            (payload_encoding.is_some(), V0_3),
-            (dead_letter_topic.is_some(), V0_3),
-            (endings.is_some(), V0_3),
-            (scheduled.is_some(), V0_3),
-            (!artifacts.is_empty(), V0_3),
             (retry.is_some(), retry.unwrap_or_default().since()),
-            (expires_at.is_some(), V0_3),
-            (expires_in.is_some(), V0_3),
-            (attempt_timeout.is_some(), V0_3),
-            (!labels.is_empty(), V0_3),
-            (progress.is_some(), V0_3),
-            (idempotency_mode.is_some(), V0_3),
-            (ordering_key.is_some(), V0_3),
-            (fairness_key.is_some(), V0_3),
-            (batch.is_some(), batch.as_deref().map_or(V0_3, BatchPart::since)),
+            (batch.is_some(), batch.as_deref().map_or(ALWAYS, BatchPart::since)),
             (error.is_some(), V0_4),
             (!saved.is_empty(), V0_4),
             (logs.is_some(), V0_4),
@@ -175,7 +155,7 @@ impl BatchPart {
         if *is_admitted || *reports_result || !ancestors.is_empty() || depends_on.iter().any(is_new) {
             V0_4
         } else {
-            V0_3
+            ALWAYS
         }
     }
 }
@@ -184,7 +164,7 @@ impl OwnBackoff {
     /// Returns the first version that can follow these delays.
     pub fn since(self) -> Version {
         let OwnBackoff { policy: _, base: _, max: _, keeps_base } = self;
-        if keeps_base { V0_4 } else { V0_3 }
+        if keeps_base { V0_4 } else { ALWAYS }
     }
 }
 
@@ -219,25 +199,23 @@ impl QueuePolicy {
 impl TenantLimits {
     fn since(self) -> Version {
         let TenantLimits { in_flight: _, rate } = self;
-        rate.map_or(V0_3, Rate::since)
+        rate.map_or(ALWAYS, Rate::since)
     }
 }
 
 impl Rate {
     fn since(self) -> Version {
         let Rate { starts: _, period, burst: _ } = self;
-        if period == Rate::MINUTE { V0_3 } else { V0_4 }
+        if period == Rate::MINUTE { ALWAYS } else { V0_4 }
     }
 }
 
 impl CallbackOp<'_> {
-    /// The version of [`CallbackOp::Adopt`], [`CallbackOp::Keep`] and [`CallbackOp::Restart`].
-    pub const ADOPT_SINCE: Version = V0_4;
-
     fn since(&self) -> Version {
         match self {
-            CallbackOp::Begin | CallbackOp::Retry { .. } | CallbackOp::End(_) | CallbackOp::Resend(_) => V0_3,
-            CallbackOp::Adopt | CallbackOp::Keep { .. } | CallbackOp::Restart(_) => CallbackOp::ADOPT_SINCE,
+            CallbackOp::Begin | CallbackOp::Retry { .. } | CallbackOp::End(_) | CallbackOp::Resend(_) => ALWAYS,
+            CallbackOp::Adopt | CallbackOp::Keep { .. } => V0_4,
+            CallbackOp::Restart(_) => RESTART_SINCE,
         }
     }
 }
@@ -245,9 +223,9 @@ impl CallbackOp<'_> {
 impl ScheduleOp<'_> {
     fn since(&self) -> Version {
         match self {
-            ScheduleOp::Set(set) => set.task.since().max(V0_3),
+            ScheduleOp::Set(set) => set.task.since(),
             ScheduleOp::Step(step) if step.plain_next().is_none() => V0_4,
-            ScheduleOp::Pause { .. } | ScheduleOp::Remove(_) | ScheduleOp::Step(_) => V0_3,
+            ScheduleOp::Pause { .. } | ScheduleOp::Remove(_) | ScheduleOp::Step(_) => ALWAYS,
         }
     }
 }
@@ -256,24 +234,20 @@ impl OutboxOp<'_> {
     fn since(&self) -> Version {
         match self {
             OutboxOp::Deliver(delivery) => {
-                delivery.operations.iter().map(|operation| self::since(operation)).fold(V0_3, Version::max)
+                delivery.operations.iter().map(|operation| self::since(operation)).fold(ALWAYS, Version::max)
             }
-            OutboxOp::Confirm { .. } => V0_3,
+            OutboxOp::Confirm { .. } => ALWAYS,
         }
     }
 }
 
 impl BatchOp<'_> {
-    /// The version of [`BatchOp::Adopt`].
-    pub const ADOPT_SINCE: Version = V0_4;
-
     fn since(&self) -> Version {
         match self {
             BatchOp::Add(add) if add.absent_at > Index(0) || add.is_extended() => V0_4,
-            BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(V0_3, Version::max),
-            BatchOp::Cancel { .. } | BatchOp::Report(_) => V0_3,
-            BatchOp::Adopt => BatchOp::ADOPT_SINCE,
-            BatchOp::Wake { .. } | BatchOp::Expire { .. } => V0_4,
+            BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(ALWAYS, Version::max),
+            BatchOp::Cancel { .. } | BatchOp::Report(_) => ALWAYS,
+            BatchOp::Adopt | BatchOp::Wake { .. } | BatchOp::Expire { .. } => V0_4,
         }
     }
 }
@@ -297,7 +271,9 @@ mod tests {
             super::since(&bytes)
         };
         assert_eq!(since(TaskMetadata::default()), ALWAYS);
-        assert_eq!(since(TaskMetadata { ordering_key: Some("k".into()), ..TaskMetadata::default() }), V0_3);
+        assert_eq!(since(TaskMetadata { ordering_key: Some("k".into()), ..TaskMetadata::default() }), ALWAYS);
+        let retry = Some(OwnBackoff { keeps_base: true, ..OwnBackoff::default() });
+        assert_eq!(since(TaskMetadata { retry, ..TaskMetadata::default() }), V0_4);
         assert_eq!(super::since(&[u8::MAX]), NEWEST);
     }
 }

@@ -30,9 +30,6 @@ impl Change<'_> {
     pub(super) async fn add(&self, mut request: AddTasks<'_>) -> ApiResult<(Position, BatchView)> {
         // An outdated state costs one more try, because the state machine checks `absent_at`.
         let mut freshness = Freshness::STALE;
-        if request.is_extended() {
-            self.shards.versions().require(BatchOp::ADOPT_SINCE)?;
-        }
         for _ in 0..TRIES_MAX {
             // The parent of a child batch remembers the request.
             if self.adopt(freshness).await? && request.is_new && request.parent.is_none() {
@@ -127,14 +124,14 @@ impl Change<'_> {
     /// Lets the home follow the current rules, unless a member is too old for them. Returns whether it follows them.
     async fn adopt(&self, freshness: Freshness) -> ApiResult<bool> {
         let (_, duties) = self.shards.read(self.home(), queries::batch_duties(), freshness).await?;
-        if duties.is_legacy && self.shards.node().behind(BatchOp::ADOPT_SINCE).is_some() {
-            return Ok(false);
+        if !duties.is_legacy {
+            return Ok(true);
         }
-        if duties.is_legacy {
+        match self.submit(BatchOp::Adopt).await {
+            Err(problem) if problem.code == Code::UpgradeInProgress => Ok(false),
             // A rejection means that the home follows the rules already.
-            let _ = self.submit(BatchOp::Adopt).await?;
+            submitted => submitted.map(|_| true),
         }
-        Ok(true)
     }
 
     async fn wake(&self, dormant_at: Position) -> ApiResult<()> {

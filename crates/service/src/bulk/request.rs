@@ -12,7 +12,7 @@ use config::settings::Names;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkKind, Operation};
 use queue::outcome::State;
-use queue::version::{ALWAYS, V0_4, Version};
+use queue::version::{ALWAYS, Version, WIDE_FILTER_SINCE};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -102,7 +102,7 @@ impl Scope<'_> {
             request.plan.filter.states =
                 states.ok_or_else(|| bad("states", "states must be a list of DEAD, FAILED or both"))?;
             request.takes_all = false;
-            request.since = V0_4;
+            request.since = WIDE_FILTER_SINCE;
         }
         request.plan.keep_attempts = keeps_attempts(text("attempts", body.attempts)?.as_deref())?;
         if let Some(Lenient(seconds)) = body.delay {
@@ -155,7 +155,7 @@ impl Scope<'_> {
         let mut filter = filter.finish()?;
         filter.states.retain(|state| self.kind.states().contains(state));
         let is_new = filter.batch.is_some() || filter.key.is_some() || filter.instance.is_some();
-        let since = if is_new || !filter.payload.is_empty() { V0_4 } else { ALWAYS };
+        let since = if is_new || !filter.payload.is_empty() { WIDE_FILTER_SINCE } else { ALWAYS };
         let plan = Plan {
             kind: self.kind,
             filter,

@@ -8,6 +8,7 @@ use auth::Action;
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
+use queue::version::RESTART_SINCE;
 use queue::webhooks::{CallbackId, CallbackOp, CallbacksOf, Resend, ending_of};
 use queue::{Rejection, TaskId, TaskKey};
 
@@ -96,7 +97,7 @@ impl Callbacks {
         ];
         conditions.into_iter().try_for_each(|(name, value)| value.map_or(Ok(()), |value| filter.add(name, value)))?;
         self.shards.check_running()?;
-        self.shards.versions().require(CallbackOp::ADOPT_SINCE)?;
+        self.shards.versions().require(RESTART_SINCE)?;
         let mut of = CallbacksOf { limit: RESTARTS_PER_ENTRY, ..filter.of(caller) };
         let mut counts = Redelivered::default();
         for shard in self.shards.all() {
@@ -158,7 +159,7 @@ impl Callbacks {
         if task.webhook.is_empty() {
             return Err(Box::new(Problem::new(Code::InvalidWebhookUrl, "the task has no webhook").field("webhook")));
         }
-        self.webhooks.check(&task.webhook, caller.warnings)?;
+        self.webhooks.check(&task.webhook)?;
         self.webhooks.prepare(id.shard).await;
         let ending = ending_of(&task);
         // A new callback would lack the copy of the result that outlives the task.

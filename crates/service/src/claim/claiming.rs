@@ -35,8 +35,6 @@ const RESUBMITS_MAX: u32 = 3;
 /// The first pause of a stream after a claim that the cluster could not accept. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Maximum size of a task in a message, except its payload, in bytes.
-const OTHER_BYTES: usize = 128 << 10;
 
 /// Leases tasks to workers.
 pub struct Claiming {
@@ -131,9 +129,6 @@ impl Claiming {
         let process = Process { tenant, name, instance };
         self.workers.on_claim(process, agent, profile, &claim.commands);
         self.check_not_drained(claimant)?;
-        if !instance.is_empty() {
-            self.shards.versions().supports("instance", Claim::INSTANCE_SINCE, warnings);
-        }
         self.brake.check(&self.shards)?;
         // Only a small budget of memory makes the size of the tasks matter.
         let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
@@ -238,26 +233,18 @@ impl Claiming {
 
     /// Divides a claim among the shards of its queues, in a form that all members can apply.
     fn plan<'a>(&self, claimant: Claimant<'a>, claim: &ValidClaim<&'a str>, bytes_max: Option<usize>) -> Plan<'a> {
-        let is_supported = |version| self.shards.node().behind(version).is_none();
-        let has_instance = !claimant.instance.is_empty() && is_supported(Claim::INSTANCE_SINCE);
-        let mut template = Claim {
+        let template = Claim {
             tenant: claimant.tenant,
             worker: claimant.name,
-            // Older members know no limit that counts instances.
-            instance: if has_instance { claimant.instance } else { "" },
-            records_instances: has_instance && is_supported(Claim::RECORDS_INSTANCES_SINCE),
+            instance: claimant.instance,
+            records_instances: !claimant.instance.is_empty(),
             commands: Vec::new(),
             order: claim.order,
             count: claim.count,
             lease: claim.lease,
             bytes_max: bytes_max.map(|bytes| bytes as u64),
         };
-        if let Some(bytes_max) = bytes_max.filter(|_| !is_supported(Claim::BYTES_MAX_SINCE)) {
-            // Older members know no size limit, so the largest tasks must fit.
-            let fit = bytes_max / (self.limits.payload_bytes_max + OTHER_BYTES);
-            template.count = claim.count.min(u16::try_from(fit).unwrap_or(u16::MAX)).clamp(1, u16::from(u8::MAX));
-            template.bytes_max = None;
-        }
+        let template = self.shards.versions().fit(template, &Warnings::default());
         if claim.commands.is_empty() {
             return self.shards.all().map(|shard| (shard, template.clone())).collect();
         }

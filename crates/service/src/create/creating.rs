@@ -56,6 +56,27 @@ impl CreateResult {
 #[derive(Default)]
 pub struct TraceContext(Option<Arc<TaskMetadata>>);
 
+impl TraceContext {
+    /// Returns the trace context in `traced`.
+    pub fn new(traced: TaskMetadata) -> TraceContext {
+        TraceContext(traced.stored())
+    }
+
+    /// Adds the context to a checked task.
+    pub(crate) fn add_to<'a>(&self, mut create: Create<'a>) -> Create<'a> {
+        if let TraceContext(Some(trace)) = self {
+            create.options = match create.options {
+                None => Some(trace.clone()),
+                Some(own) => {
+                    let TaskMetadata { trace_parent, trace_state, .. } = trace.as_ref().clone();
+                    TaskMetadata { trace_parent, trace_state, ..Arc::unwrap_or_clone(own) }.stored()
+                }
+            };
+        }
+        create
+    }
+}
+
 /// New tasks that are submitted together.
 #[derive(Default)]
 pub struct Creations {
@@ -119,18 +140,6 @@ impl Creating {
         self.shards.check_room()
     }
 
-    /// Returns whether all members can store the context of a span.
-    pub fn can_store_traces(&self) -> bool {
-        let traced = TaskMetadata { trace_parent: Some(Box::default()), ..TaskMetadata::default() };
-        self.shards.node().behind(traced.since()).is_none()
-    }
-
-    /// Returns the trace context in `traced`. It is left out while a member cannot store it.
-    pub fn trace_context(&self, traced: TaskMetadata, warnings: &Warnings) -> TraceContext {
-        let versions = self.shards.versions();
-        TraceContext(traced.stored().filter(|traced| versions.supports("traceparent", traced.since(), warnings)))
-    }
-
     /// Converts a task to an operation that all members can apply.
     ///
     /// # Errors
@@ -150,40 +159,17 @@ impl Creating {
         task: NewTask<'a>,
         trace: &TraceContext,
     ) -> ApiResult<Create<'a>> {
-        let (mut create, key) = task.check(caller, &self.limits, now)?;
-        self.webhooks.check(create.webhook, caller.warnings)?;
-        create.options = create.options.and_then(|options| self.shards.versions().fit_options(caller, options));
-        if let Some(key) = key {
-            create = self.with_key(create, key);
-        }
-        self.with_trace(create, trace)
-    }
-
-    /// Adds an idempotency key. A session key is an ordinary one while a member may be older. It protects as well, so
-    /// the producer gets no warning.
-    fn with_key<'a>(&self, create: Create<'a>, text: &'a str) -> Create<'a> {
-        match create.parse_session_key(text) {
-            Some(key) if self.shards.node().behind(Create::SESSION_SINCE).is_none() => create.in_session(key),
-            _ => create.keyed(text),
-        }
-    }
-
-    /// Adds a trace context to a checked task.
-    ///
-    /// # Errors
-    /// The task needs a later version than a member has.
-    pub fn with_trace<'a>(&self, mut create: Create<'a>, trace: &TraceContext) -> ApiResult<Create<'a>> {
-        if let TraceContext(Some(trace)) = trace {
-            create.options = match create.options {
-                None => Some(trace.clone()),
-                Some(own) => {
-                    let TaskMetadata { trace_parent, trace_state, .. } = trace.as_ref().clone();
-                    TaskMetadata { trace_parent, trace_state, ..Arc::unwrap_or_clone(own) }.stored()
-                }
+        let (create, key) = task.check(caller, &self.limits, now)?;
+        self.webhooks.check(create.webhook)?;
+        let mut create = self.shards.versions().fit(create, caller.warnings);
+        if let Some(text) = key {
+            create = match self.shards.versions().fit(create.parse_session_key(text), caller.warnings) {
+                Some(key) => create.in_session(key),
+                None => create.keyed(text),
             };
         }
         self.shards.versions().require(create.since())?;
-        Ok(create)
+        Ok(trace.add_to(create))
     }
 
     /// Creates a task, or returns the first task of its idempotency key.

@@ -25,26 +25,22 @@ impl WebhookGate {
         WebhookGate { shards: shards.clone(), webhooks: parts.webhooks.clone() }
     }
 
-    /// Checks a webhook, and warns if an older member prevents its calls. An empty URL stands for none.
+    /// Checks a webhook. An empty URL stands for none.
     ///
     /// # Errors
     /// The URL is malformed, or no call may reach it.
-    pub fn check(&self, url: &str, warnings: &Warnings) -> ApiResult<()> {
+    pub fn check(&self, url: &str) -> ApiResult<()> {
         if !check_url(url)?.is_empty() {
             self.webhooks.settings().check(url).map_err(|problem| Box::new(problem.field("webhook")))?;
-            self.shards.versions().supports("webhook", operations::callback(CallbackOp::Begin).since(), warnings);
         }
         Ok(())
     }
 
     /// Lets a shard record callbacks, if it does not yet. The call itself queues the operation, ahead of those that the
-    /// caller submits next. While a member has an older version, tasks are accepted without callbacks.
+    /// caller submits next.
     pub fn prepare(&self, shard: ShardId) -> impl Future<Output = ()> + use<> {
-        let can_adopt = || self.shards.node().behind(CallbackOp::ADOPT_SINCE).is_none();
-        let is_new = !self.webhooks.has_begun(shard);
-        let begin = operations::callback(if is_new && can_adopt() { CallbackOp::Adopt } else { CallbackOp::Begin });
-        let is_needed = is_new && self.shards.node().behind(begin.since()).is_none();
-        let begun = is_needed.then(|| {
+        let begun = (!self.webhooks.has_begun(shard)).then(|| {
+            let begin = operations::callback(self.shards.versions().fit(CallbackOp::Adopt, &Warnings::default()));
             let mut operations = MultiSubmit::default();
             operations.push(shard, &begin);
             (operations.submit(&self.shards), self.webhooks.clone())

@@ -196,7 +196,6 @@ impl Policies {
             let rule = "maxRunSeconds or queue.lease limits it; set lease.minSeconds or lease.maxSeconds";
             caller.warnings.changed_length("lease.defaultSeconds", requested, length, rule);
         }
-        let backoff = self.shards.versions().fit_backoff("backoff", policy.backoff, caller.warnings);
-        Ok(Arc::new(QueuePolicy { backoff, ..policy }))
+        Ok(Arc::new(self.shards.versions().fit(policy, caller.warnings)))
     }
 }

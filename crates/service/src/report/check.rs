@@ -12,7 +12,6 @@ use config::settings::Settings;
 use queue::failure::STACK_BYTES_MAX;
 use queue::op::{End, LeaseRef, RetryDelay};
 use queue::options::PROGRESS_BYTES_MAX;
-use queue::version::{V0_3, V0_4};
 
 use crate::artifacts::{self, OfferedArtifact, Receiver};
 use crate::brake::Brake;
@@ -51,10 +50,9 @@ impl ReportChecks {
     ) -> Report<'a, T> {
         let held = lease.of_tenant(caller.tenant());
         let length = checks::lease_length(heartbeat.length);
-        let proposal = check_progress(heartbeat, caller.warnings).map(|progress| {
-            let progress = progress.map(|(percent, text)| operations::progress(held, length, percent, text));
-            let progress = progress.filter(|progress| !self.leaves_out(caller, "progress", progress));
-            progress.unwrap_or_else(|| operations::extend(held, length))
+        let proposal = check_progress(heartbeat, caller.warnings).map(|progress| match progress {
+            Some((percent, text)) => operations::progress(held, length, percent, text),
+            None => operations::extend(held, length),
         });
         self.report(lease, proposal, LegacyErrorText::Leases)
     }
@@ -67,11 +65,8 @@ impl ReportChecks {
         delay: Option<Seconds>,
     ) -> Report<'a, T> {
         let held = lease.of_tenant(caller.tenant());
-        let proposal = checks::delay(delay, &self.settings.limits).map(|delay| {
-            let delayed = operations::end_attempt(held, End::Release { delay });
-            let is_left_out = delay > Millis(0) && self.leaves_out(caller, "delaySeconds", &delayed);
-            if is_left_out { operations::end_attempt(held, End::Release { delay: Millis(0) }) } else { delayed }
-        });
+        let delay = checks::delay(delay, &self.settings.limits);
+        let proposal = delay.map(|delay| operations::end_attempt(held, End::Release { delay }));
         self.report(lease, proposal, LegacyErrorText::Leases)
     }
 
@@ -140,10 +135,6 @@ impl ReportChecks {
         Report { proposal, subject, artifacts: Vec::new(), result: None, details: KeptDetails::default() }
     }
 
-    fn leaves_out<T>(&self, caller: Caller<'_>, field: &'static str, proposal: &Proposal<'_, T>) -> bool {
-        self.shards.versions().leaves_out(caller, field, proposal.since())
-    }
-
     fn retry<'a, T: From<AttemptEnd>>(
         &self,
         lease: LeaseRef<'a>,
@@ -151,22 +142,19 @@ impl ReportChecks {
         warnings: &Warnings,
     ) -> ApiResult<Proposal<'a, T>> {
         let reason = message_of_retry(&self.shards, reason, warnings);
-        let delay = self.retry_delay(delay, warnings)?;
+        let delay = self.retry_delay(delay)?;
         self.brake.on_report(&self.shards, true);
         let details = KeptDetails::of_retry(&self.shards, details, warnings);
-        let end = End::Retry { delay, failure: details.failure(&reason, &self.shards) };
-        Ok(operations::end_attempt(lease, end).into_owned())
+        let end = End::Retry { delay, failure: details.failure(&reason) };
+        Ok(operations::end_attempt(lease, self.shards.versions().fit(end, warnings)).into_owned())
     }
 
-    fn retry_delay(&self, delay: Option<Seconds>, warnings: &Warnings) -> ApiResult<RetryDelay> {
-        let delay = match delay {
-            None | Some(Seconds(..0)) => return Ok(RetryDelay::Backoff),
-            Some(Seconds(0)) => return Ok(RetryDelay::Limited(Millis(0))),
-            Some(_) => checks::delay(delay, &self.settings.limits)?,
-        };
-        let Some(member) = self.shards.node().behind(V0_4) else { return Ok(RetryDelay::Exact(delay)) };
-        warnings.add("delaySeconds", format!("the maximum of the backoff limits delaySeconds, because {member}"));
-        Ok(RetryDelay::Limited(delay))
+    fn retry_delay(&self, delay: Option<Seconds>) -> ApiResult<RetryDelay> {
+        match delay {
+            None | Some(Seconds(..0)) => Ok(RetryDelay::Backoff),
+            Some(Seconds(0)) => Ok(RetryDelay::Limited(Millis(0))),
+            Some(_) => checks::delay(delay, &self.settings.limits).map(RetryDelay::Exact),
+        }
     }
 
     fn check_result<'a, T: From<AttemptEnd>>(
@@ -218,9 +206,13 @@ impl ReportChecks {
             let details = KeptDetails::of_completion(details, warnings);
             return Ok(ValidResult { proposal, result, artifacts, details });
         }
-        let details = KeptDetails::of_failure(&self.shards, details, warnings);
-        let end = End::Fail { result, failure: details.failure(error, &self.shards), artifacts: logged.collect() };
-        Ok(ValidResult { proposal: operations::end_attempt(held, end).into_owned(), result, artifacts, details })
+        let details = KeptDetails::of_failure(details, warnings);
+        let end = End::Fail { result, failure: details.failure(error), artifacts: logged.collect() };
+        let end = self.shards.versions().fit(end, warnings);
+        let has_details = end.failure().is_some_and(|failure| failure.details.is_some());
+        let proposal = operations::end_attempt(held, end).into_owned();
+        let details = if has_details { details } else { KeptDetails::default() };
+        Ok(ValidResult { proposal, result, artifacts, details })
     }
 
     fn check_artifacts(
@@ -230,7 +222,7 @@ impl ReportChecks {
         offered: Vec<OfferedArtifact<'_>>,
     ) -> ApiResult<Vec<StoredArtifact>> {
         let count = offered.len();
-        if count == 0 || self.shards.versions().leaves_out(caller, "artifacts", V0_3) {
+        if count == 0 {
             return Ok(Vec::new());
         }
         let (node, settings) = (self.shards.node(), &self.settings.artifacts);

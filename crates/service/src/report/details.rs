@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use queue::failure::{ErrorDetails, Failure, STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
 use queue::history::REASON_BYTES_MAX;
-use queue::version::V0_4;
 
 use crate::shards::Shards;
 use crate::warnings::Warnings;
@@ -19,12 +18,8 @@ pub struct KeptDetails<'a> {
 }
 
 impl<'a> KeptDetails<'a> {
-    /// Returns the details of a failure. While a member is older, the failure keeps only its message.
-    pub(super) fn of_failure(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
-        let unsupported = fields(sent).filter(|field| !shards.versions().supports(field, V0_4, warnings));
-        if unsupported.count() > 0 {
-            return KeptDetails::default();
-        }
+    /// Returns the details of a failure.
+    pub(super) fn of_failure(sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
         if sent.kind.len() > TYPE_BYTES_MAX {
             warnings.add("errorType", format!("the task keeps the first {TYPE_BYTES_MAX} bytes of errorType"));
         }
@@ -35,7 +30,7 @@ impl<'a> KeptDetails<'a> {
     /// Returns the details of a failure after which the task may stay in memory. While a member lacks room, the stack
     /// is reduced to the line that says how many bytes are missing.
     pub(super) fn of_retry(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
-        let kept = KeptDetails::of_failure(shards, sent, warnings);
+        let kept = KeptDetails::of_failure(sent, warnings);
         if !kept.stack.is_empty()
             && let Some(shortage) = shortage(shards)
         {
@@ -54,11 +49,11 @@ impl<'a> KeptDetails<'a> {
     }
 
     /// Returns the failure with this `message` and these details.
-    pub(super) fn failure<'f>(&'f self, message: &'f str, shards: &Shards) -> Failure<'f> {
+    pub(super) fn failure<'f>(&'f self, message: &'f str) -> Failure<'f> {
         let details = ErrorDetails { kind: self.kind, stack: &self.stack };
         // A long message can be a trace that names its exception last. Only a report with details keeps that end in the
         // history.
-        let needs_both_ends = message.len() > REASON_BYTES_MAX && shards.node().behind(V0_4).is_none();
+        let needs_both_ends = message.len() > REASON_BYTES_MAX;
         Failure { message, details: (needs_both_ends || !details.is_empty()).then_some(details) }
     }
 }

@@ -9,7 +9,7 @@ use croner::Cron;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use queue::schedules::{Every, Slots, Timetable};
-use queue::version::{V0_3, V0_4, Version};
+use queue::version::{ALWAYS, TIMETABLE_SINCE, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::schedules::cron;
@@ -62,7 +62,7 @@ impl RuleText {
     /// Returns the first version that can read the rule.
     pub(crate) fn since(&self) -> Version {
         let RuleText { cron: _, interval_ms: _, time_zone: _, start_ms, end_ms, skips_overlap } = self;
-        if start_ms.is_some() || end_ms.is_some() || *skips_overlap { V0_4 } else { V0_3 }
+        if start_ms.is_some() || end_ms.is_some() || *skips_overlap { TIMETABLE_SINCE } else { ALWAYS }
     }
 
     /// Parses the rule.

@@ -12,7 +12,6 @@ use config::settings::{Names, Settings};
 use queue::Rejection;
 use queue::op::{Create, ReadyAt};
 use queue::schedules::{ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, TaskSchedule, scheduled};
-use queue::version::V0_3;
 
 use crate::caller::Caller;
 use crate::create::{Creating, NewTask, OwnValues, TraceContext};
@@ -102,9 +101,7 @@ impl Schedules {
             .map_err(|problem| problem.map_field("task"))?;
         let ScheduleFields { rule, since, missed, json, .. } = fields;
         // The operation itself does not show what its rule needs.
-        if *since > V0_3 {
-            self.shards.versions().require(*since)?;
-        }
+        self.shards.versions().require(*since)?;
         Ok(NewSchedule(SetSchedule { name: of.name.name, rule, missed: *missed, request: json, task }))
     }
 
@@ -203,12 +200,7 @@ impl Schedules {
     }
 
     /// Returns the task of a run beside those of the schedule, with this idempotency key.
-    pub fn extra_run<'a>(
-        &self,
-        schedule: &'a TaskSchedule,
-        key: Option<&'a str>,
-        trace: &TraceContext,
-    ) -> ApiResult<Create<'a>> {
+    pub fn extra_run<'a>(&self, schedule: &'a TaskSchedule, key: Option<&'a str>, trace: &TraceContext) -> Create<'a> {
         let task = schedule.task();
         let options = scheduled(&task, &schedule.name, None);
         let task = Create { schedule: ReadyAt::Now, key: None, options, ..task };
@@ -216,7 +208,7 @@ impl Schedules {
             Some(key) => task.keyed(key),
             None => task,
         };
-        self.creating.with_trace(task, trace)
+        trace.add_to(task)
     }
 
     /// Applies a change and returns the schedule.

@@ -130,7 +130,7 @@ impl Tasks {
             checks::warn_of_both_times(schedule, body.delay, caller.warnings);
         }
         let webhook = body.webhook.as_deref();
-        self.webhooks.check(webhook.unwrap_or_default(), caller.warnings)?;
+        self.webhooks.check(webhook.unwrap_or_default())?;
         Ok(Edit {
             tenant: caller.tenant(),
             task: id.key,
