@@ -54,7 +54,7 @@ pub(super) enum Stage {
 
 /// A result that a batch holds for other tasks.
 pub(super) enum HeldResult {
-    /// In memory, under [`Edition::Legacy`](super::edition::Edition::Legacy).
+    /// In memory, under the rules of version 0.3.
     Inline(Arc<[u8]>),
     Stored(StoredResult),
 }

@@ -6,25 +6,15 @@
 //! the start of an entry takes the next one.
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition;
-use crate::features::batches::edition::Edition;
+use crate::features::batches::edition::Rules;
 use crate::features::batches::part::{HeldResult, Origin, Part, Stage};
 use crate::format::codec::encoded;
 use crate::format::create::{decode_creation, encoded_creation};
-use crate::types::batch_limits::RESULTS_BYTES_MAX;
 use crate::types::batches::{AddTasks, BatchOp, BatchState, CANCELLED, IfFailed, Report, When, batch_text, home_of};
 use crate::types::create::Create;
 use crate::types::op::Op;
 use crate::types::options::{BatchPart, Dependency, TaskMetadata};
 use crate::types::task_state::State;
-
-/// The rules under which a batch changes.
-#[derive(Clone, Copy)]
-pub(super) struct Rules {
-    pub(super) edition: Edition,
-    /// Maximum number of tasks on which a step decides.
-    pub(super) step: usize,
-}
 
 /// What a dependency means for its task. The greatest verdict of all dependencies applies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,23 +37,23 @@ impl Verdict {
 impl Batch {
     /// Adds the parts of a request, and decides on them. The size of a request is limited, so this needs no steps.
     pub(super) fn add(&mut self, request: &AddTasks<'_>, mut parts: Vec<Part>, rules: Rules) {
-        self.remember(request, parts.first_mut(), rules.edition);
+        self.remember(request, parts.first_mut(), rules);
         self.header.is_sealed |= request.is_sealed;
         let first = self.parts().len() as u32;
         parts.into_iter().for_each(|part| self.append(part));
         for number in first..self.parts().len() as u32 {
             if self.part(number).after_all.is_none() {
-                self.decide(number, rules.edition);
+                self.decide(number, rules);
             }
         }
         self.follow_change(rules);
     }
 
     /// Records a request, so that its repetition has no effect. The limit on tasks also bounds these records.
-    fn remember(&mut self, request: &AddTasks<'_>, first: Option<&mut Part>, edition: Edition) {
+    fn remember(&mut self, request: &AddTasks<'_>, first: Option<&mut Part>, rules: Rules) {
         let record = (request.key, request.body);
-        if edition == Edition::Legacy {
-            self.header.requests.truncate(edition::REQUESTS_MAX - 1);
+        if let Some(requests_max) = rules.requests_max {
+            self.header.requests.truncate(requests_max - 1);
             return self.header.requests.push_front(record);
         }
         if request.is_new {
@@ -90,14 +80,14 @@ impl Batch {
         self.follow_change(rules);
     }
 
-    fn cancel_part(&mut self, number: u32, edition: Edition) {
+    fn cancel_part(&mut self, number: u32, rules: Rules) {
         let part = self.part(number);
         match part.stage {
             _ if part.when.is_some() => {}
             Stage::Waiting(_) => self.end_unstarted(number),
             Stage::Live(_) | Stage::ChildRuns => self.send_cancellation(number),
             // The task may have been redriven, with its report still under way.
-            Stage::Ended { .. } if edition == Edition::Current && !part.has_completed() => {
+            Stage::Ended { .. } if rules.cancels_redriven && !part.has_completed() => {
                 self.send_cancellation(number);
             }
             // A started task is cancelled when it is reported.
@@ -160,32 +150,32 @@ impl Batch {
     }
 
     fn follow_change(&mut self, rules: Rules) {
-        if self.header.details.is_behind { self.call_back(rules.edition) } else { self.step(rules) }
+        if self.header.details.is_behind { self.call_back(rules) } else { self.step(rules) }
     }
 
     /// Continues a cancellation, decides on the tasks that no longer have to wait, and starts the due callback tasks.
     pub(super) fn step(&mut self, rules: Rules) {
-        self.header.details.is_behind = (0..rules.step).all(|_| self.decide_next(rules.edition));
-        self.call_back(rules.edition);
+        self.header.details.is_behind = (0..rules.step).all(|_| self.decide_next(rules));
+        self.call_back(rules);
     }
 
     /// Returns false if nothing is left to decide.
-    fn decide_next(&mut self, edition: Edition) -> bool {
+    fn decide_next(&mut self, rules: Rules) -> bool {
         if let Some(number) = self.header.details.cancelling {
-            self.cancel_part(number, edition);
+            self.cancel_part(number, rules);
             self.header.details.cancelling = Some(number + 1).filter(|next| (*next as usize) < self.parts().len());
             return true;
         }
         while let Some(number) = self.next_candidate() {
-            if self.part(number).after_all.is_none() && self.decide(number, edition) {
+            if self.part(number).after_all.is_none() && self.decide(number, rules) {
                 return true;
             }
         }
-        (0..self.after_all().len()).any(|place| self.decide(self.after_all()[place], edition))
+        (0..self.after_all().len()).any(|place| self.decide(self.after_all()[place], rules))
     }
 
     /// Starts or cancels a waiting task if its dependencies say so. Returns whether it has done either.
-    fn decide(&mut self, number: u32, edition: Edition) -> bool {
+    fn decide(&mut self, number: u32, rules: Rules) -> bool {
         let part = self.part(number);
         if !part.is_waiting() || part.when.is_some() {
             return false;
@@ -193,7 +183,7 @@ impl Batch {
         let of_each = part.depends_on.iter().map(|(on, if_failed)| self.verdict_of(*on, *if_failed));
         let of_all = part.after_all.map(|if_failed| self.verdict_of_all(if_failed));
         match of_each.chain(of_all).max().unwrap_or(Verdict::Start) {
-            Verdict::Start => self.start(number, edition),
+            Verdict::Start => self.start(number, rules),
             Verdict::Wait => return false,
             Verdict::Cancel => self.end_unstarted(number),
         }
@@ -217,34 +207,34 @@ impl Batch {
         if is_complete { so_far } else { so_far.max(Verdict::Wait) }
     }
 
-    fn call_back(&mut self, edition: Edition) {
+    fn call_back(&mut self, rules: Rules) {
         for place in 0..self.callbacks().len() {
             let number = self.callbacks()[place];
             let is_due = match self.part(number).when {
                 Some(When::Ended) => self.has_ended(),
-                Some(When::Succeeded) if self.header.is_cancelled && edition == Edition::Current => false,
+                Some(When::Succeeded) if self.header.is_cancelled && !rules.cancelled_can_succeed => false,
                 Some(When::Succeeded) => self.has_ended() && self.sums().counts.has_completed(),
                 Some(When::Died) | None => self.header.has_died,
             };
             if is_due {
-                self.start(number, edition);
+                self.start(number, rules);
             }
         }
     }
 
     /// Sends the creation of a part, unless it has started before.
-    fn start(&mut self, number: u32, edition: Edition) {
+    fn start(&mut self, number: u32, rules: Rules) {
         let part = self.part(number);
         let Stage::Waiting(task) = &part.stage else { return };
-        let (shard, creation) = (part.shard, encoded_creation(&self.creation(number, task, edition)));
+        let (shard, creation) = (part.shard, encoded_creation(&self.creation(number, task, rules)));
         self.send(shard, creation);
         self.enter(number, Stage::Started);
     }
 
     /// Returns the creation of a part, with its place in the batch and with the tasks on which it depends.
-    fn creation<'a>(&self, number: u32, task: &'a [u8], edition: Edition) -> Create<'a> {
+    fn creation<'a>(&self, number: u32, task: &'a [u8], rules: Rules) -> Create<'a> {
         let part = self.part(number);
-        let mut left = if edition == Edition::Legacy { edition::RESULTS_BYTES_MAX } else { RESULTS_BYTES_MAX };
+        let mut left = rules.results_bytes_max;
         let dependency = |(on, _): &(u32, IfFailed)| {
             let on = self.part(*on);
             let task_id = on.task().map(|task| task.to_string()).unwrap_or_default().into();
@@ -265,9 +255,9 @@ impl Batch {
         let batch = Some(Box::new(BatchPart {
             id: batch_text(&self.header.id).into(),
             number,
-            has_name: edition == Edition::Legacy && !part.name.is_empty(),
-            is_admitted: edition == Edition::Current,
-            reports_result: edition == Edition::Current && self.needs_result(number),
+            has_name: !rules.stores_results && !part.name.is_empty(),
+            is_admitted: rules.admits_once,
+            reports_result: rules.stores_results && self.needs_result(number),
             depends_on: part.depends_on.iter().map(dependency).collect(),
             ancestors: self.header.details.ancestors.iter().map(|id| batch_text(id).into()).collect(),
         }));

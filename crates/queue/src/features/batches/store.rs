@@ -10,13 +10,12 @@ use base::{Index, Millis, ScheduleTime, Stamps};
 
 use crate::features::batches::archive::Archive;
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition::Edition;
+use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Closing;
 use crate::features::batches::legacy;
 use crate::features::batches::part::Part;
 use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, key_of};
 use crate::features::batches::resident::Resident;
-use crate::features::batches::rules::Rules;
 use crate::features::batches::usage::Usage;
 use crate::features::feature::Feature;
 use crate::format::codec;
@@ -55,7 +54,8 @@ pub(crate) struct Batches {
     pub(super) resident: Resident,
     pub(super) archive: Archive,
     pub(crate) limits: BatchLimits,
-    pub(super) edition: Edition,
+    /// The shard has left the rules of version 0.3.
+    has_adopted: bool,
     /// A report has begun to wait for a dormant batch.
     pub(super) has_news: bool,
     /// Batches whose last start or cancellation has reached its queue.
@@ -87,10 +87,7 @@ impl Batches {
     }
 
     pub(super) fn rules(&self) -> Rules {
-        Rules {
-            edition: self.edition,
-            step: if self.edition == Edition::Legacy { usize::MAX } else { self.limits.step },
-        }
+        if self.has_adopted { Rules::current(self.limits.step) } else { Rules::LEGACY }
     }
 
     /// Returns the row of a batch in memory. `None` if the batch is closed or does not exist.
@@ -150,7 +147,7 @@ impl Batches {
 
     /// Leaves the rules of version 0.3 in the entry `index`.
     pub(super) fn adopt(&mut self, index: Index, now: ScheduleTime) {
-        if std::mem::replace(&mut self.edition, Edition::Current) == Edition::Current {
+        if std::mem::replace(&mut self.has_adopted, true) {
             return;
         }
         for row in self.resident.rows() {
@@ -208,7 +205,7 @@ impl Batches {
 
     pub(crate) fn duties(&self, applied: Index, now: ScheduleTime) -> BatchDuties {
         BatchDuties {
-            is_legacy: self.edition == Edition::Legacy,
+            is_legacy: !self.has_adopted,
             resident: self.resident.usage().batches,
             unfinished: self.resident.unfinished().len() + self.archive.unfinished().len(),
             oldest_unfinished: self.resident.unfinished().take(1).chain(self.archive.unfinished().take(1)).min(),
@@ -244,7 +241,7 @@ impl Batches {
         scanned.sort_unstable();
         scanned.truncate(IDLE_SCANNED_MAX);
         let next = scanned.last().map(|(id, _)| *id).filter(|_| scanned.len() == IDLE_SCANNED_MAX);
-        let found = scanned.into_iter().filter(|(_, can_expire)| *can_expire && self.edition == Edition::Current);
+        let found = scanned.into_iter().filter(|(_, can_expire)| *can_expire && self.rules().archives);
         IdlePage { found: found.map(|(id, _)| id).collect(), next }
     }
 }
@@ -260,7 +257,7 @@ impl Feature for Batches {
     fn save(&mut self, changes: &mut Changes, shard_row: &mut ShardRow) {
         self.resident.save(changes);
         self.archive.save(changes);
-        if self.edition == Edition::Current {
+        if self.has_adopted {
             self.archive.encode(shard_row.batches.insert(vec![COUNTERS_FORMAT]));
         }
     }
@@ -272,7 +269,7 @@ impl Feature for Batches {
             if r.u8()? != COUNTERS_FORMAT {
                 return Err(Malformed);
             }
-            self.edition = Edition::Current;
+            self.has_adopted = true;
             self.archive = Archive::decode(&mut r)?;
             Ok(())
         })?;
@@ -305,7 +302,7 @@ impl Feature for Batches {
     /// Moves idle batches and pages of closed ones out of memory, and deletes closed ones whose time is over.
     fn tidy(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.clocks.schedule;
-        if self.edition == Edition::Legacy {
+        if !self.rules().archives {
             return legacy::tidy(&mut self.resident, now);
         }
         self.archive.drop_slices(now, self.limits.kept_for);

@@ -3,12 +3,11 @@
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition::Edition;
+use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Header;
+use crate::features::batches::legacy;
 use crate::features::batches::part::{HeldResult, Part, Stage};
-use crate::features::batches::rules::Rules;
 use crate::features::batches::store::Batches;
-use crate::features::batches::{edition, legacy};
 use crate::features::outbox::Outbox;
 use crate::format::codec;
 use crate::task::context::Context;
@@ -39,7 +38,7 @@ impl<'a> BatchUpdate<'a> {
 
     pub(crate) fn apply(&mut self, op: &BatchOp<'_>) -> Result<Outcome, Rejection> {
         match op {
-            BatchOp::Add(request) if request.is_extended() && self.batches.edition == Edition::Legacy => {
+            BatchOp::Add(request) if request.is_extended() && !self.batches.rules().accepts_extended => {
                 return Err(Rejection::RecordChanged);
             }
             BatchOp::Add(request @ AddTasks { parent: Some(parent), .. }) => self.add_children(request, *parent)?,
@@ -47,7 +46,7 @@ impl<'a> BatchUpdate<'a> {
             BatchOp::Cancel { tenant, id } => {
                 let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
                 // A repetition reaches the tasks that were redriven since.
-                if self.batches.edition == Edition::Current || !self.batches.resident.get(row).header.is_cancelled {
+                if self.batches.rules().cancels_redriven || !self.batches.resident.get(row).header.is_cancelled {
                     self.change_batch(row, Batch::cancel);
                 }
             }
@@ -72,7 +71,7 @@ impl<'a> BatchUpdate<'a> {
         }
         let mut new = Batch::new(Header::new(id, tenant, self.now));
         let parts = known.map_or(&new, |row| batches.resident.get(row)).parts_of(tasks)?;
-        if batches.edition == Edition::Legacy {
+        if !batches.rules().archives {
             let bytes: usize = tasks.iter().map(|new| new.task.payload.len()).sum();
             legacy::make_room(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
         } else {
@@ -149,7 +148,7 @@ impl<'a> BatchUpdate<'a> {
             }
             batch.is_final()
         });
-        if is_final && batches.edition == Edition::Current {
+        if is_final && rules.archives {
             batches.close(row, now);
         }
     }
@@ -178,7 +177,7 @@ impl<'a> BatchUpdate<'a> {
     fn expire_batch(&mut self, id: &BatchId, updated_at: ScheduleTime, record: &[u8]) -> Result<(), Rejection> {
         let now = self.now;
         let is_old = updated_at + self.batches.limits.kept_for <= now;
-        if !is_old || self.batches.edition == Edition::Legacy || self.batches.archive.has_reports(id) {
+        if !is_old || !self.batches.rules().archives || self.batches.archive.has_reports(id) {
             return Err(Rejection::RecordChanged);
         }
         let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_quiet();
@@ -210,17 +209,16 @@ impl<'a> BatchUpdate<'a> {
             }
             return;
         };
-        let batch = batches.resident.get(row);
-        let result = match batches.edition {
-            Edition::Legacy => {
-                let result = report.result.clone();
-                result.filter(|result| legacy::has_room_for(&batches.resident, result.len())).map(HeldResult::Inline)
-            }
-            Edition::Current if !batch.expects(report) => return,
-            Edition::Current => {
-                let result = report.result.as_ref().filter(|_| batch.needs_result(report.number));
-                result.map(|result| HeldResult::Stored(batches.archive.put_result(&report.id, report.number, result)))
-            }
+        let (batch, rules) = (batches.resident.get(row), batches.rules());
+        if rules.checks_reports && !batch.expects(report) {
+            return;
+        }
+        let result = if rules.stores_results {
+            let result = report.result.as_ref().filter(|_| batch.needs_result(report.number));
+            result.map(|result| HeldResult::Stored(batches.archive.put_result(&report.id, report.number, result)))
+        } else {
+            let result = report.result.clone();
+            result.filter(|result| legacy::has_room_for(&batches.resident, result.len())).map(HeldResult::Inline)
         };
         self.change_batch(row, |batch, rules| batch.apply_report(report, result, rules));
     }
@@ -251,7 +249,7 @@ impl<'a> BatchUpdate<'a> {
         };
         let is_wanted = |bytes: usize| match part.reports_result {
             true => bytes <= RESULTS_BYTES_MAX,
-            false => part.has_name && bytes <= edition::RESULTS_BYTES_MAX && self.outbox.bytes < legacy::BYTES_MAX,
+            false => part.has_name && bytes <= Rules::LEGACY.results_bytes_max && self.outbox.bytes < legacy::BYTES_MAX,
         };
         let result = view.result.clone().filter(|result| state == Some(State::Completed) && is_wanted(result.len()));
         self.send_report(Report { id, number: part.number, task: Some(view.id), state, result });
