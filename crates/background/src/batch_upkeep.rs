@@ -1,5 +1,5 @@
 //! The leader's duties for batches: move a shard to the current rules after an upgrade, wake dormant batches whose
-//! tasks were redriven, report the unfinished ones, and end batches that nothing can continue.
+//! tasks were redriven, report those that have not ended, and end batches that nothing can continue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,12 +45,12 @@ impl Duty for BatchWaking {
         let shards = &self.shards;
         loop {
             let mut has_woken = false;
-            let (mut unfinished, mut age) = (0, Millis(0));
+            let (mut not_ended, mut age) = (0, Millis(0));
             for shard in shards.led() {
                 let Some(duties) = duties(shards, shard).await else { continue };
-                unfinished += duties.unfinished as u64;
+                not_ended += duties.not_ended as u64;
                 age = duties
-                    .oldest_unfinished
+                    .oldest_not_ended
                     .map_or(age, |created_at| age.max(shards.now().max(created_at) - created_at));
                 if duties.is_legacy && duties.resident > 0 {
                     // The node refuses this while a member is older. The next turn repeats it.
@@ -59,7 +59,7 @@ impl Duty for BatchWaking {
                 let waking = duties.to_wake.iter().map(|id| stored::wake(shards, *id, Freshness::STALE));
                 has_woken |= join_all(waking).await.iter().any(Result::is_ok);
             }
-            self.metrics.batches_open.store(unfinished, Ordering::Relaxed);
+            self.metrics.batches_open.store(not_ended, Ordering::Relaxed);
             self.metrics.batch_oldest_age_ms.store(age.0, Ordering::Relaxed);
             if !has_woken {
                 self.wakeup.wait().await;

@@ -218,10 +218,10 @@ fn batch_limit(limit: BatchLimit) -> Problem {
                 format!("batches can be nested {} deep; add the tasks to the same batch instead", limits.depth);
             Problem::new(Code::BatchTooLarge, detail)
         }
-        BatchLimit::TenantBatches => of_tenant(format!("{} running batches", limits.tenant_batches)),
-        BatchLimit::TenantTasks => of_tenant(format!("{} tasks in running batches", limits.tenant_tasks)),
+        BatchLimit::TenantBatches => of_tenant(format!("{} resident batches", limits.tenant_batches)),
+        BatchLimit::TenantTasks => of_tenant(format!("{} tasks in resident batches", limits.tenant_tasks)),
         BatchLimit::TenantBytes => {
-            of_tenant(format!("{} MiB of waiting tasks in running batches", limits.tenant_bytes >> 20))
+            of_tenant(format!("{} MiB of waiting tasks in resident batches", limits.tenant_bytes >> 20))
         }
     }
 }

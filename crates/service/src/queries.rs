@@ -196,7 +196,7 @@ pub fn due_schedules(after: Option<DuePlace>, limit: usize) -> Question<Schedule
     })
 }
 
-/// Locates a batch. A waiting read returns when it has no unsettled task.
+/// Locates a batch. A waiting read returns when it has no task in transit.
 pub fn batch(of: BatchOf) -> Question<Located> {
     Question::new(Query::Batch(of), |answer| match answer {
         Answer::Batch(located) => Some(located),

@@ -116,9 +116,9 @@ impl BatchState {
         Self::NAMES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state)
     }
 
-    /// Returns whether the batch has not ended.
-    pub fn is_unfinished(self) -> bool {
-        matches!(self, BatchState::Open | BatchState::Running)
+    /// Returns whether the batch has ended or is cancelled.
+    pub fn has_ended(self) -> bool {
+        !matches!(self, BatchState::Open | BatchState::Running)
     }
 }
 
@@ -307,7 +307,7 @@ pub struct BatchView {
     /// The number of its tasks, callback tasks and child batches.
     pub parts: u32,
     /// The number of tasks whose creation their queues have not reported yet, or that a cancellation has not reached.
-    pub unsettled: usize,
+    pub in_transit: usize,
     /// The shards of the queues of its tasks.
     pub shards: BTreeSet<ShardId>,
     /// The callback tasks that have started, with their ids if they are known.
@@ -364,9 +364,9 @@ pub struct BatchDuties {
     /// The number of batches in memory.
     pub resident: usize,
     /// The number of batches that have not ended.
-    pub unfinished: usize,
+    pub not_ended: usize,
     /// The creation time of the oldest of them.
-    pub oldest_unfinished: Option<ScheduleTime>,
+    pub oldest_not_ended: Option<ScheduleTime>,
     /// Some of the dormant batches for which reports wait.
     pub to_wake: Vec<BatchId>,
     /// The last entry.

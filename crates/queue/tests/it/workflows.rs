@@ -253,7 +253,7 @@ fn batches_are_listed_wherever_they_are() {
     pass(&mut shard, Millis(60_000));
     shard.restart();
     assert_eq!(
-        (duties(&shard).unfinished, duties(&shard).oldest_unfinished),
+        (duties(&shard).not_ended, duties(&shard).oldest_not_ended),
         (600, view(&shard, 0).map(|first| first.created_at))
     );
     let list = |filter: BatchFilter, limit, has_time: bool| {

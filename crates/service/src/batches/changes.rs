@@ -175,10 +175,10 @@ impl Change<'_> {
     async fn wait_for_queues(&self, freshness: Freshness, is_cancellation: bool) -> ApiResult<BatchView> {
         let mut view = self.view(freshness, None).await?;
         // A batch cancels its tasks in steps, and each only after the task's queue has reported its id.
-        while is_cancellation && view.unsettled > 0 {
-            let before = view.unsettled;
+        while is_cancellation && view.in_transit > 0 {
+            let before = view.in_transit;
             view = self.view(freshness, Some(self.patience())).await?;
-            if view.unsettled >= before {
+            if view.in_transit >= before {
                 return Err(stalled());
             }
         }

@@ -1,6 +1,6 @@
 //! Batches: tasks that belong together, depend on each other, and have callback tasks.
 //!
-//! The state machine keeps only running batches in memory ([`queue::batches`]), so the service reads the others from
+//! The state machine keeps only resident batches in memory ([`queue::batches`]), so the service reads the others from
 //! the checkpoint and returns them to the state machine when they must change.
 //!
 //! Reading order: `service` has the requests of producers and `children` those of running tasks, `members` checks

@@ -23,7 +23,7 @@ pub(super) fn summary_of(id: BatchId) -> BatchOf {
     BatchOf { id, from: 0, limit: 0 }
 }
 
-/// Finds a batch. With `wait`, waits up to that time until it has no unsettled task.
+/// Finds a batch. With `wait`, waits up to that time until it has no task in transit.
 ///
 /// # Errors
 /// The shard or the checkpoint is not available.

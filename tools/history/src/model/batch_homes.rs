@@ -14,7 +14,7 @@ impl Model {
             self.batches.values_mut().filter(|batch| self.has_adopted && batch.residence == Residence::Resident)
         {
             let is_small = batch.bytes() <= limits.dormant_bytes && batch.tasks() <= limits.dormant_tasks;
-            if batch.is_quiet() && batch.updated_at + limits.idle_for <= now && is_small {
+            if batch.is_idle() && batch.updated_at + limits.idle_for <= now && is_small {
                 batch.residence = Residence::Dormant;
             }
         }
@@ -30,7 +30,7 @@ impl Model {
     }
 
     pub(super) fn close_if_final(&mut self, id: u64) {
-        if self.has_adopted && self.batches[&id].is_final() {
+        if self.has_adopted && self.batches[&id].can_close() {
             self.close(id);
         }
     }
@@ -92,7 +92,7 @@ impl Model {
         let can_expire = |batch: &&mut Batch| {
             let is_at_hand =
                 batch.residence == Residence::Resident || (batch.residence == Residence::Dormant && has_record);
-            is_old && is_at_hand && batch.updated_at == updated_at && batch.is_quiet() && batch.parked.is_empty()
+            is_old && is_at_hand && batch.updated_at == updated_at && batch.is_idle() && batch.parked.is_empty()
         };
         let batch = self.batches.get_mut(&id).filter(can_expire).ok_or(Rejection::RecordChanged)?;
         batch.residence = Residence::Resident;

@@ -183,7 +183,7 @@ impl Model {
         }
     }
 
-    /// Changes a batch, lets it take a step unless it is behind, sends what follows, and closes it if it is final.
+    /// Changes a batch, lets it take a step unless it is behind, sends what follows, and closes it if it can.
     fn change_batch(&mut self, id: u64, change: impl FnOnce(&mut Batch, &mut Vec<Order>)) {
         let batch = self.batches.get_mut(&id).expect("the batch exists");
         let (ending, mut orders) = (batch.ending(), Vec::new());

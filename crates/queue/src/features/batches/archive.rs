@@ -12,7 +12,7 @@ use base::rows::{Changes, Row, RowReader, RowWriter, TableId, Value};
 use base::{Index, Millis, ScheduleTime};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::header::Closing;
+use crate::features::batches::header::Paging;
 use crate::features::batches::part::Part;
 use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, StoredBatch, key_of};
 use crate::format::tables::{BATCH_PAGES, BATCH_REPORTS, BATCH_RESULTS};
@@ -119,7 +119,7 @@ impl Archive {
     }
 
     /// Returns the creation times of the dormant batches that are open, ascending.
-    pub(super) fn unfinished(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
+    pub(super) fn not_ended(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
         self.open.iter().map(|(created_at, _)| *created_at)
     }
 
@@ -173,10 +173,10 @@ impl Archive {
     }
 
     /// Stores a page of a closed batch, unless its row has it or its time is over, and deletes its results.
-    pub(super) fn put_page(&mut self, id: &BatchId, closing: Closing, first: usize, parts: &[Part]) {
-        if first > 0 && closing.slice >= self.first_slice() {
-            let (table, key) = BatchRow::Page(*id, (first / closing.page_len) as u32).place();
-            self.put(table, closing.slice, key, |row| Page::write(id, first, parts, row));
+    pub(super) fn put_page(&mut self, id: &BatchId, paging: Paging, first: usize, parts: &[Part]) {
+        if first > 0 && paging.slice >= self.first_slice() {
+            let (table, key) = BatchRow::Page(*id, (first / paging.page_len) as u32).place();
+            self.put(table, paging.slice, key, |row| Page::write(id, first, parts, row));
         }
         parts.iter().filter_map(Part::stored_result).for_each(|result| self.delete(BATCH_RESULTS, result.key as i64));
     }

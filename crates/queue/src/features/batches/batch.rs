@@ -98,7 +98,7 @@ impl Batch {
     pub(super) fn usage(&self) -> Usage {
         Usage {
             batches: 1,
-            running: usize::from(!self.has_ended()),
+            not_ended: usize::from(!self.has_ended()),
             tasks: self.parts.len(),
             waiting: self.sums.counts.waiting as usize,
             bytes: self.sums.bytes,
@@ -125,18 +125,18 @@ impl Batch {
     }
 
     /// Returns the number of tasks whose start or cancellation has not reached their queues yet.
-    pub(super) fn unsettled(&self) -> usize {
+    pub(super) fn in_transit(&self) -> usize {
         self.sums.starting + self.header.details.cancelling.map_or(0, |next| self.parts.len() - next as usize)
     }
 
     /// Whether the batch changes only through a request or a redrive.
-    pub(super) fn is_quiet(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.sums.counts.active == 0 && self.sums.starting == 0 && !self.header.details.is_behind
     }
 
     /// Whether nothing can change the batch any more: no task waits, and none can be redriven.
-    pub(super) fn is_final(&self) -> bool {
-        self.header.is_sealed && self.is_quiet() && self.sums.counts.waiting == 0 && self.sums.redrivable == 0
+    pub(super) fn can_close(&self) -> bool {
+        self.header.is_sealed && self.is_idle() && self.sums.counts.waiting == 0 && self.sums.redrivable == 0
     }
 
     /// Returns the digest of the request with this key, if that has taken effect.

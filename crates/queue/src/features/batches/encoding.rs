@@ -6,7 +6,7 @@ use base::codec::{Malformed, Reader, Write};
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::header::{Closing, Details, Header};
+use crate::features::batches::header::{Details, Header, Paging};
 use crate::features::batches::part::{HeldResult, Origin, Part, Request, Stage};
 use crate::format::batches::{
     if_failed, list, maybe_batch, maybe_id, named, put_flag, put_maybe_batch, put_maybe_id, put_result, result,
@@ -166,15 +166,15 @@ pub(super) fn read_requests(bytes: &[u8]) -> Result<VecDeque<Request>, Malformed
 
 impl Details {
     pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
-        let Details { description, ancestors, number, is_behind, cancelling, closing } = self;
+        let Details { description, ancestors, number, is_behind, cancelling, paging } = self;
         description.encode(bytes);
         bytes.put_varint(ancestors.len() as u64);
         bytes.extend(ancestors.iter().flatten());
         bytes.put_varint(u64::from(*number));
         put_flag(*is_behind, bytes);
         bytes.put_option(cancelling.map(u64::from));
-        put_flag(closing.is_some(), bytes);
-        if let Some(Closing { slice, page_len }) = closing {
+        put_flag(paging.is_some(), bytes);
+        if let Some(Paging { slice, page_len }) = paging {
             bytes.put_varint(u64::from(*slice));
             bytes.put_varint(*page_len as u64);
         }
@@ -187,7 +187,7 @@ impl Details {
             number: r.narrow()?,
             is_behind: flag(r)?,
             cancelling: r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
-            closing: if flag(r)? { Some(Closing { slice: r.narrow()?, page_len: r.narrow()? }) } else { None },
+            paging: if flag(r)? { Some(Paging { slice: r.narrow()?, page_len: r.narrow()? }) } else { None },
         })
     }
 }
@@ -253,7 +253,7 @@ impl BatchView {
         put_flag(self.is_sealed, &mut bytes);
         put_flag(self.is_cancelled, &mut bytes);
         let Counts { waiting, active, completed, failed, dead, cancelled } = self.counts;
-        for count in [waiting, active, completed, failed, dead, cancelled, self.parts.into(), self.unsettled as u64] {
+        for count in [waiting, active, completed, failed, dead, cancelled, self.parts.into(), self.in_transit as u64] {
             bytes.put_varint(count);
         }
         bytes.put_varint(self.shards.len() as u64);
@@ -287,7 +287,7 @@ impl BatchView {
                 cancelled: r.varint()?,
             },
             parts: r.narrow()?,
-            unsettled: r.narrow()?,
+            in_transit: r.narrow()?,
             shards: list(r, |r| r.u16().map(ShardId))?,
             called: list(r, |r| Ok((named(&When::NAMES, r)?.ok_or(Malformed)?, maybe_id(r)?)))?,
             tasks: Vec::new(),

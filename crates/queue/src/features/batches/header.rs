@@ -37,12 +37,12 @@ pub(super) struct Details {
     pub(super) is_behind: bool,
     /// The first part that a cancellation has not reached yet.
     pub(super) cancelling: Option<u32>,
-    pub(super) closing: Option<Closing>,
+    pub(super) paging: Option<Paging>,
 }
 
 /// Where a closed batch stores the parts that are still in memory.
 #[derive(Clone, Copy)]
-pub(super) struct Closing {
+pub(super) struct Paging {
     pub(super) slice: u32,
     /// The number of parts in a page.
     pub(super) page_len: usize,

@@ -32,7 +32,9 @@ const SCANNED_MAX: usize = 100;
 /// Deletes batches without a change for a long time.
 pub(super) fn tidy(resident: &mut Resident, now: ScheduleTime) {
     for _ in 0..SCANNED_MAX {
-        let Some((_, row)) = resident.idle().next().filter(|(changed, _)| *changed + KEPT <= now) else { return };
+        let Some((_, row)) = resident.without_active_task().next().filter(|(changed, _)| *changed + KEPT <= now) else {
+            return;
+        };
         resident.remove(row);
     }
 }
@@ -46,7 +48,7 @@ pub(super) fn make_room(
     tasks: usize,
     bytes: usize,
 ) -> Result<(), Rejection> {
-    if of.is_none() && resident.usage_of(tenant).running >= OF_TENANT_MAX {
+    if of.is_none() && resident.usage_of(tenant).not_ended >= OF_TENANT_MAX {
         return Err(Rejection::BatchFull);
     }
     let known = of.map_or(0, |row| resident.get(row).parts().len());
@@ -57,7 +59,7 @@ pub(super) fn make_room(
         || resident.usage().bytes + bytes > BYTES_MAX
         || (of.is_none() && resident.usage().batches >= BATCHES_MAX)
     {
-        let oldest = resident.idle().take(SCANNED_MAX).map(|(_, row)| row);
+        let oldest = resident.without_active_task().take(SCANNED_MAX).map(|(_, row)| row);
         let ended = oldest.into_iter().find(|row| Some(*row) != of && resident.get(*row).has_ended());
         resident.remove(ended.ok_or(Rejection::BatchFull)?);
     }

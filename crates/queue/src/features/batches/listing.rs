@@ -48,7 +48,7 @@ impl BatchFilter {
 
     /// Returns the tables that can have matching batches.
     fn tables(&self) -> &'static [TableId] {
-        let has_ended = self.states.is_empty() || self.states.iter().any(|state| !state.is_unfinished());
+        let has_ended = self.states.is_empty() || self.states.iter().any(|state| state.has_ended());
         if has_ended { &[BATCHES, DORMANT_BATCHES, CLOSED_BATCHES] } else { &[BATCHES, DORMANT_BATCHES] }
     }
 }

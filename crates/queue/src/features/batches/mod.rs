@@ -11,14 +11,33 @@
 //! No entry takes time in proportion to the size of a batch. A change decides on at most `BatchLimits::step` tasks, and
 //! later entries continue. A closed batch leaves memory in pages of that size.
 //!
-//! | a batch is | while | it is stored |
-//! |---|---|---|
-//! | resident | one of its tasks runs, and for a short time after | in memory, within the limits of its tenant |
-//! | dormant | it is idle, but open or with a task that can be redriven | in the checkpoint; an entry wakes it |
-//! | closed | nothing can change it any more | in the checkpoint, until its time is over |
-//!
 //! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
 //! returns such a task.
+//!
+//! # States
+//!
+//! Clients see the progress of a batch. Where it is stored is a separate matter.
+//!
+//! ```text
+//!                     seal                no task runs or can start
+//! progress    open ─────────▶ running ────────────────────────────────▶ ended
+//!                                     ◀──────────── redrive ───────────
+//!
+//!                      ◀── idle for `idle_for`, and small ──            cannot change any more
+//! storage     dormant                                        resident ─────────────────────────▶ closed
+//!                      ─── request, redrive or expiry ─────▶
+//! ```
+//!
+//! | word | meaning |
+//! |---|---|
+//! | open | producers can add tasks. The opposite is *sealed* |
+//! | running | sealed, and a task runs or can start |
+//! | ended | succeeded, failed or cancelled. A cancellation seals the batch, and clients see it at once |
+//! | resident | in memory, within the limits of its tenant |
+//! | dormant | in the checkpoint, until an entry carries it back |
+//! | closed | in the checkpoint for `kept_for`, and then deleted. No task waits, and none can be redriven |
+//! | idle | open or ended, and only a request or a redrive can change it |
+//! | behind | resident, with a change that needs further steps. Such a batch is not idle |
 //!
 //! Reading order: `part`, `header`, `batch` (their state), `rules` (which task starts when), `update` (the operations),
 //! `store`, `resident`, `archive`, `record`, `listing`, `view`, `usage`, `encoding`, `edition`, `legacy`.

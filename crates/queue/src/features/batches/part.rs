@@ -17,9 +17,10 @@ pub(super) struct Part {
     pub(super) name: Arc<str>,
     /// The numbers of the tasks on which it depends, ascending.
     pub(super) depends_on: Box<[(u32, IfFailed)]>,
-    /// It depends on all parts that do not follow all.
+    /// Set for `dependsOnAll`. The task waits for the whole batch, except other such tasks and their dependents, which
+    /// would form a cycle.
     pub(super) after_all: Option<IfFailed>,
-    /// It has `after_all`, or depends on a part that follows all. Set when the part enters its batch.
+    /// The task has `after_all`, or depends on such a task, also indirectly. Set when the part enters its batch.
     pub(super) follows_all: bool,
     /// It is a callback task, which does not count.
     pub(super) when: Option<When>,

@@ -41,16 +41,16 @@ pub(super) struct Resident {
     /// By row in the checkpoint.
     all: BTreeMap<u64, Batch>,
     rows: BTreeMap<BatchId, u64>,
-    /// Batches of which no task runs, by the time of their last change.
+    /// Batches of which no task runs, by the time of their last change. Only `legacy` uses this index.
+    without_active_task: BTreeSet<(ScheduleTime, u64)>,
+    /// The idle batches, in the same order.
     idle: BTreeSet<(ScheduleTime, u64)>,
-    /// Those of them that also know the ids of their callback tasks.
-    quiet: BTreeSet<(ScheduleTime, u64)>,
     /// Batches that need further steps, by the time of their last change.
     behind: BTreeSet<(ScheduleTime, BatchId)>,
     /// Batches that have not ended, by the time of their creation.
-    unfinished: BTreeSet<(ScheduleTime, u64)>,
+    not_ended: BTreeSet<(ScheduleTime, u64)>,
     /// Closed batches of which the checkpoint does not have all pages yet, by row. They are in no index.
-    closing: BTreeMap<u64, Batch>,
+    closed: BTreeMap<u64, Batch>,
     usage: Usage,
     usage_of_tenants: BTreeMap<Arc<str>, Usage>,
     /// Rows of the checkpoint that are outdated: batches, and their tasks.
@@ -77,13 +77,13 @@ impl Resident {
     }
 
     /// Returns the last change and the row of each batch of which no task runs, oldest first.
-    pub(super) fn idle(&self) -> impl Iterator<Item = (ScheduleTime, u64)> {
-        self.idle.iter().copied()
+    pub(super) fn without_active_task(&self) -> impl Iterator<Item = (ScheduleTime, u64)> {
+        self.without_active_task.iter().copied()
     }
 
-    /// Like [`Resident::idle`], without the batches that wait for the creation of a callback task.
-    pub(super) fn quiet(&self) -> impl Iterator<Item = (ScheduleTime, u64)> {
-        self.quiet.iter().copied()
+    /// Returns the last change and the row of each idle batch, oldest first.
+    pub(super) fn idle(&self) -> impl Iterator<Item = (ScheduleTime, u64)> {
+        self.idle.iter().copied()
     }
 
     /// Returns the row of the batch that has waited longest for its next step.
@@ -92,13 +92,13 @@ impl Resident {
     }
 
     /// Returns the creation times of the batches that have not ended, ascending.
-    pub(super) fn unfinished(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
-        self.unfinished.iter().map(|(created_at, _)| *created_at)
+    pub(super) fn not_ended(&self) -> impl ExactSizeIterator<Item = ScheduleTime> {
+        self.not_ended.iter().map(|(created_at, _)| *created_at)
     }
 
     /// Returns the closed batches that still have parts in memory, with their rows.
-    pub(super) fn closing(&self) -> impl Iterator<Item = (u64, &Batch)> {
-        self.closing.iter().map(|(row, batch)| (*row, batch))
+    pub(super) fn closed(&self) -> impl Iterator<Item = (u64, &Batch)> {
+        self.closed.iter().map(|(row, batch)| (*row, batch))
     }
 
     /// Returns the number of rows that wait for a save.
@@ -116,7 +116,7 @@ impl Resident {
 
     /// Adds a batch with all its tasks. Returns its row.
     pub(super) fn insert(&mut self, batch: Batch) -> u64 {
-        let last = [&self.all, &self.closing].map(|batches| batches.last_key_value().map_or(0, |(row, _)| *row));
+        let last = [&self.all, &self.closed].map(|batches| batches.last_key_value().map_or(0, |(row, _)| *row));
         let row = last[0].max(last[1]) + 1;
         self.note_all(row, &batch);
         self.insert_at(row, batch);
@@ -154,10 +154,10 @@ impl Resident {
         batch
     }
 
-    /// Removes the oldest of the batches that are [`Resident::closing`]. The caller must pass it to
+    /// Removes the oldest of the batches in [`Resident::closed`]. The caller must pass it to
     /// [`Resident::shrink`].
-    pub(super) fn take_closing(&mut self) -> Option<(u64, Batch)> {
-        self.closing.pop_first()
+    pub(super) fn take_closed(&mut self) -> Option<(u64, Batch)> {
+        self.closed.pop_first()
     }
 
     /// Deletes the parts of a closed batch from `first` on, and keeps the rest. Returns the batch if none is left.
@@ -168,7 +168,7 @@ impl Resident {
         if first == 0 {
             return Some(batch);
         }
-        self.closing.insert(row, batch);
+        self.closed.insert(row, batch);
         None
     }
 
@@ -185,16 +185,16 @@ impl Resident {
         self.usage.add(batch.usage());
         self.usage_of_tenants.entry(header.tenant.clone()).or_default().add(batch.usage());
         if batch.sums().counts.active == 0 {
-            self.idle.insert((header.updated_at, row));
+            self.without_active_task.insert((header.updated_at, row));
         }
-        if batch.is_quiet() {
-            self.quiet.insert((header.updated_at, row));
+        if batch.is_idle() {
+            self.idle.insert((header.updated_at, row));
         }
         if header.details.is_behind {
             self.behind.insert((header.updated_at, header.id));
         }
-        if batch.state().is_unfinished() {
-            self.unfinished.insert((header.created_at, row));
+        if !batch.state().has_ended() {
+            self.not_ended.insert((header.created_at, row));
         }
     }
 
@@ -208,15 +208,15 @@ impl Resident {
         if of_tenant.batches == 0 {
             self.usage_of_tenants.remove(&header.tenant);
         }
+        self.without_active_task.remove(&(header.updated_at, row));
         self.idle.remove(&(header.updated_at, row));
-        self.quiet.remove(&(header.updated_at, row));
         self.behind.remove(&(header.updated_at, header.id));
-        self.unfinished.remove(&(header.created_at, row));
+        self.not_ended.remove(&(header.created_at, row));
     }
 
     /// Writes the changed rows.
     pub(super) fn save(&mut self, changes: &mut Changes) {
-        let batch_in = |row: u64| self.all.get(&row).or_else(|| self.closing.get(&row));
+        let batch_in = |row: u64| self.all.get(&row).or_else(|| self.closed.get(&row));
         for row in std::mem::take(&mut self.changed) {
             match batch_in(row) {
                 Some(batch) => changes.put(BATCHES, 0, row as i64, |columns| put_header(batch, columns)),
@@ -249,8 +249,8 @@ impl Resident {
             bytes.finish()
         })?;
         for (row, batch) in batches {
-            if batch.header.details.closing.is_some() {
-                self.closing.insert(row, batch);
+            if batch.header.details.paging.is_some() {
+                self.closed.insert(row, batch);
             } else {
                 self.insert_at(row, batch);
             }
@@ -277,7 +277,7 @@ fn put_header(batch: &Batch, columns: &mut RowWriter<'_>) {
     header.details.encode(&mut details);
     columns.value(Value::Blob(&details));
     // Lists find a closed batch in another table.
-    if header.details.closing.is_none() {
+    if header.details.paging.is_none() {
         put_summary(batch, columns);
     }
 }

@@ -11,7 +11,7 @@ use base::{Index, Millis, ScheduleTime, Stamps};
 use crate::features::batches::archive::Archive;
 use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Rules;
-use crate::features::batches::header::Closing;
+use crate::features::batches::header::Paging;
 use crate::features::batches::legacy;
 use crate::features::batches::part::Part;
 use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, key_of};
@@ -59,13 +59,13 @@ pub(crate) struct Batches {
     /// A report has begun to wait for a dormant batch.
     pub(super) has_news: bool,
     /// Batches whose last start or cancellation has reached its queue.
-    pub(super) settled: Vec<BatchId>,
+    pub(super) delivered: Vec<BatchId>,
     /// Large batches that have left memory. The end of the next save drops their indexes on another thread.
     garbage: Vec<Batch>,
 }
 
-/// Returns the key for requests that wait until a batch has no unsettled task.
-fn settling_of(id: &BatchId) -> WaitKey {
+/// Returns the key for requests that wait until a batch has no task in transit.
+fn delivery_of(id: &BatchId) -> WaitKey {
     WaitKey(base::rng::mix(key_of(id) as u64 ^ 0x0062_6174_6368))
 }
 
@@ -77,7 +77,7 @@ impl Batches {
 
     /// Returns the keys of the requests that can continue since the last call.
     pub(crate) fn take_woken(&mut self) -> impl Iterator<Item = WaitKey> {
-        self.settled.drain(..).map(|id| settling_of(&id))
+        self.delivered.drain(..).map(|id| delivery_of(&id))
     }
 
     /// Returns whether so many rows have changed that a later save would delay other requests.
@@ -128,21 +128,21 @@ impl Batches {
         let mut batch = self.resident.take(row);
         let page_len = self.limits.step;
         let slice = self.archive.put_closed(&batch, page_len, now, self.limits.kept_for);
-        batch.header.details.closing = Some(Closing { slice, page_len });
+        batch.header.details.paging = Some(Paging { slice, page_len });
         self.move_last_page(row, batch, now);
     }
 
     /// Moves the last page of a closed batch out of memory. Returns the batch if that was its only one.
     fn move_last_page(&mut self, row: u64, mut batch: Batch, now: ScheduleTime) -> Option<Batch> {
-        let closing = batch.header.details.closing.expect("the batch is closed");
-        let first = batch.parts().len().saturating_sub(1) / closing.page_len * closing.page_len;
-        self.archive.put_page(&batch.header.id, closing, first, &batch.parts()[first..]);
+        let paging = batch.header.details.paging.expect("the batch is closed");
+        let first = batch.parts().len().saturating_sub(1) / paging.page_len * paging.page_len;
+        self.archive.put_page(&batch.header.id, paging, first, &batch.parts()[first..]);
         batch.header.updated_at = now;
         self.resident.shrink(row, batch, first)
     }
 
     fn next_page_at(&self) -> Option<ScheduleTime> {
-        self.resident.closing().next().map(|(_, batch)| batch.header.updated_at + PAGE_INTERVAL)
+        self.resident.closed().next().map(|(_, batch)| batch.header.updated_at + PAGE_INTERVAL)
     }
 
     /// Leaves the rules of version 0.3 in the entry `index`.
@@ -151,13 +151,13 @@ impl Batches {
             return;
         }
         for row in self.resident.rows() {
-            let is_final = self.resident.change(row, |batch| {
+            let can_close = self.resident.change(row, |batch| {
                 let id = batch.header.id;
                 batch.header.created_in = index;
                 batch.store_results(|number, result| self.archive.put_result(&id, number, result));
-                batch.is_final()
+                batch.can_close()
             });
-            if is_final {
+            if can_close {
                 self.close(row, now);
             }
         }
@@ -167,7 +167,7 @@ impl Batches {
         let key = key_of(&of.id);
         if let Some(batch) = self.resident.row_of(&of.id).map(|row| self.resident.get(row)) {
             let view = batch.view(of);
-            let wait = (view.unsettled > 0).then(|| settling_of(&of.id));
+            let wait = (view.in_transit > 0).then(|| delivery_of(&of.id));
             return (Located::Resident(Box::new(view)), wait);
         }
         let located = match self.archive.dormant(&of.id) {
@@ -195,8 +195,8 @@ impl Batches {
     }
 
     fn page_in_memory(&self, id: &BatchId, page: u32) -> Option<Arc<[u8]>> {
-        let (_, batch) = self.resident.closing().filter(|(_, batch)| batch.header.id == *id).last()?;
-        let page_len = batch.header.details.closing?.page_len;
+        let (_, batch) = self.resident.closed().filter(|(_, batch)| batch.header.id == *id).last()?;
+        let page_len = batch.header.details.paging?.page_len;
         let parts = batch.parts().chunks(page_len).nth(page as usize)?;
         let mut row = Vec::new();
         Page::write(id, page as usize * page_len, parts, &mut RowWriter::new(&mut row));
@@ -207,8 +207,8 @@ impl Batches {
         BatchDuties {
             is_legacy: !self.has_adopted,
             resident: self.resident.usage().batches,
-            unfinished: self.resident.unfinished().len() + self.archive.unfinished().len(),
-            oldest_unfinished: self.resident.unfinished().take(1).chain(self.archive.unfinished().take(1)).min(),
+            not_ended: self.resident.not_ended().len() + self.archive.not_ended().len(),
+            oldest_not_ended: self.resident.not_ended().take(1).chain(self.archive.not_ended().take(1)).min(),
             to_wake: self.archive.with_reports().take(TO_WAKE_MAX).collect(),
             applied,
             now,
@@ -235,7 +235,7 @@ impl Batches {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let is_old = |updated_at: ScheduleTime| updated_at + self.limits.kept_for <= now;
         let resident = self.resident.by_id(from);
-        let resident = resident.map(|batch| (batch.header.id, batch.is_quiet() && is_old(batch.header.updated_at)));
+        let resident = resident.map(|batch| (batch.header.id, batch.is_idle() && is_old(batch.header.updated_at)));
         let dormant = self.archive.dormant_by_id(from).map(|(id, updated_at)| (id, is_old(updated_at)));
         let mut scanned: Vec<_> = resident.take(IDLE_SCANNED_MAX).chain(dormant.take(IDLE_SCANNED_MAX)).collect();
         scanned.sort_unstable();
@@ -306,7 +306,7 @@ impl Feature for Batches {
             return legacy::tidy(&mut self.resident, now);
         }
         self.archive.drop_slices(now, self.limits.kept_for);
-        let idle = self.resident.quiet().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);
+        let idle = self.resident.idle().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);
         let small = idle.filter(|(_, row)| {
             let batch = self.resident.get(*row);
             batch.sums().bytes <= self.limits.dormant_bytes && batch.tasks() <= self.limits.dormant_tasks
@@ -316,7 +316,7 @@ impl Feature for Batches {
             self.archive.put_dormant(&self.resident.remove(row));
         }
         if self.next_page_at().is_some_and(|time| time <= now)
-            && let Some((row, batch)) = self.resident.take_closing()
+            && let Some((row, batch)) = self.resident.take_closed()
         {
             let emptied = self.move_last_page(row, batch, now);
             self.garbage.extend(emptied);

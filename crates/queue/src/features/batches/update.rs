@@ -131,24 +131,24 @@ impl<'a> BatchUpdate<'a> {
         }
     }
 
-    /// Changes a batch, sends the resulting operations to its queues and to its parent, and closes it if it is final.
+    /// Changes a batch, sends the resulting operations to its queues and to its parent, and closes it if it can.
     fn change_batch(&mut self, row: u64, act: impl FnOnce(&mut Batch, Rules)) {
         let batches = &mut self.batches;
         let (now, rules) = (self.now, batches.rules());
-        let is_final = batches.resident.change(row, |batch| {
-            let (was_unsettled, ending) = (batch.unsettled() > 0, batch.ending());
+        let can_close = batches.resident.change(row, |batch| {
+            let (was_in_transit, ending) = (batch.in_transit() > 0, batch.ending());
             act(batch, rules);
             batch.header.updated_at = now;
             if batch.ending() != ending {
                 batch.report_to_parent();
             }
             batch.take_operations().into_iter().for_each(|(shard, operation)| self.outbox.send(shard, operation));
-            if was_unsettled && batch.unsettled() == 0 {
-                batches.settled.push(batch.header.id);
+            if was_in_transit && batch.in_transit() == 0 {
+                batches.delivered.push(batch.header.id);
             }
-            batch.is_final()
+            batch.can_close()
         });
-        if is_final && rules.archives {
+        if can_close && rules.archives {
             batches.close(row, now);
         }
     }
@@ -180,7 +180,7 @@ impl<'a> BatchUpdate<'a> {
         if !is_old || !self.batches.rules().archives || self.batches.archive.has_reports(id) {
             return Err(Rejection::RecordChanged);
         }
-        let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_quiet();
+        let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_idle();
         let row = match self.batches.resident.row_of(id) {
             Some(row) if is_expected(self.batches.resident.get(row)) => row,
             Some(_) => return Err(Rejection::RecordChanged),

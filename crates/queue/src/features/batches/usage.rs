@@ -7,7 +7,7 @@ use crate::types::batch_limits::{BatchLimit, BatchLimits};
 pub(super) struct Usage {
     pub(super) batches: usize,
     /// Batches that are open or have a running task.
-    pub(super) running: usize,
+    pub(super) not_ended: usize,
     /// Tasks and callback tasks.
     pub(super) tasks: usize,
     /// Those tasks that have not started.
@@ -19,7 +19,7 @@ pub(super) struct Usage {
 impl Usage {
     pub(super) fn add(&mut self, other: Usage) {
         self.batches += other.batches;
-        self.running += other.running;
+        self.not_ended += other.not_ended;
         self.tasks += other.tasks;
         self.waiting += other.waiting;
         self.bytes += other.bytes;
@@ -27,7 +27,7 @@ impl Usage {
 
     pub(super) fn subtract(&mut self, other: Usage) {
         self.batches -= other.batches;
-        self.running -= other.running;
+        self.not_ended -= other.not_ended;
         self.tasks -= other.tasks;
         self.waiting -= other.waiting;
         self.bytes -= other.bytes;

@@ -19,7 +19,7 @@ impl Batch {
             is_cancelled: header.is_cancelled,
             counts: self.sums().counts,
             parts: self.parts().len() as u32,
-            unsettled: self.unsettled(),
+            in_transit: self.in_transit(),
             shards: self.shards().clone(),
             called: called.filter_map(|part| Some((part.when?, part.task()))).collect(),
             tasks: Vec::new(),

@@ -160,13 +160,13 @@ impl Batch {
         self.counted().any(|part| part.at == PartState::Waiting)
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         !self.behind && self.parts.iter().all(|part| part.at != PartState::Started) && !self.counted().any(Part::runs)
     }
 
-    pub(crate) fn is_final(&self) -> bool {
+    pub(crate) fn can_close(&self) -> bool {
         let is_done = |part: &Part| part.has_completed() || !part.exists();
-        self.sealed && self.is_quiet() && !self.has_waiting_task() && self.counted().all(is_done)
+        self.sealed && self.is_idle() && !self.has_waiting_task() && self.counted().all(is_done)
     }
 
     /// Returns the state in which the batch has ended.
