@@ -25,7 +25,13 @@ use crate::wakeup::Wakeup;
 const AGAIN: Duration = Duration::from_secs(5);
 
 /// Number of schedules whose steps are proposed together.
-const PAGE: usize = 100;
+const PAGE: usize = 500;
+
+/// Pause between two rounds for each schedule that is refused, because every round visits all of them.
+const PAUSE_PER_REFUSAL: Duration = Duration::from_micros(20);
+
+/// Number of refusals in a round from which its further pages log none. The metric counts all.
+const LOGGED_MAX: usize = 100;
 
 /// A state of a schedule. Each step and each change by a client has a new version.
 type Version = (ShardId, ScheduleKey, u64);
@@ -67,6 +73,9 @@ impl Duty for ScheduleSteps {
             }
             let blocked = refused.values().filter(|refusal| refusal.cause.is_some()).count();
             self.metrics.schedules_blocked.store(blocked as u64, Ordering::Relaxed);
+            if refused.len() > PAGE {
+                tokio::time::sleep((PAUSE_PER_REFUSAL * refused.len() as u32).min(AGAIN)).await;
+            }
             // A step can make the next one due at once, after an outage.
             if !has_changed {
                 self.wakeup.wait().await;
@@ -83,7 +92,7 @@ async fn advance(shards: &Shards, shard: ShardId, before: &Refused, refused: &mu
         let question = queries::due_schedules(after, PAGE);
         let Ok((_, page)) = shards.read(shard, question, Freshness::STALE).await else { return false };
         let Some(last) = page.last else { return has_changed };
-        let now = page.now;
+        let (now, is_logged) = (page.now, refused.len() < LOGGED_MAX);
         let steps = page.found.iter().map(|schedule| async move {
             let version = (shard, schedule.key(), schedule.version);
             let earlier = before.get(&version).copied();
@@ -92,7 +101,8 @@ async fn advance(shards: &Shards, shard: ShardId, before: &Refused, refused: &mu
             }
             let problem = take_step(shards, shard, schedule, now).await.err()?;
             let cause = problem.as_ref().map(|problem| problem.code);
-            if let Some(problem) = problem.filter(|_| earlier.is_none_or(|earlier| earlier.cause != cause)) {
+            if let Some(problem) = problem.filter(|_| is_logged && earlier.is_none_or(|earlier| earlier.cause != cause))
+            {
                 log_blocked(schedule, &problem);
             }
             Some((version, Refusal { at: Instant::now(), cause }))

@@ -360,7 +360,7 @@ impl StateMachine for QueueMachine {
     }
 
     fn collect(&mut self, rows_max: usize, changes: &mut Changes) -> bool {
-        self.store.collect_rows(rows_max, changes)
+        self.features.collect(rows_max, changes) && self.store.collect_rows(rows_max, changes)
     }
 
     fn saved(&mut self) -> Box<dyn Send> {

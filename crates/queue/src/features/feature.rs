@@ -19,6 +19,12 @@ pub(crate) trait Feature {
     /// Lists the rows that changed since the previous call, and fills in the feature's columns of the shard's row.
     fn save(&mut self, changes: &mut Changes, shard_row: &mut ShardRow);
 
+    /// Lists about `rows_max` of the rows that [`Feature::save`] has left for later turns, as they were at that call.
+    /// Returns true if none is left.
+    fn collect(&mut self, _rows_max: usize, _changes: &mut Changes) -> bool {
+        true
+    }
+
     /// Restores the feature from a checkpoint. `self` has its default value.
     fn restore(&mut self, rows: &mut dyn RowSource, ids: &TaskIds) -> Result<(), Unreadable>;
 

@@ -66,6 +66,12 @@ impl Feature for Features {
         for_each_feature!(self, |feature| feature.save(changes, shard_row));
     }
 
+    fn collect(&mut self, rows_max: usize, changes: &mut Changes) -> bool {
+        let mut is_complete = true;
+        for_each_feature!(self, |feature| is_complete = is_complete && feature.collect(rows_max, changes));
+        is_complete
+    }
+
     fn restore(&mut self, rows: &mut dyn RowSource, ids: &TaskIds) -> Result<(), Unreadable> {
         for_each_feature!(self, |feature| feature.restore(rows, ids)?);
         Ok(())

@@ -28,10 +28,16 @@ use crate::types::id::TaskKey;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
 use crate::types::schedules::{
-    DuePlace, Next, OF_TENANT_MAX, SCHEDULES_MAX, ScheduleKey, ScheduleName, ScheduleOp, SchedulePage, ScheduleStep,
-    SchedulesOf, SetSchedule, TaskSchedule, scheduled,
+    DuePlace, FEW_MAX, Next, OF_TENANT_MAX, SCHEDULES_MAX, ScheduleKey, ScheduleName, ScheduleOp, SchedulePage,
+    ScheduleStep, SchedulesOf, SetSchedule, TaskSchedule, scheduled,
 };
 use crate::types::signal::Signal;
+
+/// Maximum number of rows that a freeze lists itself. Later turns list the others.
+const FREEZE_ROWS_MAX: usize = 256;
+
+/// Size from which a part of a save takes no further row, in bytes.
+const PART_BYTES_MAX: usize = 256 << 10;
 
 /// The schedules of a shard.
 #[derive(Default)]
@@ -41,14 +47,21 @@ pub(crate) struct Schedules {
     rows: BTreeMap<ScheduleKey, u64>,
     /// Schedules that are neither paused nor ended, by the time at which they need a leader.
     due: BTreeSet<DuePlace>,
-    /// Rows of the checkpoint that are outdated.
+    /// The number of schedules of each tenant that has one.
+    counts: BTreeMap<Arc<str>, usize>,
+    /// Rows that have changed since the last freeze.
     changed: BTreeSet<u64>,
+    /// Rows that the save in progress has yet to list. They have not changed since its freeze.
+    frozen: BTreeSet<u64>,
+    /// Rows of that save that were copied before a change.
+    copied: Changes,
 }
 
 impl Schedules {
     /// Adds a schedule, from a checkpoint or a new one.
     fn insert(&mut self, row: u64, schedule: TaskSchedule) {
         self.rows.insert(schedule.key(), row);
+        *self.counts.entry(schedule.tenant.clone()).or_default() += 1;
         if !schedule.is_paused {
             self.due.extend(schedule.next.due().map(|time| (time, row)));
         }
@@ -66,13 +79,26 @@ impl Schedules {
         self.rows.range(first..).next().is_some_and(|(key, _)| *key.0 == *tenant && *key.1 == *command)
     }
 
+    /// Marks a row for the next save. Call it before the change, which the save in progress must not see.
+    fn note_change(&mut self, row: u64) {
+        if self.frozen.remove(&row) {
+            put_or_delete(&mut self.copied, SCHEDULES, row, self.all.get(&row), schedules::put);
+        }
+        self.changed.insert(row);
+    }
+
     fn take(&mut self, row: u64) -> TaskSchedule {
+        self.note_change(row);
         let schedule = self.all.remove(&row).expect("it was found");
         self.rows.remove(&schedule.key());
         if let Some(time) = schedule.next.due() {
             self.due.remove(&(time, row));
         }
-        self.changed.insert(row);
+        let count = self.counts.get_mut(&schedule.tenant).expect("each schedule is counted");
+        *count -= 1;
+        if *count == 0 {
+            self.counts.remove(&schedule.tenant);
+        }
         schedule
     }
 
@@ -95,7 +121,8 @@ impl Schedules {
             of.command.as_ref().is_none_or(|asked| asked == command)
                 && of.name.as_ref().is_none_or(|asked| asked == name)
         };
-        let asked = of_tenant.filter(|(key, _)| is_asked(key)).take(of.limit);
+        // The selected keys are consecutive.
+        let asked = of_tenant.take_while(|(key, _)| is_asked(key)).take(of.limit);
         asked.map(|(_, row)| self.all[row].clone()).collect()
     }
 
@@ -107,7 +134,8 @@ impl Schedules {
         let ctx = &mut tasks.context();
         let now = ctx.clocks.schedule;
         match op {
-            ScheduleOp::Set(set) => self.set_schedule(set, ctx)?,
+            ScheduleOp::Set(set) => self.set_schedule(set, FEW_MAX, ctx)?,
+            ScheduleOp::SetAmongMany(set) => self.set_schedule(set, (SCHEDULES_MAX, OF_TENANT_MAX), ctx)?,
             ScheduleOp::Pause { of, is_paused } => {
                 let row = self.find(of)?;
                 if self.all[&row].is_paused != *is_paused {
@@ -146,11 +174,16 @@ impl Schedules {
     /// Stores a changed schedule under a new version.
     fn put_schedule(&mut self, row: u64, schedule: TaskSchedule, entry: Index) {
         let version = TaskKey::new(entry, 0).0.max(schedule.version + 1);
+        self.note_change(row);
         self.insert(row, TaskSchedule { version, ..schedule });
-        self.changed.insert(row);
     }
 
-    fn set_schedule(&mut self, set: &SetSchedule<'_>, ctx: &mut Context<'_>) -> Result<(), Rejection> {
+    fn set_schedule(
+        &mut self,
+        set: &SetSchedule<'_>,
+        (all_max, of_tenant_max): (usize, usize),
+        ctx: &mut Context<'_>,
+    ) -> Result<(), Rejection> {
         let SetSchedule { name, rule, missed, request, task } = set;
         let now = ctx.clocks.schedule;
         let of = ScheduleName { tenant: task.tenant, command: task.command, name };
@@ -184,8 +217,8 @@ impl Schedules {
                 }
             }
             Err(_) => {
-                let of_tenant = self.rows.keys().filter(|(tenant, ..)| *tenant == new.tenant).count();
-                if of_tenant >= OF_TENANT_MAX || self.all.len() >= SCHEDULES_MAX {
+                let of_tenant = self.counts.get(&new.tenant).copied().unwrap_or_default();
+                if of_tenant >= of_tenant_max || self.all.len() >= all_max {
                     return Err(Rejection::TooManySchedules);
                 }
                 let row = self.all.last_key_value().map_or(1, |(last, _)| last + 1);
@@ -274,9 +307,20 @@ impl Feature for Schedules {
     }
 
     fn save(&mut self, changes: &mut Changes, _: &mut ShardRow) {
-        for number in std::mem::take(&mut self.changed) {
-            put_or_delete(changes, SCHEDULES, number, self.all.get(&number), schedules::put);
+        self.frozen = std::mem::take(&mut self.changed);
+        self.collect(FREEZE_ROWS_MAX, changes);
+    }
+
+    fn collect(&mut self, rows_max: usize, changes: &mut Changes) -> bool {
+        changes.append(std::mem::take(&mut self.copied));
+        let (rows_max, bytes_max) = (changes.len().saturating_add(rows_max), changes.size() + PART_BYTES_MAX);
+        while changes.len() < rows_max
+            && changes.size() < bytes_max
+            && let Some(row) = self.frozen.pop_first()
+        {
+            put_or_delete(changes, SCHEDULES, row, self.all.get(&row), schedules::put);
         }
+        self.frozen.is_empty()
     }
 
     fn restore(&mut self, rows: &mut dyn RowSource, ids: &TaskIds) -> Result<(), Unreadable> {

@@ -89,6 +89,7 @@ const RESUME: u8 = 2;
 const REMOVE: u8 = 3;
 const STEP: u8 = 4;
 const CONDITIONAL_STEP: u8 = 5;
+const SET_AMONG_MANY: u8 = 6;
 
 fn put_name(of: &ScheduleName<'_>, bytes: &mut Vec<u8>) {
     [of.tenant, of.command, of.name].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
@@ -108,8 +109,8 @@ impl ScheduleStep<'_> {
 impl<'a> ScheduleOp<'a> {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         match self {
-            ScheduleOp::Set(set) => {
-                bytes.put_u8(SET);
+            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => {
+                bytes.put_u8(if matches!(self, ScheduleOp::Set(_)) { SET } else { SET_AMONG_MANY });
                 [set.name, set.rule].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
                 bytes.put_u8(set.missed as u8);
                 bytes.put_bytes(set.request.as_bytes());
@@ -142,13 +143,16 @@ impl<'a> ScheduleOp<'a> {
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<ScheduleOp<'a>, Malformed> {
         Ok(match r.u8()? {
-            SET => ScheduleOp::Set(Box::new(SetSchedule {
-                name: r.text()?,
-                rule: r.text()?,
-                missed: Missed::NAMES.get(usize::from(r.u8()?)).ok_or(Malformed)?.0,
-                request: r.text()?,
-                task: decode_creation(r.bytes()?)?,
-            })),
+            kind @ (SET | SET_AMONG_MANY) => {
+                let set = Box::new(SetSchedule {
+                    name: r.text()?,
+                    rule: r.text()?,
+                    missed: Missed::NAMES.get(usize::from(r.u8()?)).ok_or(Malformed)?.0,
+                    request: r.text()?,
+                    task: decode_creation(r.bytes()?)?,
+                });
+                if kind == SET { ScheduleOp::Set(set) } else { ScheduleOp::SetAmongMany(set) }
+            }
             kind @ (PAUSE | RESUME) => ScheduleOp::Pause { of: name(r)?, is_paused: kind == PAUSE },
             REMOVE => ScheduleOp::Remove(name(r)?),
             kind @ (STEP | CONDITIONAL_STEP) => ScheduleOp::Step(ScheduleStep {

@@ -224,6 +224,7 @@ impl ScheduleOp<'_> {
     fn since(&self) -> Version {
         match self {
             ScheduleOp::Set(set) => set.task.since(),
+            ScheduleOp::SetAmongMany(set) => set.task.since().max(V0_5),
             ScheduleOp::Step(step) if step.plain_next().is_none() => V0_4,
             ScheduleOp::Pause { .. } | ScheduleOp::Remove(_) | ScheduleOp::Step(_) => ALWAYS,
         }

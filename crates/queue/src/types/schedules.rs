@@ -11,10 +11,13 @@ use crate::types::options::{Scheduled, TaskMetadata};
 use crate::types::rejection::Rejection;
 
 /// Maximum number of schedules that a shard stores.
-pub const SCHEDULES_MAX: usize = 10_000;
+pub const SCHEDULES_MAX: usize = 1_000_000;
 
 /// Maximum number of schedules of a tenant in a shard.
-pub const OF_TENANT_MAX: usize = 1_000;
+pub const OF_TENANT_MAX: usize = 250_000;
+
+/// [`SCHEDULES_MAX`] and [`OF_TENANT_MAX`] for [`ScheduleOp::Set`].
+pub(crate) const FEW_MAX: (usize, usize) = (10_000, 1_000);
 
 /// Maximum size of a schedule's task in bytes. Limited because schedules stay in memory.
 pub const TASK_BYTES_MAX: usize = 16 << 10;
@@ -125,8 +128,10 @@ pub type ScheduleKey = (Arc<str>, Arc<str>, Arc<str>);
 /// An operation on schedules.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScheduleOp<'a> {
-    /// Creates a schedule, or replaces it.
+    /// Replaces a schedule, or creates one while the shard has fewer than 10,000 and the tenant fewer than 1,000.
     Set(Box<SetSchedule<'a>>),
+    /// The same, up to [`SCHEDULES_MAX`] and [`OF_TENANT_MAX`].
+    SetAmongMany(Box<SetSchedule<'a>>),
     /// Pauses a schedule, or resumes it with the first slot after now.
     Pause {
         /// The schedule.
@@ -271,7 +276,7 @@ pub struct SchedulesOf {
     pub tenant: Arc<str>,
     /// Only those of this queue.
     pub command: Option<Arc<str>>,
-    /// Only those with this name.
+    /// Only the one with this name. Requires `command`.
     pub name: Option<Arc<str>>,
     /// Only those after this queue and name.
     pub after: Option<(Arc<str>, Arc<str>)>,
@@ -311,7 +316,7 @@ impl<'a> ScheduleOp<'a> {
     /// Returns the tenant that requests the operation. The server itself takes steps.
     pub(crate) fn tenant(&self) -> Option<&'a str> {
         match self {
-            ScheduleOp::Set(set) => Some(set.task.tenant),
+            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => Some(set.task.tenant),
             ScheduleOp::Pause { of, .. } | ScheduleOp::Remove(of) => Some(of.tenant),
             ScheduleOp::Step(_) => None,
         }

@@ -9,6 +9,7 @@ mod formats;
 mod listing;
 mod quotas;
 mod saves;
+mod schedules;
 mod scripts;
 mod sessions;
 mod support;

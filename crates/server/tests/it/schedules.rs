@@ -240,3 +240,32 @@ async fn a_blocked_schedule_shows_its_reason() {
     until_blocked(0.0).await;
     server.stop().await;
 }
+
+/// Goal: a tenant has more than 1,000 schedules, the pages of the list have them all, and each creates its task.
+#[tokio::test]
+async fn a_tenant_has_many_schedules() {
+    const COUNT: usize = 1_050;
+    let own = settings();
+    let clock = own.node.clock.clone();
+    let server = Running::start(own).await;
+    let client = server.client();
+    let mut body = json!({"intervalSeconds": 3600, "task": {"payload": 1}});
+    let slot = put(&client, "report/0", &body).await.expect(201)["nextRuns"][1]["at"].clone();
+    client.send("DELETE", &format!("{SCHEDULES}/report/0"), None).await;
+    body["startAt"] = slot;
+    for number in 0..COUNT {
+        put(&client, &format!("report/{number}"), &body).await.expect(201);
+    }
+    let (mut listed, mut query) = (0, Some(String::new()));
+    while let Some(cursor) = query {
+        let page = client.get(&format!("{SCHEDULES}?limit=100{cursor}")).await.expect(200);
+        listed += page["schedules"].as_array().expect("a list").len();
+        query = page["nextCursor"].as_str().map(|cursor| format!("&cursor={cursor}"));
+    }
+    assert_eq!(listed, COUNT);
+    clock.advance(Millis(2 * 3_600_000));
+    claim(&client).await;
+    let created = async || client.get("/v1/codeq/queues/report").await.expect(200)["enqueuedTotal"].as_u64();
+    until("each schedule has run", created, |created| *created >= Some(COUNT as u64)).await;
+    server.stop().await;
+}

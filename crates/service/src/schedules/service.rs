@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::v1::ScheduleBody;
 use api::v1::resources::{Schedule, SchedulePage};
-use api::{ApiResult, Problem};
+use api::{ApiResult, Code, Problem};
 use base::codec::{Malformed, Reader, Write};
 use base::{Position, ShardId};
 use cluster::Freshness;
@@ -117,9 +117,18 @@ impl Schedules {
             self.creating.webhooks().prepare(of.shard).await;
         }
         self.check_policy(caller, of.shard, &set.task).await?;
-        let is_new = self.find(of, Freshness::Linearizable).await?.1.is_none();
-        let (position, schedule) = self.change(of, ScheduleOp::Set(Box::new(set))).await?;
-        Ok((position, StoredSchedule { schedule, is_new }))
+        let (_, known) = self.find(of, Freshness::Linearizable).await?;
+        if known.as_ref().is_none_or(|(known, _)| known.request.len() < set.request.len()) {
+            self.shards.check_memory()?;
+        }
+        // Every version applies the first form, so a cluster with few schedules can still go back to an older one.
+        let (position, schedule) = match self.change(of, ScheduleOp::Set(Box::new(set.clone()))).await {
+            Err(problem) if problem.code == Code::TooManySchedules => {
+                self.change(of, ScheduleOp::SetAmongMany(Box::new(set))).await?
+            }
+            changed => changed?,
+        };
+        Ok((position, StoredSchedule { schedule, is_new: known.is_none() }))
     }
 
     /// Refuses the task of a schedule if the policy of its queue refuses it at every run.

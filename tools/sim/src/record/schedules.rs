@@ -31,7 +31,7 @@ impl Translate<judged::Timetable> for Timetable<Every> {
 impl Translate<judged::ScheduleCall> for ScheduleOp<'_> {
     fn translate(&self, names: &mut Names) -> judged::ScheduleCall {
         match self {
-            ScheduleOp::Set(set) => judged::ScheduleCall::Set {
+            ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => judged::ScheduleCall::Set {
                 name: set.name.translate(names),
                 times: timetable(set.rule).translate(names),
                 rest: format!("{} {}", set.missed.name(), set.request).as_str().translate(names),
