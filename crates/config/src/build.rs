@@ -179,7 +179,9 @@ fn settings_of(values: &Values, access: Access, mut meeting: Meeting, tracing: O
             batch_claim_max: values.count("limits.batchClaim"),
             delay_max: values.duration("queue.maxDelay"),
             waiters_max: values.count("limits.waiters"),
-            waiters_per_tenant_max: values.count("limits.waitersPerTenant"),
+            waiters_per_tenant_max: values
+                .maybe_number("limits.waitersPerTenant")
+                .unwrap_or(values.number("limits.waiters")) as usize,
             live_tasks_max: values.number("limits.maxLiveTasks"),
             bulk_rate_max: values.number("operations.maxRate"),
             event_streams_max: values.count("limits.eventStreams"),

@@ -349,7 +349,7 @@ pub static SECTIONS: &[Section] = sections! {
             "Time limit for receiving the body of a request";
         Node "http.idleTimeout": Duration(SECOND, HOUR), Is("2m"), "Time after which an idle connection is closed";
         Node "http.maxHeaderBytes": Size(4 * KIB, MIB), Is("32KiB"), "Maximum total size of the headers of a request";
-        Node "http.maxConnections": Int(10, 1_000_000), Is("20000"),
+        Node "http.maxConnections": Int(10, 1_000_000), Is("30000"),
             "Maximum number of open HTTP connections, reduced to what the limit of open files allows. At the limit, \
              new connections wait";
         Node "http.cert": Path, Absent,
@@ -403,7 +403,7 @@ pub static SECTIONS: &[Section] = sections! {
             "Maximum number of open requests for tasks of a worker stream";
         Node "grpc.maxEventsInWork": Int(16, 65_536), Is("1024"),
             "Number of unanswered events of a stream at which the server stops to read further ones";
-        Node "grpc.maxStreams": Int(1, 1_000_000), Is("10000"),
+        Node "grpc.maxStreams": Int(1, 1_000_000), Is("25000"),
             "Maximum number of worker and producer streams on this node";
         Node "grpc.streamWindow": Size(64 * KIB, 16 * MIB), Is("1MiB"),
             "HTTP/2: bytes that a client may send on a stream before the server has read them";
@@ -613,9 +613,11 @@ pub static SECTIONS: &[Section] = sections! {
             in dataDir";
         Node "limits.inboxDepth": Int(64, 1_000_000), Is("4096"),
             "Maximum number of pending requests per shard. Further requests fail with 503";
-        Node "limits.waiters": Int(1, 1_000_000), Is("10000"), "Maximum number of long polls on this node";
-        Node "limits.waitersPerTenant": Int(1, 1_000_000), Is("2000"),
-            "Maximum number of long polls of a tenant on this node";
+        Node "limits.waiters": Int(1, 1_000_000), Is("10000"),
+            "Maximum number of claims that wait on this node, and separately of requests that wait for a result. \
+             Tenants with less than an equal share may exceed it by a fifth";
+        Node "limits.waitersPerTenant": Int(1, 1_000_000), Computed("value of limits.waiters"),
+            "Maximum number of long polls of a tenant on this node, for each of the two kinds";
         Node "limits.eventStreams": Int(1, 100_000), Is("1000"), "Maximum number of task event streams on this node";
         Node "events.maxEntries": Int(1_000, 100_000_000), Is("50000"),
             "Number of task events per shard that this node keeps in memory, for clients that resume a stream. An \

@@ -15,7 +15,7 @@ const RESERVED_PER_THREAD: usize = 6;
 /// The number of connections that a server accepts under any limit.
 const CONNECTIONS_MIN: usize = 10;
 
-/// Reduces the maximum number of connections to what `limit` descriptors leave for them, and logs a reduction.
+/// Reduces the maximum numbers of connections and long polls to what `limit` descriptors leave, and logs a reduction.
 pub(crate) fn fit_connections(settings: &mut Settings, limit: Option<u64>) {
     let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return };
     let reserved = RESERVED
@@ -28,9 +28,12 @@ pub(crate) fn fit_connections(settings: &mut Settings, limit: Option<u64>) {
         return;
     }
     settings.http.connections_max = possible;
+    // Idle workers, with the reserve for other tenants, must leave connections for producers.
+    settings.limits.waiters_max = settings.limits.waiters_max.min(possible * 2 / 3);
     let text = format!(
         "the limit of {limit} open files allows {possible} connections, not {wanted} (http.maxConnections); further \
-         ones wait. For all of them, raise the limit to {} (ulimit -n, LimitNOFILE)",
+         ones wait, and limits.waiters is {}. For all of them, raise the limit to {} (ulimit -n, LimitNOFILE)",
+        settings.limits.waiters_max,
         wanted + reserved
     );
     if possible < wanted / 2 {

@@ -196,7 +196,7 @@ pub struct Limits {
     pub batch_claim_max: usize,
     /// Delay of a task.
     pub delay_max: Millis,
-    /// Waiting requests (long polls) on this node.
+    /// Waiting requests (long polls) on this node. Claims and waits for results count apart.
     pub waiters_max: usize,
     /// Waiting requests of one tenant on this node.
     pub waiters_per_tenant_max: usize,

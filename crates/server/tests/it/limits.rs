@@ -56,8 +56,8 @@ async fn a_full_inbox_refuses_definitely() {
     server.stop().await;
 }
 
-/// Goal: the number of waiting requests is limited for the node and for each tenant. Requests that do not wait are not
-/// limited.
+/// Goal: the number of waiting requests is limited for the node and for each tenant, separately for claims and
+/// results. Requests that do not wait are not limited.
 #[tokio::test]
 async fn waiting_requests_are_limited() {
     for (all, tenant, status, code) in [(100, 3, 429, "too_many_waiters"), (3, 100, 503, "overloaded")] {
@@ -69,10 +69,10 @@ async fn waiting_requests_are_limited() {
         let id = client.create(json!({"command": "mail", "payload": 1})).await;
         let result = format!("/v1/codeq/tasks/{id}/result?waitSeconds=30");
         let mut waiting = Vec::new();
-        for place in 0..3 {
+        for place in 0..6 {
             let mut connection = client.connect().await;
             let request = match place {
-                0 => client.request("GET", &result, None),
+                0..3 => client.request("GET", &result, None),
                 _ => {
                     client.request("POST", "/v1/codeq/tasks/claim", Some(br#"{"waitSeconds":30,"commands":["none"]}"#))
                 }
@@ -93,7 +93,7 @@ async fn waiting_requests_are_limited() {
         client.post("/tasks/claim", wait.clone()).await.expect(200);
         // A client that disconnects frees its place.
         waiting.pop();
-        client.until_waiting(2).await;
+        client.until_waiting(5).await;
         assert_eq!(client.post("/tasks/claim", json!({"waitSeconds": 0.01})).await.status, 204);
         server.stop().await;
     }

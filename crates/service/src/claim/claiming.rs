@@ -186,8 +186,7 @@ impl Claiming {
         let claim = ValidClaim { commands: commands.iter().map(|command| &**command).collect(), order, count, lease };
         let Claimant { tenant, name, instance, agent, profile } = claimant;
         let process = Process { tenant, name, instance };
-        // The limits of long polls do not apply to streams, which have their own.
-        let _waiter = self.waiting.enter(tenant, WaitTarget::Work(&claim.commands), usize::MAX, usize::MAX);
+        let _waiter = self.waiting.enter_stream(tenant, &claim.commands);
         self.workers.on_claim(process, agent, profile, &claim.commands);
         let _waits = self.workers.wait(process);
         let mut pause = PAUSE_MIN;
