@@ -6,7 +6,7 @@ use std::time::Duration;
 use auth::{AuthSettings, KeyFetcher};
 use cluster::{AlarmKind, ProgramAlarm};
 use config::reload::Reload;
-use observe::charts::Archivist;
+use observe::charts::ChartWriter;
 use observe::live::Sampler;
 use observe::log_output;
 use observe::traces::Exporter;
@@ -112,7 +112,7 @@ impl Duty for Sampler {
 }
 
 /// It blocks for one transaction at a time, so it must not share its thread.
-impl Duty for Archivist {
+impl Duty for ChartWriter {
     async fn run(&mut self) {
         self.serve().await;
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use auth::rate_limits::RateLimits;
 use cluster::ProgramAlarm;
 use config::reload::Reload;
-use observe::charts::Archivist;
+use observe::charts::ChartWriter;
 use observe::live::Sampler;
 use observe::metrics::Metrics;
 use observe::traces::{Exporter, SpanQueue};
-use service::parts::Parts;
+use service::shared_state::SharedState;
 
 use crate::backups::Backups;
 use crate::batch_upkeep::{BatchReview, BatchWaking};
@@ -27,7 +27,7 @@ use crate::webhooks::{Courier, Dispatcher, Keeper};
 /// What the duties need of the server.
 pub struct Dependencies<'a> {
     /// The shards, the settings, and what the services share with the duties.
-    pub parts: &'a Parts,
+    pub shared: &'a SharedState,
     /// One of the node's observers.
     pub signals: &'a Signals,
     /// Receives what the duties count.
@@ -41,7 +41,7 @@ pub struct Dependencies<'a> {
     /// Keeps the live figures.
     pub sampler: Sampler,
     /// Keeps the charts.
-    pub archivist: Archivist,
+    pub chart_writer: ChartWriter,
     /// The spans to send, if tracing is on.
     pub spans: Option<SpanQueue>,
 }
@@ -63,13 +63,13 @@ impl Background {
     /// # Errors
     /// The operating system cannot create a thread.
     pub fn start(dependencies: Dependencies<'_>) -> io::Result<Background> {
-        let Dependencies { parts, signals, metrics, rate_limits, reload, sampler, archivist, spans, shed } =
+        let Dependencies { shared, signals, metrics, rate_limits, reload, sampler, chart_writer, spans, shed } =
             dependencies;
-        let Parts { shards, settings, webhooks, .. } = parts;
+        let SharedState { shards, settings, webhooks, .. } = shared;
         let node = shards.node();
 
         let steps = Runner::new("codeq-bulk")
-            .with(BulkSteps::new(shards.clone(), parts.wake_bulk.clone().into(), settings.limits.bulk_rate_max))
+            .with(BulkSteps::new(shards.clone(), shared.wake_bulk.clone().into(), settings.limits.bulk_rate_max))
             .with(ScheduleSteps::new(shards.clone(), signals.schedules.clone(), metrics.clone()))
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
@@ -90,7 +90,7 @@ impl Background {
 
         let exporter = spans.map(|spans| Exporter::new(spans, node.clone(), &node.identity().node));
         let memory = MemoryWatch::new(node, &settings.limits, shed);
-        let busy_workers = BusyWorkers { shards: shards.clone(), workers: parts.workers.clone() };
+        let busy_workers = BusyWorkers { shards: shards.clone(), workers: shared.workers.clone() };
         let of_node = [
             memory.map(|duty| Runner::new("codeq-budget").with(duty)),
             exporter.map(|duty| Runner::new("codeq-traces").with(duty)),
@@ -98,7 +98,7 @@ impl Background {
             IssuerKeys::new(&settings.auth, node).map(|duty| Runner::new("codeq-keys").with(duty)),
             Some(Runner::new("codeq-live").with(sampler).with(busy_workers).with(OutputWatch::new(node))),
             // It stops after the sampler, whose last second it writes.
-            Some(Runner::new("codeq-charts").with(archivist)),
+            Some(Runner::new("codeq-charts").with(chart_writer)),
         ];
         let node = node.clone();
         let failures = Failures::new(move |text| node.set_program_alarm(ProgramAlarm::DutyFailed, text));

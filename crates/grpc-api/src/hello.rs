@@ -74,7 +74,7 @@ impl Opening {
         let shared = &self.grpc.shared;
         let is_enforced = shared.settings.grpc.enforce_token_expiry;
         let expiry = is_enforced.then(|| Box::pin(expiry(self.grpc.clone(), action, proof, principal.clone())) as _);
-        let (drain, grace) = (Box::pin(shared.parts.lifecycle.drained()), shared.settings.grpc.drain_grace);
+        let (drain, grace) = (Box::pin(shared.state.lifecycle.drained()), shared.settings.grpc.drain_grace);
         Ok(Identity { principal, client, end: End { expiry, drain, is_draining: false, grace } })
     }
 }

@@ -10,17 +10,17 @@ use hyper::header::HeaderValue;
 use observe::traces::Traces;
 use service::caller::{Caller, Transport};
 use service::claim::Claiming;
-use service::create::Creating;
-use service::parts::Parts;
+use service::create::TaskCreator;
 use service::report::Reporting;
 use service::shards::Shards;
+use service::shared_state::SharedState;
 use service::warnings::{WarningLog, Warnings};
 use tokio::sync::Semaphore;
 
 /// What the gRPC services need of the server.
 pub struct Dependencies {
-    /// The parts of the services.
-    pub parts: Arc<Parts>,
+    /// The state that the services share.
+    pub state: Arc<SharedState>,
     /// Checks the token of each stream.
     pub auth: Arc<Authenticator>,
     /// The limits that streams share with HTTP requests.
@@ -33,7 +33,7 @@ pub struct Dependencies {
 
 /// The state that the gRPC services of all threads share.
 pub struct GrpcApi {
-    pub(super) parts: Arc<Parts>,
+    pub(super) state: Arc<SharedState>,
     pub(super) settings: Arc<Settings>,
     pub(super) auth: Arc<Authenticator>,
     pub(super) rate_limits: Arc<RateLimits>,
@@ -46,10 +46,10 @@ pub struct GrpcApi {
 impl GrpcApi {
     /// Returns the state of a server without streams.
     pub fn new(dependencies: Dependencies) -> GrpcApi {
-        let Dependencies { parts, auth, rate_limits, traces, streams } = dependencies;
-        let name = HeaderValue::from_str(&parts.shards.node().identity().node);
+        let Dependencies { state, auth, rate_limits, traces, streams } = dependencies;
+        let name = HeaderValue::from_str(&state.shards.node().identity().node);
         let name = name.unwrap_or(HeaderValue::from_static("codeq"));
-        GrpcApi { settings: parts.settings.clone(), parts, auth, rate_limits, traces, streams, name }
+        GrpcApi { settings: state.settings.clone(), state, auth, rate_limits, traces, streams, name }
     }
 }
 
@@ -57,7 +57,7 @@ impl GrpcApi {
 pub struct Grpc {
     pub(super) shared: Arc<GrpcApi>,
     pub(super) shards: Shards,
-    pub(super) creating: Creating,
+    pub(super) creator: TaskCreator,
     pub(super) claiming: Claiming,
     pub(super) reporting: Reporting,
     pub(super) warning_log: WarningLog,
@@ -66,12 +66,12 @@ pub struct Grpc {
 impl Grpc {
     /// Returns the services for a thread that receives its replies on `lane`.
     pub fn new(shared: Arc<GrpcApi>, lane: LaneId) -> Grpc {
-        let shards = &shared.parts.shards.on_lane(lane);
+        let shards = &shared.state.shards.on_lane(lane);
         Grpc {
             shards: shards.clone(),
-            creating: Creating::new(&shared.parts, shards),
-            claiming: Claiming::new(&shared.parts, shards),
-            reporting: Reporting::new(&shared.parts, shards),
+            creator: TaskCreator::new(&shared.state, shards),
+            claiming: Claiming::new(&shared.state, shards),
+            reporting: Reporting::new(&shared.state, shards),
             warning_log: WarningLog::default(),
             shared,
         }
@@ -83,10 +83,10 @@ impl Grpc {
     }
 
     pub(super) fn is_draining(&self) -> bool {
-        self.shared.parts.lifecycle.is_draining()
+        self.shared.state.lifecycle.is_draining()
     }
 
     pub(super) fn is_available(&self) -> bool {
-        self.shared.parts.lifecycle.is_available(self.shards.node())
+        self.shared.state.lifecycle.is_available(self.shards.node())
     }
 }

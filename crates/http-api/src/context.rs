@@ -20,9 +20,9 @@ pub(crate) struct Context {
 impl Context {
     /// Returns the context of a thread that receives its replies on `lane`.
     pub(crate) fn new(state: Arc<HttpState>, lane: LaneId) -> Context {
-        let shards = state.parts.shards.on_lane(lane);
+        let shards = state.shared.shards.on_lane(lane);
         Context {
-            service: Service::new(&state.parts, &shards),
+            service: Service::new(&state.shared, &shards),
             redirects: Redirects::new(shards.node().clone(), state.settings.follower_redirects),
             shards,
             state,

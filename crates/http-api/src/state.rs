@@ -10,8 +10,8 @@ use hyper::header::HeaderValue;
 use hyper::http::request::Parts as Head;
 use observe::metrics::Metrics;
 use observe::traces::Traces;
-use service::parts::Parts;
 use service::shards::Node;
+use service::shared_state::SharedState;
 use tokio::sync::Semaphore;
 use transport::{OpenConnections, Source};
 
@@ -25,8 +25,8 @@ use crate::traffic::Traffic;
 
 /// What the HTTP API shares with the rest of the server.
 pub struct Dependencies {
-    /// The parts of the services.
-    pub parts: Arc<Parts>,
+    /// The state that the services share.
+    pub shared: Arc<SharedState>,
     /// Checks tokens.
     pub auth: Arc<Authenticator>,
     /// The rate limits of clients.
@@ -46,7 +46,7 @@ pub struct Dependencies {
 /// The state that all threads share.
 pub(crate) struct HttpState {
     pub(crate) settings: Arc<Settings>,
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) shared: Arc<SharedState>,
     pub(crate) auth: Arc<Authenticator>,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) metrics: Arc<Metrics>,
@@ -68,21 +68,21 @@ pub(crate) struct HttpState {
 
 impl HttpState {
     pub(crate) fn new(dependencies: Dependencies, traffic: Traffic) -> HttpState {
-        let Dependencies { parts, auth, rate_limits, metrics, traces, reload, grpc_streams, connections } =
+        let Dependencies { shared, auth, rate_limits, metrics, traces, reload, grpc_streams, connections } =
             dependencies;
-        let settings = parts.settings.clone();
+        let settings = shared.settings.clone();
         let is_encrypted = settings.files.http.is_some();
-        let name = HeaderValue::from_str(&parts.shards.node().identity().node);
+        let name = HeaderValue::from_str(&shared.shards.node().identity().node);
         HttpState {
             site: Site::new(&settings.node.url, settings.dashboard.trusted_proxies.clone(), is_encrypted),
             name: name.unwrap_or(HeaderValue::from_static("codeq")),
             traffic,
-            streams: Streams::new(&parts, &auth),
+            streams: Streams::new(&shared, &auth),
             open_dashboards: OpenDashboards::new(!auth.is_open()),
             sso: settings.dashboard.sso.clone().map(|sso| Arc::new(Provider::new(sso))),
             bodies: PendingBodies::new(settings.limits.pending_body_bytes_max),
             settings,
-            parts,
+            shared,
             auth,
             rate_limits,
             metrics,
@@ -99,6 +99,6 @@ impl HttpState {
     }
 
     pub(crate) fn node(&self) -> &Node {
-        self.parts.shards.node()
+        self.shared.shards.node()
     }
 }

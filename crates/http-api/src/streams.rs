@@ -7,7 +7,7 @@ use api::{ApiResult, Code, Problem};
 use auth::{Authenticator, Proof};
 use bytes::Bytes;
 use cluster::http::Form;
-use service::parts::Parts;
+use service::shared_state::SharedState;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{Sender, channel};
 use transport::Pieces;
@@ -44,20 +44,20 @@ pub(crate) struct Streams {
     tasks: Arc<Semaphore>,
     tasks_max: usize,
     dashboards: Arc<Semaphore>,
-    parts: Arc<Parts>,
+    shared: Arc<SharedState>,
     auth: Arc<Authenticator>,
 }
 
 impl Streams {
-    pub(crate) fn new(parts: &Arc<Parts>, auth: &Arc<Authenticator>) -> Streams {
-        let settings = &parts.settings;
+    pub(crate) fn new(shared: &Arc<SharedState>, auth: &Arc<Authenticator>) -> Streams {
+        let settings = &shared.settings;
         let permits = |count| Arc::new(Semaphore::new(count));
         Streams {
             cluster: permits(CLUSTER_STREAMS_MAX),
             tasks: permits(settings.limits.event_streams_max),
             tasks_max: settings.limits.event_streams_max,
             dashboards: permits(settings.dashboard.streams_max),
-            parts: parts.clone(),
+            shared: shared.clone(),
             auth: auth.clone(),
         }
     }
@@ -97,12 +97,12 @@ impl Streams {
         let Ok(permit) = permits.clone().try_acquire_owned() else {
             return Err(Box::new(Problem::new(Code::Overloaded, full).retry_after(1000)));
         };
-        if self.parts.lifecycle.is_draining() {
+        if self.shared.lifecycle.is_draining() {
             let detail = "this server is shutting down; retry on another server";
             return Err(Box::new(Problem::new(Code::Draining, detail).retry_after(0)));
         }
         let (sender, pieces) = channel(PIECES_MAX);
-        let drained = self.parts.lifecycle.drained();
+        let drained = self.shared.lifecycle.drained();
         let revoked = self.revoked(call);
         tokio::spawn(async move {
             tokio::select! {
@@ -120,7 +120,7 @@ impl Streams {
 
     /// Completes when the token of `call` no longer gives its principal. The client then connects with a new one.
     fn revoked(&self, call: &Call) -> impl Future<Output = ()> + use<> {
-        let proof = Token::of(self.parts.shards.node(), &call.head).map(|token| Proof {
+        let proof = Token::of(self.shared.shards.node(), &call.head).map(|token| Proof {
             authorization: Some(token.authorization.into()),
             tenant: named_tenant(&call.head).map(Into::into),
             from: call.from.address(),

@@ -22,9 +22,9 @@ use observe::traces::Traces;
 use queue::QueueMachine;
 use service::claim::give_back;
 use service::epochs::Epochs;
-use service::parts::Parts;
 use service::room::Rooms;
 use service::shards::Shards;
+use service::shared_state::SharedState;
 use service::webhooks::Webhooks;
 use tokio::sync::Semaphore;
 use transport::{Listener, Threads};
@@ -37,7 +37,7 @@ use crate::unjoined;
 /// A running server.
 pub struct Server {
     node: Node<QueueMachine>,
-    parts: Arc<Parts>,
+    shared: Arc<SharedState>,
     traces: Arc<Traces>,
     reload: Arc<Reload>,
     /// The threads that serve connections.
@@ -91,10 +91,10 @@ impl Server {
         let handle = node.handle().clone();
 
         // What the services, the duties and both APIs share.
-        let (charts, recorder, archivist) = Charts::new(settings.node.data.clone(), settings.node.clock.clone());
+        let (charts, recorder, chart_writer) = Charts::new(settings.node.data.clone(), settings.node.clock.clone());
         let policy = PolicyWatch::new(settings.policy, metrics.clone());
         let (live, sampler) = Live::new(handle.clone(), recent, recorder, policy);
-        let parts = Arc::new(Parts {
+        let shared = Arc::new(SharedState {
             shards: Shards::new(handle.clone(), &settings.node, epochs),
             settings: settings.clone(),
             webhooks,
@@ -109,9 +109,9 @@ impl Server {
             wake_bulk: Arc::default(),
             lifecycle: Arc::default(),
         });
-        let workers = parts.workers.clone();
+        let workers = shared.workers.clone();
         handle.report_with(move || workers.notes());
-        let workers = parts.workers.clone();
+        let workers = shared.workers.clone();
         handle.on_notes(move |notes| workers.drains.adopt(notes));
         let auth = Arc::new(Authenticator::new(settings.auth.clone()));
         let rate_limits = Arc::new(RateLimits::new(settings.rates));
@@ -119,13 +119,13 @@ impl Server {
 
         let connections = listener.connections();
         let background = Background::start(background::Dependencies {
-            parts: &parts,
+            shared: &shared,
             signals: &signals,
             metrics: &metrics,
             rate_limits: &rate_limits,
             reload: &reload,
             sampler,
-            archivist,
+            chart_writer,
             spans,
             shed: Box::new(move |bytes_max| connections.shed(bytes_max)),
         })
@@ -134,14 +134,14 @@ impl Server {
         // The APIs, and the threads that serve them.
         let grpc_streams = Arc::new(Semaphore::new(settings.grpc.streams_max));
         let grpc = Arc::new(GrpcApi::new(grpc_api::Dependencies {
-            parts: parts.clone(),
+            state: shared.clone(),
             auth: auth.clone(),
             rate_limits: rate_limits.clone(),
             traces: traces.clone(),
             streams: grpc_streams.clone(),
         }));
         let http = HttpApi::new(http_api::Dependencies {
-            parts: parts.clone(),
+            shared: shared.clone(),
             auth,
             rate_limits,
             metrics,
@@ -153,7 +153,7 @@ impl Server {
         let socket = bind_socket(&mut listener, &settings.node.data);
         let handlers = move || Handlers::new(&handle, &http, &grpc);
         let threads = listener.start(transport_options(&settings), handlers).map_err(Exit::no_thread)?;
-        Ok(Server { node, parts, traces, reload, threads, background, socket, addresses })
+        Ok(Server { node, shared, traces, reload, threads, background, socket, addresses })
     }
 
     /// The listen address.
@@ -174,7 +174,7 @@ impl Server {
     /// Applies the settings that can change while the server runs: those of webhooks and subscriptions, and the share
     /// of recorded traces.
     pub fn follow(&self) -> impl Fn(&Settings) + Send + Sync + use<> {
-        let (webhooks, traces) = (self.parts.webhooks.clone(), self.traces.clone());
+        let (webhooks, traces) = (self.shared.webhooks.clone(), self.traces.clone());
         move |settings| {
             webhooks.set_settings(&settings.webhooks);
             if let Some(tracing) = &settings.tracing {
@@ -185,7 +185,7 @@ impl Server {
 
     /// Describes how a node that does not belong to a cluster yet will join or create one. `None` if it belongs to one.
     pub fn waits(&self) -> Option<String> {
-        unjoined::describe(self.node(), &self.parts.settings, self.addr())
+        unjoined::describe(self.node(), &self.shared.settings, self.addr())
     }
 
     /// The cluster node.
@@ -206,8 +206,8 @@ impl Server {
     pub async fn leave_rotation(&self) {
         let node = self.node.handle();
         if node.is_ready() && node.members().iter().count() > 1 {
-            self.parts.lifecycle.leave();
-            tokio::time::sleep(self.parts.settings.drain_delay.to_std()).await;
+            self.shared.lifecycle.leave();
+            tokio::time::sleep(self.shared.settings.drain_delay.to_std()).await;
         }
     }
 
@@ -217,13 +217,13 @@ impl Server {
     /// # Errors
     /// The node failed before or during the stop.
     pub async fn stop(self) -> Result<(), Exit> {
-        let Server { mut node, parts, threads, mut background, socket, .. } = self;
-        parts.lifecycle.drain();
+        let Server { mut node, shared, threads, mut background, socket, .. } = self;
+        shared.lifecycle.drain();
         background.stop_leading();
         node.handle().drain();
         drop(socket);
         // Requests need the node and the remaining duties until they have finished.
-        threads.stop(parts.settings.drain_timeout.to_std()).await;
+        threads.stop(shared.settings.drain_timeout.to_std()).await;
         drop(background);
         node.handle().stop();
         node.ended().await.map_err(Exit::Node)

@@ -54,15 +54,15 @@ pub mod wire;
 // State of the whole server.
 pub mod batch_queues;
 pub mod lifecycle;
-pub mod parts;
 pub mod room;
+pub mod shared_state;
 pub mod waiting;
 pub mod webhooks;
 
 /// All services, for one thread.
 pub struct Service {
     /// Creates tasks.
-    pub creating: create::Creating,
+    pub creator: create::TaskCreator,
     /// Leases tasks to workers.
     pub claiming: claim::Claiming,
     /// Extends leases and ends attempts.
@@ -91,9 +91,9 @@ pub struct Service {
 
 impl Service {
     /// Returns the services for a thread that uses `shards`.
-    pub fn new(parts: &parts::Parts, shards: &shards::Shards) -> Service {
+    pub fn new(parts: &shared_state::SharedState, shards: &shards::Shards) -> Service {
         Service {
-            creating: create::Creating::new(parts, shards),
+            creator: create::TaskCreator::new(parts, shards),
             claiming: claim::Claiming::new(parts, shards),
             reporting: report::Reporting::new(parts, shards),
             tasks: tasks::Tasks::new(parts, shards),

@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::exchange::{Replies, Requests};
 use crate::hello::{End, Features, Identity, Opening, draining, no_hello};
-use crate::producer::tasks::Arrived;
+use crate::producer::tasks::PendingCreations;
 use crate::state::Grpc;
 use crate::status::{Kind, Status};
 
@@ -136,7 +136,7 @@ impl Stream {
     fn read(&mut self, context: &mut Context<'_>, out: &mut Vec<u8>) -> Result<bool, Status> {
         let limits = &self.grpc.shared.settings.grpc;
         let (events_max, bytes_max) = (limits.events_in_work_max, limits.receive_bytes_max);
-        let mut arrived = Arrived::new(self.grpc.shards.now());
+        let mut arrived = PendingCreations::new(self.grpc.shards.now());
         let mut has_read = false;
         let mut ended = Ok(());
         while !self.is_read && self.tasks + arrived.count < events_max {
@@ -160,7 +160,7 @@ impl Stream {
         ended.map(|()| has_read)
     }
 
-    fn on_message(&self, message: Bytes, arrived: &mut Arrived, out: &mut Vec<u8>) {
+    fn on_message(&self, message: Bytes, arrived: &mut PendingCreations, out: &mut Vec<u8>) {
         let mut send_error = |code: Kind, message: &str| {
             let code = code.name();
             let error = wire::ServerError { code: &code, message, error_code: "" };
@@ -177,7 +177,7 @@ impl Stream {
         let within_rate = limits
             .take(Quota::CreateTask, || self.client)
             .map_err(|wait| Box::new(limits.problem(Quota::CreateTask, wait).error("rate limit exceeded")));
-        let problem = within_rate.and_then(|()| self.grpc.creating.check_open()).err();
+        let problem = within_rate.and_then(|()| self.grpc.creator.check_open()).err();
         arrived.add(&self.grpc, &self.principal, &tasks, problem.as_deref());
         let seqs = tasks.iter().map(|task| task.seq).collect();
         arrived.end_message(message, is_batch, seqs);

@@ -25,7 +25,7 @@ use crate::producer::acks::{self, Ack, Message};
 use crate::state::Grpc;
 
 /// Tasks that are submitted together.
-pub(super) struct Arrived {
+pub(super) struct PendingCreations {
     now: ScheduleTime,
     creations: Creations,
     messages: Vec<Message>,
@@ -37,9 +37,9 @@ pub(super) struct Arrived {
     pub(super) count: usize,
 }
 
-impl Arrived {
-    pub(super) fn new(now: ScheduleTime) -> Arrived {
-        Arrived {
+impl PendingCreations {
+    pub(super) fn new(now: ScheduleTime) -> PendingCreations {
+        PendingCreations {
             now,
             creations: Creations::default(),
             messages: Vec::new(),
@@ -70,7 +70,7 @@ impl Arrived {
                     let span = is_traced.then(|| traces.create(&mut create.options, create.command)).flatten();
                     self.spans.extend(span.map(|span| (self.accepted.len(), span)));
                     let own_values = OwnValues::of(&create);
-                    self.creations.push(grpc.creating.shard_of(&create), create);
+                    self.creations.push(grpc.creator.shard_of(&create), create);
                     Some(own_values)
                 }
                 Err(problem) => {
@@ -96,8 +96,8 @@ impl Arrived {
         principal: Arc<Principal>,
         has_details: bool,
     ) -> impl Future<Output = Vec<u8>> + Send + 'static {
-        let Arrived { now, creations, messages, accepted, spans, .. } = self;
-        let submitted = grpc.creating.create_all(creations);
+        let PendingCreations { now, creations, messages, accepted, spans, .. } = self;
+        let submitted = grpc.creator.create_all(creations);
         async move {
             let items = match submitted.await {
                 Ok(submitted) => submitted.items,
@@ -113,7 +113,7 @@ impl Arrived {
                     Ok(applied) => {
                         let text = &mut text;
                         let settled = grpc
-                            .creating
+                            .creator
                             .settle(caller, applied, || check(&grpc, caller, &task_at(&messages, index), now, text));
                         settled.await
                     }
@@ -197,7 +197,7 @@ fn check<'a>(
         keep_trace(task.trace_parent, task.trace_state, &mut traced);
         trace = TraceContext::new(traced);
     }
-    grpc.creating.check_at(now, caller, new, &trace)
+    grpc.creator.check_at(now, caller, new, &trace)
 }
 
 fn options_of<'a>(task: &CreateTask<'a>) -> RequestedOptions<'a> {

@@ -20,7 +20,7 @@ use crate::worker::acks::{self, Effect, Form, NamedTask};
 const ECHO_MAX: usize = 100;
 
 /// Reports that are submitted together.
-pub(super) struct Arrived {
+pub(super) struct PendingReports {
     pub(super) number: u64,
     /// An earlier report about one of the tasks is in work.
     pub(super) is_late: bool,
@@ -34,7 +34,7 @@ pub(super) struct Arrived {
 /// The acknowledgements of reports.
 pub(super) struct Acknowledged {
     pub(super) number: u64,
-    /// [`Arrived::len`] of the reports.
+    /// [`PendingReports::len`] of the reports.
     pub(super) events: usize,
     /// Complete messages.
     pub(super) acks: Vec<u8>,
@@ -42,9 +42,9 @@ pub(super) struct Acknowledged {
     pub(super) tasks: Vec<(TaskId, bool)>,
 }
 
-impl Arrived {
-    pub(super) fn new(number: u64) -> Arrived {
-        Arrived { number, is_late: false, reports: Reports::default(), tasks: Vec::new(), forms: Vec::new() }
+impl PendingReports {
+    pub(super) fn new(number: u64) -> PendingReports {
+        PendingReports { number, is_late: false, reports: Reports::default(), tasks: Vec::new(), forms: Vec::new() }
     }
 
     /// The number of reports.
@@ -75,7 +75,8 @@ impl Arrived {
         self.reports.unchecked(principal)
     }
 
-    /// Like [`Arrived::submit`], after a check of the queues. If a task is in another queue, all reports are refused.
+    /// Like [`PendingReports::submit`], after a check of the queues. If a task is in another queue, all reports are
+    /// refused.
     pub(super) async fn check_and_submit(mut self, grpc: Arc<Grpc>, principal: Arc<Principal>) -> Acknowledged {
         if let Err(problem) = grpc.reporting.check_queues(&principal, &self.unchecked(&principal)).await {
             self.reports = Reports::default();
@@ -87,7 +88,7 @@ impl Arrived {
     /// Submits the reports and writes their acknowledgements. The call itself queues the operations.
     pub(super) fn submit(self, grpc: Arc<Grpc>, tenant: Arc<str>) -> impl Future<Output = Acknowledged> + Send + use<> {
         let events = self.len();
-        let Arrived { number, reports, tasks, forms, .. } = self;
+        let PendingReports { number, reports, tasks, forms, .. } = self;
         let submitted = grpc.reporting.submit_all(reports);
         async move {
             let answers = match grpc.reporting.answer_all(&tenant, submitted).await {

@@ -37,7 +37,7 @@ use crate::status::{Kind, Status, text_of};
 use crate::worker::acks::Form;
 use crate::worker::assignments;
 use crate::worker::claims::{Claims, Served, TaskRequest, Worker};
-use crate::worker::reports::{Acknowledged, Arrived, heartbeat_of, nack_of, result_of, whole};
+use crate::worker::reports::{Acknowledged, PendingReports, heartbeat_of, nack_of, result_of, whole};
 
 /// Maximum length of a worker's id, in characters.
 const WORKER_ID_MAX: usize = 128;
@@ -89,7 +89,7 @@ struct Stream {
     last_reports: u64,
     /// Reports about tasks of which earlier reports are in work. They are submitted when those have ended, so that
     /// events about one task take effect in their order.
-    postponed: Option<Arrived>,
+    postponed: Option<PendingReports>,
     /// Messages to send.
     out: Vec<u8>,
     /// The cancellations of leased tasks, for a client that wants to know of them.
@@ -164,7 +164,7 @@ impl Stream {
             last_reports: 0,
             postponed: None,
             out: Vec::new(),
-            stopping: features.cancel.then(|| Box::pin(stopping(&grpc.shared.parts.feed)) as _),
+            stopping: features.cancel.then(|| Box::pin(stopping(&grpc.shared.state.feed)) as _),
             is_read: false,
             end,
             _permit: permit,
@@ -260,7 +260,7 @@ impl Stream {
     fn read(&mut self, context: &mut Context<'_>) -> Result<bool, Status> {
         let limits = &self.grpc.shared.settings.grpc;
         let (events_max, bytes_max) = (limits.events_in_work_max, limits.receive_bytes_max);
-        let mut reports = Arrived::new(self.last_reports + 1);
+        let mut reports = PendingReports::new(self.last_reports + 1);
         let mut has_read = false;
         let mut ended = Ok(());
         while !self.is_read && self.postponed.is_none() && self.events + reports.len() < events_max {
@@ -287,7 +287,7 @@ impl Stream {
         ended.map(|()| has_read)
     }
 
-    fn submit(&mut self, reports: Arrived) {
+    fn submit(&mut self, reports: PendingReports) {
         let (grpc, principal) = (self.grpc.clone(), &self.worker.principal);
         self.work.push(match reports.unchecked(principal).is_empty() {
             true => Box::pin(reports.submit(grpc, principal.tenant.clone())),
@@ -295,7 +295,7 @@ impl Stream {
         });
     }
 
-    fn on_message(&mut self, message: &[u8], reports: &mut Arrived) -> Result<(), Status> {
+    fn on_message(&mut self, message: &[u8], reports: &mut PendingReports) -> Result<(), Status> {
         let event = match WorkerEvent::read(message) {
             Ok(Some(event)) => event,
             Ok(None) => return self.send_error("unknown-event"),
@@ -358,28 +358,28 @@ impl Stream {
         Ok(())
     }
 
-    fn on_heartbeat(&mut self, heartbeat: &wire::Heartbeat<'_>, reports: &mut Arrived) {
+    fn on_heartbeat(&mut self, heartbeat: &wire::Heartbeat<'_>, reports: &mut PendingReports) {
         let sent = SentLease { id: heartbeat.task_id, token: heartbeat.lease_token, action: Action::Extend };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.heartbeat(caller, lease, heartbeat_of(heartbeat)));
         });
     }
 
-    fn on_nack(&mut self, nack: &wire::Nack<'_>, reports: &mut Arrived) {
+    fn on_nack(&mut self, nack: &wire::Nack<'_>, reports: &mut PendingReports) {
         let sent = SentLease { id: nack.task_id, token: nack.lease_token, action: Action::Nack };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.nack(caller, lease, nack_of(nack)));
         });
     }
 
-    fn on_abandon(&mut self, abandon: &wire::Abandon<'_>, reports: &mut Arrived) {
+    fn on_abandon(&mut self, abandon: &wire::Abandon<'_>, reports: &mut PendingReports) {
         let sent = SentLease { id: abandon.task_id, token: abandon.lease_token, action: Action::Release };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.abandon(caller, lease, abandon.delay_ms.map(Seconds::from_ms)));
         });
     }
 
-    fn on_result(&mut self, result: &wire::Result<'_>, reports: &mut Arrived) {
+    fn on_result(&mut self, result: &wire::Result<'_>, reports: &mut PendingReports) {
         let sent = SentLease { id: result.task_id, token: result.lease_token, action: Action::Complete };
         self.on_report(sent, reports, |checks, caller, lease, reports| {
             reports.push(lease.id, checks.result(caller, lease, result_of(result)));
@@ -390,8 +390,8 @@ impl Stream {
     fn on_report(
         &mut self,
         sent: SentLease<'_>,
-        reports: &mut Arrived,
-        add: impl FnOnce(&ReportChecks, Caller<'_>, Lease<'_>, &mut Arrived),
+        reports: &mut PendingReports,
+        add: impl FnOnce(&ReportChecks, Caller<'_>, Lease<'_>, &mut PendingReports),
     ) {
         let Worker { principal, name, .. } = &*self.worker;
         let Some(id) = sent.id.parse::<TaskId>().ok().filter(|id| self.grpc.shards.is_ours(id)) else {

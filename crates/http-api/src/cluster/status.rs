@@ -67,7 +67,7 @@ fn readiness(state: &HttpState, call: &Call, only: Option<&str>) -> ApiResult<Re
         verbose: call.query("verbose").is_some(),
         json: call.accepts_json(),
     };
-    let lifecycle = &state.parts.lifecycle;
+    let lifecycle = &state.shared.lifecycle;
     let checks = checks(&state.node().inspect(), lifecycle.is_draining() || lifecycle.is_leaving());
     let unknown = |unknown: NoSuchCheck| Problem::new(Code::InvalidField, unknown.to_string()).field("exclude");
     Ok(Reply::from(cluster::http::ready(checks, &request).map_err(unknown)?))
@@ -97,7 +97,7 @@ pub(super) async fn render_metrics(state: &HttpState, shards: &Shards, reader: O
     let grpc_streams = state.settings.grpc.streams_max - state.grpc_streams.available_permits();
     let streams = (state.streams.open_task_streams(), grpc_streams);
     let backup = state.metrics.last_backup.age();
-    let mut text = state.metrics.render(&queues, shards.node(), state.parts.waiting.count(), streams, backup);
+    let mut text = state.metrics.render(&queues, shards.node(), state.shared.waiting.count(), streams, backup);
     state.traffic.render(&mut text);
     render_resources(&mut text, shards.node(), &state.settings, state.connections.count());
     render_certificates(&mut text, &state.reload.certificates());

@@ -58,7 +58,7 @@ fn respond(state: &HttpState, call: &Call) -> ApiResult<Reply> {
         inspection: state.node().inspect(),
         raft: state.settings.raft,
         lease: state.settings.leader_lease,
-        draining: state.parts.lifecycle.is_draining(),
+        draining: state.shared.lifecycle.is_draining(),
     };
     let path = trimmed(call.head.uri.path());
     node.respond(path).ok_or_else(|| route_not_found(path))

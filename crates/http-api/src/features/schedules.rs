@@ -8,7 +8,7 @@ use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use service::checks::no_unknown_field;
-use service::create::Creating;
+use service::create::TaskCreator;
 use service::filter::unknown_parameter;
 use service::schedules::{ScheduleRef, Schedules, StoredSchedule, redact};
 
@@ -67,7 +67,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .may_take::<NoBody<'_>>()
         .returns::<Schedule>(200),
         Route::new(Method::POST, RUN, Action::Manage, |ctx, call, path| {
-            Box::pin(run(&ctx.service.schedules, &ctx.service.creating, &ctx.redirects, call, path))
+            Box::pin(run(&ctx.service.schedules, &ctx.service.creator, &ctx.redirects, call, path))
         })
         .named("runSchedule", "Create a task of a schedule now")
         .audited("schedule")
@@ -137,7 +137,7 @@ async fn set_paused(
 
 async fn run(
     schedules: &Schedules,
-    creating: &Creating,
+    creator: &TaskCreator,
     redirects: &Redirects,
     call: &Call,
     path: &str,
@@ -148,6 +148,6 @@ async fn run(
     redirects.check(call, [of.shard])?;
     let schedule = schedules.load(of).await?;
     let task = schedules.extra_run(&schedule, key.as_deref(), &trace_context(call));
-    let (position, result) = creating.create(call.caller(), &task).await?;
+    let (position, result) = creator.create(call.caller(), &task).await?;
     Ok(created(&task, position, &result, &call.warnings))
 }

@@ -13,7 +13,7 @@ use queue::op::Create;
 use queue::options::TaskMetadata;
 use service::checks::list;
 use service::create::{
-    CreateResult, Creating, Creations, NewTask, TraceContext, check_outside_batch as outside_batch, own_key,
+    CreateResult, Creations, NewTask, TaskCreator, TraceContext, check_outside_batch as outside_batch, own_key,
 };
 use service::error::MapField;
 use service::warnings::Warnings;
@@ -28,7 +28,7 @@ use crate::route::Route;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::POST, "/v1/codeq/tasks", Action::Create, |ctx, call, _| {
-            Box::pin(create(&ctx.service.creating, &ctx.redirects, call))
+            Box::pin(create(&ctx.service.creator, &ctx.redirects, call))
         })
         .named("createTask", "Create a task")
         .large_body()
@@ -36,7 +36,7 @@ pub(crate) fn routes() -> Vec<Route> {
         .takes::<CreateBody<'_>>()
         .returns::<Task<'_>>(202),
         Route::new(Method::POST, "/v1/codeq/tasks/batch", Action::Create, |ctx, call, _| {
-            Box::pin(create_several(&ctx.service.creating, &ctx.redirects, call))
+            Box::pin(create_several(&ctx.service.creator, &ctx.redirects, call))
         })
         .named("createTasks", "Create several tasks")
         .large_body()
@@ -46,16 +46,16 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn create(creating: &Creating, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
+async fn create(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
     let body: CreateBody<'_> = call.required_json()?;
     let key = header_key(call)?;
     call.warn_of_parameters();
     outside_batch(&body, &call.warnings)?;
     let task = NewTask { request_key: key.as_deref(), ..NewTask::of_body(&body, &call.warnings)? };
-    let create = creating.check(call.caller(), task, &trace_context(call))?;
-    creating.check_open()?;
-    redirects.check(call, [creating.shard_of(&create)])?;
-    let (position, result) = creating.create(call.caller(), &create).await?;
+    let create = creator.check(call.caller(), task, &trace_context(call))?;
+    creator.check_open()?;
+    redirects.check(call, [creator.shard_of(&create)])?;
+    let (position, result) = creator.create(call.caller(), &create).await?;
     Ok(created(&create, position, &result, &call.warnings))
 }
 
@@ -67,15 +67,15 @@ pub(crate) fn created(create: &Create<'_>, position: Position, result: &CreateRe
     if replayed { reply.replayed() } else { reply }
 }
 
-async fn create_several(creating: &Creating, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
+async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> ApiResult<Reply> {
     let (caller, warnings) = (call.caller(), &call.warnings);
     let body: CreateBatchBody<'_> = call.required_json()?;
     let key = header_key(call)?;
     call.warn_of_parameters();
     Misplaced::Callbacks.check(body.callbacks)?;
     body.unknown.iter().for_each(|name| warnings.unknown(name));
-    let tasks = list("tasks", body.tasks.as_deref(), creating.batch_size_max())?;
-    creating.check_open()?;
+    let tasks = list("tasks", body.tasks.as_deref(), creator.batch_size_max())?;
+    creator.check_open()?;
     // The header's key belongs to the whole request. Each task without a key of its own gets one that is derived from
     // it.
     let derived_key = |(index, task): (usize, &CreateBody<'_>)| {
@@ -92,23 +92,23 @@ async fn create_several(creating: &Creating, redirects: &Redirects, call: &Call)
             outside_batch(body, warnings)?;
             let task = NewTask::of_body(body, warnings)?;
             let payload = task.payload.or(Some(b"null"));
-            creating.check(caller, NewTask { payload, request_key: key.as_deref(), ..task }, &trace)
+            creator.check(caller, NewTask { payload, request_key: key.as_deref(), ..task }, &trace)
         });
         creates.push(checked.as_ref().ok().cloned());
         match checked {
-            Ok(create) => creations.push(creating.shard_of(&create), create),
+            Ok(create) => creations.push(creator.shard_of(&create), create),
             // As in codeQ, a token that is bound to another queue creates none of the tasks.
             Err(problem) if problem.code == Code::EventTypeNotAllowed => return Err(problem),
             Err(problem) => creations.refuse(problem.map_field(&format!("tasks[{index}]"))),
         }
     }
     redirects.check(call, creations.shards())?;
-    let submitted = creating.create_all(creations).await?;
+    let submitted = creator.create_all(creations).await?;
     let mut outcomes = Vec::with_capacity(creates.len());
     for (index, (applied, create)) in submitted.items.into_iter().zip(creates).enumerate() {
         let outcome = async {
             let (applied, create) = (applied?, create.expect("a task that was submitted has an operation"));
-            let (_, result) = creating.result_of(caller, applied, &create).await?;
+            let (_, result) = creator.result_of(caller, applied, &create).await?;
             warnings.of_item("tasks", index, || result.warn_of_policy(&create, warnings));
             Ok((create, result))
         };

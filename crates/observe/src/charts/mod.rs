@@ -1,7 +1,7 @@
 //! The charts of a node: the activity of each queue, each tenant and all tenants over the last 30 days.
 //!
 //! They are this node's own observation, not replicated state. The sampler of the live figures passes each second to
-//! the [`Archivist`], which has a thread of its own because it waits for the disk, and which also answers the requests.
+//! the [`ChartWriter`], which has a thread of its own because it waits for the disk, and which answers the requests.
 //!
 //! Reading order: `tier` (resolutions), `point`, `catalog` (which queues have a history), `archive`.
 
@@ -22,10 +22,10 @@ pub use archive::{Chart, Loss};
 pub use point::Point;
 pub use tier::Tier;
 
-/// Maximum number of seconds that wait for the archivist. Further ones become a gap.
+/// Maximum number of seconds that wait for the writer. Further ones become a gap.
 const SECONDS_WAITING_MAX: usize = 8;
 
-/// Maximum number of requests that wait for the archivist.
+/// Maximum number of requests that wait for the writer.
 const READS_WAITING_MAX: usize = 100;
 
 type Read = Box<dyn FnOnce(&mut Archive, u64) + Send>;
@@ -36,12 +36,12 @@ pub struct Charts {
 }
 
 impl Charts {
-    /// Returns the access to the charts, their input, and the archivist that must run to serve both.
-    pub fn new(data: Data, clock: Clock) -> (Charts, Recorder, Archivist) {
+    /// Returns the access to the charts, their input, and the writer that must run to serve both.
+    pub fn new(data: Data, clock: Clock) -> (Charts, Recorder, ChartWriter) {
         let (reads, requests) = mpsc::channel(READS_WAITING_MAX);
         let (sender, observations) = mpsc::channel(SECONDS_WAITING_MAX);
         let recorder = Recorder { clock: clock.clone(), sender, is_dropping: false };
-        (Charts { reads }, recorder, Archivist { data, clock, archive: None, observations, requests })
+        (Charts { reads }, recorder, ChartWriter { data, clock, archive: None, observations, requests })
     }
 
     /// Returns a chart.
@@ -77,7 +77,7 @@ impl Charts {
     }
 }
 
-/// Passes what a node has observed to the archivist.
+/// Passes what a node has observed to the writer.
 pub struct Recorder {
     clock: Clock,
     sender: mpsc::Sender<Observation>,
@@ -96,7 +96,7 @@ impl Recorder {
 
     /// Records the last period before a stop.
     pub(crate) async fn record_last(&self, period: Period) {
-        // The archivist has ended only if it has panicked, which is logged.
+        // The writer has ended only if it has panicked, which is logged.
         let _ = self.sender.send(self.observation(period, Vec::new())).await;
     }
 
@@ -107,16 +107,16 @@ impl Recorder {
 }
 
 /// Owns the charts and their file.
-pub struct Archivist {
+pub struct ChartWriter {
     data: Data,
     clock: Clock,
-    /// Opened by the archivist's thread, so that the start of the server does not wait for it.
+    /// Opened by the writer's thread, so that the start of the server does not wait for it.
     archive: Option<Archive>,
     observations: mpsc::Receiver<Observation>,
     requests: mpsc::Receiver<Read>,
 }
 
-impl Archivist {
+impl ChartWriter {
     /// Records and answers. Blocks its thread while it reads or writes the file.
     pub async fn serve(&mut self) {
         let archive = self.archive.get_or_insert_with(|| Archive::open(&self.data, self.clock.wall().0));

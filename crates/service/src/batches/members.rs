@@ -13,7 +13,7 @@ use queue::{Policy, Rejection};
 use serde_json::value::RawValue;
 
 use crate::caller::Caller;
-use crate::create::{Creating, NewTask, OwnValues, TraceContext};
+use crate::create::{NewTask, OwnValues, TaskCreator, TraceContext};
 use crate::error::{MapField, batch_too_large, invalid_body};
 use crate::options::{check_labels, read_labels};
 use crate::shards::Shards;
@@ -131,14 +131,14 @@ impl<'a> Member<'a> {
     /// Converts the task to its part of an operation.
     pub(super) fn check(
         &'a self,
-        creating: &Creating,
+        creator: &TaskCreator,
         caller: Caller<'a>,
         trace: &TraceContext,
     ) -> ApiResult<NewPart<'a>> {
-        self.convert(creating, caller, trace).map_err(|problem| problem.map_field(&self.field))
+        self.convert(creator, caller, trace).map_err(|problem| problem.map_field(&self.field))
     }
 
-    fn convert(&'a self, creating: &Creating, caller: Caller<'a>, trace: &TraceContext) -> ApiResult<NewPart<'a>> {
+    fn convert(&'a self, creator: &TaskCreator, caller: Caller<'a>, trace: &TraceContext) -> ApiResult<NewPart<'a>> {
         let name = self.part.name.as_deref().unwrap_or_default();
         self.check_relations(name)?;
         let of_task = if_failed(self.part.if_failed.as_deref(), IfFailed::Wait)?;
@@ -148,8 +148,8 @@ impl<'a> Member<'a> {
         };
         let depends_on = self.depends_on.iter().map(dependency).collect::<ApiResult<_>>()?;
         let after_all = (self.part.depends_on_all == Some(true)).then_some(of_task);
-        let task = creating.check(caller, NewTask::of_body(&self.task, caller.warnings)?, trace)?;
-        Ok(NewPart { name, depends_on, after_all, when: self.when, shard: creating.shard_of(&task), task })
+        let task = creator.check(caller, NewTask::of_body(&self.task, caller.warnings)?, trace)?;
+        Ok(NewPart { name, depends_on, after_all, when: self.when, shard: creator.shard_of(&task), task })
     }
 
     fn check_relations(&self, name: &str) -> ApiResult<()> {

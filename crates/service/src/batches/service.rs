@@ -18,11 +18,11 @@ use crate::batches::resources::batch_to_api;
 use crate::batches::stored::not_found;
 use crate::bulk::Bulk;
 use crate::caller::Caller;
-use crate::create::{Creating, TraceContext};
+use crate::create::{TaskCreator, TraceContext};
 use crate::ids;
-use crate::parts::Parts;
 use crate::room::Rooms;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 
 /// Creates, extends, cancels and reads batches.
 pub struct Batches {
@@ -30,7 +30,7 @@ pub struct Batches {
     pub(super) rooms: Arc<Rooms>,
     pub(super) batch_queues: Arc<BatchQueues>,
     settings: Arc<Settings>,
-    creating: Creating,
+    creator: TaskCreator,
     bulk: Bulk,
 }
 
@@ -59,14 +59,14 @@ pub(super) fn digest(json: &[u8]) -> [u8; 16] {
 }
 
 impl Batches {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Batches {
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Batches {
         Batches {
             shards: shards.clone(),
-            rooms: parts.rooms.clone(),
-            batch_queues: parts.batch_queues.clone(),
-            settings: parts.settings.clone(),
-            creating: Creating::new(parts, shards),
-            bulk: Bulk::new(parts, shards),
+            rooms: shared.rooms.clone(),
+            batch_queues: shared.batch_queues.clone(),
+            settings: shared.settings.clone(),
+            creator: TaskCreator::new(shared, shards),
+            bulk: Bulk::new(shared, shards),
         }
     }
 
@@ -110,7 +110,7 @@ impl Batches {
         members: &[Member<'_>],
         trace: &TraceContext,
     ) -> ApiResult<(Position, Batch)> {
-        let parts = members.iter().map(|member| member.check(&self.creating, caller, trace));
+        let parts = members.iter().map(|member| member.check(&self.creator, caller, trace));
         let parts = parts.collect::<ApiResult<Vec<_>>>()?;
         let admission = Admission { caller, members, parts: &parts, general: &self.settings.policy };
         self.shards.check_running()?;
@@ -126,7 +126,7 @@ impl Batches {
         }
         for part in &parts {
             if !part.task.webhook.is_empty() {
-                self.creating.webhooks().prepare(part.shard).await;
+                self.creator.webhooks().prepare(part.shard).await;
             }
         }
         let (position, batch) = change.add(AddTasks { tenant, tasks: parts, ..request }).await?;

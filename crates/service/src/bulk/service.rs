@@ -20,9 +20,9 @@ use crate::bulk::parts::{Whole, operation_to_api, read_all};
 use crate::bulk::request::{Bounds, Request};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::writing::{apply, refusal};
 use crate::{ids, operations};
 
@@ -70,11 +70,11 @@ pub struct OperationFilter {
 }
 
 impl Bulk {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Bulk {
-        let limits = &parts.settings.limits;
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Bulk {
+        let limits = &shared.settings.limits;
         let rate_max = limits.bulk_rate_max;
         let bounds = Bounds { names: limits.names, rate_max, default_rate_max: rate_max, delay_max: limits.delay_max };
-        Bulk { shards: shards.clone(), bounds, wake: parts.wake_bulk.clone() }
+        Bulk { shards: shards.clone(), bounds, wake: shared.wake_bulk.clone() }
     }
 
     /// Checks a request, given as JSON. `command` is the queue to purge.

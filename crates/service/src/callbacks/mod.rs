@@ -19,9 +19,9 @@ use crate::cursor::PageRequest;
 use crate::error::{LegacyErrorText, task_not_found};
 use crate::filter::{after, bad, before, unknown_parameter};
 use crate::multi_submit::MultiSubmit;
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::webhooks::Webhooks;
 use crate::wire::{self, has_ended};
 use crate::writing::refusal;
@@ -72,8 +72,12 @@ impl CallbackFilter {
 }
 
 impl Callbacks {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Callbacks {
-        Callbacks { shards: shards.clone(), webhooks: WebhookGate::new(parts, shards), current: parts.webhooks.clone() }
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Callbacks {
+        Callbacks {
+            shards: shards.clone(),
+            webhooks: WebhookGate::new(shared, shards),
+            current: shared.webhooks.clone(),
+        }
     }
 
     /// Returns the current secret of the caller's tenant. The shared secret stays hidden: it signs for all tenants.

@@ -20,9 +20,9 @@ use crate::claim::undelivered::with_payloads;
 use crate::error::unavailable;
 use crate::lifecycle::Lifecycle;
 use crate::operations;
-use crate::parts::Parts;
 use crate::room::Rooms;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::waiting::{WaitTarget, Waiting};
 use crate::warnings::Warnings;
 
@@ -77,16 +77,16 @@ type Plan<'a> = Vec<(ShardId, Claim<'a>)>;
 
 impl Claiming {
     /// Returns the service for a thread that uses `shards`.
-    pub fn new(parts: &Parts, shards: &Shards) -> Claiming {
+    pub fn new(shared: &SharedState, shards: &Shards) -> Claiming {
         Claiming {
             shards: shards.clone(),
-            limits: parts.settings.limits,
-            waiting: parts.waiting.clone(),
-            brake: parts.brake.clone(),
-            rooms: parts.rooms.clone(),
-            batch_queues: parts.batch_queues.clone(),
-            workers: parts.workers.clone(),
-            lifecycle: parts.lifecycle.clone(),
+            limits: shared.settings.limits,
+            waiting: shared.waiting.clone(),
+            brake: shared.brake.clone(),
+            rooms: shared.rooms.clone(),
+            batch_queues: shared.batch_queues.clone(),
+            workers: shared.workers.clone(),
+            lifecycle: shared.lifecycle.clone(),
         }
     }
 

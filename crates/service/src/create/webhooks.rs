@@ -9,8 +9,8 @@ use queue::webhooks::CallbackOp;
 
 use crate::multi_submit::MultiSubmit;
 use crate::operations;
-use crate::parts::Parts;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::warnings::Warnings;
 use crate::webhooks::Webhooks;
 
@@ -21,8 +21,8 @@ pub struct WebhookGate {
 }
 
 impl WebhookGate {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> WebhookGate {
-        WebhookGate { shards: shards.clone(), webhooks: parts.webhooks.clone() }
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> WebhookGate {
+        WebhookGate { shards: shards.clone(), webhooks: shared.webhooks.clone() }
     }
 
     /// Checks a webhook. An empty URL stands for none.

@@ -19,9 +19,9 @@ use crate::events::feed_stream::FeedStream;
 use crate::events::history::{self, TaskHistory};
 use crate::events::selection::{EventFilter, Selection};
 use crate::events::task_stream::{TaskStream, parse_event_id};
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::sight::check_task;
 
 /// Follows the events of tasks and queues.
@@ -33,8 +33,8 @@ pub struct Events {
 }
 
 impl Events {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Events {
-        Events { shards: shards.clone(), names: parts.settings.limits.names, feed: parts.feed.clone() }
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Events {
+        Events { shards: shards.clone(), names: shared.settings.limits.names, feed: shared.feed.clone() }
     }
 
     /// Parses the id of a task.

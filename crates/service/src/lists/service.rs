@@ -15,10 +15,10 @@ use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::filter::FilterBuilder;
 use crate::lists::checkpoints::{scan, search};
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::room::Rooms;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::wire;
 
 /// Maximum number of groups in a response.
@@ -77,8 +77,8 @@ impl FoundTasks {
 }
 
 impl Lists {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Lists {
-        Lists { shards: shards.clone(), names: parts.settings.limits.names, rooms: parts.rooms.clone() }
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Lists {
+        Lists { shards: shards.clone(), names: shared.settings.limits.names, rooms: shared.rooms.clone() }
     }
 
     /// Returns a filter that has no conditions yet.

@@ -25,8 +25,8 @@ use crate::overview::follow;
 use crate::overview::resume::ResumeId;
 use crate::overview::subscription::{StreamRequest, Subscription, Topic};
 use crate::overview::viewer::Viewer;
-use crate::parts::Parts;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::waiting::Waiting;
 
 /// Maximum number of updates that wait for a subscriber.
@@ -45,15 +45,15 @@ pub struct Overviews {
 
 impl Overviews {
     /// Returns the service for a thread that uses `shards`.
-    pub fn new(parts: &Parts, shards: &Shards) -> Overviews {
+    pub fn new(shared: &SharedState, shards: &Shards) -> Overviews {
         Overviews {
             shards: shards.clone(),
-            names: parts.settings.limits.names,
-            live: parts.live.clone(),
-            charts: parts.charts.clone(),
-            waiting: parts.waiting.clone(),
-            bulk: Bulk::new(parts, shards),
-            events: Events::new(parts, shards),
+            names: shared.settings.limits.names,
+            live: shared.live.clone(),
+            charts: shared.charts.clone(),
+            waiting: shared.waiting.clone(),
+            bulk: Bulk::new(shared, shards),
+            events: Events::new(shared, shards),
         }
     }
 

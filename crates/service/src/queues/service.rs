@@ -15,7 +15,6 @@ use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::error::after_effect;
 use crate::operations::{self, Pause, Proposal};
-use crate::parts::Parts;
 use crate::queries;
 use crate::queues::figures::{Include, LiveFigures};
 use crate::queues::policies::Policies;
@@ -25,6 +24,7 @@ use crate::queues::workers::WorkerList;
 use crate::queues::{depths, listing};
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::writing::apply;
 
 /// Maximum duration of a pause that has an end: 30 days.
@@ -55,16 +55,16 @@ pub struct QueueChange<'a> {
 }
 
 impl Queues {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Queues {
-        let names = parts.settings.limits.names;
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Queues {
+        let names = shared.settings.limits.names;
         Queues {
             shards: shards.clone(),
             names,
-            figures: LiveFigures { shards: shards.clone(), live: parts.live.clone(), waiting: parts.waiting.clone() },
-            policies: Policies { shards: shards.clone(), settings: parts.settings.clone() },
+            figures: LiveFigures { shards: shards.clone(), live: shared.live.clone(), waiting: shared.waiting.clone() },
+            policies: Policies { shards: shards.clone(), settings: shared.settings.clone() },
             tenants: Tenants { shards: shards.clone() },
             quotas: Quotas { shards: shards.clone() },
-            workers: WorkerList { shards: shards.clone(), names, own: parts.workers.clone() },
+            workers: WorkerList { shards: shards.clone(), names, own: shared.workers.clone() },
         }
     }
 

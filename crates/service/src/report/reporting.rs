@@ -13,12 +13,12 @@ use queue::{Rejection, TaskId, TaskView};
 use crate::error::{Ended, LegacyErrorText, rejected, unavailable};
 use crate::multi_submit::{MultiSubmit, Submitted};
 use crate::operations::{Proposal, StoredArtifact};
-use crate::parts::Parts;
 use crate::reading::after_write;
 use crate::report::check::ReportChecks;
 use crate::report::refusal::{earlier_refusal, log_refusal};
 use crate::report::request::{Lease, Report, Subject};
 use crate::shards::{Applied, Shards};
+use crate::shared_state::SharedState;
 use crate::sight;
 use crate::{artifacts, find, queries};
 
@@ -126,10 +126,10 @@ fn needs_check<T>(worker: &Principal, subject: &Subject<T>) -> bool {
 
 impl Reporting {
     /// Returns the service for a thread that uses `shards`.
-    pub fn new(parts: &Parts, shards: &Shards) -> Reporting {
+    pub fn new(shared: &SharedState, shards: &Shards) -> Reporting {
         let checks =
-            ReportChecks { shards: shards.clone(), settings: parts.settings.clone(), brake: parts.brake.clone() };
-        Reporting { checks, workers: parts.workers.clone() }
+            ReportChecks { shards: shards.clone(), settings: shared.settings.clone(), brake: shared.brake.clone() };
+        Reporting { checks, workers: shared.workers.clone() }
     }
 
     /// Returns the checks that turn the messages of a worker into reports.

@@ -14,16 +14,16 @@ use queue::op::{Create, ReadyAt};
 use queue::schedules::{ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, TaskSchedule, scheduled};
 
 use crate::caller::Caller;
-use crate::create::{Creating, NewTask, OwnValues, TraceContext};
+use crate::create::{NewTask, OwnValues, TaskCreator, TraceContext};
 use crate::cursor::PageRequest;
 use crate::error::MapField;
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
 use crate::room::Rooms;
 use crate::schedules::problem::invalid;
 use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::view::to_api;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::writing::{apply, refusal};
 use crate::{operations, queries};
 
@@ -31,7 +31,7 @@ use crate::{operations, queries};
 pub struct Schedules {
     shards: Shards,
     settings: Arc<Settings>,
-    creating: Creating,
+    creator: TaskCreator,
     rooms: Arc<Rooms>,
 }
 
@@ -58,12 +58,12 @@ pub struct StoredSchedule {
 type Found = (TaskSchedule, Option<Rejection>);
 
 impl Schedules {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Schedules {
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Schedules {
         Schedules {
             shards: shards.clone(),
-            settings: parts.settings.clone(),
-            creating: Creating::new(parts, shards),
-            rooms: parts.rooms.clone(),
+            settings: shared.settings.clone(),
+            creator: TaskCreator::new(shared, shards),
+            rooms: shared.rooms.clone(),
         }
     }
 
@@ -97,7 +97,7 @@ impl Schedules {
         fields: &'a ScheduleFields<'_>,
     ) -> ApiResult<NewSchedule<'a>> {
         let task = NewTask::of_body(&fields.task, caller.warnings)
-            .and_then(|task| self.creating.check(caller, task, &TraceContext::default()))
+            .and_then(|task| self.creator.check(caller, task, &TraceContext::default()))
             .map_err(|problem| problem.map_field("task"))?;
         let ScheduleFields { rule, since, missed, json, .. } = fields;
         // The operation itself does not show what its rule needs.
@@ -114,7 +114,7 @@ impl Schedules {
     ) -> ApiResult<(Position, StoredSchedule)> {
         self.shards.check_running()?;
         if !set.task.webhook.is_empty() {
-            self.creating.webhooks().prepare(of.shard).await;
+            self.creator.webhooks().prepare(of.shard).await;
         }
         self.check_policy(caller, of.shard, &set.task).await?;
         let (_, known) = self.find(of, Freshness::Linearizable).await?;
@@ -203,7 +203,7 @@ impl Schedules {
 
     /// Reads a schedule in order to run it now.
     pub async fn load(&self, of: ScheduleRef<'_>) -> ApiResult<TaskSchedule> {
-        self.creating.check_open()?;
+        self.creator.check_open()?;
         let (_, found) = self.find(of, Freshness::Linearizable).await?;
         Ok(found.ok_or_else(not_found)?.0)
     }

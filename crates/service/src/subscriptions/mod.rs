@@ -15,9 +15,9 @@ use queue::subscriptions::{HOME, Mode, Subscribe, Subscription, SubscriptionId, 
 
 use crate::caller::Caller;
 use crate::error::{MapField, invalid_body};
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::webhooks::Webhooks;
 use crate::writing::{apply, refusal};
 use crate::{ids, operations, queries, wire};
@@ -48,8 +48,8 @@ pub struct SubscriptionChange<'a> {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Subscriptions {
-        Subscriptions { shards: shards.clone(), names: parts.settings.limits.names, webhooks: parts.webhooks.clone() }
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Subscriptions {
+        Subscriptions { shards: shards.clone(), names: shared.settings.limits.names, webhooks: shared.webhooks.clone() }
     }
 
     /// Checks a new subscription.

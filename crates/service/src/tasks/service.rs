@@ -15,10 +15,10 @@ use crate::create::WebhookGate;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
 use crate::lifecycle::Lifecycle;
 use crate::lookup::Search;
-use crate::parts::Parts;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::room::Rooms;
 use crate::shards::Shards;
+use crate::shared_state::SharedState;
 use crate::waiting::{WaitTarget, Waiting};
 use crate::wire::has_ended;
 use crate::{find, queries, sight};
@@ -56,15 +56,15 @@ pub enum WaitFor {
 }
 
 impl Tasks {
-    pub(crate) fn new(parts: &Parts, shards: &Shards) -> Tasks {
+    pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Tasks {
         Tasks {
             shards: shards.clone(),
-            settings: parts.settings.clone(),
-            webhooks: WebhookGate::new(parts, shards),
-            rooms: parts.rooms.clone(),
-            batch_queues: parts.batch_queues.clone(),
-            waiting: parts.waiting.clone(),
-            lifecycle: parts.lifecycle.clone(),
+            settings: shared.settings.clone(),
+            webhooks: WebhookGate::new(shared, shards),
+            rooms: shared.rooms.clone(),
+            batch_queues: shared.batch_queues.clone(),
+            waiting: shared.waiting.clone(),
+            lifecycle: shared.lifecycle.clone(),
         }
     }
 

@@ -19,8 +19,8 @@ use crate::create::webhooks::WebhookGate;
 use crate::error::{LegacyErrorText, rejected};
 use crate::multi_submit::{MultiSubmit, Submitted};
 use crate::operations::{self, Creation};
-use crate::parts::Parts;
 use crate::shards::{Applied, Shards};
+use crate::shared_state::SharedState;
 use crate::warnings::Warnings;
 use crate::{dialect, find};
 
@@ -28,7 +28,7 @@ use crate::{dialect, find};
 const FIRST_TASK_WAIT: Millis = Millis(2_000);
 
 /// Creates tasks.
-pub struct Creating {
+pub struct TaskCreator {
     shards: Shards,
     limits: Limits,
     default_max_attempts: u32,
@@ -105,14 +105,14 @@ impl Creations {
     }
 }
 
-impl Creating {
+impl TaskCreator {
     /// Returns the service for a thread that uses `shards`.
-    pub fn new(parts: &Parts, shards: &Shards) -> Creating {
-        Creating {
+    pub fn new(shared: &SharedState, shards: &Shards) -> TaskCreator {
+        TaskCreator {
             shards: shards.clone(),
-            limits: parts.settings.limits,
-            default_max_attempts: parts.settings.policy.max_attempts,
-            webhooks: WebhookGate::new(parts, shards),
+            limits: shared.settings.limits,
+            default_max_attempts: shared.settings.policy.max_attempts,
+            webhooks: WebhookGate::new(shared, shards),
         }
     }
 
@@ -148,7 +148,7 @@ impl Creating {
         self.check_at(self.shards.now(), caller, task, trace)
     }
 
-    /// The same as [`Creating::check`], for many tasks that arrived at `now`.
+    /// The same as [`TaskCreator::check`], for many tasks that arrived at `now`.
     ///
     /// # Errors
     /// The task is invalid, or needs a later version than a member has.
@@ -185,7 +185,7 @@ impl Creating {
         self.result_of(caller, submitted.await?, create).await
     }
 
-    /// Submits tasks. The call itself queues the operations. Pass each outcome to [`Creating::settle`].
+    /// Submits tasks. The call itself queues the operations. Pass each outcome to [`TaskCreator::settle`].
     ///
     /// # Errors
     /// No task is known to have been created.
@@ -250,7 +250,7 @@ impl Creating {
         self.shards.submit(position.shard, &operations::create(repeated)).await.map(Some)
     }
 
-    /// The same as [`Creating::settle`], with the first task of a repeated idempotency key in its current state.
+    /// The same as [`TaskCreator::settle`], with the first task of a repeated idempotency key in its current state.
     ///
     /// # Errors
     /// The queue has refused the task, or the first task cannot be read.

@@ -17,8 +17,8 @@ use crate::shards::Shards;
 use crate::waiting::Waiting;
 use crate::webhooks::Webhooks;
 
-/// The parts from which each service takes those that it needs.
-pub struct Parts {
+/// The state from which each service takes what it needs.
+pub struct SharedState {
     /// The shards, without a lane.
     pub shards: Shards,
     /// The settings at the start.
