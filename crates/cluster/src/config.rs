@@ -11,7 +11,7 @@ use replica::forming::Plan;
 use replica::{Operations, Reply};
 
 use crate::clock::Clock;
-use crate::tokens::JoinSecret;
+use crate::membership::tokens::JoinSecret;
 
 /// Storage location of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use base::codec::Reader;
 use bytes::Bytes;
 use replica::transfer::Receipt;
 
-use crate::actions::{self, Actor};
+use crate::admin::action::{self, Actor};
+use crate::checkpoints::on_demand;
 use crate::events::codec as events;
-use crate::health::Report;
-use crate::peer::admission::AdmissionRequest;
-use crate::peer::checkpoint_requests;
+use crate::health::report::Report;
+use crate::membership::admission::AdmissionRequest;
 use crate::peer::requests;
 use crate::peer::wire::{FrameReader, Frames, Hello, Kind};
 
@@ -55,12 +55,12 @@ fn read_body(kind: Kind, body: &Bytes) {
         Kind::Ask => drop(AdmissionRequest::decode(body)),
         Kind::Request => {
             let Ok((_, _, body)) = requests::read(body) else { return };
-            drop(actions::read(&body));
+            drop(action::read(&body));
             drop(Actor::decode(&mut Reader::new(&body)));
-            drop(checkpoint_requests::read(&body));
+            drop(on_demand::read(&body));
         }
         Kind::Response => {
-            drop(actions::decode_outcome(body));
+            drop(action::decode_outcome(body));
             drop(events::decode(body));
         }
         _ => {}

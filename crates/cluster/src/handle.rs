@@ -1,5 +1,5 @@
-//! The interface of a node for the program that runs it: see also `calls`, `reading`, `operate`, `restoring`, `backup`
-//! and `bundle`.
+//! The interface of a node for the program that runs it. `requests`, `checkpoints`, `admin` and `backup` add the
+//! methods of their subjects.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,22 +11,22 @@ use replica::{Elections, Member, Members, NodeControl, ShardStatus};
 use storage::identity::Identity;
 use tokio::sync::watch;
 
-use crate::actions::{Actor, AdminAction};
-use crate::alarms::{Alarm, AlarmKind, ProgramAlarm};
-use crate::conditions::disk::{steps_back, who_lacks_room};
-use crate::conditions::memory::{Memory, check_memory};
+use crate::admin::action::{Actor, AdminAction};
 use crate::config::NodeConfig;
-use crate::counters::{Counters, DamageCounters};
+use crate::driver::inbox::Control;
+use crate::events::collect::collect;
 use crate::events::cursor::Cursor;
 use crate::events::{Draft, Event, Level, timeline};
-use crate::health::TURN_MAX;
+use crate::health::alarms::{Alarm, AlarmKind, ProgramAlarm};
+use crate::health::disk::{steps_back, who_lacks_room};
+use crate::health::exchange::announce;
+use crate::health::memory::{Memory, check_memory};
+use crate::health::report::TURN_MAX;
 use crate::http::view::{About, Inspection};
-use crate::inbox::Control;
-use crate::peer::collecting::collect;
-use crate::peer::hearing::Heard;
-use crate::peer::meeting::introduce;
-use crate::peer::reporting::announce;
-use crate::replies::{Lane, LaneId, Queue};
+use crate::membership::discovery::Heard;
+use crate::metrics::counters::{Counters, DamageCounters};
+use crate::peer::connection::introduce;
+use crate::requests::replies::{Lane, LaneId, Queue};
 use crate::state::State;
 use crate::status::{Cluster, NodeStatus, Stage};
 

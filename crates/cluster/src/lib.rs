@@ -11,110 +11,90 @@
 //! checkpoints (one), read single rows from them (one), scan them (two), scrub them (one) and run the peer connections
 //! (one). No call blocks an async runtime: clients await replies as futures.
 //!
-//! Reading order: `builder` and `simple` (entry points for an application), `handle` and `calls` (requests to a node),
-//! `state` (data shared between threads), `driver` (the main loop), then its parts: `inbox` (requests from other
-//! threads), `replies`, `log`, `checkpoints`, `rows` and `scans` (work of other threads). Clusters: [`forming`] and
-//! `founding` (forming a cluster), `peer` (connections), `routes` (current leaders), `conditions` (monitoring),
-//! `operate` and `perform` (administrative actions), [`http`] (status and health over HTTP), [`events`] (event log and
-//! election history). Data safety: `damage`, `scrub`, `incomplete`, [`backup`], `consistency`, `kept`, `restoring`,
-//! [`recovery`] and [`salvage`]. Diagnostics: [`bundle`].
+//! Begin with `simple` and `handle`, which an application uses, and with `state`, which the threads share. Each folder
+//! introduces its subject:
 //!
-//! Modules import each other in one direction: modules with plain values (`config`, `status`, `actions`, `health`) do
-//! not import `state`, `state` does not import the modules that work on it, and only `builder` imports `node`, which
-//! starts all parts.
+//! | folder | subject |
+//! |---|---|
+//! | `start` | settings, identity, start and stop of a node |
+//! | `requests` | client requests and their replies |
+//! | `driver` | the main loop and the log |
+//! | `checkpoints` | writing, reading and verifying checkpoints |
+//! | `peer` | connections to other nodes, and snapshots |
+//! | `membership` | founding, joining, and the members' versions |
+//! | `health` | monitoring, alarms and health reports |
+//! | `admin` | operators' actions, and the diagnostic [`bundle`] |
+//! | [`backup`] | backups, and restores into a running cluster |
+//! | `offline` | [`recovery`] and [`salvage`] without a running node |
+//! | [`events`], `metrics`, [`http`] | event log, counters, and status over HTTP |
+//!
+//! Modules import each other in one direction. `State` consists of the folders' parts, which do not import it. Code
+//! that needs several parts imports `State`, and `start` imports all subjects.
 
-mod actions;
-mod alarms;
+mod admin;
 pub mod backup;
-mod builder;
-pub mod bundle;
-mod calls;
 mod checkpoints;
 mod clock;
-mod conditions;
 mod config;
-mod consistency;
-mod counters;
-mod damage;
-mod disk_defaults;
 mod driver;
 mod errors;
 pub mod events;
-mod founding;
 #[doc(hidden)]
 pub mod fuzz;
-mod guard;
 mod handle;
 mod health;
-mod histogram;
 pub mod http;
-mod inbox;
-mod incomplete;
-mod kept;
-mod log;
-mod node;
-mod open;
-mod operate;
+mod membership;
+mod metrics;
+mod offline;
 mod peer;
-mod perform;
-mod readers;
-mod reading;
-pub mod recovery;
-mod replies;
-mod restoring;
-mod routes;
-mod rows;
-pub mod salvage;
-mod scans;
-mod scrub;
-mod services;
+mod requests;
 mod simple;
-mod staging;
+mod start;
 mod state;
 mod status;
-mod tokens;
-mod trial;
-mod versions;
 
-pub use actions::{Actor, AdminAction, Done, HOLD, Refused, Retired, Right, TRANSFER_MAX, Target};
-pub use alarms::{AlarmKind, ProgramAlarm, alarm_names};
+pub use admin::action::{Actor, AdminAction, Done, HOLD, Refused, Retired, Right, TRANSFER_MAX, Target};
+pub use admin::bundle;
+pub use admin::quorum_check::Numbers;
+pub use backup::restore::{NotRestored, Upload};
+pub use backup::scheduled::BackupDirectory;
 /// Messages between shards, for a [`StateMachine`] that sends them.
 pub use base::channel;
 pub use base::machine::{Admission, Effects, EntryInfo, NextDue, ShardInfo, StateMachine, UnknownOperation, WaitKey};
 /// Checkpoint rows: a [`StateMachine`] writes its state to them and restores it from them.
 pub use base::rows as checkpoint;
 pub use base::{Incarnation, Index, LeaseTime, Millis, Position, ScheduleTime, ShardId, Stamps, Term, codec};
-pub use builder::Builder;
+pub use checkpoints::readers::RowsUnavailable;
+/// The name of earlier releases.
+pub use checkpoints::scans::TimeLimit as Time;
+pub use checkpoints::scans::{Reader, Readers, TimeLimit};
 pub use clock::Clock;
 pub use config::{Data, Durability, Hooks, NodeConfig, PeerConfig, Room, StartOptions};
-pub use counters::{Counters, DamageCounters};
-pub use disk_defaults::DiskDefaults;
 pub use errors::{NodeError, StartError};
 pub use events::counts::ElectionCounts;
-pub use guard::Numbers;
 pub use handle::Handle;
-pub use health::{Measured, Missing, NOTES_BYTES_MAX, Report};
-pub use histogram::Histogram;
+pub use health::alarms::{AlarmKind, ProgramAlarm, alarm_names};
+pub use health::report::{Measured, Missing, NOTES_BYTES_MAX, Report};
 pub use http::view;
-pub use kept::BackupDirectory;
-pub use node::Node;
-pub use readers::RowsUnavailable;
+pub use membership::tokens::{Grant, JoinSecret, Meeting, TOKEN_TTL, TOKEN_TTL_MAX};
+pub use metrics::counters::{Counters, DamageCounters};
+pub use metrics::histogram::Histogram;
+pub use offline::{recovery, salvage};
 pub use replica::tokens::JoinToken;
 pub use replica::{
     Cause, Configuration, Election, Elections, Fault, Freshness, Member, MemberChange, Members, Operations, Progress,
     Reason, Reply, Role, ShardStatus, Status, Unavailable,
 };
 pub use replica::{forming, observations};
-pub use replies::{Lane, LaneId};
-pub use restoring::{NotRestored, Upload};
-/// The name of earlier releases.
-pub use scans::TimeLimit as Time;
-pub use scans::{Reader, Readers, TimeLimit};
+pub use requests::replies::{Lane, LaneId};
 pub use simple::{Simple, SimpleMachine};
+pub use start::builder::Builder;
+pub use start::disk_defaults::DiskDefaults;
+pub use start::node::Node;
 pub use status::{Cluster, NodeStatus, Stage};
 pub use storage::StorageError;
 pub use storage::checkpoint::{PAGE_CACHE_BYTES_MAX, RowReader, StoredRow, limit_page_caches};
 pub use storage::identity::{Identity, recorded as recorded_identity};
 pub use storage::socket::{self, LocalSocket};
 pub use tls::{Fingerprint, PeerPem, PeerTls};
-pub use tokens::{Grant, JoinSecret, Meeting, TOKEN_TTL, TOKEN_TTL_MAX};

@@ -7,9 +7,9 @@ use base::{Millis, ShardId};
 use storage::StorageError;
 use storage::checkpoint::{Checkpoint, Reclaimed};
 
+use crate::checkpoints::damage::Damage;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
-use crate::damage::Damage;
 
 /// Minimum time for which space must be unused before it is returned. It is at least two checkpoint intervals.
 const UNUSED_MIN: Millis = Millis(10_000);

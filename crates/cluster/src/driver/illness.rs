@@ -12,11 +12,11 @@ use replica::leadership::RECORDS;
 use replica::time::Agreement;
 use replica::triage::{Condition, DiskHealth};
 
-use crate::alarms::{Alarm, AlarmKind};
-use crate::damage::Finding;
+use crate::checkpoints::damage::Finding;
 use crate::driver::Driver;
 use crate::events::{Draft, Level};
-use crate::peer::reporting::announce;
+use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::exchange::announce;
 use crate::state::Observed;
 
 /// Largest difference between a schedule clock and the agreed time that raises no alarm.

@@ -8,7 +8,7 @@ use replica::recall::{Recall, Verdict};
 use replica::{Event, Node, Now, Unavailable};
 
 use crate::events::{Draft, Level};
-use crate::replies::ReplyTo;
+use crate::requests::replies::ReplyTo;
 use crate::state::State;
 
 /// Recalls that this node has received.

@@ -10,6 +10,7 @@
 //! it cannot accept are counted.
 
 pub(crate) mod codec;
+pub(crate) mod collect;
 pub(crate) mod counts;
 pub mod cursor;
 pub(crate) mod elections;

@@ -33,9 +33,10 @@ use replica::ShardStatus;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::alarms::AlarmKind;
+use crate::events::collect::ask_all;
 use crate::handle::Handle;
-use crate::health::{LAG_MAX, TURN_MAX, others_suffice};
+use crate::health::alarms::AlarmKind;
+use crate::health::report::{LAG_MAX, TURN_MAX, others_suffice};
 pub use crate::http::answers::HttpAnswer;
 pub use crate::http::elections::{
     ElectionView, ElectionsView, EventView, TimelineView, ToldView, VoteView, event_json,
@@ -43,7 +44,6 @@ pub use crate::http::elections::{
 pub use crate::http::follow::{Following, Form, KEEP_ALIVE, follow};
 pub use crate::http::history::look_back;
 use crate::http::view::{AlarmsView, Inspection, MemberStatus, ReportsView, StatusOfAllView};
-use crate::peer::collecting::ask_all;
 use crate::peer::requests::RequestKind;
 use crate::status::{Stage, Trouble};
 

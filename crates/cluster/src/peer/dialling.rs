@@ -17,12 +17,12 @@ use replica::{Event, Member, NodeControl, Reply, Unavailable};
 use tokio::sync::watch;
 use tokio::time::{interval, sleep};
 
-use crate::actions::Retired;
+use crate::admin::action::Retired;
 use crate::events::{Draft, Level};
+use crate::health::exchange::{report_to, report_to_all};
+use crate::peer::connection::{Connection, Failure, dial, refused, resolve};
 use crate::peer::handshake::{Guest, REMOVED, Refusal};
 use crate::peer::links::Link;
-use crate::peer::meeting::{Connection, Failure, dial, refused, resolve};
-use crate::peer::reporting::{report_to, report_to_all};
 use crate::peer::stream::Source;
 use crate::peer::wire::{FrameReader, Kind};
 use crate::state::State;

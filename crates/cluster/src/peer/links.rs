@@ -19,16 +19,16 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
-use crate::actions::{Action, Actor, Done, Refused, decode_outcome};
-use crate::health::{Diagnosis, Report, Urgent};
+use crate::admin::action::{Action, Actor, Done, Refused, decode_outcome};
+use crate::health::report::{Diagnosis, Report, Urgent};
+use crate::membership::versions::Version;
 use crate::peer::outgoing::{Outbox, SocketWriter};
 use crate::peer::requests::{RequestKind, Waiting};
 use crate::peer::since::ALWAYS;
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Receipts;
-use crate::replies::ReplyTo;
+use crate::requests::replies::ReplyTo;
 use crate::status::Contact;
-use crate::versions::Version;
 
 /// Forwarded requests that may wait for answers from one member; more are refused.
 const FORWARDED_MAX: usize = 100_000;

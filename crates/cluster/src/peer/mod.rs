@@ -5,33 +5,35 @@
 //! reconnects after a broken connection and resolves the name again. Clients that wait for an answer on a broken
 //! connection receive `Unavailable`, which says whether the outcome is unknown or nothing was sent.
 //!
-//! Reading order: `wire` (the bytes), `since` (which versions read them), `stream` (the socket, plain or TLS),
-//! `handshake` (which nodes may connect), `links`, `outgoing`, `requests` and `answers` (the queues); then the modules
-//! that work on the node's state: `meeting`, `dialling` and `serving` (the connections), `presence` (which members
-//! count as present), `reporting`, `snapshots` and `older`, and `forming`, `admission` and `recall` (how a node joins a
-//! cluster).
+//! Raft heartbeats go first, snapshots last. A new address of a member replaces the recorded one after the member has
+//! answered there ([`replica::whereabouts`]). If all members have moved, they find each other at the addresses in their
+//! settings. When all connections of a leader have closed, an election begins at once.
+//!
+//! A member that is behind the leader's log receives an image of the checkpoint, which the leader computes as it sends
+//! it. Both nodes verify every row. The receiver renames the file into place, and only then restarts its log after it.
+//! A crash leaves the old or the new state, complete.
+//!
+//! Reading order:
+//!
+//! - The protocol: `wire` (the bytes), `stream` (the socket, plain or TLS), `handshake` (which nodes may connect).
+//! - The queues: `links`, `outgoing`, `requests` and `answers`.
+//! - The connections: `connection`, `dialling`, `serving`, `request_handler`, and `presence` (which members count).
+//! - Snapshots: `snapshots`, `transfer` and `snapshot_referral`.
 
-pub(crate) mod admission;
 pub(crate) mod answers;
-pub(crate) mod backup_parts;
-pub(crate) mod checkpoint_requests;
-pub(crate) mod collecting;
+pub(crate) mod connection;
 mod dialling;
-pub(crate) mod forming;
 pub(crate) mod handshake;
-pub(crate) mod hearing;
 pub(crate) mod links;
-pub(crate) mod meeting;
-pub(crate) mod older;
 mod outgoing;
 mod presence;
-mod recall;
-pub(crate) mod reporting;
+pub(crate) mod request_handler;
 pub(crate) mod requests;
 mod serving;
 pub(crate) mod since;
+mod snapshot_referral;
 pub(crate) mod snapshots;
-mod stream;
+pub(crate) mod stream;
 pub(crate) mod transfer;
 pub(crate) mod wire;
 

@@ -13,7 +13,7 @@ use base::{Millis, Mono};
 use replica::Event;
 use replica::leadership::RECORDS;
 
-use crate::health::{Missing, is_late};
+use crate::health::report::{Missing, is_late};
 use crate::peer::links::Link;
 use crate::state::State;
 use crate::status::{Contact, Trouble};

@@ -16,18 +16,18 @@ use tokio::sync::oneshot;
 /// are refused.
 pub(crate) const REQUESTS_MAX: usize = 64;
 
-/// The kind of a request. If it needs a permission, its body begins with the [`crate::actions::Actor`], and the
+/// The kind of a request. If it needs a permission, its body begins with the [`crate::admin::action::Actor`], and the
 /// receiver checks the permission again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum RequestKind {
-    /// Perform an operator's action, see [`crate::actions::Action`].
+    /// Perform an operator's action, see [`crate::admin::action::Action`].
     Act = 1,
-    /// Return events, see [`super::collecting`].
+    /// Return events, see [`crate::events::collect`].
     Tell = 2,
-    /// Write checkpoints, see [`super::saves`].
+    /// Write checkpoints, see [`crate::checkpoints::on_demand`].
     Save = 3,
-    /// Stage a part of a backup, see [`super::stages`].
+    /// Stage a part of a backup, see [`crate::backup::transfer`].
     Stage = 4,
     /// Return diagnostics, see [`crate::bundle`].
     Describe = 5,

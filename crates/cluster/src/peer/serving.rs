@@ -21,22 +21,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use crate::events::{Draft, Events, Level};
-use crate::health::Report;
-use crate::peer::admission::{AdmissionRequest, admit};
+use crate::health::report::Report;
+use crate::membership::admission::{AdmissionRequest, admit};
+use crate::membership::discovery::Heard;
+use crate::membership::recall;
+use crate::membership::versions::parse;
 use crate::peer::answers::Answers;
+use crate::peer::connection::{Connection, Failure, HANDSHAKE_TIMEOUT, receive, refuse, refused};
 use crate::peer::dialling::SILENCE_MAX;
 use crate::peer::handshake::{Guest, NOT_LEADER, REMOVED, Refusal, judge};
-use crate::peer::hearing::Heard;
-use crate::peer::meeting::{Connection, Failure, HANDSHAKE_TIMEOUT, receive, refuse, refused};
-use crate::peer::recall;
 use crate::peer::requests::{self, REQUESTS_MAX, RequestKind};
 use crate::peer::since::{ALWAYS, refusal_for};
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Piece;
 use crate::peer::wire::{Frames, Hello, Kind};
-use crate::replies::ReplyTo;
+use crate::requests::replies::ReplyTo;
 use crate::state::State;
-use crate::versions::parse;
 
 /// Limits on connections in the handshake: in total, and from one IP address. Connections beyond the second limit are
 /// closed at once, so that one address cannot block the others.

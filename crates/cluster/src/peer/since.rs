@@ -9,10 +9,10 @@
 
 use replica::Unavailable;
 
-use crate::actions::Action;
+use crate::admin::action::Action;
+use crate::membership::versions::Version;
 use crate::peer::requests::RequestKind;
 use crate::peer::wire::Kind;
-use crate::versions::Version;
 
 /// What every release reads.
 pub(crate) const ALWAYS: Version = (0, 0);

@@ -15,12 +15,12 @@ use storage::checkpoint::Meta;
 use storage::space::Space;
 use tokio::time::timeout;
 
+use crate::backup::test_load::try_loading;
 use crate::events::{Draft, Level};
 use crate::peer::links::Link;
-use crate::peer::older::refer_if_older;
+use crate::peer::snapshot_referral::refer_if_older;
 use crate::peer::transfer::Piece;
 use crate::state::State;
-use crate::trial::try_loading;
 
 /// Bytes of a snapshot in one frame. Other frames wait while one is sent.
 const CHUNK_BYTES: usize = 64 << 10;

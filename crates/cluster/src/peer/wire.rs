@@ -33,7 +33,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use replica::forming::Greeting;
 
-use crate::versions::Version;
+use crate::membership::versions::Version;
 
 /// Version of this protocol. Nodes with different versions refuse each other, so a change that can wait for the
 /// receiver's upgrade belongs in `since` instead.

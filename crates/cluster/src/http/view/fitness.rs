@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use replica::observations::Findings;
 
-use crate::alarms::Alarm;
-use crate::health::{behind, is_late};
+use crate::health::alarms::Alarm;
+use crate::health::report::{behind, is_late};
 use crate::http::view::inspection::Inspection;
 
 impl Inspection {

@@ -4,8 +4,8 @@ use base::Millis;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::alarms::Alarm;
-use crate::health::is_late;
+use crate::health::alarms::Alarm;
+use crate::health::report::is_late;
 use crate::http::view::inspection::Inspection;
 use crate::http::view::quorum::QuorumView;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use base::{Millis, ScheduleTime, ShardId};
 use replica::{Election, Members, Progress, Role, ShardStatus};
 
-use crate::alarms::AlarmKind;
-use crate::health::{Measured, Report, is_late};
+use crate::health::alarms::AlarmKind;
+use crate::health::report::{Measured, Report, is_late};
 use crate::status::{Cluster, Contact, Stage, Trouble};
 
 /// Properties of a node that do not change while it runs.

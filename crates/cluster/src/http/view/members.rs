@@ -4,7 +4,7 @@ use base::Millis;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::health::{LAG_MAX, Report, is_late};
+use crate::health::report::{LAG_MAX, Report, is_late};
 use crate::http::view::inspection::{Inspection, host_of, role};
 use crate::http::view::quorum::QuorumView;
 use crate::peer::wire::PROTOCOL;

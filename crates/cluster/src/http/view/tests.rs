@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Millis, ShardId};
 use replica::{Members, Progress, Role, ShardStatus};
 
-use crate::health::{Measured, Missing, Report};
+use crate::health::report::{Measured, Missing, Report};
 use crate::http::view::health::IF_FOR_GOOD;
 use crate::http::view::inspection::{About, Inspection};
 use crate::status::{Cluster, Contact, Stage, Trouble};

@@ -1,0 +1,116 @@
+//! The thread that reads single rows of checkpoints for clients, because ended tasks are not kept in memory.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+
+use base::ShardId;
+use base::rows::TableId;
+use parking_lot::Mutex;
+use storage::StorageError;
+use storage::checkpoint::{RowReader, StoredRow};
+use tokio::sync::oneshot;
+
+use crate::checkpoints::readers::{Fail, READERS, RowsUnavailable, checkpoint_name, patiently};
+use crate::checkpoints::scans::Scans;
+
+/// A request for a row.
+struct RowRequest {
+    shard: ShardId,
+    /// Searched in this order; the first row found is the answer.
+    tables: Vec<TableId>,
+    key: i64,
+    reply: oneshot::Sender<Result<Option<(TableId, StoredRow)>, RowsUnavailable>>,
+}
+
+/// Requests that may wait; more are refused.
+const WANTED_MAX: usize = 10_000;
+
+/// The queue of requests for rows.
+#[derive(Clone)]
+pub(crate) struct Rows {
+    sender: SyncSender<RowRequest>,
+    /// New readers for replaced checkpoints.
+    replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>>,
+    /// The directory of the checkpoints; `None`: in memory.
+    folder: Option<PathBuf>,
+    fail: Fail,
+    pub(crate) scans: Scans,
+}
+
+impl Rows {
+    /// Starts the thread. It ends when all clones are dropped. `folder`: the directory of the checkpoints.
+    pub(crate) fn start(
+        readers: BTreeMap<ShardId, Box<dyn RowReader>>,
+        folder: Option<PathBuf>,
+        fail: Fail,
+        scans: Scans,
+    ) -> std::io::Result<Rows> {
+        let (sender, receiver) = sync_channel(WANTED_MAX);
+        let replaced = Arc::new(Mutex::new(Vec::new()));
+        let replacements = replaced.clone();
+        let failed = fail.clone();
+        let thread = std::thread::Builder::new().name("codeq-rows".into());
+        thread.spawn(move || run(readers, &receiver, &replacements, &*failed))?;
+        Ok(Rows { sender, replaced, folder, fail, scans })
+    }
+
+    /// Reads a shard's rows from its new checkpoint from now on.
+    pub(crate) fn replace(&self, shard: ShardId, [single, quick, slow]: [Box<dyn RowReader>; READERS]) {
+        self.replaced.lock().push((shard, single));
+        self.scans.replace(shard, quick, slow);
+    }
+
+    /// Reports a row that is missing, or that has a valid checksum but cannot be decoded.
+    pub(crate) fn damaged(&self, shard: ShardId, table: &str, key: i64) {
+        let file = checkpoint_name(self.folder.as_deref(), shard);
+        let what = format!("row {key} of table {table} cannot be decoded or is missing");
+        (self.fail)(StorageError::Damaged { file, offset: None, what });
+    }
+
+    pub(crate) async fn find(
+        &self,
+        shard: ShardId,
+        tables: &[TableId],
+        key: i64,
+    ) -> Result<Option<(TableId, StoredRow)>, RowsUnavailable> {
+        let (reply, answer) = oneshot::channel();
+        self.sender.try_send(RowRequest { shard, tables: tables.to_vec(), key, reply }).map_err(
+            |refused| match refused {
+                TrySendError::Full(_) => RowsUnavailable::Overloaded,
+                TrySendError::Disconnected(_) => RowsUnavailable::NotRunning,
+            },
+        )?;
+        answer.await.unwrap_or(Err(RowsUnavailable::NotRunning))
+    }
+}
+
+fn run(
+    mut readers: BTreeMap<ShardId, Box<dyn RowReader>>,
+    request: &Receiver<RowRequest>,
+    replaced: &Mutex<Vec<(ShardId, Box<dyn RowReader>)>>,
+    fail: &(dyn Fn(StorageError) + Send + Sync),
+) {
+    while let Ok(RowRequest { shard, tables, key, reply }) = request.recv() {
+        if reply.is_closed() {
+            continue;
+        }
+        readers.extend(replaced.lock().drain(..));
+        let reader = readers.get_mut(&shard).expect("every shard has a checkpoint");
+        let find = || -> Result<Option<(TableId, StoredRow)>, StorageError> {
+            for &table in &tables {
+                if let Some(row) = reader.find(table, key)? {
+                    return Ok(Some((table, row)));
+                }
+            }
+            Ok(None)
+        };
+        let found = patiently(find).map_err(|error| {
+            fail(error);
+            RowsUnavailable::Failed
+        });
+        // The caller may no longer wait.
+        let _ = reply.send(found);
+    }
+}

@@ -1,0 +1,167 @@
+//! The thread that writes checkpoints, loads snapshots, creates log files, drops old data and returns disk space: slow
+//! work that the loop must not wait for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
+use std::time::{Duration, Instant};
+
+use base::ShardId;
+use base::machine::StateMachine;
+use parking_lot::Mutex;
+use replica::node::JOBS_MAX;
+use replica::{Job, Jobs, NodeControl, transfer};
+use storage::StorageError;
+use storage::checkpoint::{Checkpoint, Snapshots};
+use tokio::sync::Semaphore;
+
+use crate::backup::staging;
+use crate::checkpoints::damage::Damage;
+use crate::checkpoints::readers::{patiently, readers};
+use crate::checkpoints::reclaiming::Reclaimer;
+use crate::driver::inbox::{Control, Inbox, Saved};
+
+/// The queue of jobs from the loop.
+pub(crate) struct Background {
+    sender: Sender<Job>,
+    /// Number of jobs in the queue.
+    waiting: Arc<AtomicUsize>,
+}
+
+impl Background {
+    /// Starts the thread. It ends when the value is dropped.
+    pub(crate) fn start<S: StateMachine>(
+        checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
+        inbox: Arc<Inbox<S>>,
+        damage: Arc<Damage>,
+        reclaimer: Reclaimer,
+    ) -> std::io::Result<(Background, std::thread::JoinHandle<()>)> {
+        let (sender, receiver) = channel();
+        let waiting = Arc::new(AtomicUsize::new(0));
+        let counted = waiting.clone();
+        let thread = std::thread::Builder::new().name("codeq-checkpoint".into()).spawn(move || {
+            if let Err(failure) = run(checkpoints, &receiver, &counted, &inbox, &damage, reclaimer) {
+                inbox.control(Control::Failed(failure));
+            }
+        })?;
+        Ok((Background { sender, waiting }, thread))
+    }
+
+    fn send(&self, job: Job) -> Result<(), Job> {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        self.sender.send(job).map_err(|SendError(job)| job)
+    }
+}
+
+impl Jobs for Background {
+    fn try_queue(&mut self, job: Job) -> Result<(), Job> {
+        if self.waiting.load(Ordering::SeqCst) < JOBS_MAX { self.send(job) } else { Err(job) }
+    }
+
+    fn queue(&mut self, job: Job) {
+        // The thread has ended: the job is dropped, and the reason is on its way to the loop.
+        let _ = self.send(job);
+    }
+}
+
+fn run<S: StateMachine>(
+    mut checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
+    jobs: &Receiver<Job>,
+    waiting: &AtomicUsize,
+    inbox: &Inbox<S>,
+    damage: &Damage,
+    mut reclaimer: Reclaimer,
+) -> Result<(), StorageError> {
+    let mut spent = Duration::ZERO;
+    loop {
+        let job = match jobs.recv_timeout(reclaimer.pause()) {
+            Ok(job) => job,
+            Err(RecvTimeoutError::Timeout) => {
+                reclaimer.on_idle(&mut checkpoints, damage)?;
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return Ok(()),
+        };
+        waiting.fetch_sub(1, Ordering::SeqCst);
+        let start = Instant::now();
+        match job {
+            Job::Write(shard, changes) => {
+                let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
+                patiently(|| checkpoint.write(&changes))?;
+                if let Some(found) = checkpoint.take_damage() {
+                    damage.note(&found);
+                }
+                spent += start.elapsed();
+                // The loop may be waiting for space in the queue.
+                inbox.wake();
+            }
+            Job::Commit(shard, meta) => {
+                let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
+                patiently(|| checkpoint.commit(&meta))?;
+                let took = std::mem::take(&mut spent) + start.elapsed();
+                inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
+                // Under load the thread may never be idle between two transactions.
+                reclaimer.step(shard, &mut **checkpoint, damage)?;
+            }
+            Job::Show(shard, meta) => {
+                let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
+                patiently(|| checkpoint.show(&meta))?;
+                let took = std::mem::take(&mut spent) + start.elapsed();
+                inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
+            }
+            Job::Install(info, mut staged) => {
+                // A snapshot that cannot be loaded stops the node with its own checkpoint.
+                let machine = Box::new(transfer::load(info, &mut staged)?);
+                let shard = info.shard;
+                let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
+                damage.keep_aside(shard);
+                checkpoint.install(*staged)?;
+                inbox.control(Control::Installed(shard, machine, readers(&**checkpoint)?));
+            }
+            Job::Restore(path, swap) => {
+                let checkpoint = checkpoints.get_mut(&swap.shard).expect("every shard has a checkpoint");
+                damage.keep_aside(swap.shard);
+                let (machine, members) = staging::install::<S>(&mut **checkpoint, &path, &swap)?;
+                let readers = readers(&**checkpoint)?;
+                inbox.control(Control::Restored(swap.shard, Box::new(machine), Box::new(members), readers));
+            }
+            Job::Drop(garbage) => drop(garbage),
+            Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job()?)),
+        }
+    }
+}
+
+/// Backups that a node makes at the same time. Each one reads all checkpoints several times.
+const BACKUPS_MAX: usize = 1;
+
+/// The source of copies of the checkpoints, for backups and for other members.
+pub(crate) struct Copies {
+    /// The shards' checkpoints, once they are open.
+    snapshots: Mutex<Arc<BTreeMap<ShardId, Arc<dyn Snapshots>>>>,
+    /// Limits the backups that run at the same time.
+    pub(crate) permits: Arc<Semaphore>,
+}
+
+impl Default for Copies {
+    fn default() -> Copies {
+        Copies { snapshots: Mutex::default(), permits: Arc::new(Semaphore::new(BACKUPS_MAX)) }
+    }
+}
+
+impl Copies {
+    /// Sets the checkpoints when the node begins to run.
+    pub(crate) fn begin(&self, snapshots: BTreeMap<ShardId, Arc<dyn Snapshots>>) {
+        *self.snapshots.lock() = Arc::new(snapshots);
+    }
+
+    /// The checkpoints of all shards; empty: they are not open yet.
+    pub(crate) fn snapshots(&self) -> Arc<BTreeMap<ShardId, Arc<dyn Snapshots>>> {
+        self.snapshots.lock().clone()
+    }
+
+    /// The checkpoint of a shard, once it is open.
+    pub(crate) fn snapshots_of(&self, shard: ShardId) -> Option<Arc<dyn Snapshots>> {
+        self.snapshots().get(&shard).cloned()
+    }
+}

@@ -1,0 +1,108 @@
+//! Monitoring: a node periodically checks itself and the other members, and reports problems as events, alarms and
+//! health reports. The status views use these results.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use base::Mono;
+use base::machine::StateMachine;
+use tokio::time::interval;
+
+use crate::health::alarms::AlarmKind;
+use crate::health::contacts::{BrokenLinks, OneWay, log_silent};
+use crate::health::disk::{Checks, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
+use crate::health::exchange::{report_changes, report_to_all};
+use crate::health::members::{ClusterSample, MemberMonitor, judge_as_leader};
+use crate::state::State;
+use crate::status::Stage;
+
+/// Interval between checks of the other members.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Interval between checks of the alarm conditions.
+const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks the members in an endless loop. Sends a health report at every interval, and immediately when a member
+/// becomes unreachable or reachable, falls behind or catches up.
+pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
+    let mut due = interval(state.peers.health_interval.to_std());
+    let mut look = interval(POLL_INTERVAL);
+    let mut silent = BTreeMap::new();
+    let mut one_way = OneWay::default();
+    let mut broken = BrokenLinks::default();
+    let mut status = state.status.subscribe();
+    let mut members = MemberMonitor::default();
+    loop {
+        let is_due = tokio::select! {
+            _ = due.tick() => true,
+            _ = look.tick() => false,
+            // The sender lives in `state`.
+            _ = status.changed() => {
+                report_changes(&state);
+                continue;
+            }
+        };
+        let now = state.clock.now().mono;
+        if is_due {
+            report_to_all(&state);
+        } else {
+            report_changes(&state);
+        }
+        let troubles = state.own_troubles(now);
+        broken.check(&state, now, &troubles);
+        let mut drafts = one_way.check(now, &troubles, |id| state.name(id));
+        if is_due {
+            log_silent(&state, now, &mut silent);
+        } else if state.status.borrow().stage == Stage::Running {
+            drafts.extend(members.check(&ClusterSample::of(&state)));
+        }
+        drafts.into_iter().for_each(|draft| state.events.emit(draft));
+    }
+}
+
+/// The thread that checks the alarm conditions. It ends when this value is dropped.
+pub(crate) struct Watch {
+    _stop: Sender<()>,
+}
+
+impl Watch {
+    /// Starts the thread.
+    ///
+    /// # Errors
+    /// The operating system cannot start a thread.
+    pub(crate) fn start<S: StateMachine>(
+        state: Arc<State<S>>,
+        directory: Option<&Path>,
+        limits: SpaceLimits,
+    ) -> std::io::Result<Watch> {
+        let (stop, stopped) = channel();
+        let directory = directory.map(Path::to_owned);
+        std::thread::Builder::new().name("codeq-alarms".into()).spawn(move || {
+            let mut learners = BTreeMap::new();
+            let mut reported = Vec::new();
+            let mut checks = Checks::default();
+            loop {
+                if let Some(directory) = &directory {
+                    check_disk(&state, directory, limits, &mut checks);
+                }
+                judge_as_leader(&state, &mut learners);
+                state.lacks_room.store(who_lacks_room(&state).is_some(), Ordering::Relaxed);
+                let raised: Vec<AlarmKind> = state.alarms.all(Mono(0)).into_iter().map(|(kind, ..)| kind).collect();
+                // Sends a changed set of alarms to the other members immediately.
+                if raised != reported {
+                    report_to_all(&state);
+                    reported = raised;
+                }
+                let waited = wait_for_check(&state, directory.as_deref(), limits, &stopped, ALARM_POLL_INTERVAL);
+                if waited != Err(RecvTimeoutError::Timeout) {
+                    return;
+                }
+            }
+        })?;
+        Ok(Watch { _stop: stop })
+    }
+}

@@ -1,0 +1,93 @@
+//! Opens a node's stored data: its log and the checkpoint of each shard.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use base::ShardId;
+use base::machine::{ShardInfo, StateMachine};
+use consensus::LostLog;
+use replica::forming::{ClusterId, Proposal};
+use replica::{RestoreShard, first_checkpoint, restore};
+use storage::aside::checkpoint_file;
+use storage::checkpoint::{Checkpoint, MemoryCheckpoint, RowReader, Snapshots, SqliteCheckpoint};
+use storage::disk::Disk;
+use storage::identity::Identity;
+use storage::wal::{Options, Wal};
+
+use crate::checkpoints::readers::{READERS, checkpoint_name, patiently, readers};
+use crate::errors::NodeError;
+
+/// Size of the first segment of a new log, in bytes. A node with little load needs no more.
+const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// The opened data of a node.
+pub(crate) struct Opened<S, D: Disk> {
+    pub(crate) wal: Wal<D>,
+    pub(crate) shards: BTreeMap<ShardId, RestoreShard<S>>,
+    pub(crate) checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
+    pub(crate) readers: [BTreeMap<ShardId, Box<dyn RowReader>>; READERS],
+    pub(crate) snapshots: BTreeMap<ShardId, Arc<dyn Snapshots>>,
+}
+
+/// Opens log and checkpoints, and restores every shard's state. The disks are the folder of the log and the data
+/// directory.
+pub(crate) fn open<S: StateMachine, D: Disk>(
+    [disk, directory]: [D; 2],
+    folder: Option<&Path>,
+    identity: &Identity,
+    founding: Option<&Proposal>,
+    segment_bytes: u64,
+    mut progress: impl FnMut(String),
+) -> Result<Opened<S, D>, NodeError> {
+    progress("reading the log".into());
+    let options = Options { first_segment_bytes: FIRST_SEGMENT_BYTES, segment_bytes };
+    let (wal, mut recovered) = Wal::open(disk, identity.log_extent(directory), options).map_err(NodeError::Storage)?;
+    if recovered.torn_bytes > 0 {
+        tracing::info!(
+            event = "storage.tail_cut",
+            bytes = recovered.torn_bytes,
+            "removed an incomplete write from the end of the log; it was never acknowledged"
+        );
+    }
+    let mut opened = Opened {
+        wal,
+        shards: BTreeMap::new(),
+        checkpoints: BTreeMap::new(),
+        readers: Default::default(),
+        snapshots: BTreeMap::new(),
+    };
+    for number in 0..identity.shards {
+        let shard = ShardId(number);
+        progress(format!("loading the checkpoint of shard {number}, {} in all", identity.shards));
+        let file = folder.map(|folder| checkpoint_file(folder, shard));
+        let name = checkpoint_name(folder, shard);
+        let mut checkpoint: Box<dyn Checkpoint> = match &file {
+            Some(file) => {
+                let opened = patiently(|| SqliteCheckpoint::open(file, S::schema()));
+                Box::new(opened.map_err(NodeError::Storage)?)
+            }
+            None => Box::new(MemoryCheckpoint::new(S::schema())),
+        };
+        let log = recovered.shards.remove(&shard).unwrap_or_default();
+        let info = ShardInfo { shard, incarnation: identity.cluster_incarnation };
+        let restored = restore(info, &mut *checkpoint, &name, log, |checkpoint| {
+            let meta = first_checkpoint(founding, ClusterId(identity.cluster));
+            patiently(|| checkpoint.commit(&meta)).map(|()| meta)
+        });
+        let readers = readers(&*checkpoint).map_err(NodeError::Storage)?;
+        for (all, reader) in opened.readers.iter_mut().zip(readers) {
+            all.insert(shard, reader);
+        }
+        opened.snapshots.insert(shard, checkpoint.snapshots());
+        opened.checkpoints.insert(shard, checkpoint);
+        opened.shards.insert(shard, restored.map_err(NodeError::Storage)?);
+    }
+    Ok(opened)
+}
+
+/// The error for a shard's log that lacks required entries.
+pub(crate) fn lost_log(folder: Option<&Path>, shard: ShardId, lost: LostLog) -> NodeError {
+    let file = folder.map_or_else(|| "the log in memory".into(), |folder| folder.join("wal").display().to_string());
+    NodeError::Storage(replica::lost_log(file, shard, lost))
+}
