@@ -76,7 +76,7 @@ impl<S: StateMachine> Handle<S> {
     /// names the lane.
     pub fn lane(&self) -> Lane<S> {
         let queue = Arc::new(Queue::new());
-        let mut lanes = self.state.lanes.lock();
+        let mut lanes = self.state.requests.lanes.lock();
         lanes.push(queue.clone());
         let id = LaneId(lanes.len() - 1);
         let state = self.state.clone();
@@ -85,33 +85,33 @@ impl<S: StateMachine> Handle<S> {
 
     /// What the node is doing.
     pub fn stage(&self) -> Stage {
-        self.state.status.borrow().stage.clone()
+        self.state.published.status.borrow().stage.clone()
     }
 
     /// The node's current status.
     pub fn status(&self) -> NodeStatus {
-        self.state.status.borrow().clone()
+        self.state.published.status.borrow().clone()
     }
 
     /// Whether this node can serve requests for this shard: it is the leader and accepts writes, or it can reach the
     /// leader.
     pub fn serves(&self, shard: &ShardStatus) -> bool {
         let leader = shard.consensus.leader;
-        if leader == self.state.me { shard.ready } else { self.state.is_up()(leader) }
+        if leader == self.state.me { shard.ready } else { self.state.peers.is_up()(leader) }
     }
 
     /// Whether this node has caught up in every shard and can serve its requests.
     pub fn is_ready(&self) -> bool {
-        let status = self.state.status.borrow();
+        let status = self.state.published.status.borrow();
         let running = status.stage == Stage::Running && !status.shards.is_empty();
-        let has_caught_up = self.state.shards_behind.lock().is_empty();
+        let has_caught_up = self.state.published.shards_behind.lock().is_empty();
         let works = self.state.clock.monotonic() - status.at <= TURN_MAX && !self.state.is_hung(self.state.me);
         running && works && has_caught_up && status.shards.iter().all(|shard| self.serves(shard))
     }
 
     /// Raises an alarm of this node, or clears it.
     pub fn set_alarm(&self, kind: AlarmKind, text: Option<String>) {
-        self.state.alarms.set(kind, text, self.state.clock.now().mono, &self.state.events);
+        self.state.health.alarms.set(kind, text, self.state.clock.now().mono, &self.state.events);
     }
 
     /// Raises an alarm about the program that runs this node, or clears it.
@@ -133,13 +133,13 @@ impl<S: StateMachine> Handle<S> {
     /// How far the schedule clock is ahead of [`Handle::time`] in milliseconds: the largest difference among the shards
     /// that this node leads.
     pub fn schedule_ahead(&self) -> Option<i64> {
-        self.state.observed.lock().schedule_ahead
+        self.state.health.observed.lock().schedule_ahead
     }
 
     /// The name of a member that is short of disk space, so that new tasks must be refused; `None`: no such member.
     pub fn lacks_room(&self) -> Option<String> {
         // Called for every new task.
-        if !self.state.lacks_room.load(Ordering::Relaxed) {
+        if !self.state.health.lacks_room.load(Ordering::Relaxed) {
             return None;
         }
         who_lacks_room(&self.state).map(|id| self.name_or_own(id))
@@ -147,7 +147,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// The free space and the size of the disk at the last check, in bytes. `None`: the node has no data directory.
     pub fn disk_space(&self) -> Option<(u64, u64)> {
-        let space = *self.state.space.lock();
+        let space = *self.state.health.space.lock();
         (space.total > 0).then_some((space.free, space.total))
     }
 
@@ -159,7 +159,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// The budget of the last call of [`Handle::set_memory`], in bytes.
     pub fn memory_budget(&self) -> Option<u64> {
-        Some(self.state.memory_budget.load(Ordering::Relaxed)).filter(|budget| *budget > 0)
+        Some(self.state.health.memory_budget.load(Ordering::Relaxed)).filter(|budget| *budget > 0)
     }
 
     /// The name of a member with the alarm `memory-critical`, so that operations which add state must be refused;
@@ -181,32 +181,34 @@ impl<S: StateMachine> Handle<S> {
     /// A member that runs an older version than `version` (major and minor), or that has not reported its version yet,
     /// as the beginning of a sentence; `None`: no such member is known.
     pub fn behind(&self, version: (u32, u32)) -> Option<String> {
-        self.state.versions.behind(version)
+        self.state.membership.versions.behind(version)
     }
 
     /// Like [`Handle::behind`], but only for a member that has reported an older version, never for one whose version
     /// is not known yet.
     pub fn older(&self, version: (u32, u32)) -> Option<String> {
-        self.state.versions.older(version)
+        self.state.membership.versions.older(version)
     }
 
     /// A consistent view of this node and of what it knows about the others.
     pub fn inspect(&self) -> Inspection {
-        let NodeStatus { stage, shards, progress, leader_since, at, .. } = self.state.status.borrow().clone();
+        let NodeStatus { stage, shards, progress, leader_since, at, .. } = self.state.published.status.borrow().clone();
         let now = self.state.clock.now().mono;
-        let own = self.state.greeting().me;
-        let contested = self.state.shards_contested.lock().clone();
+        let own = self.state.membership.greeting().me;
+        let contested = self.state.published.shards_contested.lock().clone();
         let uncontested = shards.iter().filter(|shard| !contested.contains(&shard.shard));
         let confirmed = uncontested.filter_map(|shard| Some((shard.shard, now - shard.confirmed?))).collect();
         let mut members = self.members();
         // Before the reports, so that a report which arrives in between is not missed.
-        let links = self.state.links.all();
+        let links = self.state.peers.links.all();
         members.observed.unreported =
             links.iter().filter(|link| link.version().is_none()).map(|link| link.id).collect();
-        members.observed.shards_behind.clone_from(&self.state.shards_behind.lock());
-        members.observed.followers_behind.clone_from(&self.state.followers_behind.lock());
+        members.observed.shards_behind.clone_from(&self.state.published.shards_behind.lock());
+        members.observed.followers_behind.clone_from(&self.state.published.followers_behind.lock());
         members.observed.is_bloated = self.state.is_bloated();
-        for (id, diagnosis) in self.state.diagnoses().into_iter().chain([(self.state.me, self.state.diagnosis())]) {
+        for (id, diagnosis) in
+            self.state.health.diagnoses().into_iter().chain([(self.state.me, self.state.diagnosis())])
+        {
             let alarms = diagnosis.alarms.into_iter().map(|(alarm, text, age)| (alarm.name(), text, age));
             members.observed.alarms.insert(id, alarms.collect());
             members.observed.findings.insert(id, diagnosis.findings);
@@ -222,18 +224,18 @@ impl<S: StateMachine> Handle<S> {
             progress,
             members,
             reports: self.state.reports(),
-            report_interval: self.state.peers.health_interval,
-            zone: self.state.peers.zone.clone(),
-            alarms: self.state.alarms.all(now),
-            free_bytes: Some(self.state.space.lock().free).filter(|free| *free > 0),
-            measured: *self.state.measured.lock(),
+            report_interval: self.state.peers.config.health_interval,
+            zone: self.state.peers.config.zone.clone(),
+            alarms: self.state.health.alarms.all(now),
+            free_bytes: Some(self.state.health.space.lock().free).filter(|free| *free > 0),
+            measured: *self.state.health.measured.lock(),
             log_bytes: self.state.counters.log_size.load(Ordering::Relaxed),
-            skews: self.state.skews(),
+            skews: self.state.health.skews(),
             contacts: self.state.contacts(),
             troubles: self.state.troubles(),
             confirmed,
             uptime: now - Mono(0),
-            contact_max: self.state.contact_max,
+            contact_max: self.state.peers.contact_max,
             last_turn: now - at,
             last_election: self.elections(ShardId(0)).iter().next_back().cloned(),
             leader_since: leader_since.into_iter().map(|(shard, since)| (shard, now - since)).collect(),
@@ -244,20 +246,20 @@ impl<S: StateMachine> Handle<S> {
 
     /// Time since the last turn of a running node's loop.
     pub fn last_turn(&self) -> Millis {
-        let at = self.state.status.borrow().at;
+        let at = self.state.published.status.borrow().at;
         self.state.clock.now().mono - at
     }
 
     /// Waits until the node's status changes: at most one unit of consensus time, 50 ms.
     pub async fn changed(&self) {
         // The sender lives in `self`.
-        let _ = self.state.status.subscribe().changed().await;
+        let _ = self.state.published.status.subscribe().changed().await;
     }
 
     /// Waits until this node [is ready](Handle::is_ready), or stops.
     pub async fn ready(&self) {
-        let mut status = self.state.status.subscribe();
-        let mut changes = self.state.routes.changes();
+        let mut status = self.state.published.status.subscribe();
+        let mut changes = self.state.requests.routes.changes();
         while !self.is_ready() && self.stage() != Stage::Stopped {
             // The senders live in `self`.
             tokio::select! {
@@ -272,7 +274,7 @@ impl<S: StateMachine> Handle<S> {
     /// requests can be served, after at most 3 s. A node with a cluster or without a peer address connects to no node.
     pub async fn meet(&self, addresses: &[String]) -> Vec<Result<String, String>> {
         // An error means that this node belongs to a cluster already.
-        let _ = self.state.heard.send(Heard::Addresses(addresses.to_vec()));
+        let _ = self.state.membership.discovery.send(Heard::Addresses(addresses.to_vec()));
         let answers = introduce(&self.state, addresses).await;
         if answers.iter().any(Result::is_ok) {
             // The cluster may need more founders than these.
@@ -304,7 +306,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// The counters of the search for damaged data.
     pub fn damage_counters(&self) -> &DamageCounters {
-        &self.state.damage_counters
+        &self.state.checkpoints.damage_counters
     }
 
     /// Requests that wait for the loop.
@@ -358,7 +360,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// The recorded elections of a group, as of the last entry applied here, oldest first.
     pub fn elections(&self, shard: ShardId) -> Elections {
-        let all = self.state.elections.lock();
+        let all = self.state.published.elections.lock();
         all.get(&shard).cloned().unwrap_or_default()
     }
 
@@ -369,29 +371,29 @@ impl<S: StateMachine> Handle<S> {
 
     /// The cluster that the node belongs to; `None`: it belongs to none yet.
     pub fn cluster(&self) -> Option<Cluster> {
-        self.state.cluster()
+        self.state.membership.cluster()
     }
 
     /// The record of a member, as this node knows it.
     pub fn member(&self, id: u64) -> Option<Member> {
-        self.state.member(id)
+        self.state.membership.member(id)
     }
 
     /// The members as this node knows them; empty for a node without a peer address.
     pub fn members(&self) -> Members {
-        self.state.members()
+        self.state.membership.members()
     }
 
     /// The id of the leader that executed the operation at this position. `None`: a later term has begun here.
     pub fn executor(&self, position: Position) -> Option<u64> {
-        let status = self.state.status.borrow();
+        let status = self.state.published.status.borrow();
         let shard = status.shards.iter().find(|shard| shard.shard == position.shard)?.consensus;
         Some(shard.leader).filter(|leader| *leader != 0 && shard.term == position.term)
     }
 
     /// The id of a shard's leader, as this node knows it; 0: unknown.
     pub fn leader(&self, shard: ShardId) -> u64 {
-        self.state.routes.leader(shard)
+        self.state.requests.routes.leader(shard)
     }
 
     /// How old this node's knowledge of a shard may be. On the leader: the time since it asked a quorum that has
@@ -402,13 +404,13 @@ impl<S: StateMachine> Handle<S> {
             return Some(Millis(0));
         }
         let now = self.state.clock.now().mono;
-        let leader = self.state.routes.leader(shard);
+        let leader = self.state.requests.routes.leader(shard);
         if leader != self.state.me {
             // A member with a full disk stays in contact with the leader but does not receive its entries.
-            let steps_back = self.state.alarms.is_raised(AlarmKind::SpaceCritical) && steps_back(&self.state);
-            return if steps_back { None } else { self.state.links.get(leader)?.contact(now).heard };
+            let steps_back = self.state.health.alarms.is_raised(AlarmKind::SpaceCritical) && steps_back(&self.state);
+            return if steps_back { None } else { self.state.peers.links.get(leader)?.contact(now).heard };
         }
-        let status = self.state.status.borrow();
+        let status = self.state.published.status.borrow();
         let shard = status.shards.iter().find(|known| known.shard == shard)?;
         if shard.alone { Some(Millis(0)) } else { Some(now - shard.confirmed?) }
     }

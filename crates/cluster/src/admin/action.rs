@@ -29,9 +29,6 @@ pub const TRANSFER_MAX: Millis = Millis(5_000);
 /// Default time after a step-down during which the node does not become leader.
 pub const HOLD: Millis = Millis(60_000);
 
-/// Maximum number of concurrent administrative actions on a node. The node rejects further ones.
-pub(crate) const ACTIONS_MAX: usize = 16;
-
 /// Why a node is permanently no longer a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retired {

@@ -61,14 +61,14 @@ impl<S: StateMachine> Handle<S> {
         describe: impl Fn() -> Pin<Box<dyn Future<Output = Parts> + Send>> + Send + Sync + 'static,
     ) {
         // An error means that a function is set already.
-        let _ = self.state.describing.set(Box::new(describe));
+        let _ = self.state.admin.diagnostics.set(Box::new(describe));
     }
 
     /// Sets the function that returns this node's page `/cluster/status` for other members. An empty page means no
     /// answer. Only the first call has an effect.
     pub fn show_status_with(&self, page: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
         // An error means that a function is set already.
-        let _ = self.state.status_page.set(Box::new(page));
+        let _ = self.state.admin.status_page.set(Box::new(page));
     }
 
     /// Sets the function that returns what the application tells the other members in each health report, at most
@@ -76,14 +76,14 @@ impl<S: StateMachine> Handle<S> {
     /// [`Inspection::reports`](crate::view::Inspection::reports). Only the first call has an effect.
     pub fn report_with(&self, notes: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
         // An error means that a function is set already.
-        let _ = self.state.notes.set(Box::new(notes));
+        let _ = self.state.health.notes.set(Box::new(notes));
     }
 
     /// Sets the function that receives the notes of each health report of another member. It must return quickly. Only
     /// the first call has an effect.
     pub fn on_notes(&self, receive: impl Fn(&[u8]) + Send + Sync + 'static) {
         // An error means that a function is set already.
-        let _ = self.state.on_notes.set(Box::new(receive));
+        let _ = self.state.health.on_notes.set(Box::new(receive));
     }
 
     /// Sends a health report with the current notes to every connected member, before the next one is due.
@@ -134,7 +134,7 @@ impl<S: StateMachine> Handle<S> {
 
 /// Encodes this node's diagnostics.
 pub(crate) async fn describe<S: StateMachine>(state: &State<S>) -> Vec<u8> {
-    let mut parts = match state.describing.get() {
+    let mut parts = match state.admin.diagnostics.get() {
         Some(describe) => describe().await,
         None => Parts::new(),
     };

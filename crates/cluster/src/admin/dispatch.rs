@@ -45,7 +45,7 @@ impl<S: StateMachine> Handle<S> {
             // The connection to a removed member may end before the answer arrives; `retired` then confirms the
             // removal.
             Err(Refused::Unknown) if is_me => match timeout(NEWS_MAX, self.retired()).await {
-                Ok(_) => Ok(Done { leader: self.state.name(self.leader(RECORDS)), ..Done::default() }),
+                Ok(_) => Ok(Done { leader: self.state.membership.name(self.leader(RECORDS)), ..Done::default() }),
                 Err(_) => Err(Refused::Unknown),
             },
             outcome => outcome,
@@ -75,18 +75,18 @@ impl<S: StateMachine> Handle<S> {
     /// # Errors
     /// This node was not removed; it is still a member.
     pub async fn leave(&self, force: bool) -> Result<Done, Refused> {
-        self.state.leaving.store(true, Ordering::Relaxed);
+        self.state.membership.leaving.store(true, Ordering::Relaxed);
         let outcome = self.remove(&Incarnation(self.id()).to_string(), force).await;
         match outcome {
-            Ok(_) => self.state.retire(Retired::Left),
-            Err(_) => self.state.leaving.store(false, Ordering::Relaxed),
+            Ok(_) => self.state.membership.retire(Retired::Left),
+            Err(_) => self.state.membership.leaving.store(false, Ordering::Relaxed),
         }
         outcome
     }
 
     /// Waits until this node is no longer a member. It must then be stopped.
     pub async fn retired(&self) -> Retired {
-        let mut retired = self.state.retired.subscribe();
+        let mut retired = self.state.membership.retired.subscribe();
         // The sender lives in `self`.
         let retired = retired.wait_for(Option::is_some).await.expect("the sender is there");
         retired.expect("it was waited for")
@@ -179,7 +179,7 @@ impl<S: StateMachine> Handle<S> {
         let mut leader_wait = LeaderWait::new(self);
         loop {
             let leader = self.leader(action.group());
-            let outcome = match self.state.links.get(leader) {
+            let outcome = match self.state.peers.links.get(leader) {
                 _ if leader == self.id() => perform(&self.state, &self.actor, &action).await,
                 Some(link) => link.act(&self.actor, &action).await,
                 None => Err(Refused::NoLeader),
@@ -196,7 +196,7 @@ impl<S: StateMachine> Handle<S> {
     /// The token was not created.
     pub async fn create_token(&self, grant: Grant) -> Result<(JoinSecret, JoinToken, Done), Refused> {
         self.in_cluster()?;
-        let authority = self.state.peers.tls.as_ref().and_then(|tls| tls.fingerprints().first().copied());
+        let authority = self.state.peers.config.tls.as_ref().and_then(|tls| tls.fingerprints().first().copied());
         let secret = JoinSecret::new(authority);
         let at = self.state.time();
         let token = JoinToken {
@@ -221,7 +221,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// The join tokens that this node knows, and the current time, for their expiry.
     pub fn tokens(&self) -> (Vec<JoinToken>, ScheduleTime) {
-        (self.state.members().tokens().iter().cloned().collect(), self.state.time())
+        (self.state.membership.members().tokens().iter().cloned().collect(), self.state.time())
     }
 
     /// The settings with which a new node joins this cluster.
@@ -230,15 +230,15 @@ impl<S: StateMachine> Handle<S> {
     /// This node has no peer address.
     pub fn meeting(&self) -> Result<Meeting, Refused> {
         self.in_cluster()?;
-        let greeting = self.state.greeting();
+        let greeting = self.state.membership.greeting();
         let mut addresses: Vec<String> = self.members().iter().map(|member| member.peer.clone()).collect();
         addresses.retain(|address| !address.is_empty());
         Ok(Meeting {
             addresses,
             label: greeting.label,
             shards: greeting.shards,
-            encrypted: self.state.peers.tls.is_some(),
-            has_secret: self.state.peers.secret.is_some(),
+            encrypted: self.state.peers.config.tls.is_some(),
+            has_secret: self.state.peers.config.secret.is_some(),
         })
     }
 }

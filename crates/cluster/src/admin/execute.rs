@@ -52,12 +52,12 @@ pub(crate) async fn perform<S: StateMachine>(
     action: &Action,
 ) -> Result<Done, Refused> {
     actor.check(action.needs())?;
-    let _place = state.actions.try_acquire().map_err(|_| Refused::Busy)?;
+    let _place = state.admin.action_permits.try_acquire().map_err(|_| Refused::Busy)?;
     if *action == Action::Settle {
         state.inbox.control(NodeControl::Settle);
         return Ok(Done::default());
     }
-    if state.routes.leader(action.group()) != state.me {
+    if state.requests.routes.leader(action.group()) != state.me {
         return Err(Refused::NoLeader);
     }
     if let Action::StillRestoring(id) = action {
@@ -97,7 +97,7 @@ pub(crate) async fn perform<S: StateMachine>(
 }
 
 async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool) -> Result<Done, Refused> {
-    let members = state.members();
+    let members = state.membership.members();
     let Some(member) = find(&members, text) else {
         let removed = u64::from_str_radix(text, 16).is_ok_and(|id| members.was_removed(id));
         let already = || done(state, RECORDS, format!("{text} is no longer a member"));
@@ -105,7 +105,7 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
     };
     let name = &member.name;
     let id = member.id;
-    let groups = voters(&state.status.borrow());
+    let groups = voters(&state.published.status.borrow());
     let numbers = after(&groups, Step::Unvote(id), |id| state.is_available(id));
     if numbers.voters == 0 || !(numbers.decides() || force) {
         return Err(Refused::Guard(numbers));
@@ -118,8 +118,8 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
         transfer(state, RECORDS, &Target::default(), TRANSFER_MAX).await?;
         return Err(Refused::NoLeader);
     }
-    for (group, _) in groups.iter().filter(|(group, _)| state.routes.leader(*group) == id) {
-        if let Some(link) = state.links.get(id) {
+    for (group, _) in groups.iter().filter(|(group, _)| state.requests.routes.leader(*group) == id) {
+        if let Some(link) = state.peers.links.get(id) {
             // If the transfer fails, the others elect a leader.
             let _ = link
                 .act(&Actor::node(), &Action::Transfer { group: *group, to: Target::default(), longest: TRANSFER_MAX })
@@ -129,7 +129,7 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
     let is_out = |status: &NodeStatus| voters(status).iter().all(|(_, voters)| !voters.contains(&id));
     // Every group first demotes the member. A removed member is no longer listened to, and a group of two needs its
     // vote to continue.
-    if !is_out(&state.status.borrow()) {
+    if !is_out(&state.published.status.borrow()) {
         change(state, MemberChange::AddLearner(id)).await?;
         if !wait_until(state, CHANGE_MAX, is_out).await && !force {
             return Err(Refused::Busy);
@@ -139,7 +139,7 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
     let followed = wait_until(state, CHANGE_MAX, is_out).await;
     let rest = if followed { String::new() } else { "; some shards have not applied the change yet".into() };
     let warning = if numbers.tolerance() == 0 { "; the cluster tolerates no failure" } else { "" };
-    let numbers = after(&voters(&state.status.borrow()), Step::Unvote(id), |id| state.is_available(id));
+    let numbers = after(&voters(&state.published.status.borrow()), Step::Unvote(id), |id| state.is_available(id));
     let note = format!(
         "{name} was removed: {} voters remain, {} are needed for a quorum{warning}{rest}",
         numbers.voters, numbers.needed
@@ -148,7 +148,7 @@ async fn remove<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
 }
 
 async fn demote<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool) -> Result<Done, Refused> {
-    let members = state.members();
+    let members = state.membership.members();
     let member = find(&members, text).ok_or_else(|| Refused::UnknownMember(text.into()))?;
     let name = &member.name;
     let id = member.id;
@@ -159,7 +159,7 @@ async fn demote<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
         }
         return Ok(Done { position, ..done(state, RECORDS, format!("{name} does not vote until it is promoted")) });
     }
-    let numbers = after(&voters(&state.status.borrow()), Step::Unvote(id), |id| state.is_available(id));
+    let numbers = after(&voters(&state.published.status.borrow()), Step::Unvote(id), |id| state.is_available(id));
     if numbers.voters == 0 || !(numbers.decides() || force) {
         return Err(Refused::Guard(numbers));
     }
@@ -177,14 +177,14 @@ async fn demote<S: StateMachine>(state: &Arc<State<S>>, text: &str, force: bool)
 }
 
 async fn promote<S: StateMachine>(state: &Arc<State<S>>, text: &str) -> Result<Done, Refused> {
-    let members = state.members();
+    let members = state.membership.members();
     let member = find(&members, text).ok_or_else(|| Refused::UnknownMember(text.into()))?;
     let name = &member.name;
     let id = member.id;
     if members.configuration.voters.contains(&id) {
         return Ok(done(state, RECORDS, format!("{name} is already a voter")));
     }
-    let numbers = after(&voters(&state.status.borrow()), Step::Vote(id), |id| state.is_available(id));
+    let numbers = after(&voters(&state.published.status.borrow()), Step::Vote(id), |id| state.is_available(id));
     if !numbers.decides() {
         return Err(Refused::Guard(numbers));
     }
@@ -203,7 +203,7 @@ async fn promote<S: StateMachine>(state: &Arc<State<S>>, text: &str) -> Result<D
 /// admission.
 pub(crate) async fn admitted<S: StateMachine>(state: &Arc<State<S>>, address: &str) -> Result<Member, Refused> {
     let known = |name: Option<&str>| {
-        let members = state.members();
+        let members = state.membership.members();
         let found = members.iter().find(|member| member.peer == address || Some(member.name.as_str()) == name);
         found.cloned()
     };
@@ -214,7 +214,7 @@ pub(crate) async fn admitted<S: StateMachine>(state: &Arc<State<S>>, address: &s
     let name = answer
         .unwrap_or_else(|| Err("this node is starting".into()))
         .map_err(|why| Refused::NotAdmitted(format!("{address}: {why}")))?;
-    let mut status = state.status.subscribe();
+    let mut status = state.published.status.subscribe();
     let admitted = async {
         loop {
             if let Some(member) = known(Some(&name)) {
@@ -229,7 +229,7 @@ pub(crate) async fn admitted<S: StateMachine>(state: &Arc<State<S>>, address: &s
 }
 
 async fn replace<S: StateMachine>(state: &Arc<State<S>>, text: &str, address: &str) -> Result<Done, Refused> {
-    let members = state.members();
+    let members = state.membership.members();
     let votes = |member: &Member| members.configuration.voters.contains(&member.id);
     let Some(old) = find(&members, text) else {
         let already = members.iter().find(|member| member.peer == address && votes(member));
@@ -255,11 +255,11 @@ async fn replace<S: StateMachine>(state: &Arc<State<S>>, text: &str, address: &s
         return Err(Refused::NotAdmitted(format!("{} itself has the address {address}", old.name)));
     }
     let step = Step::Succeed { of: old.id, by: newcomer.id };
-    let numbers = after(&voters(&state.status.borrow()), step, |id| state.is_available(id));
+    let numbers = after(&voters(&state.published.status.borrow()), step, |id| state.is_available(id));
     if !numbers.decides() {
         return Err(Refused::Guard(numbers));
     }
-    if state.members().configuration.voters.contains(&newcomer.id) {
+    if state.membership.members().configuration.voters.contains(&newcomer.id) {
         // The new member became a voter before the leader recorded whom it replaces.
         return remove(state, text, false).await;
     }
@@ -323,16 +323,16 @@ async fn ask_loop<S: StateMachine>(
 
 /// Waits until the node's status satisfies `is_so`. Returns false after `longest`.
 async fn wait_until<S: StateMachine>(state: &State<S>, longest: Duration, is_so: impl Fn(&NodeStatus) -> bool) -> bool {
-    let mut status = state.status.subscribe();
+    let mut status = state.published.status.subscribe();
     // The sender lives in `state`.
     state.clock.timeout(longest, status.wait_for(|status| is_so(status))).await.is_ok()
 }
 
 fn done<S: StateMachine>(state: &State<S>, group: ShardId, note: String) -> Done {
-    let status = state.status.borrow();
+    let status = state.published.status.borrow();
     let term = status.shards.iter().find(|shard| shard.shard == group).map_or(Term(0), |shard| shard.consensus.term);
-    let leader = state.routes.leader(group);
-    let leader = state.member(leader).map_or_else(|| Incarnation(leader).to_string(), |member| member.name);
+    let leader = state.requests.routes.leader(group);
+    let leader = state.membership.member(leader).map_or_else(|| Incarnation(leader).to_string(), |member| member.name);
     Done { term, leader, note, ..Done::default() }
 }
 
@@ -344,17 +344,17 @@ async fn transfer<S: StateMachine>(
 ) -> Result<Done, Refused> {
     let me = state.me;
     let term = {
-        let status = state.status.borrow();
+        let status = state.published.status.borrow();
         let term = status.shards.iter().find(|shard| shard.shard == group).map(|shard| shard.consensus.term);
         term.unwrap_or_default()
     };
     let is_in = |id: u64, zone: &str| match id == me {
-        true => state.peers.zone == zone,
+        true => state.peers.config.zone == zone,
         false => state.reports().get(&id).is_some_and(|(_, report)| report.zone == zone),
     };
     // Raft notices a lost member only after an election timeout; the connection ends at once.
     let reached = |zone: Option<&str>| -> Vec<Progress> {
-        let progress = state.status.borrow().progress.get(&group).cloned().unwrap_or_default();
+        let progress = state.published.status.borrow().progress.get(&group).cloned().unwrap_or_default();
         let is_fit = |id: u64| id == me || (state.is_available(id) && zone.is_none_or(|zone| is_in(id, zone)));
         progress.into_iter().filter(|member| is_fit(member.id)).collect()
     };
@@ -368,8 +368,8 @@ async fn transfer<S: StateMachine>(
             })
         }),
         (Some(text), _) => {
-            let member = find(&state.members(), text).ok_or_else(|| Refused::UnknownMember(text.into()))?;
-            let groups = voters(&state.status.borrow());
+            let member = find(&state.membership.members(), text).ok_or_else(|| Refused::UnknownMember(text.into()))?;
+            let groups = voters(&state.published.status.borrow());
             let votes = groups.iter().any(|(of, voters)| *of == group && voters.contains(&member.id));
             if !votes {
                 return Err(Refused::NotVoter(member.name));
@@ -399,7 +399,7 @@ async fn transfer<S: StateMachine>(
         let left = longest.to_std().saturating_sub(begun.elapsed());
         state.inbox.control(Control::Transfer(group, target));
         // Raft aborts a transfer after an election timeout; then this loop tries again.
-        if wait_until(state, left.min(state.contact_max.to_std()), is_over).await {
+        if wait_until(state, left.min(state.peers.contact_max.to_std()), is_over).await {
             break;
         }
         if left.is_zero() {
@@ -410,8 +410,8 @@ async fn transfer<S: StateMachine>(
         // The target may be down by now. Without another candidate, try the same one again.
         target = choose().unwrap_or(target);
     }
-    let leader = state.routes.leader(group);
-    if let Some(link) = state.links.get(leader) {
+    let leader = state.requests.routes.leader(group);
+    if let Some(link) = state.peers.links.get(leader) {
         // Keeps the new leader from soon passing the group on for balance.
         let _ = link.act(&Actor::node(), &Action::Settle).await;
     }
@@ -424,7 +424,7 @@ async fn transfer<S: StateMachine>(
 
 async fn step_down<S: StateMachine>(state: &Arc<State<S>>, hold: Millis) -> Result<Done, Refused> {
     let me = state.me;
-    let progress = state.status.borrow().progress.clone();
+    let progress = state.published.status.borrow().progress.clone();
     if progress.values().any(|progress| successor(me, progress, u64::MAX).is_none()) {
         return Err(Refused::TransferFailed("no other voter can be reached".into()));
     }
@@ -446,7 +446,7 @@ async fn step_down<S: StateMachine>(state: &Arc<State<S>>, hold: Millis) -> Resu
 async fn perform_token<S: StateMachine>(state: &State<S>, step: &TokenStep) -> Result<Done, Refused> {
     // The leader's clock decides when a token expires.
     let at = state.time();
-    let members = state.members();
+    let members = state.membership.members();
     let step = match step {
         TokenStep::Create { .. } if members.tokens().is_full(at) => {
             return Err(Refused::TooManyTokens(TOKENS_MAX));
@@ -458,7 +458,7 @@ async fn perform_token<S: StateMachine>(state: &State<S>, step: &TokenStep) -> R
     let position = ask_loop(state, CHANGE_MAX, |client| Event::Token { step: step.clone(), client }).await?;
     match step {
         // Other tokens created at the same time have reached the limit.
-        TokenStep::Create { token, .. } if state.members().tokens().get(token.id).is_none() => {
+        TokenStep::Create { token, .. } if state.membership.members().tokens().get(token.id).is_none() => {
             Err(Refused::TooManyTokens(TOKENS_MAX))
         }
         _ => Ok(Done {
@@ -471,7 +471,7 @@ async fn perform_token<S: StateMachine>(state: &State<S>, step: &TokenStep) -> R
 /// Proposes a step of a restore on the leader of group 0.
 pub(crate) async fn propose_restore<S: StateMachine>(state: &State<S>, step: RestoreStep) -> Result<Position, Refused> {
     if let RestoreStep::Begin(_) = step {
-        let all = state.status.borrow().restores.clone();
+        let all = state.published.status.borrow().restores.clone();
         let first = all.get(&RECORDS).copied().unwrap_or_default();
         if first.pending || all.values().any(|own| own.done != first.done) {
             return Err(Refused::Busy);

@@ -9,3 +9,4 @@ pub mod bundle;
 mod dispatch;
 pub(crate) mod execute;
 pub(crate) mod quorum_check;
+pub(crate) mod state;

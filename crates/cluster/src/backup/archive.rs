@@ -121,7 +121,7 @@ impl<S: StateMachine> Handle<S> {
         first: &BTreeMap<ShardId, Index>,
     ) -> Result<Vec<(String, Option<BTreeMap<ShardId, Index>>)>, NoBackup> {
         self.actor.check(Right::Operate).map_err(|refused| NoBackup::NotAllowed(refused.to_string()))?;
-        let others = self.state.links.all();
+        let others = self.state.peers.links.all();
         let asked: Vec<_> = others.iter().map(|link| (link.id, on_demand::ask(link, &self.actor, first))).collect();
         let mut answers = vec![(self.identity().node.clone(), Some(self.checkpoint().await?))];
         for (id, saved) in asked {
@@ -150,7 +150,7 @@ impl<S: StateMachine> Handle<S> {
         if self.identity().provider != "sqlite" {
             return Err(NoBackup::InMemory);
         }
-        let permit = self.state.copies.permits.clone().try_acquire_owned().map_err(|_| NoBackup::Busy)?;
+        let permit = self.state.backups.backup_permits.clone().try_acquire_owned().map_err(|_| NoBackup::Busy)?;
         let mut cut = self.save_cut().await?;
         for _ in 1..CUT_ATTEMPTS {
             if cut.alignment.lagging.is_empty() {
@@ -177,7 +177,7 @@ impl<S: StateMachine> Handle<S> {
             local,
             made_at: self.state.time(),
         };
-        let taken = tokio::task::spawn_blocking(move || take(cut, &state.damage, &origin));
+        let taken = tokio::task::spawn_blocking(move || take(cut, &state.checkpoints.damage, &origin));
         let (manifest, backup) = taken.await.map_err(|_| NoBackup::NotRunning)?.map_err(NoBackup::Failed)?;
         Ok(Taken { manifest, backup, _permit: permit })
     }
@@ -205,15 +205,15 @@ struct SavedCut {
 impl SavedCut {
     fn open<S: StateMachine>(state: &State<S>, hold: CheckpointHold) -> Result<SavedCut, StorageError> {
         let mut checkpoints = BTreeMap::new();
-        for (shard, snapshots) in state.copies.snapshots().iter() {
-            checkpoints.insert(*shard, state.damage.unless_damaged(*shard, || snapshots.pin())?);
+        for (shard, snapshots) in state.checkpoints.snapshots().iter() {
+            checkpoints.insert(*shard, state.checkpoints.damage.unless_damaged(*shard, || snapshots.pin())?);
         }
         drop(hold);
         let parts = checkpoints.iter_mut().map(|(shard, pinned)| {
             (*shard, Part { path: pinned.path().into(), meta: pinned.meta().clone(), rows: &mut **pinned })
         });
         let alignment = align::<S>(parts.collect()).inspect_err(|error| {
-            state.damage.note(error);
+            state.checkpoints.damage.note(error);
         })?;
         Ok(SavedCut { checkpoints, alignment })
     }

@@ -16,6 +16,7 @@ pub(crate) mod consistency;
 pub(crate) mod restore;
 pub(crate) mod scheduled;
 pub(crate) mod staging;
+pub(crate) mod state;
 pub(crate) mod test_load;
 pub(crate) mod transfer;
 

@@ -97,9 +97,9 @@ impl<S: StateMachine> Handle<S> {
         if self.stage() != Stage::Running {
             return Err(NotRestored::NotRunning);
         }
-        let staging = &self.state.staging;
+        let staging = &self.state.backups.staging;
         let directory = staging.directory.as_deref().ok_or(NotRestored::InMemory)?;
-        let permit = staging.permits.try_acquire().map_err(|_| NotRestored::Busy)?;
+        let permit = self.state.backups.restore_permits.try_acquire().map_err(|_| NotRestored::Busy)?;
         let file = NewFile::create(&upload(directory)).map_err(NotRestored::Failed)?;
         Ok(Upload { file, _permit: permit })
     }
@@ -136,7 +136,7 @@ impl<S: StateMachine> Handle<S> {
                 "the leader aborted the restore because this node did not reach it for too long".into(),
             ));
         }
-        let mut status = self.state.status.subscribe();
+        let mut status = self.state.published.status.subscribe();
         let followed = status.wait_for(|status| status.restores.values().all(|own| own.done == Some(id)));
         // The restore is committed; groups that have not followed yet will do so.
         timeout(DECISION_MAX, followed).await.map_err(|_| NotRestored::Unknown)?.map_err(|_| NotRestored::Unknown)?;
@@ -181,11 +181,11 @@ impl<S: StateMachine> Handle<S> {
     }
 
     fn check_voters(&self) -> Result<(), NotRestored> {
-        let is_up = self.state.is_up();
+        let is_up = self.state.peers.is_up();
         match self.voters().into_iter().find(|id| *id != self.id() && !is_up(*id)) {
             None => Ok(()),
             Some(id) => {
-                let name = self.state.name(id);
+                let name = self.state.membership.name(id);
                 Err(NotRestored::Refused(format!("{name} cannot be reached; a restore needs every voter")))
             }
         }
@@ -213,7 +213,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Writes a decision to the log. Returns whether the backup was restored; an earlier abort is not an error.
     async fn decide(&self, step: RestoreStep, id: RestoreId) -> Result<bool, NotRestored> {
-        let mut status = self.state.status.subscribe();
+        let mut status = self.state.published.status.subscribe();
         let decided = async {
             loop {
                 // The request may fail or be lost. Repeating it has no further effect.
@@ -229,7 +229,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Makes every member stage its parts. A failure of a learner is ignored: it receives a snapshot later.
     async fn stage_everywhere(&self, id: RestoreId, path: &Path, manifest: &Manifest) -> Result<(), NotRestored> {
-        let mut status = self.state.status.subscribe();
+        let mut status = self.state.published.status.subscribe();
         let heard = status.wait_for(|status| of_group_0(status).last.is_some_and(|last| last.begun >= id.begun));
         let heard = timeout(DECISION_MAX, heard).await.ok().and_then(Result::ok).map(|status| of_group_0(&status));
         if heard.is_none_or(|restores| restores.last != Some(id) || !restores.pending) {
@@ -241,10 +241,13 @@ impl<S: StateMachine> Handle<S> {
         let groups = manifest.groups.clone();
         let source = file.clone();
         let own = tokio::task::spawn_blocking(move || {
-            groups.iter().try_for_each(|group| state.staging.copy::<S>(id, &source, group, &state.alarms))
+            groups
+                .iter()
+                .try_for_each(|group| state.backups.staging.copy::<S>(id, &source, group, &state.health.alarms))
         });
         let sending: Vec<_> = self
             .state
+            .peers
             .links
             .all()
             .into_iter()
@@ -261,7 +264,7 @@ impl<S: StateMachine> Handle<S> {
             if let (Err(why), true) = (&sent, voters.contains(&member)) {
                 return Err(NotRestored::Refused(format!(
                     "{} cannot stage the backup: {why}",
-                    self.state.name(member)
+                    self.state.membership.name(member)
                 )));
             }
         }

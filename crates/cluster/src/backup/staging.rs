@@ -15,22 +15,16 @@ use storage::StorageError;
 use storage::backup::{BackupFile, NewFile};
 use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint, verify_file};
 use storage::staging::{StagedPart, staged};
-use tokio::sync::Semaphore;
 
 use crate::backup::test_load::try_loading;
 use crate::health::alarms::Alarms;
 use crate::http::manifest::SavedGroup;
-
-/// Restores that one node runs at the same time.
-const RESTORES_MAX: usize = 1;
 
 /// The staged parts of this node.
 pub(crate) struct Staging {
     /// The directory for the parts; `None`: this node keeps its data in memory.
     pub(crate) directory: Option<PathBuf>,
     parts: Mutex<Parts>,
-    /// Limits the restores that this node runs.
-    pub(crate) permits: Semaphore,
 }
 
 struct Parts {
@@ -71,7 +65,7 @@ pub(crate) enum Progress {
 impl Staging {
     pub(crate) fn new(directory: Option<&Path>) -> Staging {
         let parts = Mutex::new(Parts { arriving: BTreeMap::new(), ready: BTreeMap::new() });
-        Staging { directory: directory.map(Path::to_owned), parts, permits: Semaphore::new(RESTORES_MAX) }
+        Staging { directory: directory.map(Path::to_owned), parts }
     }
 
     fn part(&self, id: RestoreId, shard: ShardId) -> Option<StagedPart> {

@@ -73,7 +73,7 @@ pub(crate) async fn send<S: StateMachine>(
 /// Stages a piece after this node has applied the start of the restore.
 pub(crate) async fn take<S: StateMachine>(state: &Arc<State<S>>, body: &Bytes) -> Option<Vec<u8>> {
     let id = read_id(&mut Reader::new(body)).ok()?;
-    let mut status = state.status.subscribe();
+    let mut status = state.published.status.subscribe();
     let heard = status.wait_for(|status| {
         let first = status.restores.get(&ShardId(0)).copied().unwrap_or_default();
         first.last.is_some_and(|last| last.begun >= id.begun)
@@ -92,7 +92,11 @@ pub(crate) async fn take<S: StateMachine>(state: &Arc<State<S>>, body: &Bytes) -
     let taken = tokio::task::spawn_blocking(move || {
         let piece = read(&body).ok()?;
         Some(
-            state.staging.take::<S>(&piece, &state.alarms).unwrap_or_else(|error| Progress::Refused(error.to_string())),
+            state
+                .backups
+                .staging
+                .take::<S>(&piece, &state.health.alarms)
+                .unwrap_or_else(|error| Progress::Refused(error.to_string())),
         )
     });
     put_progress(&taken.await.ok()??, &mut answer);

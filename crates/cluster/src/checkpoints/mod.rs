@@ -14,4 +14,5 @@ pub(crate) mod reclaiming;
 pub(crate) mod rows;
 pub(crate) mod scans;
 pub(crate) mod scrub;
+pub(crate) mod state;
 pub(crate) mod writer;

@@ -56,7 +56,7 @@ pub(crate) fn ask<S: StateMachine>(link: &Link<S>, actor: &Actor, first: &Indexe
 /// [`SAVE_TIMEOUT`].
 pub(crate) async fn save<S: StateMachine>(state: &State<S>, first: &Indexes) -> Option<Indexes> {
     let saved = async {
-        let mut status = state.status.subscribe();
+        let mut status = state.published.status.subscribe();
         let reached = status.wait_for(|status| {
             let applied = |shard: &ShardId| status.shards.iter().find(|known| known.shard == *shard);
             first.iter().all(|(shard, index)| applied(shard).is_some_and(|known| known.applied >= *index))

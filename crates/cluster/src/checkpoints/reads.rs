@@ -33,7 +33,7 @@ impl<S: StateMachine> Handle<S> {
         tables: &[TableId],
         key: i64,
     ) -> Result<Option<(TableId, StoredRow)>, RowsUnavailable> {
-        let rows = self.state.rows.lock().clone();
+        let rows = self.state.checkpoints.rows.lock().clone();
         rows.ok_or(RowsUnavailable::NotRunning)?.find(shard, tables, key).await
     }
 
@@ -50,7 +50,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Whether [`Handle::look`] sees the operation at this position.
     pub fn has_shown(&self, position: Position) -> bool {
-        self.state.shown.get(position.shard).is_some_and(|(index, _)| index >= position.index)
+        self.state.checkpoints.visibility.get(position.shard).is_some_and(|(index, _)| index >= position.index)
     }
 
     /// Scans this node's checkpoints on a separate thread. `read` gets all checkpoints and its time limit. Until the
@@ -62,7 +62,7 @@ impl<S: StateMachine> Handle<S> {
         &self,
         read: impl FnMut(&mut Readers, &TimeLimit) -> Result<Option<T>, StorageError> + Send + 'static,
     ) -> Result<T, RowsUnavailable> {
-        let rows = self.state.rows.lock().clone();
+        let rows = self.state.checkpoints.rows.lock().clone();
         let looked = rows.ok_or(RowsUnavailable::NotRunning)?.scans.look(read).await;
         // A thread that has ended sends no answer.
         looked.map_err(|why| if self.stage() == Stage::Stopped { RowsUnavailable::NotRunning } else { why })
@@ -71,8 +71,10 @@ impl<S: StateMachine> Handle<S> {
     /// How long the state at `position`, which a scan has read, has been outdated on this node.
     pub fn shown_age(&self, position: Position) -> Millis {
         let applied = |status: &ShardStatus| status.shard == position.shard && status.applied <= position.index;
-        match self.state.shown.get(position.shard) {
-            Some((index, _)) if index <= position.index && self.state.status.borrow().shards.iter().any(applied) => {
+        match self.state.checkpoints.visibility.get(position.shard) {
+            Some((index, _))
+                if index <= position.index && self.state.published.status.borrow().shards.iter().any(applied) =>
+            {
                 Millis(0)
             }
             Some((_, at)) => self.state.clock.now().mono - at,
@@ -82,7 +84,7 @@ impl<S: StateMachine> Handle<S> {
 
     /// Marks a checkpoint as damaged, because it lacks a row or has one that the state machine cannot have written.
     pub fn row_is_damaged(&self, shard: ShardId, table: TableId, key: i64) {
-        let rows = self.state.rows.lock().clone();
+        let rows = self.state.checkpoints.rows.lock().clone();
         if let Some(rows) = rows {
             rows.damaged(shard, S::schema().tables[usize::from(table)].name, key);
         }
@@ -99,12 +101,12 @@ impl<S: StateMachine> Handle<S> {
         }
         let is_recent = |states: &VisibleIndexes, shard: ShardId| {
             let Some((index, at)) = states.get(&shard) else { return false };
-            let status = state.status.borrow();
+            let status = state.published.status.borrow();
             let has_more = status.shards.iter().any(|status| status.shard == shard && status.applied > *index);
             // A state without later entries is the current one.
             asked - *at <= RECENT || (asked - status.at <= RECENT && !has_more)
         };
-        let mut shown = state.shown.changes();
+        let mut shown = state.checkpoints.visibility.changes();
         let recent = shown.wait_for(|states| shards.iter().all(|shard| is_recent(states, *shard)));
         tokio::select! {
             is_shown = newest => is_shown,

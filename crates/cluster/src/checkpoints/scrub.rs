@@ -64,16 +64,18 @@ impl<S: StateMachine> Scrubber<S> {
     /// Makes one pass over all checkpoints. For the rest of the interval, verifies only the damaged ones.
     fn run_interval(&self, interval: Duration) -> ControlFlow<()> {
         let begun = Instant::now();
-        let checkpoints = self.state.copies.snapshots();
+        let checkpoints = self.state.checkpoints.snapshots();
         for (shard, checkpoint) in checkpoints.iter() {
             self.verify(*shard, &**checkpoint)?;
         }
-        self.state.damage_counters.scrub_passes.fetch_add(1, Ordering::Relaxed);
+        self.state.checkpoints.damage_counters.scrub_passes.fetch_add(1, Ordering::Relaxed);
         let passed = Draft::new(Level::Debug, "storage.scrubbed", "the scrub has read all checkpoints");
         self.state.events.emit(passed.with("durationMs", begun.elapsed().as_millis() as u64).unkept());
         while interval.saturating_sub(begun.elapsed()) > RECHECK {
             self.pause(RECHECK)?;
-            for (shard, checkpoint) in checkpoints.iter().filter(|(shard, _)| self.state.damage.has(**shard)) {
+            for (shard, checkpoint) in
+                checkpoints.iter().filter(|(shard, _)| self.state.checkpoints.damage.has(**shard))
+            {
                 self.verify(*shard, &**checkpoint)?;
             }
         }
@@ -88,10 +90,10 @@ impl<S: StateMachine> Scrubber<S> {
             let step_begun = Instant::now();
             let step = checkpoint.scrub(cursor);
             let bytes = step.as_ref().map_or(0, |step| step.bytes);
-            self.state.damage_counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.state.checkpoints.damage_counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
             // No client waits for these reads, so their failure does not stop the node.
             if let Err(error) = &step
-                && !self.state.damage.note(error)
+                && !self.state.checkpoints.damage.note(error)
             {
                 let failed = Draft::new(Level::Warn, "storage.scrub_failed", format!("the scrub failed: {error}"));
                 self.state.events.emit(failed.repeats(shard.to_string()));
@@ -100,7 +102,7 @@ impl<S: StateMachine> Scrubber<S> {
             let Ok(step) = step else { return ControlFlow::Continue(()) };
             next = step.next;
         }
-        self.state.damage.clear(shard, begun);
+        self.state.checkpoints.damage.clear(shard, begun);
         ControlFlow::Continue(())
     }
 

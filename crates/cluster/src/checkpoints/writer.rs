@@ -9,12 +9,10 @@ use std::time::{Duration, Instant};
 
 use base::ShardId;
 use base::machine::StateMachine;
-use parking_lot::Mutex;
 use replica::node::JOBS_MAX;
 use replica::{Job, Jobs, NodeControl, transfer};
 use storage::StorageError;
-use storage::checkpoint::{Checkpoint, Snapshots};
-use tokio::sync::Semaphore;
+use storage::checkpoint::Checkpoint;
 
 use crate::backup::staging;
 use crate::checkpoints::damage::Damage;
@@ -129,39 +127,5 @@ fn run<S: StateMachine>(
             Job::Drop(garbage) => drop(garbage),
             Job::MakeSpare(job) => inbox.control(NodeControl::Spare(job()?)),
         }
-    }
-}
-
-/// Backups that a node makes at the same time. Each one reads all checkpoints several times.
-const BACKUPS_MAX: usize = 1;
-
-/// The source of copies of the checkpoints, for backups and for other members.
-pub(crate) struct Copies {
-    /// The shards' checkpoints, once they are open.
-    snapshots: Mutex<Arc<BTreeMap<ShardId, Arc<dyn Snapshots>>>>,
-    /// Limits the backups that run at the same time.
-    pub(crate) permits: Arc<Semaphore>,
-}
-
-impl Default for Copies {
-    fn default() -> Copies {
-        Copies { snapshots: Mutex::default(), permits: Arc::new(Semaphore::new(BACKUPS_MAX)) }
-    }
-}
-
-impl Copies {
-    /// Sets the checkpoints when the node begins to run.
-    pub(crate) fn begin(&self, snapshots: BTreeMap<ShardId, Arc<dyn Snapshots>>) {
-        *self.snapshots.lock() = Arc::new(snapshots);
-    }
-
-    /// The checkpoints of all shards; empty: they are not open yet.
-    pub(crate) fn snapshots(&self) -> Arc<BTreeMap<ShardId, Arc<dyn Snapshots>>> {
-        self.snapshots.lock().clone()
-    }
-
-    /// The checkpoint of a shard, once it is open.
-    pub(crate) fn snapshots_of(&self, shard: ShardId) -> Option<Arc<dyn Snapshots>> {
-        self.snapshots().get(&shard).cloned()
     }
 }

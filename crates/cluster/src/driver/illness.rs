@@ -17,7 +17,7 @@ use crate::driver::Driver;
 use crate::events::{Draft, Level};
 use crate::health::alarms::{Alarm, AlarmKind};
 use crate::health::exchange::announce;
-use crate::state::Observed;
+use crate::health::state::Observed;
 
 /// Largest difference between a schedule clock and the agreed time that raises no alarm.
 const SCHEDULE_SKEW_MAX: Millis = Millis(10_000);
@@ -26,12 +26,12 @@ impl<S: StateMachine> Driver<S> {
     /// Performs a tick of the node.
     pub(super) fn examine(&mut self, now: Now) {
         self.report_damage();
-        let checkpoint_bytes = self.state.measured.lock().checkpoint_bytes.unwrap_or_default();
+        let checkpoint_bytes = self.state.health.measured.lock().checkpoint_bytes.unwrap_or_default();
         let condition = Condition {
             present: self.state.present(),
-            is_full: self.state.alarms.is_raised(AlarmKind::SpaceCritical),
-            is_low_on_memory: self.state.alarms.is_raised(Alarm::MemoryLow),
-            is_short_of_memory: self.state.is_short_of_memory.load(Ordering::Relaxed),
+            is_full: self.state.health.alarms.is_raised(AlarmKind::SpaceCritical),
+            is_low_on_memory: self.state.health.alarms.is_raised(Alarm::MemoryLow),
+            is_short_of_memory: self.state.health.is_short_of_memory.load(Ordering::Relaxed),
             is_bloated: self.state.is_bloated(),
             damaged: self.damaged.clone(),
             checkpoint_bytes,
@@ -40,26 +40,26 @@ impl<S: StateMachine> Driver<S> {
         let disk = self.node.disk();
         let agreement = self.node.runner.replica.agreement();
         let schedule_ahead = self.node.runner.replica.schedule_ahead(now);
-        *self.state.observed.lock() = Observed { disk, agreement, schedule_ahead };
-        *self.state.followers_behind.lock() = self.node.runner.replica.followers_behind(now);
-        let place = self.state.paths.first().map_or("memory", String::as_str);
+        *self.state.health.observed.lock() = Observed { disk, agreement, schedule_ahead };
+        *self.state.published.followers_behind.lock() = self.node.runner.replica.followers_behind(now);
+        let place = self.state.health.paths.first().map_or("memory", String::as_str);
         announce(&self.state, Alarm::DiskHung, hung_disk(disk, place));
         announce(&self.state, AlarmKind::SlowStorage, slow_disk(disk, place));
         announce(&self.state, AlarmKind::ClockSkew, wrong_clock(now, agreement));
         announce(&self.state, Alarm::ClusterTime, schedule_ahead.and_then(wrong_schedule));
         let is_rebuilt = || self.incomplete.is_none() && self.node.runner.replica.shards_behind().is_empty();
-        if self.state.alarms.is_raised(Alarm::LogIncomplete) && is_rebuilt() {
+        if self.state.health.alarms.is_raised(Alarm::LogIncomplete) && is_rebuilt() {
             announce(&self.state, Alarm::LogIncomplete, None);
         }
     }
 
     fn report_damage(&mut self) {
-        let found = self.state.damage.all();
+        let found = self.state.checkpoints.damage.all();
         if found.is_empty() && self.damaged.is_empty() {
             return;
         }
         // At the start, the other members have not reported yet.
-        let diagnoses = self.state.diagnoses();
+        let diagnoses = self.state.health.diagnoses();
         let is_intact = |id: &u64| diagnoses.get(id).is_none_or(|diagnosis| diagnosis.findings.damage.is_none());
         let voters = &self.node.runner.replica.members(RECORDS).configuration.voters;
         let advice = match voters.iter().any(|id| *id != self.state.me && is_intact(id)) {
@@ -69,7 +69,7 @@ impl<S: StateMachine> Driver<S> {
         let text = |Finding { file, what, .. }: &Finding| format!("{file} is damaged ({what}), and {advice}");
         let known: BTreeSet<ShardId> = std::mem::replace(&mut self.damaged, found.keys().copied().collect());
         for (shard, finding) in found.iter().filter(|(shard, _)| !known.contains(shard)) {
-            self.state.damage_counters.damage_found.fetch_add(1, Ordering::Relaxed);
+            self.state.checkpoints.damage_counters.damage_found.fetch_add(1, Ordering::Relaxed);
             let damaged = Draft::new(Level::Error, "storage.damaged", text(finding));
             self.state.events.emit(damaged.with("shard", u64::from(shard.0)));
         }
@@ -78,8 +78,8 @@ impl<S: StateMachine> Driver<S> {
 
     /// Ends the damage of a shard whose checkpoint a snapshot or a backup has replaced.
     pub(super) fn on_replaced(&mut self, shard: ShardId) {
-        if self.state.damage.clear(shard, Instant::now()) {
-            self.state.damage_counters.rebuilds.fetch_add(1, Ordering::Relaxed);
+        if self.state.checkpoints.damage.clear(shard, Instant::now()) {
+            self.state.checkpoints.damage_counters.rebuilds.fetch_add(1, Ordering::Relaxed);
             let text = format!("replaced the damaged checkpoint of shard {shard} with a verified one; check the disk");
             self.state.events.emit(Draft::new(Level::Warn, "storage.rebuilt", text).with("shard", u64::from(shard.0)));
         }

@@ -10,6 +10,7 @@ pub(crate) mod inbox;
 mod log;
 mod recall;
 mod reporting;
+pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -151,21 +152,21 @@ impl<S: StateMachine> Driver<S> {
         let Start { config, state, hooks, identity, founding, fresh, .. } = start;
         let LoopHooks { prepare, observe } = hooks;
         let progress = |text: String| {
-            state.status.send_modify(|status| status.stage = Stage::Starting(text));
+            state.published.status.send_modify(|status| status.stage = Stage::Starting(text));
         };
         // In memory, segments can be small: pre-zeroed segments only speed up syncs.
         let segment_bytes = if folder.is_some() { config.segment_bytes } else { config.segment_bytes.min(4 << 20) };
         let Opened { wal, mut shards, checkpoints, readers, snapshots } =
             open::<S, D>(disks, folder, &identity, founding.as_ref(), segment_bytes, progress)?;
         for (shard, restored) in &shards {
-            state.shown.set(*shard, restored.index, state.clock.now().mono);
+            state.checkpoints.visibility.set(*shard, restored.index, state.clock.now().mono);
         }
         for restored in shards.values_mut() {
             prepare(&mut restored.machine);
         }
         let members = shards.iter().map(|(shard, restored)| (*shard, restored.members.clone())).collect();
-        state.staging.load(&members).map_err(NodeError::Storage)?;
-        state.copies.begin(snapshots);
+        state.backups.staging.load(&members).map_err(NodeError::Storage)?;
+        state.checkpoints.set_snapshots(snapshots);
         let now = state.clock.now();
         let leads_first = fresh && founding.is_some_and(|founding| founding.first == identity.node);
         let node = Node::new(node_config(&config, identity.incarnation.0), now, shards, leads_first)
@@ -173,24 +174,25 @@ impl<S: StateMachine> Driver<S> {
         let failed =
             |cause| NodeError::Storage(StorageError::Failed { doing: "start", file: "a thread".into(), cause });
         let inbox = state.inbox.clone();
-        let damage = state.damage.clone();
+        let damage = state.checkpoints.damage.clone();
         let fail: Fail = Arc::new(move |failure| {
             if !damage.note(&failure) {
                 inbox.control(Control::Failed(failure));
             }
         });
         let [single, quick, slow] = readers;
-        let scans = Scans::start(quick, slow, &fail, &state.damage).map_err(failed)?;
+        let scans = Scans::start(quick, slow, &fail, &state.checkpoints.damage).map_err(failed)?;
         let rows = Rows::start(single, folder.map(Path::to_owned), fail, scans).map_err(failed)?;
-        *state.rows.lock() = Some(rows);
+        *state.checkpoints.rows.lock() = Some(rows);
         let watched = state.clone();
-        let is_low = Box::new(move || watched.alarms.is_raised(AlarmKind::SpaceLow));
+        let is_low = Box::new(move || watched.health.alarms.is_raised(AlarmKind::SpaceLow));
         let reclaimer = Reclaimer::new(&config, is_low);
         state.counters.on_logged(&wal.stats());
         let (log, log_thread) = log::start(LogWriter::new(wal), state.inbox.clone()).map_err(failed)?;
         let (background, checkpoint_thread) =
-            Background::start(checkpoints, state.inbox.clone(), state.damage.clone(), reclaimer).map_err(failed)?;
-        let scrub = Scrub::start(state.clone(), state.scrub_interval).map_err(failed)?;
+            Background::start(checkpoints, state.inbox.clone(), state.checkpoints.damage.clone(), reclaimer)
+                .map_err(failed)?;
+        let scrub = Scrub::start(state.clone(), state.checkpoints.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
             folder: folder.map(Path::to_owned),
             config,
@@ -233,7 +235,7 @@ impl<S: StateMachine> Driver<S> {
         for shard in driver.node.runner.replica.shards() {
             let status = driver.node.runner.replica.leader(shard);
             let members = driver.node.runner.replica.members(shard).clone();
-            driver.state.routes.set(shard, status, now.mono);
+            driver.state.requests.routes.set(shard, status, now.mono);
             driver.remember_elections(shard);
             driver.log_start(shard);
             if shard == RECORDS {
@@ -241,12 +243,12 @@ impl<S: StateMachine> Driver<S> {
             }
         }
         driver.state.repeat_reports();
-        driver.node.lead_first(now, driver.state.is_up());
+        driver.node.lead_first(now, driver.state.peers.is_up());
         driver.publish(Stage::Running);
         let outcome = driver.turns();
         let gives_up = matches!(outcome, Ok(Some(_)));
         driver.publish(if gives_up { Stage::Starting("joining another cluster".into()) } else { Stage::Stopped });
-        *driver.state.rows.lock() = None;
+        *driver.state.checkpoints.rows.lock() = None;
         let Driver { config, state, prepare, observe, node, background, log, threads, incomplete, .. } = driver;
         drop((scrub, node, background, log));
         let ended = threads.map(JoinHandle::join);
@@ -371,7 +373,7 @@ impl<S: StateMachine> Driver<S> {
 
     fn follow_incarnation(&self) {
         if let Some(id) = self.node.runner.replica.members(RECORDS).restores().done {
-            self.state.restored.store(id.incarnation.0, Ordering::Relaxed);
+            self.state.membership.restored.store(id.incarnation.0, Ordering::Relaxed);
         }
     }
 
@@ -379,7 +381,7 @@ impl<S: StateMachine> Driver<S> {
     fn forget_staged(&mut self) {
         let first = *self.node.runner.replica.members(RECORDS).restores();
         let needs = |id, shard| first.needs(id, self.node.runner.replica.members(shard).restores());
-        if let Err(error) = self.state.staging.forget(needs) {
+        if let Err(error) = self.state.backups.staging.forget(needs) {
             // The next start tries again.
             tracing::warn!(event = "restore.leftover", %error, "cannot remove a staged backup");
         }
@@ -402,7 +404,7 @@ impl<S: StateMachine> Driver<S> {
         for (id, messages) in by_member {
             // Messages that cannot be sent are lost, as on any network; the leader probes the member when it is back.
             let hlc = self.state.events.hlc.last();
-            let _ = self.state.links.get(id).is_some_and(|link| link.send(messages, hlc));
+            let _ = self.state.peers.links.get(id).is_some_and(|link| link.send(messages, hlc));
         }
     }
 
@@ -478,7 +480,7 @@ impl<S: StateMachine> Driver<S> {
 
     fn take_messages(&mut self, now: Now) {
         while let Some((shard, message)) = self.state.inbox.pop_message() {
-            if message.from() == self.state.routes.leader(shard) {
+            if message.from() == self.state.requests.routes.leader(shard) {
                 self.elections.on_contact(now, shard);
             }
             self.node.runner.on_event(now, Event::Message { shard, message });
@@ -510,11 +512,11 @@ impl<S: StateMachine> Driver<S> {
                         if leader != 0 {
                             self.state.counters.leader_changes.fetch_add(1, Ordering::Relaxed);
                         }
-                        self.state.routes.set(shard, leader, now.mono);
+                        self.state.requests.routes.set(shard, leader, now.mono);
                         self.next_status = now.mono;
                     }
                     Transition::Ready { shard, term, index, resumed, counted, notice } => {
-                        self.state.routes.bump();
+                        self.state.requests.routes.bump();
                         self.log_ready(now, shard, term, index);
                         let text =
                             format!("lease clock resumed at {} ms, {} ms after the last stamp", resumed.0, counted.0);
@@ -540,7 +542,7 @@ impl<S: StateMachine> Driver<S> {
                         self.follow_incarnation();
                         self.forget_staged();
                         if shard == RECORDS {
-                            self.log_changes(&self.state.members(), &members);
+                            self.log_changes(&self.state.membership.members(), &members);
                             self.state.follow(*members);
                         }
                     }
@@ -590,7 +592,7 @@ impl<S: StateMachine> Driver<S> {
     fn swap(&mut self) {
         for swap in std::mem::take(&mut self.node.runner.effects.swaps) {
             let shard = swap.shard;
-            match self.state.staging.claim(swap.id, shard) {
+            match self.state.backups.staging.claim(swap.id, shard) {
                 Some(path) => self.node.runner.swap(swap, path, &mut self.background),
                 None => {
                     tracing::warn!(
@@ -613,7 +615,7 @@ impl<S: StateMachine> Driver<S> {
         members: Box<Members>,
         readers: [Box<dyn RowReader>; READERS],
     ) {
-        if let Some(rows) = &*self.state.rows.lock() {
+        if let Some(rows) = &*self.state.checkpoints.rows.lock() {
             rows.replace(shard, readers);
         }
         self.on_replaced(shard);
@@ -628,7 +630,7 @@ impl<S: StateMachine> Driver<S> {
     }
 
     fn on_installed(&mut self, now: Now, shard: ShardId, machine: Box<S>, readers: [Box<dyn RowReader>; READERS]) {
-        if let Some(rows) = &*self.state.rows.lock() {
+        if let Some(rows) = &*self.state.checkpoints.rows.lock() {
             rows.replace(shard, readers);
         }
         self.on_replaced(shard);
@@ -650,7 +652,7 @@ impl<S: StateMachine> Driver<S> {
     /// Publishes the index that readers of a shard's checkpoint see.
     fn note_shown(&self, shard: ShardId) {
         if let Some((index, at)) = self.node.runner.shown(shard) {
-            self.state.shown.set(shard, index, at);
+            self.state.checkpoints.visibility.set(shard, index, at);
         }
     }
 
@@ -685,9 +687,17 @@ impl<S: StateMachine> Driver<S> {
         let restores = self.node.runner.replica.shards().into_iter();
         let restores = restores.map(|shard| (shard, *self.node.runner.replica.members(shard).restores())).collect();
         let at = self.state.clock.now().mono;
-        *self.state.shards_behind.lock() = self.node.runner.replica.shards_behind();
-        *self.state.shards_contested.lock() = self.node.runner.replica.shards_contested();
-        self.state.status.send_replace(NodeStatus { stage, shards, progress, voters, restores, leader_since, at });
+        *self.state.published.shards_behind.lock() = self.node.runner.replica.shards_behind();
+        *self.state.published.shards_contested.lock() = self.node.runner.replica.shards_contested();
+        self.state.published.status.send_replace(NodeStatus {
+            stage,
+            shards,
+            progress,
+            voters,
+            restores,
+            leader_since,
+            at,
+        });
     }
 
     fn leads(&self) -> bool {

@@ -34,8 +34,8 @@ impl Recalled {
         state: &State<S>,
     ) -> Option<Recall> {
         let recall = self.heard.take().filter(|_| self.halted.is_none())?;
-        let me = state.greeting().me;
-        let cluster = state.cluster()?;
+        let me = state.membership.greeting().me;
+        let cluster = state.membership.cluster()?;
         let is_untouched = is_untouched(node);
         match recall.judge(&me, (cluster.id, node.runner.replica.members(RECORDS)), is_untouched) {
             Verdict::Nothing => {}

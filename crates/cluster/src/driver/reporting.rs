@@ -65,7 +65,7 @@ impl<S: StateMachine> Driver<S> {
         let handing = self.handing_over.get(&shard).map(|over| (over.why, now.mono - over.since));
         let hands_over = handing.map_or_else(|| self.reason(now, shard), |(why, _)| why);
         let members = self.node.runner.replica.members(shard);
-        let links = &self.state.links;
+        let links = &self.state.peers.links;
         let name_of = |id: u64| {
             let recorded = members.get(id).map(|one| one.name.clone());
             // A member that comes back with an empty directory has no records yet.
@@ -141,7 +141,7 @@ impl<S: StateMachine> Driver<S> {
             .with("commit", status.consensus.commit.0)
             .with("voters", voters)
             .with("learners", configuration.learners.len())
-            .with("storage", &*self.state.kind);
+            .with("storage", &*self.state.health.provider);
         self.log_vote(started.of(shard, term, role));
     }
 
@@ -187,7 +187,7 @@ impl<S: StateMachine> Driver<S> {
 
     pub(super) fn remember_elections(&self, shard: ShardId) {
         let elections = self.node.runner.replica.members(shard).elections().clone();
-        let mut all = self.state.elections.lock();
+        let mut all = self.state.published.elections.lock();
         all.insert(shard, elections);
     }
 

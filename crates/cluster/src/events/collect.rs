@@ -56,10 +56,10 @@ pub(crate) async fn ask_all<S: StateMachine>(
     longest: Duration,
     body: impl Fn(&Member) -> Vec<u8>,
 ) -> Vec<(Member, Option<Bytes>)> {
-    let members = state.members();
+    let members = state.membership.members();
     let others = members.iter().filter(|member| member.id != state.me);
     let asked = others.map(|member| {
-        let link = state.links.get(member.id);
+        let link = state.peers.links.get(member.id);
         let silent_for = {
             let link = link.clone();
             move || link.as_ref()?.silence(state.clock.now().mono).map(|Millis(ms)| Duration::from_millis(ms))

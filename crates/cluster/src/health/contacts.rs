@@ -66,7 +66,10 @@ impl BrokenLinks {
         missing.retain(|missed| now - *self.0.entry(missed.id).or_insert(now) >= LOG_AFTER);
         let text = missing.first().map(|missed| {
             let why = if missed.why.is_empty() { "nothing arrives from it" } else { &missed.why };
-            format!("the link with {} is broken ({why}); check the network and its address", state.name(missed.id))
+            format!(
+                "the link with {} is broken ({why}); check the network and its address",
+                state.membership.name(missed.id)
+            )
         });
         announce(state, Alarm::LinkBroken, text);
     }
@@ -77,9 +80,9 @@ pub(super) fn log_silent<S: StateMachine>(state: &State<S>, now: Mono, silent: &
     let reports = state.reports();
     silent.retain(|id, _| reports.contains_key(id));
     for (id, (age, _)) in reports {
-        let is_late = is_late(age, state.peers.health_interval);
+        let is_late = is_late(age, state.peers.config.health_interval);
         let Some(said) = silent.entry(id).or_default().check(now, is_late) else { continue };
-        let member = state.name(id);
+        let member = state.membership.name(id);
         let draft = match said {
             Notification::Began | Notification::Lasts(_) => {
                 let text = format!("no health report from {member} for {} ms", age.0);

@@ -78,7 +78,7 @@ pub(super) fn wait_for_check<S: StateMachine>(
     stopped: &Receiver<()>,
     interval: Duration,
 ) -> Result<(), RecvTimeoutError> {
-    let near = near_limit(*state.space.lock(), limits);
+    let near = near_limit(*state.health.space.lock(), limits);
     let Some((directory, limit)) = directory.zip(near) else { return stopped.recv_timeout(interval) };
     let start = Instant::now();
     loop {
@@ -138,16 +138,16 @@ pub(super) fn check_disk<S: StateMachine>(
     checks: &mut Checks,
 ) {
     let now = state.clock.now().mono;
-    state.sending.release_abandoned(Instant::now());
+    state.peers.outgoing_snapshots.release_abandoned(Instant::now());
     let size = used(directory).ok();
-    let mut measured = state.measured.lock();
+    let mut measured = state.health.measured.lock();
     let log_size = state.counters.log_size.load(Ordering::Relaxed);
     measured.checkpoint_bytes = size.map(|size| size.saturating_sub(log_size));
     measured.sync_p99_micros = checks.syncs.check(&state.counters.sync_time).or(measured.sync_p99_micros);
     drop(measured);
     // A failed query is repeated at the next check.
     let Ok(found) = space(directory) else { return };
-    *state.space.lock() = found;
+    *state.health.space.lock() = found;
     let text = |kind: AlarmKind, room: Room| {
         let free = found.free >> 20;
         let wanted = room.of(found.total) >> 20;
@@ -158,8 +158,8 @@ pub(super) fn check_disk<S: StateMachine>(
         }
     };
     let alarm = |kind: AlarmKind, room: Room| {
-        let lacks = lacks(found, room, state.alarms.is_raised(kind));
-        state.alarms.set(kind, lacks.then(|| text(kind, room)), now, &state.events);
+        let lacks = lacks(found, room, state.health.alarms.is_raised(kind));
+        state.health.alarms.set(kind, lacks.then(|| text(kind, room)), now, &state.events);
         lacks
     };
     let is_low = alarm(AlarmKind::SpaceLow, limits.low);
@@ -181,15 +181,15 @@ pub(super) fn check_disk<S: StateMachine>(
 
 /// Returns a voter with low disk space if no majority of the voters has enough. The cluster then accepts no new tasks.
 pub(crate) fn who_lacks_room<S: StateMachine>(state: &State<S>) -> Option<u64> {
-    let is_low = state.alarms.is_raised(AlarmKind::SpaceLow);
+    let is_low = state.health.alarms.is_raised(AlarmKind::SpaceLow);
     if state.is_alone {
         return is_low.then_some(state.me);
     }
     let contacts = state.contacts().into_iter();
-    let present = contacts.filter(|(_, contact)| contact.is_present(state.contact_max)).map(|(id, _)| id);
+    let present = contacts.filter(|(_, contact)| contact.is_present(state.peers.contact_max)).map(|(id, _)| id);
     let mut has_room = rooms(present, &fresh_reports(state));
     has_room.insert(state.me, !is_low);
-    lacking(&state.members().configuration, &has_room)
+    lacking(&state.membership.members().configuration, &has_room)
 }
 
 /// Whether each known member has enough disk space. A reachable member without a health report counts as having enough.
@@ -211,7 +211,7 @@ fn lacking(configuration: &Configuration, has_room: &BTreeMap<u64, bool>) -> Opt
 
 /// Whether this member stops storing new entries when its disk is full: the other members must form a quorum.
 pub(crate) fn steps_back<S: StateMachine>(state: &State<S>) -> bool {
-    others_suffice(&state.members().configuration, &state.reports(), state.peers.health_interval)
+    others_suffice(&state.membership.members().configuration, &state.reports(), state.peers.config.health_interval)
 }
 
 #[cfg(test)]

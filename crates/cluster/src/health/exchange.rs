@@ -1,12 +1,16 @@
-//! This node's reports of its health to the other members.
+//! Sends this node's health reports to the other members, and receives theirs.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use base::machine::StateMachine;
-use base::{Mono, Term};
+use base::{Millis, Mono, Term};
+use replica::NodeControl;
+use replica::observations::Findings;
 
-use crate::health::alarms::Alarm;
-use crate::health::report::{Report, Urgent};
+use crate::events::{Draft, Level};
+use crate::health::alarms::{Alarm, AlarmKind};
+use crate::health::report::{Diagnosis, Report, Urgent, behind};
 use crate::peer::links::Link;
 use crate::peer::wire::PROTOCOL;
 use crate::state::State;
@@ -17,24 +21,24 @@ fn report<S: StateMachine>(state: &State<S>) -> Report {
     let moved = state.moved();
     let missing = state.missing();
     let now = state.clock.now();
-    let status = state.status.borrow();
+    let status = state.published.status.borrow();
     Report {
         build: BUILD.into(),
         protocol: PROTOCOL,
         uptime: now.mono - Mono(0),
-        kind: state.kind.clone(),
-        paths: state.paths.clone(),
+        kind: state.health.provider.clone(),
+        paths: state.health.paths.clone(),
         log_bytes: state.counters.log_size.load(Ordering::Relaxed),
         term: status.shards.first().map_or(Term(0), |shard| shard.consensus.term),
         applied: status.shards.iter().map(|shard| shard.applied).collect(),
-        zone: state.peers.zone.clone(),
+        zone: state.peers.config.zone.clone(),
         wall: now.wall,
-        free_bytes: state.space.lock().free,
-        alarms: state.alarms.all(now.mono),
+        free_bytes: state.health.space.lock().free,
+        alarms: state.health.alarms.all(now.mono),
         moved,
         missing,
-        measured: *state.measured.lock(),
-        notes: state.notes.get().map(|notes| notes().into()).unwrap_or_default(),
+        measured: *state.health.measured.lock(),
+        notes: state.health.notes.get().map(|notes| notes().into()).unwrap_or_default(),
     }
 }
 
@@ -47,18 +51,109 @@ pub(crate) fn report_to<S: StateMachine>(state: &State<S>, link: &Link<S>) {
 pub(crate) fn report_to_all<S: StateMachine>(state: &State<S>) {
     let report = report(state);
     let diagnosis = state.diagnosis();
-    state.links.all().iter().for_each(|link| link.put_report(&report, &diagnosis));
+    state.peers.links.all().iter().for_each(|link| link.put_report(&report, &diagnosis));
 }
 
 /// Sends this node's health report to the members whose last one is outdated in an [`Urgent`] part.
 pub(crate) fn report_changes<S: StateMachine>(state: &State<S>) {
     let urgent = Urgent::new(&state.missing(), &state.diagnosis().findings.behind);
-    state.links.all().iter().filter(|link| link.lacks_report(&urgent)).for_each(|link| report_to(state, link));
+    state.peers.links.all().iter().filter(|link| link.lacks_report(&urgent)).for_each(|link| report_to(state, link));
 }
 
 /// Raises an alarm of this node, or clears it if there is no `text`. Tells the other members about a change at once.
 pub(crate) fn announce<S: StateMachine>(state: &State<S>, alarm: impl Into<Alarm>, text: Option<String>) {
-    if state.alarms.set(alarm, text, state.clock.monotonic(), &state.events) {
+    if state.health.alarms.set(alarm, text, state.clock.monotonic(), &state.events) {
         report_to_all(state);
+    }
+}
+
+impl<S: StateMachine> State<S> {
+    /// This node's diagnosis.
+    pub(crate) fn diagnosis(&self) -> Diagnosis {
+        let now = self.clock.now().mono;
+        let [damage, memory_low, memory_critical] =
+            [Alarm::Damaged, Alarm::MemoryLow, Alarm::MemoryCritical].map(|alarm| self.health.alarms.get(alarm, now));
+        let active = |alarm| self.health.alarms.get(alarm, now).map(|(text, age)| (alarm, text, age));
+        let status = self.published.status.borrow();
+        let (shards, followers) = (self.published.shards_behind.lock(), self.published.followers_behind.lock());
+        let last_turn = now - status.at;
+        let mut behind =
+            behind(self.me, &status.stage, last_turn, &status.shards, &shards, &followers, &status.progress);
+        if self.health.alarms.is_raised(Alarm::DiskHung) {
+            // Members of version 0.4 do not know the alarm.
+            behind.insert(0, (self.me, "blocked by its disk".into()));
+        }
+        Diagnosis {
+            findings: Findings { behind, damage, memory_low, memory_critical },
+            alarms: Alarm::LATER.into_iter().filter_map(active).collect(),
+            sync: self.health.observed.lock().disk.sync,
+            memory: self.health.memory(),
+        }
+    }
+
+    /// Stores a member's health report. Reports of other nodes are dropped once the members are known.
+    pub(crate) fn on_report(&self, from: u64, report: Report, diagnosis: Diagnosis) {
+        let members = self.membership.members();
+        let own = self.membership.greeting().me;
+        for moved in &report.moved {
+            let Some(recorded) = members.get(moved.id).filter(|recorded| *recorded != moved) else { continue };
+            if moved.id == own.id {
+                // Only other members can confirm that this node answers at the address that it announces.
+                if [&own.peer, &recorded.peer].contains(&&moved.peer) {
+                    self.inbox.control(NodeControl::Heard(moved.clone()));
+                }
+            } else if let Some(link) = self.peers.links.get(moved.id).filter(|link| !link.is_up()) {
+                link.on_reported_address(moved);
+            }
+        }
+        let mut reports = self.health.reports.lock();
+        let now = self.clock.now();
+        self.health.may_lack_memory.fetch_or(diagnosis.findings.memory_critical.is_some(), Ordering::Relaxed);
+        self.inbox.control(NodeControl::Reported(from, now.mono, report.vitals(&diagnosis)));
+        if members.iter().next().is_none() {
+            // This node has not loaded its members yet. The next report can take long.
+            reports.insert(from, (now.mono, report, diagnosis));
+            return;
+        }
+        reports.retain(|id, _| members.get(*id).is_some());
+        let Some(member) = members.get(from) else { return };
+        if report.has(AlarmKind::SpaceLow) {
+            self.health.lacks_room.store(true, Ordering::Relaxed);
+        }
+        let applied = report.applied.first().copied().unwrap_or_default();
+        let draft =
+            Draft::new(Level::Debug, "cluster.health.report", format!("received a health report from {}", member.name))
+                .with("member", &*member.name)
+                .with("applied", applied.0)
+                .with("bytes", report.log_bytes);
+        self.events.emit(draft.unkept());
+        let mut skews = self.health.skews.lock();
+        skews.retain(|id, _| members.get(*id).is_some());
+        skews.insert(from, report.wall.0 as i64 - now.wall.0 as i64);
+        reports.insert(from, (now.mono, report, diagnosis));
+        drop((skews, reports));
+        self.compare_versions();
+    }
+
+    /// The last health report of each other member, and its age.
+    pub(crate) fn reports(&self) -> BTreeMap<u64, (Millis, Report)> {
+        let now = self.clock.now().mono;
+        let reports = self.health.reports.lock();
+        reports.iter().map(|(id, (at, report, _))| (*id, (now - *at, report.clone()))).collect()
+    }
+
+    /// Passes the last health reports to a loop that has just started.
+    pub(crate) fn repeat_reports(&self) {
+        for (id, (at, report, diagnosis)) in self.health.reports.lock().iter() {
+            self.inbox.control(NodeControl::Reported(*id, *at, report.vitals(diagnosis)));
+        }
+    }
+
+    /// Whether the disk of a member does not respond, as far as this node knows.
+    pub(crate) fn is_hung(&self, id: u64) -> bool {
+        match id == self.me {
+            true => self.health.alarms.is_raised(Alarm::DiskHung),
+            false => self.health.reports.lock().get(&id).is_some_and(|(_, _, diagnosis)| diagnosis.is_hung()),
+        }
     }
 }

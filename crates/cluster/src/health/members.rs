@@ -233,7 +233,7 @@ fn differs(ahead: i64) -> String {
 impl ClusterSample {
     pub(super) fn of<S: StateMachine>(state: &State<S>) -> ClusterSample {
         let now = state.clock.now().mono;
-        let status = state.status.borrow().clone();
+        let status = state.published.status.borrow().clone();
         let term_of = |group| status.shards.iter().find(|shard| shard.shard == group).map(|shard| shard.consensus.term);
         let led = status.progress.iter().filter(|(_, progress)| !progress.is_empty()).map(|(group, progress)| {
             LedGroup { group: *group, term: term_of(*group).unwrap_or_default(), progress: progress.clone() }
@@ -242,10 +242,10 @@ impl ClusterSample {
         ClusterSample {
             now,
             me: state.me,
-            members: state.members(),
-            heard: state.links.all().iter().filter_map(|link| heard(link.id, link.contact(now).heard)).collect(),
-            contact_max: state.contact_max,
-            skews: state.skews(),
+            members: state.membership.members(),
+            heard: state.peers.links.all().iter().filter_map(|link| heard(link.id, link.contact(now).heard)).collect(),
+            contact_max: state.peers.contact_max,
+            skews: state.health.skews(),
             led: led.collect(),
         }
     }
@@ -262,27 +262,27 @@ impl ClusterSample {
 /// The health reports of the other members that are not outdated.
 pub(super) fn fresh_reports<S: StateMachine>(state: &State<S>) -> BTreeMap<u64, Report> {
     let reports = state.reports().into_iter();
-    let fresh = reports.filter(|(_, (age, _))| !is_late(*age, state.peers.health_interval));
+    let fresh = reports.filter(|(_, (age, _))| !is_late(*age, state.peers.config.health_interval));
     fresh.map(|(id, (_, report))| (id, report)).collect()
 }
 
 /// Sets the alarms for the whole cluster. Only the leader of group 0 raises them.
 pub(super) fn judge_as_leader<S: StateMachine>(state: &State<S>, learners: &mut BTreeMap<u64, Mono>) {
     let now = state.clock.now().mono;
-    if state.routes.leader(RECORDS) != state.me {
+    if state.requests.routes.leader(RECORDS) != state.me {
         learners.clear();
         for kind in [AlarmKind::VersionMix, AlarmKind::LearnerStuck] {
-            state.alarms.set(kind, None, now, &state.events);
+            state.health.alarms.set(kind, None, now, &state.events);
         }
         return;
     }
-    let members = state.members();
+    let members = state.membership.members();
     let name = |id: u64| members.get(id).map_or_else(|| Incarnation(id).to_string(), |member| member.name.clone());
     let reports = fresh_reports(state);
     let other = reports.iter().find(|(_, report)| report.build != BUILD);
     let mixed =
         other.map(|(id, report)| format!("{} runs version {}, the leader runs {BUILD}", name(*id), report.build));
-    state.alarms.set(AlarmKind::VersionMix, mixed, now, &state.events);
+    state.health.alarms.set(AlarmKind::VersionMix, mixed, now, &state.events);
     let learning = |id: &u64| members.configuration.learners.contains(id) && !members.is_demoted(*id);
     learners.retain(|id, _| learning(id));
     for id in members.configuration.learners.iter().filter(|id| learning(id)) {
@@ -291,7 +291,7 @@ pub(super) fn judge_as_leader<S: StateMachine>(state: &State<S>, learners: &mut 
     let stuck = learners.iter().find(|(_, since)| now - **since >= LEARNING_MAX);
     let stuck =
         stuck.map(|(id, since)| format!("{} has been catching up for {} s", name(*id), (now - *since).0 / 1_000));
-    state.alarms.set(AlarmKind::LearnerStuck, stuck, now, &state.events);
+    state.health.alarms.set(AlarmKind::LearnerStuck, stuck, now, &state.events);
 }
 
 #[cfg(test)]

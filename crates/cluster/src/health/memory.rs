@@ -1,11 +1,14 @@
 //! Compares the memory of this node with its budget, and finds the member that has too little for more state.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use base::Mono;
 use base::machine::StateMachine;
 
 use crate::health::alarms::Alarm;
 use crate::health::exchange::report_to_all;
+use crate::health::report::{Diagnosis, Report, is_late};
 use crate::state::State;
 
 /// Share of the budget above which the node raises `memory-low`, in percent.
@@ -21,6 +24,10 @@ const SHORT_PERCENT: u64 = 80;
 
 /// An alarm clears this far below its limit, in percent of the budget, so that it does not come and go.
 const MARGIN_PERCENT: u64 = 5;
+
+/// A member needs far more memory than another one if it needs more than this share of it, in percent. A start alone
+/// can add a quarter.
+const BLOATED_PERCENT: u64 = 150;
 
 /// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -40,9 +47,9 @@ impl Memory {
 /// Raises or clears the alarms for memory, and reports a change to the other members at once.
 pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
     let now = state.clock.now().mono;
-    state.memory_used.store(memory.used, Ordering::Relaxed);
-    state.memory_budget.store(memory.budget, Ordering::Relaxed);
-    state.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
+    state.health.memory_used.store(memory.used, Ordering::Relaxed);
+    state.health.memory_budget.store(memory.budget, Ordering::Relaxed);
+    state.health.is_short_of_memory.store(memory.exceeds(SHORT_PERCENT, false), Ordering::Relaxed);
     let refusal = match state.is_bloated() {
         true => "the other members need far less, so only this node refuses new tasks; restart it",
         false => "new tasks are refused",
@@ -52,15 +59,57 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
         (Alarm::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),
         (Alarm::MemoryCritical, CRITICAL_PERCENT, refusal.into()),
     ] {
-        let exceeded = state.alarms.is_raised(alarm);
+        let exceeded = state.health.alarms.is_raised(alarm);
         let exceeds = memory.exceeds(percent, exceeded);
         let text = || format!("{} of {} MiB of memory are in use; {effect}", memory.used >> 20, memory.budget >> 20);
-        state.alarms.set(alarm, exceeds.then(text), now, &state.events);
+        state.health.alarms.set(alarm, exceeds.then(text), now, &state.events);
         has_changed |= exceeds != exceeded;
     }
     if has_changed {
-        state.suspect_lack_of_memory();
+        state.health.suspect_lack_of_memory();
         report_to_all(state);
+    }
+}
+
+impl<S: StateMachine> State<S> {
+    /// Whether this node's memory is almost full, although a majority of the voters needs far less.
+    pub(crate) fn is_bloated(&self) -> bool {
+        self.health.alarms.is_raised(Alarm::MemoryCritical)
+            && self.exceeds_majority(self.health.memory(), &self.health.reports.lock())
+    }
+
+    /// Whether `used` bytes are far more than a majority of the voters needs. All members hold the same state, so the
+    /// rest has a cause that only this member has.
+    fn exceeds_majority(&self, used: Option<u64>, reports: &BTreeMap<u64, (Mono, Report, Diagnosis)>) -> bool {
+        let memory_of = |id: u64| if id == self.me { self.health.memory() } else { reports.get(&id)?.2.memory };
+        let needs_less =
+            |id: u64| memory_of(id).zip(used).is_some_and(|(other, used)| other / 100 * BLOATED_PERCENT < used);
+        self.membership.is_majority(needs_less)
+    }
+
+    /// A member with the alarm `memory-critical`. Another member does not count if its report is outdated, or if it is
+    /// a follower that is ill: it must not stop the others.
+    pub(crate) fn who_lacks_memory(&self) -> Option<u64> {
+        // Called for every new task.
+        if !self.health.may_lack_memory.load(Ordering::Relaxed) {
+            return None;
+        }
+        let now = self.clock.now().mono;
+        let is_me = |_: &u64| self.health.alarms.is_raised(Alarm::MemoryCritical);
+        let own_sync = self.health.observed.lock().disk.sync;
+        let reports = self.health.reports.lock();
+        let lacks = |id: u64, (at, report, diagnosis): &(Mono, Report, Diagnosis)| {
+            let is_ill =
+                || report.vitals(diagnosis).has_bad_disk(own_sync) || self.exceeds_majority(diagnosis.memory, &reports);
+            let counts = || {
+                !is_late(now - *at, self.peers.config.health_interval) && (self.requests.routes.leads(id) || !is_ill())
+            };
+            diagnosis.findings.memory_critical.is_some() && counts()
+        };
+        let other = || reports.iter().find(|(id, reported)| lacks(**id, reported)).map(|(id, _)| *id);
+        let who = Some(self.me).filter(is_me).or_else(other);
+        self.health.may_lack_memory.store(who.is_some(), Ordering::Relaxed);
+        who
     }
 }
 

@@ -13,3 +13,4 @@ mod members;
 pub(crate) mod memory;
 pub(crate) mod monitor;
 pub(crate) mod report;
+pub(crate) mod state;

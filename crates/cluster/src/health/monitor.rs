@@ -29,12 +29,12 @@ const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Checks the members in an endless loop. Sends a health report at every interval, and immediately when a member
 /// becomes unreachable or reachable, falls behind or catches up.
 pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
-    let mut due = interval(state.peers.health_interval.to_std());
+    let mut due = interval(state.peers.config.health_interval.to_std());
     let mut look = interval(POLL_INTERVAL);
     let mut silent = BTreeMap::new();
     let mut one_way = OneWay::default();
     let mut broken = BrokenLinks::default();
-    let mut status = state.status.subscribe();
+    let mut status = state.published.status.subscribe();
     let mut members = MemberMonitor::default();
     loop {
         let is_due = tokio::select! {
@@ -54,10 +54,10 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
         }
         let troubles = state.own_troubles(now);
         broken.check(&state, now, &troubles);
-        let mut drafts = one_way.check(now, &troubles, |id| state.name(id));
+        let mut drafts = one_way.check(now, &troubles, |id| state.membership.name(id));
         if is_due {
             log_silent(&state, now, &mut silent);
-        } else if state.status.borrow().stage == Stage::Running {
+        } else if state.published.status.borrow().stage == Stage::Running {
             drafts.extend(members.check(&ClusterSample::of(&state)));
         }
         drafts.into_iter().for_each(|draft| state.events.emit(draft));
@@ -90,8 +90,9 @@ impl Watch {
                     check_disk(&state, directory, limits, &mut checks);
                 }
                 judge_as_leader(&state, &mut learners);
-                state.lacks_room.store(who_lacks_room(&state).is_some(), Ordering::Relaxed);
-                let raised: Vec<AlarmKind> = state.alarms.all(Mono(0)).into_iter().map(|(kind, ..)| kind).collect();
+                state.health.lacks_room.store(who_lacks_room(&state).is_some(), Ordering::Relaxed);
+                let raised: Vec<AlarmKind> =
+                    state.health.alarms.all(Mono(0)).into_iter().map(|(kind, ..)| kind).collect();
                 // Sends a changed set of alarms to the other members immediately.
                 if raised != reported {
                     report_to_all(&state);

@@ -66,19 +66,19 @@ pub(crate) async fn admit<S: StateMachine>(
 ) -> Result<Cluster, Refusal> {
     let not_now = |text: &str| Err(Refusal { code: NOT_LEADER, text: text.into() });
     let newcomer = hellos.0.greeting.me.clone();
-    let Some(cluster) = state.cluster() else {
+    let Some(cluster) = state.membership.cluster() else {
         return not_now("this node does not belong to a cluster yet");
     };
-    let members = state.members();
+    let members = state.membership.members();
     if has_no_majority(state, &members) {
-        let name = state.greeting().me.name;
+        let name = state.membership.greeting().me.name;
         let text = format!(
             "{name} has the cluster's data but cannot reach a majority of the voters: start the missing \
              voters. Only if their data is lost, compare all remaining data directories with `codeq recover plan`"
         );
         return Err(Refusal { code: NO_MAJORITY, text });
     }
-    if state.routes.leader(RECORDS) != state.me {
+    if state.requests.routes.leader(RECORDS) != state.me {
         return not_now("this node is not the leader; only the leader admits members");
     }
     if members.get(newcomer.id).is_some() {
@@ -86,13 +86,13 @@ pub(crate) async fn admit<S: StateMachine>(
     }
     let admission = Joining { token: asked.token.map(|(id, _)| id), at: state.time(), replica: asked.replica };
     check_token(&members, asked, &admission, hellos)?;
-    let changes = judge(&state.peers, &members, &newcomer, asked.token.is_some(), state.is_up())?;
+    let changes = judge(&state.peers.config, &members, &newcomer, asked.token.is_some(), state.peers.is_up())?;
     let (sender, reply) = oneshot::channel();
     let client = ReplyTo::Local { sender, lane: None };
     let id = newcomer.id;
     state.inbox.control(Event::Admit { changes, newcomer, admission, client });
     match reply.await {
-        Ok(Reply::Applied { .. }) if state.members().get(id).is_some() => Ok(cluster),
+        Ok(Reply::Applied { .. }) if state.membership.members().get(id).is_some() => Ok(cluster),
         // Another membership change is in progress, the leadership was lost, or the token was used up or revoked. The
         // node asks again.
         _ => not_now("the membership cannot be changed now"),
@@ -101,12 +101,12 @@ pub(crate) async fn admit<S: StateMachine>(
 
 /// Whether this member has had no leader for [`ELECTION_MAX`] and cannot reach enough voters to elect one.
 fn has_no_majority<S: StateMachine>(state: &State<S>, members: &Members) -> bool {
-    let since = state.status.borrow().leader_since.get(&RECORDS).copied().unwrap_or_default();
-    if state.routes.leader(RECORDS) != 0 || state.clock.now().mono - since < ELECTION_MAX {
+    let since = state.published.status.borrow().leader_since.get(&RECORDS).copied().unwrap_or_default();
+    if state.requests.routes.leader(RECORDS) != 0 || state.clock.now().mono - since < ELECTION_MAX {
         return false;
     }
     let voters = &members.configuration.voters;
-    let is_up = state.is_up();
+    let is_up = state.peers.is_up();
     let is_there = |id: &&u64| **id == state.me || is_up(**id);
     2 * voters.iter().filter(is_there).count() <= voters.len()
 }

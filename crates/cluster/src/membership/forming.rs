@@ -32,13 +32,13 @@ pub(crate) fn find_cluster<S: StateMachine>(
     accept: Accept,
 ) -> oneshot::Receiver<Result<Joined, StorageError>> {
     let (form, formed) = oneshot::channel();
-    let received = state.heard.begin();
-    state.own.lock().acquaintances = addresses;
-    let runtime = state.runtime.get().expect("it is made before the thread starts");
+    let received = state.membership.discovery.begin();
+    state.membership.greeting.lock().acquaintances = addresses;
+    let runtime = state.peers.runtime.get().expect("it is made before the thread starts");
     let state = state.clone();
     runtime.clone().spawn(async move {
         if let Some(joined) = form_cluster(&state, received, accept).await {
-            state.heard.end();
+            state.membership.discovery.end();
             // An error means that the node has stopped.
             let _ = form.send(joined);
         }
@@ -52,7 +52,7 @@ async fn form_cluster<S: StateMachine>(
     mut received: mpsc::UnboundedReceiver<Heard>,
     accept: Accept,
 ) -> Option<Result<Joined, StorageError>> {
-    let mut forming = Forming::new(state.greeting());
+    let mut forming = Forming::new(state.membership.greeting());
     let begun = state.clock.now().mono;
     let mut waiting = Reminder::default();
     let mut greeted = Vec::new();
@@ -68,7 +68,7 @@ async fn form_cluster<S: StateMachine>(
                     Vec::new()
                 }
                 Some(Heard::Admitted(cluster)) => {
-                    state.own.lock().cluster = Some(cluster.id);
+                    state.membership.greeting.lock().cluster = Some(cluster.id);
                     return Some(Ok(Joined::Admitted(cluster)));
                 }
                 None => return None,
@@ -92,7 +92,7 @@ async fn form_cluster<S: StateMachine>(
                     forming.on_accepted(proposal);
                 }
                 Step::Formed(proposal) => {
-                    let mut own = state.own.lock();
+                    let mut own = state.membership.greeting.lock();
                     own.accepted = Some(proposal.clone());
                     own.cluster = Some(proposal.cluster);
                     drop(own);
@@ -118,7 +118,7 @@ async fn form_cluster<S: StateMachine>(
                         .with("theirs", theirs)
                         .with("ours", ours);
                     state.events.emit(conflict);
-                    *state.waiting.lock() = text;
+                    *state.membership.wait_reason.lock() = text;
                 }
             }
         }
@@ -129,8 +129,8 @@ async fn form_cluster<S: StateMachine>(
                 tokio::spawn(greet(state.clone(), address.clone()));
             }
         }
-        *state.own.lock() = own.clone();
-        let progress = forming.progress(now, &state.waiting.lock());
+        *state.membership.greeting.lock() = own.clone();
+        let progress = forming.progress(now, &state.membership.wait_reason.lock());
         let age = now - begun;
         let (expect, known, missing) = forming.known(now);
         if let Some(said) = waiting.check(now, age >= LOG_AFTER) {
@@ -143,7 +143,7 @@ async fn form_cluster<S: StateMachine>(
                 .with("missing", missing);
             state.events.emit(if said == Notification::Began { waits } else { waits.unkept() });
         }
-        state.status.send_if_modified(|status| status.is_unjoined(&progress));
+        state.published.status.send_if_modified(|status| status.is_unjoined(&progress));
     }
 }
 

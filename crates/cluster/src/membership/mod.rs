@@ -8,8 +8,10 @@
 //! - `versions` holds back operations that a member could not apply.
 
 pub(crate) mod admission;
+mod changes;
 pub(crate) mod discovery;
 pub(crate) mod forming;
 pub(crate) mod recall;
+pub(crate) mod state;
 pub(crate) mod tokens;
 pub(crate) mod versions;

@@ -14,12 +14,13 @@ use crate::state::State;
 
 /// Sends a recall to the node `name`, if a member has that name.
 pub(crate) async fn send<S: StateMachine>(state: &State<S>, writer: &mut Sink, name: &str) {
-    let own = state.greeting();
-    let routes = &state.routes;
+    let own = state.membership.greeting();
+    let routes = &state.requests.routes;
     let me = state.me;
     let leader = routes.leader(RECORDS);
-    let decides = leader == me || state.is_up()(leader);
-    let recall = own.cluster.and_then(|cluster| Recall::of(&own.me, cluster, decides, &state.members(), name));
+    let decides = leader == me || state.peers.is_up()(leader);
+    let recall =
+        own.cluster.and_then(|cluster| Recall::of(&own.me, cluster, decides, &state.membership.members(), name));
     if let Some(recall) = recall {
         // An earlier version answers a member of another cluster with a refusal instead of a hello.
         let mut frames = Frames::to(Kind::Recall.since());

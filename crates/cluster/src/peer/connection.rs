@@ -92,11 +92,11 @@ impl std::fmt::Display for Failure {
 }
 
 fn hello<S: StateMachine>(state: &State<S>, to: u64) -> Hello {
-    Hello { protocol: PROTOCOL, nonce: state.secrets.nonce(), to, greeting: state.greeting() }
+    Hello { protocol: PROTOCOL, nonce: state.peers.secrets.nonce(), to, greeting: state.membership.greeting() }
 }
 
 async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u64) -> Result<Connection, Failure> {
-    let secured = secure(state.peers.tls.as_deref(), stream, Side::Dialled).await;
+    let secured = secure(state.peers.config.tls.as_deref(), stream, Side::Dialled).await;
     let (reader, mut writer, facts) = secured.map_err(|error| not_encrypted(&error))?;
     let mut reader = FrameReader::new(reader);
     let own = hello(state, to);
@@ -108,15 +108,15 @@ async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u
         refuse(&mut writer, &refusal).await;
         return Err(Failure::Refused(refusal));
     }
-    let judged = judge(&own.greeting, &state.members(), &theirs);
+    let judged = judge(&own.greeting, &state.membership.members(), &theirs);
     if let Err(refusal) = &judged
         && refusal.code != OTHER_CLUSTER
     {
         return Err(Failure::Refused(refusal.clone()));
     }
-    if let Some(proof) = state.secrets.proof(&own, &theirs) {
+    if let Some(proof) = state.peers.secrets.proof(&own, &theirs) {
         let given = expect(&mut reader, Kind::Proof).await?;
-        if !state.secrets.accepts(&own, &theirs, &given) {
+        if !state.peers.secrets.accepts(&own, &theirs, &given) {
             return Err(Failure::Refused(bad_secret(&theirs)));
         }
         frames.clear();
@@ -134,7 +134,7 @@ async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u
 
 pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream) -> Result<Connection, Failure> {
     stream.set_nodelay(true)?;
-    let secured = secure(state.peers.tls.as_deref(), stream, Side::Accepted).await;
+    let secured = secure(state.peers.config.tls.as_deref(), stream, Side::Accepted).await;
     let (reader, mut writer, facts) = secured.map_err(|error| match error.kind() {
         // A node that stops, or a TCP health check, has shown no wrong certificate.
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Failure::Network(error),
@@ -147,7 +147,7 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
         return Err(Failure::Refused(refusal));
     }
     let own = hello(state, theirs.greeting.me.id);
-    let judged = judge(&own.greeting, &state.members(), &theirs);
+    let judged = judge(&own.greeting, &state.membership.members(), &theirs);
     let mut frames = Frames::default();
     let guest = match judged {
         Ok(guest) => guest,
@@ -161,7 +161,7 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
         }
     };
     frames.put(Kind::Hello, |body| own.encode(body));
-    let proof = state.secrets.proof(&own, &theirs);
+    let proof = state.peers.secrets.proof(&own, &theirs);
     if let Some(proof) = &proof {
         frames.put(Kind::Proof, |body| body.extend_from_slice(proof));
     }
@@ -174,7 +174,7 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
             Err(failure) if guest == Guest::Foreign => return Err(failure),
             given => given,
         };
-        if !given.is_ok_and(|given| state.secrets.accepts(&own, &theirs, &given)) {
+        if !given.is_ok_and(|given| state.peers.secrets.accepts(&own, &theirs, &given)) {
             let refusal = bad_secret(&theirs);
             refuse(&mut writer, &refusal).await;
             return Err(Failure::Refused(refusal));
@@ -262,7 +262,7 @@ impl Failure {
 /// all are greeted.
 pub(crate) async fn greet<S: StateMachine>(state: Arc<State<S>>, address: String) {
     let mut reported = String::new();
-    while state.greeting().cluster.is_none() {
+    while state.membership.greeting().cluster.is_none() {
         let found = resolve(&address).await;
         let mut failed = None;
         for one in &found {
@@ -270,7 +270,10 @@ pub(crate) async fn greet<S: StateMachine>(state: Arc<State<S>>, address: String
                 Ok(met) => {
                     reported.clear();
                     // An error means that this node belongs to a cluster by now.
-                    let _ = state.heard.send(Heard::Greeting(Box::new(met.theirs.greeting), Some(one.clone())));
+                    let _ = state
+                        .membership
+                        .discovery
+                        .send(Heard::Greeting(Box::new(met.theirs.greeting), Some(one.clone())));
                 }
                 // A name may resolve to addresses that are not reachable from here.
                 Err(Failure::Network(_)) if found.len() > 1 => {}
@@ -291,7 +294,7 @@ pub(crate) async fn introduce<S: StateMachine>(
     state: &Arc<State<S>>,
     addresses: &[String],
 ) -> Vec<Result<String, String>> {
-    let Some(runtime) = state.runtime.get() else { return Vec::new() };
+    let Some(runtime) = state.peers.runtime.get() else { return Vec::new() };
     let dial = |address: &String| runtime.spawn(introduce_one(state.clone(), address.clone()));
     let dialled: Vec<_> = addresses.iter().map(dial).collect();
     let mut answers = Vec::new();
@@ -308,7 +311,7 @@ async fn introduce_one<S: StateMachine>(state: Arc<State<S>>, address: String) -
         Ok(met) => {
             let name = met.theirs.greeting.me.name.clone();
             // An error means that this node belongs to a cluster by now.
-            let _ = state.heard.send(Heard::Greeting(Box::new(met.theirs.greeting), Some(address)));
+            let _ = state.membership.discovery.send(Heard::Greeting(Box::new(met.theirs.greeting), Some(address)));
             Ok(name)
         }
         Err(failure) => Err(failure.to_string()),
@@ -320,7 +323,7 @@ pub(crate) async fn ask<S: StateMachine>(state: Arc<State<S>>, address: String) 
     let request = async {
         let Connection { mut reader, mut writer, own, theirs, .. } = dial(&state, &address, 0).await?;
         let mut frames = Frames::default();
-        frames.put(Kind::Ask, |body| AdmissionRequest::new(&state.peers, &own, &theirs).encode(body));
+        frames.put(Kind::Ask, |body| AdmissionRequest::new(&state.peers.config, &own, &theirs).encode(body));
         writer.send(frames.bytes()).await?;
         let body = expect(&mut reader, Kind::Admitted).await?;
         let mut fields = Reader::new(&body);
@@ -330,7 +333,7 @@ pub(crate) async fn ask<S: StateMachine>(state: Arc<State<S>>, address: String) 
     match timeout(ADMISSION_TIMEOUT, request).await {
         Ok(Ok(cluster)) => {
             // An error means that another node has admitted this one already.
-            let _ = state.heard.send(Heard::Admitted(cluster));
+            let _ = state.membership.discovery.send(Heard::Admitted(cluster));
         }
         // This node asks the leader as well.
         Ok(Err(Failure::Refused(refusal))) if refusal.code == NOT_LEADER => {}

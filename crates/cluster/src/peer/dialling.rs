@@ -52,7 +52,7 @@ const FORMER_LEADER_MAX: Millis = Millis(1_000);
 pub(super) async fn dial_members<S: StateMachine>(state: Arc<State<S>>) {
     let mut dialled: BTreeMap<u64, Arc<Link<S>>> = BTreeMap::new();
     loop {
-        let links = state.links.all();
+        let links = state.peers.links.all();
         dialled.retain(|id, link| links.iter().any(|present| present.id == *id && Arc::ptr_eq(present, link)));
         for link in links {
             if let Entry::Vacant(place) = dialled.entry(link.id) {
@@ -60,7 +60,7 @@ pub(super) async fn dial_members<S: StateMachine>(state: Arc<State<S>>) {
                 tokio::spawn(keep_connected(state.clone(), link));
             }
         }
-        state.links.changed.notified().await;
+        state.peers.links.changed.notified().await;
     }
 }
 
@@ -93,7 +93,7 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
                 on_reached(&state, &link, &address, &stated);
                 report_to(&state, &link);
                 state.compare_versions();
-                state.routes.bump();
+                state.requests.routes.bump();
                 let has_answered = AtomicBool::new(false);
                 let ended = tokio::select! {
                     ended = talk(&state, &link, met.reader, &has_answered) => ended,
@@ -148,7 +148,7 @@ async fn log_if_lasting<S: StateMachine>(state: &State<S>, up: Option<Draft>) ->
 /// record.
 fn on_reached<S: StateMachine>(state: &State<S>, link: &Link<S>, address: &str, stated: &Member) {
     link.whereabouts().on_reached(address, stated);
-    let Some(recorded) = state.member(link.id) else { return };
+    let Some(recorded) = state.membership.member(link.id) else { return };
     let correction = link.whereabouts().correction(&recorded).cloned();
     if let Some(correction) = correction {
         state.inbox.control(NodeControl::Heard(correction));
@@ -208,19 +208,19 @@ pub(super) async fn find_members<S: StateMachine>(state: Arc<State<S>>) {
     let mut pause = RETRY_LAST;
     loop {
         sleep(pause).await;
-        let knows_nobody = state.members().configuration.members().is_empty();
-        let misses = knows_nobody || state.links.all().iter().any(|link| !link.is_up());
-        if state.greeting().cluster.is_none() || !misses {
+        let knows_nobody = state.membership.members().configuration.members().is_empty();
+        let misses = knows_nobody || state.peers.links.all().iter().any(|link| !link.is_up());
+        if state.membership.greeting().cluster.is_none() || !misses {
             pause = RETRY_LAST;
             continue;
         }
         pause = (pause * 2).min(FIND_LAST);
-        for given in &state.peers.addresses {
+        for given in &state.peers.config.addresses {
             for address in resolve(given).await {
                 // `keep_connected` logs why a recorded address does not answer.
                 let Ok(met) = dial(&state, &address, 0).await else { continue };
                 if let Guest::Member(id) = met.guest
-                    && let Some(link) = state.links.get(id).filter(|link| !link.is_up())
+                    && let Some(link) = state.peers.links.get(id).filter(|link| !link.is_up())
                 {
                     link.on_found(&address, &met.theirs.greeting.me);
                 }
@@ -266,7 +266,7 @@ async fn talk<S: StateMachine>(
                     if let Failure::Refused(Refusal { code: REMOVED, text }) = &failure {
                         let text = format!("{text}; to join it again, start this node with an empty data directory");
                         state.events.emit(Draft::new(Level::Warn, "raft.removed", text));
-                        state.retire(Retired::Removed);
+                        state.membership.retire(Retired::Removed);
                     }
                     return Err(failure);
                 }
@@ -285,14 +285,14 @@ async fn talk<S: StateMachine>(
 /// Answers `Unknown` to clients whose requests were sent to a member that no longer leads their shard, and is late with
 /// its answers. It may be paused, cut off or hung for a long time, while the clients can continue with the new leader.
 async fn give_up_former<S: StateMachine>(state: &State<S>, link: &Link<S>, answered: &AtomicU64) -> ! {
-    let election_timeout = Millis(state.contact_max.0 / 2);
+    let election_timeout = Millis(state.peers.contact_max.0 / 2);
     let patience = election_timeout.min(FORMER_LEADER_MAX);
     let mut look = interval(PING_INTERVAL);
     loop {
         look.tick().await;
         let now = state.clock.monotonic();
         let is_silent = now - Mono(answered.load(Ordering::Relaxed)) >= FORMER_LEADER_MAX;
-        let routes = &state.routes;
+        let routes = &state.requests.routes;
         let is_late = |shard| is_silent || now - routes.since(shard) >= patience;
         let given_up = link.give_up(|shard| ![0, link.id].contains(&routes.leader(shard)) && is_late(shard));
         if !given_up.is_empty() {

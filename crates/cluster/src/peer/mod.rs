@@ -33,6 +33,7 @@ mod serving;
 pub(crate) mod since;
 mod snapshot_referral;
 pub(crate) mod snapshots;
+pub(crate) mod state;
 pub(crate) mod stream;
 pub(crate) mod transfer;
 pub(crate) mod wire;
@@ -68,10 +69,10 @@ impl<S: StateMachine> Peers<S> {
         watch: impl Future<Output = ()> + Send + 'static,
     ) -> std::io::Result<Peers<S>> {
         listener.set_nonblocking(true)?;
-        *state.pieces.lock() = Some(start_receiver(state.clone())?);
+        *state.peers.snapshot_pieces.lock() = Some(start_receiver(state.clone())?);
         let (stop, mut stopped) = watch::channel(false);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        state.runtime.get_or_init(|| runtime.handle().clone());
+        state.peers.runtime.get_or_init(|| runtime.handle().clone());
         let context = state.clone();
         let run = move || {
             runtime.block_on(async move {
@@ -93,7 +94,7 @@ impl<S: StateMachine> Peers<S> {
     /// Closes all connections.
     pub(crate) fn stop(self) {
         self.stop.send_replace(true);
-        self.state.pieces.lock().take();
+        self.state.peers.snapshot_pieces.lock().take();
         // A panic has been logged where it happened.
         let _ = self.thread.join();
     }

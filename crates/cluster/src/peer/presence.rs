@@ -23,7 +23,7 @@ impl<S: StateMachine> State<S> {
     pub(crate) fn contacts(&self) -> BTreeMap<u64, Contact> {
         let now = self.clock.now().mono;
         let mut contacts: BTreeMap<u64, Contact> =
-            self.links.all().iter().map(|link| (link.id, link.contact(now))).collect();
+            self.peers.links.all().iter().map(|link| (link.id, link.contact(now))).collect();
         for (age, missing) in self.missed_by_leader() {
             contacts.entry(missing.id).and_modify(|contact| *contact = and_leader(*contact, age, &missing));
         }
@@ -33,7 +33,7 @@ impl<S: StateMachine> State<S> {
     /// Whether a member is present. This node always is.
     pub(crate) fn is_present(&self, id: u64) -> bool {
         let contact = || self.contacts().get(&id).copied().unwrap_or_default();
-        id == self.me || contact().is_present(self.contact_max)
+        id == self.me || contact().is_present(self.peers.contact_max)
     }
 
     /// Whether a change of the members or of the leader may rely on a member. One that has died stays present for a
@@ -45,7 +45,7 @@ impl<S: StateMachine> State<S> {
 
     /// The other members that are present and connected.
     pub(crate) fn present(&self) -> BTreeSet<u64> {
-        let is_present = |contact: &Contact| contact.connected && contact.is_present(self.contact_max);
+        let is_present = |contact: &Contact| contact.connected && contact.is_present(self.peers.contact_max);
         self.contacts().into_iter().filter(|(_, contact)| is_present(contact)).map(|(id, _)| id).collect()
     }
 
@@ -59,10 +59,10 @@ impl<S: StateMachine> State<S> {
     /// The members that are not present for this node, for its health reports.
     pub(crate) fn missing(&self) -> Vec<Missing> {
         let now = self.clock.now().mono;
-        let missing = self.links.all().into_iter().filter_map(|link| {
+        let missing = self.peers.links.all().into_iter().filter_map(|link| {
             let contact = link.contact(now);
             let why = || self.trouble(&link, now).map_or_else(String::new, |trouble| trouble.text().to_owned());
-            let is_missing = !contact.is_present(self.contact_max) && self.member(link.id).is_some();
+            let is_missing = !contact.is_present(self.peers.contact_max) && self.membership.member(link.id).is_some();
             is_missing.then(|| Missing { id: link.id, heard: contact.heard, why: why() })
         });
         missing.collect()
@@ -73,8 +73,11 @@ impl<S: StateMachine> State<S> {
         let now = self.clock.now().mono;
         let mut troubles = self.own_troubles(now);
         for (_, missing) in self.missed_by_leader().into_iter().filter(|(_, missing)| !missing.why.is_empty()) {
-            let is_present =
-                self.links.get(missing.id).is_some_and(|link| link.contact(now).is_present(self.contact_max));
+            let is_present = self
+                .peers
+                .links
+                .get(missing.id)
+                .is_some_and(|link| link.contact(now).is_present(self.peers.contact_max));
             if is_present {
                 troubles.insert(missing.id, Trouble::OneWay(missing.why));
             }
@@ -84,12 +87,12 @@ impl<S: StateMachine> State<S> {
 
     /// The connection problems that this node sees.
     pub(crate) fn own_troubles(&self, now: Mono) -> BTreeMap<u64, Trouble> {
-        self.links.all().iter().filter_map(|link| Some((link.id, self.trouble(link, now)?))).collect()
+        self.peers.links.all().iter().filter_map(|link| Some((link.id, self.trouble(link, now)?))).collect()
     }
 
     fn trouble(&self, link: &Link<S>, now: Mono) -> Option<Trouble> {
-        let me = self.greeting().me;
-        let is_recent = |age: Option<Millis>| age.is_some_and(|age| age <= self.contact_max);
+        let me = self.membership.greeting().me;
+        let is_recent = |age: Option<Millis>| age.is_some_and(|age| age <= self.peers.contact_max);
         let failures = Some(link.whereabouts().failures()).filter(|failures| !failures.is_empty());
         let unreached = |failures: String| format!("{} cannot reach it at {failures}", me.name);
         match (is_recent(link.spoke(now)), link.is_up()) {
@@ -109,9 +112,9 @@ impl<S: StateMachine> State<S> {
 
     /// The members that are not present for the leader, with the age of its report.
     fn missed_by_leader(&self) -> Vec<(Millis, Missing)> {
-        let leader = self.routes.leader(RECORDS);
+        let leader = self.requests.routes.leader(RECORDS);
         let Some((age, report)) = self.reports().remove(&leader) else { return Vec::new() };
-        if is_late(age, self.peers.health_interval) {
+        if is_late(age, self.peers.config.health_interval) {
             return Vec::new();
         }
         report.missing.into_iter().map(|missing| (age, missing)).collect()

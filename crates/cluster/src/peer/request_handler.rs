@@ -27,7 +27,7 @@ pub(crate) async fn answer<S: StateMachine>(state: Arc<State<S>>, what: RequestK
             Actor::decode(&mut Reader::new(&body)).ok()?.check(Right::Administer).ok()?;
             Some(bundle::describe(&state).await)
         }
-        RequestKind::Status => state.status_page.get().map(|page| page()).filter(|page| !page.is_empty()),
+        RequestKind::Status => state.admin.status_page.get().map(|page| page()).filter(|page| !page.is_empty()),
         RequestKind::Tell => collect::encode_events(&body, &state.events).ok(),
         RequestKind::Save => {
             let mut reader = Reader::new(&body);

@@ -64,7 +64,7 @@ async fn answer_request<S: StateMachine>(
         Ok(cluster) => {
             let text = format!("admitted {name} as a learner");
             let joining = Draft::new(Level::Info, "raft.member.joining", text).with("member", &**name);
-            state.events.emit(joining.with("by", state.greeting().me.name));
+            state.events.emit(joining.with("by", state.membership.greeting().me.name));
             let mut frames = Frames::default();
             frames.put(Kind::Admitted, |body| {
                 body.extend_from_slice(&cluster.id.0.to_le_bytes());
@@ -181,14 +181,14 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
         if let Ok(Ok((Kind::Recall, body))) = timeout(HANDSHAKE_TIMEOUT, reader.next()).await {
             recall::hear(&state, &other, &body)?;
         }
-        return judge(&own.greeting, &state.members(), &theirs).map(drop).map_err(Failure::Refused);
+        return judge(&own.greeting, &state.membership.members(), &theirs).map(drop).map_err(Failure::Refused);
     }
     let Guest::Member(id) = guest else {
         match timeout(HANDSHAKE_TIMEOUT, reader.next()).await {
             Ok(Ok((Kind::Ask, body))) => return answer_request(&state, &body, (&theirs, &own), writer).await,
             Ok(Ok((Kind::Refused, body))) => return Err(refused(&body)),
             // The other node only exchanged greetings. An error means that this node belongs to a cluster.
-            _ => drop(state.heard.send(Heard::Greeting(Box::new(other), None))),
+            _ => drop(state.membership.discovery.send(Heard::Greeting(Box::new(other), None))),
         }
         return Ok(());
     };
@@ -196,10 +196,10 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
         // This node has connected to itself: the settings contain its own address.
         return Ok(());
     }
-    if state.members().get(id).is_none() {
-        state.links.introduce(&other.me);
+    if state.membership.members().get(id).is_none() {
+        state.peers.links.introduce(&other.me);
     }
-    let link = state.links.get(id);
+    let link = state.peers.links.get(id);
     if let Some(link) = &link {
         link.on_called();
         link.on_spoke(state.clock.now().mono);
@@ -218,7 +218,7 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
                 .timeout(SILENCE_MAX, reader.next())
                 .await
                 .map_err(|_| Error::from(ErrorKind::TimedOut))??;
-            if let Some(link) = state.links.get(id) {
+            if let Some(link) = state.peers.links.get(id) {
                 if std::mem::take(&mut is_first) {
                     link.on_first_frame();
                 }
@@ -263,7 +263,7 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
         ended = send_answers(&state, id, &answers, &mut writer, Results { pongs, receipts, responses }) => {
             ended.map_err(Failure::from)
         }
-        () = state.removed(id) => {
+        () = state.membership.removed(id) => {
             refuse(&mut writer, &removed(&other.me.name)).await;
             Ok(())
         }
@@ -286,11 +286,11 @@ async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: S
 fn take_report<S: StateMachine>(state: &State<S>, from: u64, body: &[u8]) -> Result<(), Failure> {
     let (report, diagnosis) = Report::decode(body)?;
     let version = parse(&report.build);
-    if let Some(receive) = state.on_notes.get() {
+    if let Some(receive) = state.health.on_notes.get() {
         receive(&report.notes);
     }
     state.on_report(from, report, diagnosis);
-    if let Some(link) = state.links.get(from) {
+    if let Some(link) = state.peers.links.get(from) {
         link.on_reported(version);
     }
     Ok(())
@@ -298,7 +298,7 @@ fn take_report<S: StateMachine>(state: &State<S>, from: u64, body: &[u8]) -> Res
 
 /// Passes a piece of a snapshot to the thread that assembles snapshots.
 fn take_piece<S: StateMachine>(state: &State<S>, piece: Piece) {
-    if let Some(pieces) = &*state.pieces.lock() {
+    if let Some(pieces) = &*state.peers.snapshot_pieces.lock() {
         // The thread ends only with the node.
         let _ = pieces.send(piece);
     }
@@ -330,12 +330,12 @@ fn take_forwards<S: StateMachine>(state: &State<S>, answers: &Arc<Answers<S>>, b
         let wait = Some(reader.varint()?).filter(|wait| *wait > 0);
         let operations = Operations::decode(&mut reader)?;
         // The sender may be out of contact with an older member that this node knows.
-        if let Err(why) = state.versions.check::<S>(&operations) {
+        if let Err(why) = state.membership.versions.check::<S>(&operations) {
             // The connection is open: this task has just read from it.
             let _ = answers.put(request, Reply::Unavailable(why));
             continue;
         }
-        let wait = wait.map(|up_to| state.new_wait(Millis(up_to)));
+        let wait = wait.map(|up_to| state.requests.new_wait(Millis(up_to)));
         if let Some(Wait { id, .. }) = wait {
             answers.park(request, shard, id);
         }
@@ -385,7 +385,7 @@ async fn send_answers<S: StateMachine>(
                     bytes.clear();
                     match reply {
                         Reply::Unavailable(why) => {
-                            let receiver = state.links.get(to).map_or(ALWAYS, |link| link.reads());
+                            let receiver = state.peers.links.get(to).map_or(ALWAYS, |link| link.reads());
                             Reply::<S>::Unavailable(refusal_for(receiver, *why)).encode(&mut bytes);
                         }
                         reply => reply.encode(&mut bytes),

@@ -25,15 +25,15 @@ const LAG_MAX: u64 = 100;
 pub(crate) async fn refer_if_older<S: StateMachine>(state: &Arc<State<S>>, link: &Link<S>, shard: ShardId) -> bool {
     let needed = S::checkpoints_since().min(parse(BUILD));
     let Some(version) = link.version().filter(|version| *version < needed) else { return false };
-    let progress = state.status.borrow().progress.get(&shard).cloned().unwrap_or_default();
-    let version_of = |id: u64| state.links.get(id).filter(|link| link.is_up())?.version();
-    let peer = state.name(link.id);
+    let progress = state.published.status.borrow().progress.get(&shard).cloned().unwrap_or_default();
+    let version_of = |id: u64| state.peers.links.get(id).filter(|link| link.is_up())?.version();
+    let peer = state.membership.name(link.id);
     let (major, minor) = version;
     let cause =
         format!("{peer} needs a snapshot of shard {shard}, but version {major}.{minor} cannot read this node's");
     let sender = sender(state.me, link.id, progress, version_of);
     let (level, remedy) = match sender {
-        Some(sender) => (Level::Info, format!("transferring the leadership to {}", state.name(sender))),
+        Some(sender) => (Level::Info, format!("transferring the leadership to {}", state.membership.name(sender))),
         None => (Level::Warn, format!("upgrade {peer}")),
     };
     let draft = Draft::new(level, "raft.snapshot.failed", format!("{cause}; {remedy}")).with("peer", &*peer);

@@ -51,7 +51,7 @@ const STALLED_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Starts to send a shard's checkpoint to a member that needs entries from before the start of this node's log.
 /// `first`: the first entry in this node's log.
 pub(crate) fn begin<S: StateMachine>(state: &Arc<State<S>>, shard: ShardId, first: Index, message: Message) {
-    let (Some(runtime), Some(link)) = (state.runtime.get(), state.links.get(message.to())) else {
+    let (Some(runtime), Some(link)) = (state.peers.runtime.get(), state.peers.links.get(message.to())) else {
         // Consensus sends the member nothing else until it receives the outcome.
         return state.inbox.control(Event::SnapshotSent { shard, to: message.to(), arrived: false });
     };
@@ -70,7 +70,7 @@ async fn send<S: StateMachine>(
     let arrived = match try_send(&state, &link, shard, first, message).await {
         Ok(arrived) => arrived,
         Err(error) => {
-            state.sending.release(to);
+            state.peers.outgoing_snapshots.release(to);
             let text = match error {
                 // The alarm has the advice.
                 StorageError::Damaged { file, .. } => format!("cannot create a snapshot: {file} is damaged"),
@@ -80,7 +80,7 @@ async fn send<S: StateMachine>(
                 &state,
                 shard,
                 Draft::new(Level::Warn, "raft.snapshot.failed", text)
-                    .with("peer", state.name(link.id))
+                    .with("peer", state.membership.name(link.id))
                     .repeats(format!("{} {shard}", link.id)),
             );
             false
@@ -88,9 +88,9 @@ async fn send<S: StateMachine>(
     };
     link.end_transfer(shard);
     if arrived {
-        state.sending.release(to);
-    } else if state.sending.stalled_for(to) >= STALLED_AFTER {
-        state.sending.release(to);
+        state.peers.outgoing_snapshots.release(to);
+    } else if state.peers.outgoing_snapshots.stalled_for(to) >= STALLED_AFTER {
+        state.peers.outgoing_snapshots.release(to);
         tokio::time::sleep(STALLED_RETRY_DELAY).await;
     } else {
         tokio::time::sleep(RETRY_DELAY).await;
@@ -112,15 +112,20 @@ async fn try_send<S: StateMachine>(
     let to = (shard, link.id);
     let context = state.clone();
     let taken = tokio::task::spawn_blocking(move || {
-        let snapshots = context.copies.snapshots_of(shard);
-        snapshots.map(|snapshots| context.damage.unless_damaged(shard, || context.sending.get(to, first, &*snapshots)))
+        let snapshots = context.checkpoints.snapshots_of(shard);
+        snapshots.map(|snapshots| {
+            context
+                .checkpoints
+                .damage
+                .unless_damaged(shard, || context.peers.outgoing_snapshots.get(to, first, &*snapshots))
+        })
     });
     // A panic has been logged already. Without snapshots, the node has not opened its checkpoints yet.
     let Ok(Some(copy)) = taken.await else { return Ok(false) };
     let Ok(mut snapshot) = SnapshotSender::new(shard, copy?, message) else { return Ok(false) };
     let length = snapshot.snapshot().length;
     let Meta { index, term, .. } = snapshot.snapshot().meta.clone();
-    let peer = state.name(link.id);
+    let peer = state.membership.name(link.id);
     let sending =
         Draft::new(Level::Info, "raft.snapshot.sending", format!("sending a snapshot at index {index} to {peer}"))
             .with("index", index.0)
@@ -140,7 +145,7 @@ async fn try_send<S: StateMachine>(
                 if snapshot.on_arrived(count) {
                     begun = (tokio::time::Instant::now(), count);
                 } else {
-                    state.sending.on_progress(to);
+                    state.peers.outgoing_snapshots.on_progress(to);
                 }
             }
             Receipt::Installed => return Ok(true),
@@ -162,7 +167,7 @@ async fn try_send<S: StateMachine>(
 
 /// Reports an event of a group.
 fn log_event<S: StateMachine>(state: &State<S>, shard: ShardId, draft: Draft) {
-    let status = state.status.borrow().shards.iter().find(|status| status.shard == shard).copied();
+    let status = state.published.status.borrow().shards.iter().find(|status| status.shard == shard).copied();
     let part = status.map(|status| (status.consensus.term, status.consensus.role));
     let (term, role) = part.unwrap_or((Term(0), Role::Follower));
     state.events.emit(draft.of(shard, term, role));
@@ -210,19 +215,19 @@ fn take_piece<S: StateMachine>(
     arriving: &mut SnapshotReceiver,
     piece: transfer::Piece,
 ) -> Result<Receipt, StorageError> {
-    let Some(snapshots) = state.copies.snapshots_of(piece.shard) else { return Ok(Receipt::Refused) };
+    let Some(snapshots) = state.checkpoints.snapshots_of(piece.shard) else { return Ok(Receipt::Refused) };
     let missing = arriving.missing(&piece);
-    let space = *state.space.lock();
+    let space = *state.health.space.lock();
     if piece.offset == 0 && !fits(missing, space) {
         let what = format!("it needs {} MiB of disk space, but only {} MiB are free", missing >> 20, space.free >> 20);
         return Err(transfer::refused(&piece.snapshot.meta, what));
     }
-    let founded = state.cluster().map(|cluster| cluster.incarnation).unwrap_or_default();
+    let founded = state.membership.cluster().map(|cluster| cluster.incarnation).unwrap_or_default();
     let mut arrived = match arriving.take(piece, &*snapshots, founded)? {
         Received::Part(count) => return Ok(Receipt::Arrived(count)),
         Received::All(arrived) => arrived,
     };
-    let tried = try_loading::<S>(arrived.info, &mut arrived.staged, &state.alarms);
+    let tried = try_loading::<S>(arrived.info, &mut arrived.staged, &state.health.alarms);
     tried.map_err(|Unreadable(what)| transfer::refused(&arrived.meta, what))?;
     let (done, installed) = tokio::sync::oneshot::channel();
     // The connection may have ended.

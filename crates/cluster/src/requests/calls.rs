@@ -103,10 +103,11 @@ impl<S: StateMachine> Handle<S> {
         let (sender, reply) = oneshot::channel();
         let client = ReplyTo::Local { sender, lane };
         let longest = (self.propose_timeout + wait.unwrap_or_default()).to_std();
-        let leader = self.state.versions.check::<S>(&operations).and_then(|()| self.state.link_to_leader(shard));
+        let leader =
+            self.state.membership.versions.check::<S>(&operations).and_then(|()| self.state.link_to_leader(shard));
         let sent = match leader {
             Ok(None) => {
-                let wait = wait.map(|up_to| self.state.new_wait(up_to));
+                let wait = wait.map(|up_to| self.state.requests.new_wait(up_to));
                 let event = Event::Submit { shard, operations, wait, client };
                 self.queue(shard, wait, event)
             }
@@ -167,7 +168,7 @@ impl<S: StateMachine> Handle<S> {
         lane: Option<LaneId>,
     ) -> impl Future<Output = Result<Reply<S>, Unavailable>> + use<S> {
         let longest = (self.propose_timeout + wait.unwrap_or_default()).to_std();
-        let wait = wait.map(|up_to| self.state.new_wait(up_to));
+        let wait = wait.map(|up_to| self.state.requests.new_wait(up_to));
         let (sender, reply) = oneshot::channel();
         let event = Event::Ask { shard, query, freshness, wait, client: ReplyTo::Local { sender, lane } };
         let sent = self.queue(shard, wait, event);
@@ -269,7 +270,7 @@ const PAUSE_LAST: Duration = Duration::from_millis(25);
 
 impl LeaderWait {
     pub(crate) fn new<S: StateMachine>(handle: &Handle<S>) -> LeaderWait {
-        let changes = handle.state.routes.changes();
+        let changes = handle.state.requests.routes.changes();
         LeaderWait { changes, given_up: Instant::now() + handle.leader_wait.to_std(), pause: PAUSE_FIRST }
     }
 

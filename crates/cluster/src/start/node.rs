@@ -136,7 +136,7 @@ impl<S: StateMachine> Node<S> {
         greeting.cluster = (identity.cluster != 0).then_some(ClusterId(identity.cluster));
         let folder = directory.as_deref().map(DataDir::path);
         let state = Arc::new(State::new(&config, &identity, folder, greeting, events, undelivered, options));
-        state.alarms.set(Alarm::LogIncomplete, incomplete, clock.monotonic(), &state.events);
+        state.health.alarms.set(Alarm::LogIncomplete, incomplete, clock.monotonic(), &state.events);
         let peers = match (listener, &config.peers) {
             (Some(listener), Some(peers)) => {
                 let answer = |state, what, body| Box::pin(request_handler::answer(state, what, body)) as _;
@@ -149,7 +149,7 @@ impl<S: StateMachine> Node<S> {
             boot,
             started_at: clock.now().wall,
             listens,
-            paths: state.paths.clone(),
+            paths: state.health.paths.clone(),
             is_single: config.is_single,
             is_buffered: config.durability != Durability::Fsync,
         };
@@ -170,7 +170,7 @@ impl<S: StateMachine> Node<S> {
                 }
                 state.events.emit(failed);
             }
-            if let (Some(directory), Some(retired)) = (&directory, *state.retired.borrow()) {
+            if let (Some(directory), Some(retired)) = (&directory, *state.membership.retired.borrow()) {
                 let marked = directory.retire(retired.word()).map_err(NodeError::Storage);
                 outcome = outcome.and(marked);
             }
@@ -288,15 +288,19 @@ fn give_up_cluster<S: StateMachine>(
     start.state.events.emit(Draft::new(Level::Warn, "raft.recalled", text).with("by", &*recall.by));
     start.state.belong_to(&start.identity);
     let now = start.state.clock.monotonic();
-    (0..start.identity.shards).for_each(|shard| start.state.routes.set(ShardId(shard), 0, now));
-    start.state.status.send_modify(|status| {
+    (0..start.identity.shards).for_each(|shard| start.state.requests.routes.set(ShardId(shard), 0, now));
+    start.state.published.status.send_modify(|status| {
         *status = NodeStatus::new(Stage::Unjoined("waiting to be admitted".into()), status.at);
     });
     if let Some(config) = &mut start.config.peers {
         config.plan = Plan::Join;
         config.bootstrap = false;
         config.addresses.extend(way_back.founders.into_iter().map(|member| member.peer));
-        start.state.leave_cluster(own_greeting(config, start.state.greeting().me, start.identity.shards));
+        start.state.membership.leave_cluster(own_greeting(
+            config,
+            start.state.membership.greeting().me,
+            start.identity.shards,
+        ));
     }
     Ok(start)
 }
@@ -314,7 +318,7 @@ fn wait_for_cluster<S: StateMachine>(
         }
         while let Some(control) = state.inbox.pop_control() {
             if let Control::Stop = control {
-                state.status.send_modify(|status| status.stage = Stage::Stopped);
+                state.published.status.send_modify(|status| status.stage = Stage::Stopped);
                 return Ok(None);
             }
         }

@@ -1,0 +1,88 @@
+//! A node's alarms and measurements, and the last health reports of the other members.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use base::Mono;
+use parking_lot::Mutex;
+use replica::time::Agreement;
+use replica::triage::DiskHealth;
+use storage::identity::Identity;
+use storage::space::Space;
+
+use crate::config::Data;
+use crate::health::alarms::Alarms;
+use crate::health::report::{Diagnosis, Measured, Report};
+
+#[derive(Default)]
+pub(crate) struct HealthState {
+    /// Conditions that need an operator's attention.
+    pub(crate) alarms: Alarms,
+    /// The last health report of each member, and when it arrived.
+    pub(crate) reports: Mutex<BTreeMap<u64, (Mono, Report, Diagnosis)>>,
+    /// How far the members' clocks are ahead of this node's, in milliseconds.
+    pub(super) skews: Mutex<BTreeMap<u64, i64>>,
+    /// The storage provider and the data directories.
+    pub(crate) provider: String,
+    pub(crate) paths: Vec<String>,
+    /// Returns what the application tells the other members in each health report.
+    pub(crate) notes: OnceLock<Box<dyn Fn() -> Vec<u8> + Send + Sync>>,
+    /// Receives the notes of each health report of another member.
+    pub(crate) on_notes: OnceLock<Box<dyn Fn(&[u8]) + Send + Sync>>,
+    pub(crate) observed: Mutex<Observed>,
+    /// Disk space at the last check.
+    pub(crate) space: Mutex<Space>,
+    /// Other measurements of the disk at the last check.
+    pub(crate) measured: Mutex<Measured>,
+    /// A member may be short of disk space: new tasks must be checked.
+    pub(crate) lacks_room: AtomicBool,
+    /// Memory in use at the last measurement, in bytes; 0: not measured.
+    pub(super) memory_used: AtomicU64,
+    /// The budget of that measurement, in bytes.
+    pub(crate) memory_budget: AtomicU64,
+    /// A member may be short of memory. Changes only while `reports` is locked.
+    pub(super) may_lack_memory: AtomicBool,
+    /// This node must free memory, although the cluster refuses new tasks already.
+    pub(crate) is_short_of_memory: AtomicBool,
+}
+
+impl HealthState {
+    pub(crate) fn new(data: &Data, identity: &Identity) -> HealthState {
+        let paths = match data {
+            Data::Directory(path) => vec![path.display().to_string()],
+            Data::Memory => Vec::new(),
+        };
+        HealthState { provider: identity.provider.clone(), paths, ..HealthState::default() }
+    }
+
+    /// The diagnosis in the last health report of each other member.
+    pub(crate) fn diagnoses(&self) -> BTreeMap<u64, Diagnosis> {
+        self.reports.lock().iter().map(|(id, (_, _, diagnosis))| (*id, diagnosis.clone())).collect()
+    }
+
+    /// How far the other members' clocks were ahead of this node's at their last report, in milliseconds. The value
+    /// includes the time that the report took to arrive.
+    pub(crate) fn skews(&self) -> BTreeMap<u64, i64> {
+        self.skews.lock().clone()
+    }
+
+    pub(super) fn memory(&self) -> Option<u64> {
+        Some(self.memory_used.load(Ordering::Relaxed)).filter(|used| *used > 0)
+    }
+
+    /// Makes the next call of `State::who_lacks_memory` examine the alarms. Call it after this node's have changed.
+    pub(crate) fn suspect_lack_of_memory(&self) {
+        let _reports = self.reports.lock();
+        self.may_lack_memory.store(true, Ordering::Relaxed);
+    }
+}
+
+/// What the loop has observed at its last tick.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Observed {
+    pub(crate) disk: DiskHealth,
+    pub(crate) agreement: Agreement,
+    /// See [`replica::Replica::schedule_ahead`].
+    pub(crate) schedule_ahead: Option<i64>,
+}

@@ -1,0 +1,85 @@
+//! Passes changes of the cluster and of its members to the links, the health reports and the event log.
+
+use std::sync::Arc;
+
+use base::machine::StateMachine;
+use replica::{Member, Members, NodeControl};
+use storage::identity::Identity;
+
+use crate::events::{Draft, Level};
+use crate::membership::state::cluster_of;
+use crate::peer::handshake::Refusal;
+use crate::peer::links::Link;
+use crate::state::State;
+
+impl<S: StateMachine> State<S> {
+    /// Sets the cluster to the one in the data directory's identity, or to none.
+    pub(crate) fn belong_to(&self, identity: &Identity) {
+        let cluster = cluster_of(identity);
+        *self.membership.cluster.lock() = cluster;
+        if let Some(cluster) = cluster {
+            self.events.joined(cluster.id);
+        }
+    }
+
+    /// Updates the members. While this node knows none, it keeps the nodes that have connected to it.
+    pub(crate) fn follow(&self, members: Members) {
+        // A newly admitted node knows only the nodes that have connected to it.
+        if self.is_alone || members.configuration.members().is_empty() {
+            return;
+        }
+        let mut own = self.membership.greeting.lock();
+        own.acquaintances =
+            members.iter().filter(|member| !member.peer.is_empty()).map(|member| member.peer.clone()).collect();
+        let stated = own.me.clone();
+        drop(own);
+        // Other members confirm an address by reaching it. A single member needs no confirmation.
+        let me = self.me;
+        if members.iter().all(|member| member.id == me) && members.get(me).is_some_and(|recorded| *recorded != stated) {
+            self.inbox.control(NodeControl::Heard(stated));
+        }
+        let others = members.iter().filter(|member| member.id != me && !member.peer.is_empty());
+        self.peers.links.follow(others, |id| members.was_removed(id));
+        self.health.reports.lock().retain(|id, _| members.get(*id).is_some());
+        *self.membership.members.lock() = members;
+        self.compare_versions();
+        self.membership.changes.send_modify(|count| *count += 1);
+    }
+
+    /// Members that answered at another address than the recorded one, or whose announcement differs from their record.
+    pub(crate) fn moved(&self) -> Vec<Member> {
+        let members = self.membership.members();
+        let moved = |link: Arc<Link<S>>| link.whereabouts().news(members.get(link.id)?).cloned();
+        self.peers.links.all().into_iter().filter_map(moved).collect()
+    }
+
+    /// Updates the members' versions after a change of the members, their connections or their reports. A member that
+    /// is down and was never heard of does not count.
+    pub(crate) fn compare_versions(&self) {
+        let members = self.membership.members();
+        // A node that was just admitted does not know the members yet.
+        if self.is_alone || members.iter().next().is_none() {
+            return;
+        }
+        let reports = self.health.reports.lock();
+        let others = members.iter().filter(|member| member.id != self.me);
+        let version = |member: &Member| match reports.get(&member.id) {
+            Some((_, report, _)) => Some((member.name.clone(), Some(report.build.clone()))),
+            None => {
+                let link = self.peers.links.get(member.id).filter(|link| !link.is_down());
+                link.map(|_| (member.name.clone(), None))
+            }
+        };
+        self.membership.versions.set(others.filter_map(version).collect());
+    }
+
+    /// Logs why this node is not admitted, once per reason.
+    pub(crate) fn wait_because(&self, refusal: &Refusal) {
+        let mut waiting = self.membership.wait_reason.lock();
+        if *waiting != refusal.text {
+            let refused = Draft::new(Level::Warn, "raft.join.refused", &*refusal.text);
+            self.events.emit(refused.with("reason", refusal.code));
+            waiting.clone_from(&refusal.text);
+        }
+    }
+}

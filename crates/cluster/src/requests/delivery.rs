@@ -1,0 +1,73 @@
+//! Delivers replies to clients on this and on other nodes, and compensates for those that no client receives.
+
+use std::sync::Arc;
+
+use base::ShardId;
+use base::machine::StateMachine;
+use replica::{Event, Reply, Unavailable};
+use tokio::sync::oneshot;
+
+use crate::peer::links::{Forward, Link};
+use crate::requests::replies::{Replies, ReplyTo};
+use crate::state::State;
+
+impl<S: StateMachine> State<S> {
+    /// Sends replies to their clients, with one wake-up for each lane. `by_lane` must be empty, and is empty
+    /// afterwards.
+    pub(crate) fn hand_out(
+        &self,
+        replies: impl IntoIterator<Item = (ReplyTo<S>, Reply<S>)>,
+        by_lane: &mut Vec<Replies<S>>,
+    ) {
+        let lanes = self.requests.lanes.lock();
+        by_lane.resize_with(lanes.len(), Vec::new);
+        let mut lost = Vec::new();
+        for (client, reply) in replies {
+            match client {
+                ReplyTo::Local { sender, lane: Some(lane) } => by_lane[lane.0].push((sender, reply)),
+                // Without a lane, the effect of a lost reply is not undone.
+                ReplyTo::Local { sender, lane: None } => drop(sender.send(reply)),
+                ReplyTo::Remote { answers, request } => lost.extend(answers.put(request, reply).err()),
+            }
+        }
+        for (lane, replies) in lanes.iter().zip(by_lane) {
+            if !replies.is_empty() {
+                lane.put(replies);
+            }
+        }
+        drop(lanes);
+        lost.into_iter().for_each(|reply| self.compensate(reply));
+    }
+
+    /// Answers clients with an error.
+    pub(crate) fn refuse(&self, clients: impl IntoIterator<Item = (ReplyTo<S>, Unavailable)>) {
+        let replies = clients.into_iter().map(|(client, why)| (client, Reply::Unavailable(why)));
+        self.hand_out(replies, &mut Vec::new());
+    }
+
+    /// Undoes the effect of a reply that no client has received, for example releases a lease.
+    pub(crate) fn compensate(&self, reply: Reply<S>) {
+        for (shard, operations) in (self.requests.compensate)(reply) {
+            let (sender, _nobody) = oneshot::channel();
+            let client = ReplyTo::Local { sender, lane: None };
+            // Without a leader or space in its queue, the lease expires on its own.
+            match self.link_to_leader(shard) {
+                Ok(None) => drop(self.inbox.push(shard, Event::Submit { shard, operations, wait: None, client })),
+                Ok(Some(link)) => drop(link.forward(Forward { shard, operations, wait: 0, client })),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// The link to the leader of a shard; `None`: requests go to this node's loop.
+    ///
+    /// # Errors
+    /// No leader is known, or this node has no link to it.
+    pub(crate) fn link_to_leader(&self, shard: ShardId) -> Result<Option<Arc<Link<S>>>, Unavailable> {
+        let leader = self.requests.routes.leader(shard);
+        if self.is_alone || leader == self.me {
+            return Ok(None);
+        }
+        self.peers.links.get(leader).map(Some).ok_or(Unavailable::NoLeader)
+    }
+}
