@@ -23,10 +23,10 @@ use crate::health::exchange::announce;
 use crate::health::memory::{Memory, check_memory};
 use crate::health::report::TURN_MAX;
 use crate::http::view::{About, Inspection};
-use crate::membership::discovery::Heard;
+use crate::membership::discovery::Discovery;
 use crate::metrics::counters::{Counters, DamageCounters};
 use crate::peer::connection::introduce;
-use crate::requests::replies::{Lane, LaneId, Queue};
+use crate::requests::replies::{Lane, LaneId, ReplyQueue};
 use crate::state::State;
 use crate::status::{Cluster, NodeStatus, Stage};
 
@@ -75,7 +75,7 @@ impl<S: StateMachine> Handle<S> {
     /// Creates a lane for the replies to one runtime. Its task, [`Lane::deliver`], must run from the first request that
     /// names the lane.
     pub fn lane(&self) -> Lane<S> {
-        let queue = Arc::new(Queue::new());
+        let queue = Arc::new(ReplyQueue::new());
         let mut lanes = self.state.requests.lanes.lock();
         lanes.push(queue.clone());
         let id = LaneId(lanes.len() - 1);
@@ -274,7 +274,7 @@ impl<S: StateMachine> Handle<S> {
     /// requests can be served, after at most 3 s. A node with a cluster or without a peer address connects to no node.
     pub async fn meet(&self, addresses: &[String]) -> Vec<Result<String, String>> {
         // An error means that this node belongs to a cluster already.
-        let _ = self.state.membership.discovery.send(Heard::Addresses(addresses.to_vec()));
+        let _ = self.state.membership.discovery.send(Discovery::Addresses(addresses.to_vec()));
         let answers = introduce(&self.state, addresses).await;
         if answers.iter().any(Result::is_ok) {
             // The cluster may need more founders than these.

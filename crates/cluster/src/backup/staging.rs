@@ -16,7 +16,7 @@ use storage::backup::{BackupFile, NewFile};
 use storage::checkpoint::{Checkpoint, Meta, SqliteCheckpoint, verify_file};
 use storage::staging::{StagedPart, staged};
 
-use crate::backup::test_load::try_loading;
+use crate::backup::test_load::test_load;
 use crate::health::alarms::Alarms;
 use crate::http::manifest::SavedGroup;
 
@@ -28,12 +28,12 @@ pub(crate) struct Staging {
 }
 
 struct Parts {
-    arriving: BTreeMap<ShardId, Arriving>,
+    incoming: BTreeMap<ShardId, IncomingPart>,
     ready: BTreeMap<ShardId, StagedPart>,
 }
 
 /// A part that this node is receiving.
-struct Arriving {
+struct IncomingPart {
     part: StagedPart,
     file: NewFile,
     received: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Piece<'a> {
 
 /// The progress of a part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum StagingProgress {
     /// The number of bytes received so far.
     Received(u64),
     /// The part is staged.
@@ -64,7 +64,7 @@ pub(crate) enum Progress {
 
 impl Staging {
     pub(crate) fn new(directory: Option<&Path>) -> Staging {
-        let parts = Mutex::new(Parts { arriving: BTreeMap::new(), ready: BTreeMap::new() });
+        let parts = Mutex::new(Parts { incoming: BTreeMap::new(), ready: BTreeMap::new() });
         Staging { directory: directory.map(Path::to_owned), parts }
     }
 
@@ -88,45 +88,49 @@ impl Staging {
     }
 
     /// Writes a piece. After the last piece, stages the part, which takes time in proportion to its size.
-    pub(crate) fn take<S: StateMachine>(&self, piece: &Piece<'_>, alarms: &Alarms) -> Result<Progress, StorageError> {
+    pub(crate) fn take<S: StateMachine>(
+        &self,
+        piece: &Piece<'_>,
+        alarms: &Alarms,
+    ) -> Result<StagingProgress, StorageError> {
         let Some(part) = self.part(piece.id, piece.shard) else {
-            return Ok(Progress::Refused("the member keeps its data in memory".into()));
+            return Ok(StagingProgress::Refused("the member keeps its data in memory".into()));
         };
         let mut parts = self.parts.lock();
         if parts.ready.get(&piece.shard) == Some(&part) {
-            return Ok(Progress::Staged);
+            return Ok(StagingProgress::Staged);
         }
-        let mut arriving = match parts.arriving.remove(&piece.shard) {
-            Some(arriving) if arriving.part == part => arriving,
+        let mut incoming = match parts.incoming.remove(&piece.shard) {
+            Some(incoming) if incoming.part == part => incoming,
             earlier => {
                 // The earlier part's file may have the same name.
                 drop(earlier);
                 let file = NewFile::create(&part.path)?;
-                Arriving { part, file, received: 0, hash: Sha256::new() }
+                IncomingPart { part, file, received: 0, hash: Sha256::new() }
             }
         };
-        if piece.offset == arriving.received {
-            let shown = arriving.file.partial().display().to_string();
-            arriving.file.write_all(piece.bytes).map_err(|cause| StorageError::Failed {
+        if piece.offset == incoming.received {
+            let shown = incoming.file.partial().display().to_string();
+            incoming.file.write_all(piece.bytes).map_err(|cause| StorageError::Failed {
                 doing: "write",
                 file: shown,
                 cause,
             })?;
-            arriving.hash.update(piece.bytes);
-            arriving.received += piece.bytes.len() as u64;
+            incoming.hash.update(piece.bytes);
+            incoming.received += piece.bytes.len() as u64;
         }
-        if arriving.received < piece.length {
-            let received = arriving.received;
-            parts.arriving.insert(piece.shard, arriving);
-            return Ok(Progress::Received(received));
+        if incoming.received < piece.length {
+            let received = incoming.received;
+            parts.incoming.insert(piece.shard, incoming);
+            return Ok(StagingProgress::Received(received));
         }
         drop(parts);
-        let Arriving { part, file, hash, .. } = arriving;
+        let IncomingPart { part, file, hash, .. } = incoming;
         if hash.finalize()[..] != piece.sha256 {
-            return Ok(Progress::Refused("the SHA-256 of the part does not match".into()));
+            return Ok(StagingProgress::Refused("the SHA-256 of the part does not match".into()));
         }
         self.stage::<S>(part, file, alarms)?;
-        Ok(Progress::Staged)
+        Ok(StagingProgress::Staged)
     }
 
     /// Stages a group from a backup file on this node's disk.
@@ -149,7 +153,7 @@ impl Staging {
         verify_file(file.partial())?;
         renew::<S>(file.partial(), &Members::default(), part.incarnation)?;
         let info = ShardInfo { shard: part.shard, incarnation: part.incarnation };
-        let tried = try_loading::<S>(info, &mut SqliteCheckpoint::staged(file.partial(), S::schema())?, alarms);
+        let tried = test_load::<S>(info, &mut SqliteCheckpoint::staged(file.partial(), S::schema())?, alarms);
         tried.map_err(|Unreadable(what)| damaged(&part.path, &what))?;
         file.finish()?;
         self.parts.lock().ready.insert(part.shard, part);
@@ -166,7 +170,7 @@ impl Staging {
     /// Deletes the parts that are no longer needed.
     pub(crate) fn forget(&self, needs: impl Fn(RestoreId, ShardId) -> bool) -> Result<(), StorageError> {
         let mut parts = self.parts.lock();
-        parts.arriving.retain(|shard, arriving| needs(id_of(&arriving.part), *shard));
+        parts.incoming.retain(|shard, incoming| needs(id_of(&incoming.part), *shard));
         let gone: Vec<_> = parts.ready.extract_if(.., |shard, part| !needs(id_of(part), *shard)).collect();
         drop(parts);
         gone.into_iter().try_for_each(|(_, part)| storage::aside::discard(&part.path))

@@ -1,7 +1,7 @@
 //! Checks that the state machine can load a snapshot or a backup, before the node gives up its own state for it.
 //!
-//! A trial needs memory for both states. It therefore ends without a verdict as soon as memory is low. The checksums of
-//! all rows are verified in any case.
+//! The test needs memory for both states. It therefore ends without a verdict as soon as memory is low. The checksums
+//! of all rows are verified in any case.
 
 use base::codec::Malformed;
 use base::machine::{ShardInfo, StateMachine};
@@ -13,7 +13,7 @@ use crate::health::alarms::{Alarm, Alarms};
 ///
 /// # Errors
 /// The state machine has found rows that it cannot read.
-pub(crate) fn try_loading<S: StateMachine>(
+pub(crate) fn test_load<S: StateMachine>(
     info: ShardInfo,
     rows: &mut dyn RowSource,
     alarms: &Alarms,

@@ -17,7 +17,7 @@ use replica::RestoreId;
 use storage::backup::BackupFile;
 use tokio::time::timeout;
 
-use crate::backup::staging::{Piece, Progress};
+use crate::backup::staging::{Piece, StagingProgress};
 use crate::http::manifest::SavedGroup;
 use crate::peer::links::Link;
 use crate::peer::requests::RequestKind;
@@ -60,10 +60,10 @@ pub(crate) async fn send<S: StateMachine>(
             let answer = timeout(ANSWER_MAX, answer).await.map_err(|_| "the member did not answer in time")?;
             let answer = answer.map_err(|_| "the connection was lost")?;
             match read_progress(&answer).map_err(|Malformed| "the member sent an invalid answer")? {
-                Progress::Received(received) if received <= part.length => offset = received,
-                Progress::Received(_) => return Err("the member sent an invalid answer".into()),
-                Progress::Staged => break,
-                Progress::Refused(why) => return Err(why),
+                StagingProgress::Received(received) if received <= part.length => offset = received,
+                StagingProgress::Received(_) => return Err("the member sent an invalid answer".into()),
+                StagingProgress::Staged => break,
+                StagingProgress::Refused(why) => return Err(why),
             }
         }
     }
@@ -84,7 +84,10 @@ pub(crate) async fn take<S: StateMachine>(state: &Arc<State<S>>, body: &Bytes) -
     });
     let mut answer = Vec::new();
     if !is_pending {
-        put_progress(&Progress::Refused("the member has not received the start of the restore".into()), &mut answer);
+        put_progress(
+            &StagingProgress::Refused("the member has not received the start of the restore".into()),
+            &mut answer,
+        );
         return Some(answer);
     }
     let state = state.clone();
@@ -96,7 +99,7 @@ pub(crate) async fn take<S: StateMachine>(state: &Arc<State<S>>, body: &Bytes) -
                 .backups
                 .staging
                 .take::<S>(&piece, &state.health.alarms)
-                .unwrap_or_else(|error| Progress::Refused(error.to_string())),
+                .unwrap_or_else(|error| StagingProgress::Refused(error.to_string())),
         )
     });
     put_progress(&taken.await.ok()??, &mut answer);
@@ -128,26 +131,26 @@ fn read(body: &[u8]) -> Result<Piece<'_>, Malformed> {
     Ok(piece)
 }
 
-fn put_progress(progress: &Progress, body: &mut Vec<u8>) {
+fn put_progress(progress: &StagingProgress, body: &mut Vec<u8>) {
     match progress {
-        Progress::Received(count) => {
+        StagingProgress::Received(count) => {
             body.put_u8(0);
             body.put_varint(*count);
         }
-        Progress::Staged => body.put_u8(1),
-        Progress::Refused(why) => {
+        StagingProgress::Staged => body.put_u8(1),
+        StagingProgress::Refused(why) => {
             body.put_u8(2);
             body.put_bytes(why.as_bytes());
         }
     }
 }
 
-fn read_progress(body: &[u8]) -> Result<Progress, Malformed> {
+fn read_progress(body: &[u8]) -> Result<StagingProgress, Malformed> {
     let mut reader = Reader::new(body);
     let progress = match reader.u8()? {
-        0 => Progress::Received(reader.varint()?),
-        1 => Progress::Staged,
-        2 => Progress::Refused(reader.text()?.to_owned()),
+        0 => StagingProgress::Received(reader.varint()?),
+        1 => StagingProgress::Staged,
+        2 => StagingProgress::Refused(reader.text()?.to_owned()),
         _ => return Err(Malformed),
     };
     reader.finish()?;
@@ -168,7 +171,9 @@ mod tests {
         assert_eq!((back.id, back.shard, back.length, back.offset), (id, ShardId(3), 1 << 40, 300));
         assert_eq!((back.sha256, back.bytes), ([5; 32], &b"abc"[..]));
         assert!((0..body.len()).all(|length| read(&body[..length]).is_err()));
-        for progress in [Progress::Received(12), Progress::Staged, Progress::Refused("no room".into())] {
+        for progress in
+            [StagingProgress::Received(12), StagingProgress::Staged, StagingProgress::Refused("no room".into())]
+        {
             let mut body = Vec::new();
             put_progress(&progress, &mut body);
             assert_eq!(read_progress(&body), Ok(progress));

@@ -20,7 +20,7 @@ pub(crate) fn readers(checkpoint: &dyn Checkpoint) -> Result<[Box<dyn RowReader>
 }
 
 /// Reports a failed read. The node continues with a damaged checkpoint file, and stops after any other failure.
-pub(crate) type Fail = Arc<dyn Fn(StorageError) + Send + Sync>;
+pub(crate) type OnFailure = Arc<dyn Fn(StorageError) + Send + Sync>;
 
 /// Why a row could not be read.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(crate) fn checkpoint_name(folder: Option<&Path>, shard: ShardId) -> String {
 }
 
 /// Repeats an attempt while another program holds a lock, so that an operator's tool does not stop a node.
-pub(crate) fn patiently<T>(mut attempt: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
+pub(crate) fn retry_while_locked<T>(mut attempt: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
     let mut attempts: u64 = 0;
     loop {
         let outcome = attempt();
@@ -65,9 +65,9 @@ mod tests {
     fn only_a_lock_of_another_program_is_retried() {
         let mut outcomes =
             vec![Ok(7), Err(StorageError::Busy { file: "f".into() }), Err(StorageError::Busy { file: "f".into() })];
-        assert!(matches!(patiently(|| outcomes.pop().expect("it is not tried again")), Ok(7)));
+        assert!(matches!(retry_while_locked(|| outcomes.pop().expect("it is not tried again")), Ok(7)));
         let damaged = || StorageError::Damaged { file: "f".into(), offset: None, what: "x".into() };
         let mut outcomes: Vec<Result<(), StorageError>> = vec![Err(damaged())];
-        assert!(patiently(|| outcomes.pop().expect("it is not tried again")).is_err());
+        assert!(retry_while_locked(|| outcomes.pop().expect("it is not tried again")).is_err());
     }
 }

@@ -12,7 +12,7 @@ use storage::StorageError;
 use storage::checkpoint::{RowReader, StoredRow};
 use tokio::sync::oneshot;
 
-use crate::checkpoints::readers::{Fail, READERS, RowsUnavailable, checkpoint_name, patiently};
+use crate::checkpoints::readers::{OnFailure, READERS, RowsUnavailable, checkpoint_name, retry_while_locked};
 use crate::checkpoints::scans::Scans;
 
 /// A request for a row.
@@ -35,7 +35,7 @@ pub(crate) struct Rows {
     replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>>,
     /// The directory of the checkpoints; `None`: in memory.
     folder: Option<PathBuf>,
-    fail: Fail,
+    fail: OnFailure,
     pub(crate) scans: Scans,
 }
 
@@ -44,7 +44,7 @@ impl Rows {
     pub(crate) fn start(
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
         folder: Option<PathBuf>,
-        fail: Fail,
+        fail: OnFailure,
         scans: Scans,
     ) -> std::io::Result<Rows> {
         let (sender, receiver) = sync_channel(WANTED_MAX);
@@ -106,7 +106,7 @@ fn run(
             }
             Ok(None)
         };
-        let found = patiently(find).map_err(|error| {
+        let found = retry_while_locked(find).map_err(|error| {
             fail(error);
             RowsUnavailable::Failed
         });

@@ -14,7 +14,7 @@ use storage::checkpoint::RowReader;
 use tokio::sync::{oneshot, watch};
 
 use crate::checkpoints::damage::Damage;
-use crate::checkpoints::readers::{Fail, RowsUnavailable, patiently};
+use crate::checkpoints::readers::{OnFailure, RowsUnavailable, retry_while_locked};
 
 /// The checkpoints of all shards.
 pub type Readers = BTreeMap<ShardId, Reader>;
@@ -94,7 +94,7 @@ impl Scans {
     pub(crate) fn start(
         quick: BTreeMap<ShardId, Box<dyn RowReader>>,
         slow: BTreeMap<ShardId, Box<dyn RowReader>>,
-        fail: &Fail,
+        fail: &OnFailure,
         damage: &Arc<Damage>,
     ) -> std::io::Result<Scans> {
         let slow = Queue::start("codeq-scans", slow, SCAN_TIME_MAX, None, fail.clone(), damage.clone())?;
@@ -145,7 +145,7 @@ impl Queue {
         readers: BTreeMap<ShardId, Box<dyn RowReader>>,
         longest: Duration,
         then: Option<SyncSender<Scan>>,
-        fail: Fail,
+        fail: OnFailure,
         damage: Arc<Damage>,
     ) -> std::io::Result<Queue> {
         let (sender, receiver): (_, Receiver<Scan>) = sync_channel(SCANS_MAX);
@@ -158,7 +158,7 @@ impl Queue {
                 readers.extend(replacements.lock().drain(..).map(named));
                 readers.iter_mut().for_each(|(shard, reader)| reader.rows.verify_scans(damage.has(*shard)));
                 let time = TimeLimit { until: Instant::now() + longest, is_last: then.is_none() };
-                match patiently(|| scan_once(&mut readers, &mut look, &time)) {
+                match retry_while_locked(|| scan_once(&mut readers, &mut look, &time)) {
                     Ok(ControlFlow::Break(())) => {}
                     // If the second queue is full, the client gets an error.
                     Ok(ControlFlow::Continue(())) => {

@@ -16,25 +16,25 @@ use storage::checkpoint::Checkpoint;
 
 use crate::backup::staging;
 use crate::checkpoints::damage::Damage;
-use crate::checkpoints::readers::{patiently, readers};
+use crate::checkpoints::readers::{readers, retry_while_locked};
 use crate::checkpoints::reclaiming::Reclaimer;
 use crate::driver::inbox::{Control, Inbox, Saved};
 
 /// The queue of jobs from the loop.
-pub(crate) struct Background {
+pub(crate) struct CheckpointJobs {
     sender: Sender<Job>,
     /// Number of jobs in the queue.
     waiting: Arc<AtomicUsize>,
 }
 
-impl Background {
+impl CheckpointJobs {
     /// Starts the thread. It ends when the value is dropped.
     pub(crate) fn start<S: StateMachine>(
         checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
         inbox: Arc<Inbox<S>>,
         damage: Arc<Damage>,
         reclaimer: Reclaimer,
-    ) -> std::io::Result<(Background, std::thread::JoinHandle<()>)> {
+    ) -> std::io::Result<(CheckpointJobs, std::thread::JoinHandle<()>)> {
         let (sender, receiver) = channel();
         let waiting = Arc::new(AtomicUsize::new(0));
         let counted = waiting.clone();
@@ -43,7 +43,7 @@ impl Background {
                 inbox.control(Control::Failed(failure));
             }
         })?;
-        Ok((Background { sender, waiting }, thread))
+        Ok((CheckpointJobs { sender, waiting }, thread))
     }
 
     fn send(&self, job: Job) -> Result<(), Job> {
@@ -52,7 +52,7 @@ impl Background {
     }
 }
 
-impl Jobs for Background {
+impl Jobs for CheckpointJobs {
     fn try_queue(&mut self, job: Job) -> Result<(), Job> {
         if self.waiting.load(Ordering::SeqCst) < JOBS_MAX { self.send(job) } else { Err(job) }
     }
@@ -86,7 +86,7 @@ fn run<S: StateMachine>(
         match job {
             Job::Write(shard, changes) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
-                patiently(|| checkpoint.write(&changes))?;
+                retry_while_locked(|| checkpoint.write(&changes))?;
                 if let Some(found) = checkpoint.take_damage() {
                     damage.note(&found);
                 }
@@ -96,7 +96,7 @@ fn run<S: StateMachine>(
             }
             Job::Commit(shard, meta) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
-                patiently(|| checkpoint.commit(&meta))?;
+                retry_while_locked(|| checkpoint.commit(&meta))?;
                 let took = std::mem::take(&mut spent) + start.elapsed();
                 inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
                 // Under load the thread may never be idle between two transactions.
@@ -104,7 +104,7 @@ fn run<S: StateMachine>(
             }
             Job::Show(shard, meta) => {
                 let checkpoint = checkpoints.get_mut(&shard).expect("every shard has a checkpoint");
-                patiently(|| checkpoint.show(&meta))?;
+                retry_while_locked(|| checkpoint.show(&meta))?;
                 let took = std::mem::take(&mut spent) + start.elapsed();
                 inbox.control(Control::Saved(Saved { shard, index: meta.index, took }));
             }

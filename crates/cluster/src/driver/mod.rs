@@ -35,15 +35,15 @@ use storage::checkpoint::RowReader;
 use storage::disk::Disk;
 use storage::identity::Identity;
 
-use crate::checkpoints::readers::{Fail, READERS};
+use crate::checkpoints::readers::{OnFailure, READERS};
 use crate::checkpoints::reclaiming::Reclaimer;
 use crate::checkpoints::rows::Rows;
 use crate::checkpoints::scans::Scans;
 use crate::checkpoints::scrub::Scrub;
-use crate::checkpoints::writer::Background;
+use crate::checkpoints::writer::CheckpointJobs;
 use crate::config::{Durability, LoopHooks, NodeConfig, Observe};
 use crate::driver::inbox::{Control, Saved};
-use crate::driver::recall::{Recalled, refuse_requests};
+use crate::driver::recall::{ReceivedRecalls, refuse_requests};
 use crate::errors::NodeError;
 use crate::events::counts::Candidacies;
 use crate::events::elections::Elections;
@@ -52,7 +52,7 @@ use crate::health::alarms::{Alarm, AlarmKind};
 use crate::health::exchange::announce;
 use crate::peer::snapshots;
 use crate::requests::replies::{Replies, ReplyTo};
-use crate::start::open::{Opened, lost_log, open};
+use crate::start::open::{StoredData, lost_log, open};
 use crate::state::State;
 use crate::status::{NodeStatus, Stage};
 
@@ -92,7 +92,7 @@ pub(crate) struct RestartState<S: StateMachine> {
 }
 
 /// A leadership transfer in progress.
-struct HandingOver {
+struct LeadershipTransfer {
     to: u64,
     since: Mono,
     /// A word of [`crate::events::raft::why`].
@@ -109,7 +109,7 @@ pub(crate) struct Driver<S: StateMachine> {
     /// When the node that runs the current restore last reported.
     restore_heard: Mono,
     node: Node<S, ReplyTo<S>>,
-    background: Background,
+    background: CheckpointJobs,
     log: Sender<LogJob>,
     /// When the job of the log in progress began.
     logging_since: Option<Instant>,
@@ -126,12 +126,12 @@ pub(crate) struct Driver<S: StateMachine> {
     candidacies: Candidacies,
     next_status: Mono,
     /// Groups whose leadership this node is transferring.
-    handing_over: BTreeMap<ShardId, HandingOver>,
+    transfers: BTreeMap<ShardId, LeadershipTransfer>,
     /// Groups for which an operator has asked for a transfer.
-    asked_over: BTreeSet<ShardId>,
+    requested_transfers: BTreeSet<ShardId>,
     /// Groups whose configuration was logged.
     configured: BTreeSet<ShardId>,
-    recall: Recalled,
+    recall: ReceivedRecalls,
     /// The shards whose damage was reported.
     damaged: BTreeSet<ShardId>,
     /// Files of the log are missing. The node stops with this error after a last checkpoint.
@@ -156,7 +156,7 @@ impl<S: StateMachine> Driver<S> {
         };
         // In memory, segments can be small: pre-zeroed segments only speed up syncs.
         let segment_bytes = if folder.is_some() { config.segment_bytes } else { config.segment_bytes.min(4 << 20) };
-        let Opened { wal, mut shards, checkpoints, readers, snapshots } =
+        let StoredData { wal, mut shards, checkpoints, readers, snapshots } =
             open::<S, D>(disks, folder, &identity, founding.as_ref(), segment_bytes, progress)?;
         for (shard, restored) in &shards {
             state.checkpoints.visibility.set(*shard, restored.index, state.clock.now().mono);
@@ -175,7 +175,7 @@ impl<S: StateMachine> Driver<S> {
             |cause| NodeError::Storage(StorageError::Failed { doing: "start", file: "a thread".into(), cause });
         let inbox = state.inbox.clone();
         let damage = state.checkpoints.damage.clone();
-        let fail: Fail = Arc::new(move |failure| {
+        let fail: OnFailure = Arc::new(move |failure| {
             if !damage.note(&failure) {
                 inbox.control(Control::Failed(failure));
             }
@@ -190,7 +190,7 @@ impl<S: StateMachine> Driver<S> {
         state.counters.on_logged(&wal.stats());
         let (log, log_thread) = log::start(LogWriter::new(wal), state.inbox.clone()).map_err(failed)?;
         let (background, checkpoint_thread) =
-            Background::start(checkpoints, state.inbox.clone(), state.checkpoints.damage.clone(), reclaimer)
+            CheckpointJobs::start(checkpoints, state.inbox.clone(), state.checkpoints.damage.clone(), reclaimer)
                 .map_err(failed)?;
         let scrub = Scrub::start(state.clone(), state.checkpoints.scrub_interval).map_err(failed)?;
         let mut driver = Driver {
@@ -211,10 +211,10 @@ impl<S: StateMachine> Driver<S> {
             elections: Elections::default(),
             candidacies: Candidacies::default(),
             next_status: now.mono,
-            handing_over: BTreeMap::new(),
-            asked_over: BTreeSet::new(),
+            transfers: BTreeMap::new(),
+            requested_transfers: BTreeSet::new(),
             configured: BTreeSet::new(),
-            recall: Recalled::default(),
+            recall: ReceivedRecalls::default(),
             damaged: BTreeSet::new(),
             incomplete: None,
             stopping: false,
@@ -239,7 +239,7 @@ impl<S: StateMachine> Driver<S> {
             driver.remember_elections(shard);
             driver.log_start(shard);
             if shard == RECORDS {
-                driver.state.follow(members);
+                driver.state.set_members(members);
             }
         }
         driver.state.repeat_reports();
@@ -415,7 +415,7 @@ impl<S: StateMachine> Driver<S> {
                 Control::Logged(logged, took) => self.on_logged(now, logged, took),
                 Control::Recalled(recall) => self.recall.heard = Some(*recall),
                 Control::Transfer(shard, to) => {
-                    self.asked_over.insert(shard);
+                    self.requested_transfers.insert(shard);
                     self.node.runner.on_event(now, Event::Transfer { shard, to });
                 }
                 Control::Installed(shard, machine, readers) => self.on_installed(now, shard, machine, readers),
@@ -543,7 +543,7 @@ impl<S: StateMachine> Driver<S> {
                         self.forget_staged();
                         if shard == RECORDS {
                             self.log_changes(&self.state.membership.members(), &members);
-                            self.state.follow(*members);
+                            self.state.set_members(*members);
                         }
                     }
                 }

@@ -13,7 +13,7 @@ use crate::state::State;
 
 /// Recalls that this node has received.
 #[derive(Default)]
-pub(super) struct Recalled {
+pub(super) struct ReceivedRecalls {
     /// The recall to decide on.
     pub(super) heard: Option<Recall>,
     /// Why this node refuses requests until an operator has decided; `None`: it accepts them.
@@ -24,7 +24,7 @@ pub(super) struct Recalled {
     drained: bool,
 }
 
-impl Recalled {
+impl ReceivedRecalls {
     /// Returns the other cluster if this node must join it now: no client has stored data here, and no request is in
     /// progress.
     pub(super) fn follow<S: StateMachine>(

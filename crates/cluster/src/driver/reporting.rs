@@ -8,7 +8,7 @@ use replica::leadership::RECORDS;
 use replica::triage::SYNC_MAX;
 use replica::{Election, Event, EventKind, GroupEvent, Members, Now, Role};
 
-use crate::driver::{Driver, HandingOver};
+use crate::driver::{Driver, LeadershipTransfer};
 use crate::events::members::changes;
 use crate::events::raft::{EventContext, configuration, handed_over, why};
 use crate::events::{Draft, Level, role_name};
@@ -19,7 +19,7 @@ impl<S: StateMachine> Driver<S> {
         let records = self.node.runner.replica.members(RECORDS);
         match () {
             () if self.node.leadership.gives_away() => why::SHUTDOWN,
-            () if self.asked_over.contains(&shard) => why::OPERATOR,
+            () if self.requested_transfers.contains(&shard) => why::OPERATOR,
             () if self.node.leadership.is_barred() => why::STORAGE,
             () if self.node.leadership.is_out(now) => why::OPERATOR,
             () if records.is_demoted(self.state.me) || records.get(self.state.me).is_none() => why::REMOVED,
@@ -32,11 +32,11 @@ impl<S: StateMachine> Driver<S> {
         let why = self.reason(now, shard);
         match &group_event.event_kind {
             EventKind::TransferStarted { to } => {
-                self.asked_over.remove(&shard);
-                self.handing_over.insert(shard, HandingOver { to: *to, since: now.mono, why });
+                self.requested_transfers.remove(&shard);
+                self.transfers.insert(shard, LeadershipTransfer { to: *to, since: now.mono, why });
             }
             EventKind::LeaderElected { leader, .. } => {
-                let Some(HandingOver { to, since, why }) = self.handing_over.remove(&shard) else { return };
+                let Some(LeadershipTransfer { to, since, why }) = self.transfers.remove(&shard) else { return };
                 if to == *leader {
                     let members = self.node.runner.replica.members(shard);
                     let name_of = |id: u64| members.get(id).map(|one| one.name.clone()).unwrap_or_default();
@@ -62,7 +62,7 @@ impl<S: StateMachine> Driver<S> {
 
     /// Logs an event of a group.
     pub(super) fn log_group_event(&mut self, now: Now, shard: ShardId, group_event: &GroupEvent) {
-        let handing = self.handing_over.get(&shard).map(|over| (over.why, now.mono - over.since));
+        let handing = self.transfers.get(&shard).map(|over| (over.why, now.mono - over.since));
         let hands_over = handing.map_or_else(|| self.reason(now, shard), |(why, _)| why);
         let members = self.node.runner.replica.members(shard);
         let links = &self.state.peers.links;

@@ -104,7 +104,7 @@ pub(crate) async fn collect<S: StateMachine>(state: &State<S>, cursor: &Cursor) 
     let body = |member: &Member| cursor.of(member.id).to_le_bytes().to_vec();
     let mut events = Vec::new();
     let mut missing = Vec::new();
-    for (member, answer) in ask_all(state, RequestKind::Tell, ANSWER_MAX, body).await {
+    for (member, answer) in ask_all(state, RequestKind::Events, ANSWER_MAX, body).await {
         match answer.and_then(|answer| read(&answer).ok()) {
             Some(reported) => events.extend(reported),
             None => missing.push(member.name),

@@ -176,7 +176,7 @@ pub fn alarm_names() -> impl Iterator<Item = &'static str> {
     AlarmKind::ALL.into_iter().map(Alarm::Kind).chain(found).chain(Alarm::LATER).map(Alarm::name)
 }
 
-struct Raised {
+struct ActiveAlarm {
     text: String,
     since: Mono,
 }
@@ -184,7 +184,7 @@ struct Raised {
 /// The active alarms of this node.
 #[derive(Default)]
 pub(crate) struct Alarms {
-    raised: Mutex<BTreeMap<Alarm, Raised>>,
+    raised: Mutex<BTreeMap<Alarm, ActiveAlarm>>,
 }
 
 impl Alarms {
@@ -200,7 +200,7 @@ impl Alarms {
                 return false;
             }
             (Some(text), None) => {
-                raised.insert(kind, Raised { text: text.clone(), since: now });
+                raised.insert(kind, ActiveAlarm { text: text.clone(), since: now });
                 Draft::new(Level::Warn, "alarm.raised", format!("alarm {} raised: {text}", kind.name()))
             }
             (None, Some(_)) => {

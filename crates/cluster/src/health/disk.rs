@@ -125,7 +125,7 @@ impl Syncs {
 
 /// What a check of the disk keeps for the next one.
 #[derive(Default)]
-pub(super) struct Checks {
+pub(super) struct DiskMonitor {
     syncs: Syncs,
     /// Whether the log has reported a failure of the reserve. A file system without `fallocate` fails at every check.
     has_warned: bool,
@@ -135,7 +135,7 @@ pub(super) fn check_disk<S: StateMachine>(
     state: &State<S>,
     directory: &Path,
     limits: SpaceLimits,
-    checks: &mut Checks,
+    checks: &mut DiskMonitor,
 ) {
     let now = state.clock.now().mono;
     state.peers.outgoing_snapshots.release_abandoned(Instant::now());

@@ -10,7 +10,7 @@ use replica::observations::Findings;
 
 use crate::events::{Draft, Level};
 use crate::health::alarms::{Alarm, AlarmKind};
-use crate::health::report::{Diagnosis, Report, Urgent, behind};
+use crate::health::report::{Diagnosis, Report, UrgentFields, behind};
 use crate::peer::links::Link;
 use crate::peer::wire::PROTOCOL;
 use crate::state::State;
@@ -54,9 +54,9 @@ pub(crate) fn report_to_all<S: StateMachine>(state: &State<S>) {
     state.peers.links.all().iter().for_each(|link| link.put_report(&report, &diagnosis));
 }
 
-/// Sends this node's health report to the members whose last one is outdated in an [`Urgent`] part.
+/// Sends this node's health report to the members whose last one is outdated in an [`UrgentFields`] part.
 pub(crate) fn report_changes<S: StateMachine>(state: &State<S>) {
-    let urgent = Urgent::new(&state.missing(), &state.diagnosis().findings.behind);
+    let urgent = UrgentFields::new(&state.missing(), &state.diagnosis().findings.behind);
     state.peers.links.all().iter().filter(|link| link.lacks_report(&urgent)).for_each(|link| report_to(state, link));
 }
 
@@ -132,7 +132,7 @@ impl<S: StateMachine> State<S> {
         skews.insert(from, report.wall.0 as i64 - now.wall.0 as i64);
         reports.insert(from, (now.mono, report, diagnosis));
         drop((skews, reports));
-        self.compare_versions();
+        self.update_versions();
     }
 
     /// The last health report of each other member, and its age.

@@ -14,7 +14,7 @@ use tokio::time::interval;
 
 use crate::health::alarms::AlarmKind;
 use crate::health::contacts::{BrokenLinks, OneWay, log_silent};
-use crate::health::disk::{Checks, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
+use crate::health::disk::{DiskMonitor, SpaceLimits, check_disk, wait_for_check, who_lacks_room};
 use crate::health::exchange::{report_changes, report_to_all};
 use crate::health::members::{ClusterSample, MemberMonitor, judge_as_leader};
 use crate::state::State;
@@ -65,11 +65,11 @@ pub(crate) async fn watch_members<S: StateMachine>(state: Arc<State<S>>) {
 }
 
 /// The thread that checks the alarm conditions. It ends when this value is dropped.
-pub(crate) struct Watch {
+pub(crate) struct AlarmMonitor {
     _stop: Sender<()>,
 }
 
-impl Watch {
+impl AlarmMonitor {
     /// Starts the thread.
     ///
     /// # Errors
@@ -78,13 +78,13 @@ impl Watch {
         state: Arc<State<S>>,
         directory: Option<&Path>,
         limits: SpaceLimits,
-    ) -> std::io::Result<Watch> {
+    ) -> std::io::Result<AlarmMonitor> {
         let (stop, stopped) = channel();
         let directory = directory.map(Path::to_owned);
         std::thread::Builder::new().name("codeq-alarms".into()).spawn(move || {
             let mut learners = BTreeMap::new();
             let mut reported = Vec::new();
-            let mut checks = Checks::default();
+            let mut checks = DiskMonitor::default();
             loop {
                 if let Some(directory) = &directory {
                     check_disk(&state, directory, limits, &mut checks);
@@ -104,6 +104,6 @@ impl Watch {
                 }
             }
         })?;
-        Ok(Watch { _stop: stop })
+        Ok(AlarmMonitor { _stop: stop })
     }
 }

@@ -1,5 +1,5 @@
 //! Health reports. Every member sends its state to every other member over the peer connection: at an interval, when a
-//! connection opens, and when an [`Urgent`] part changes. Each node can therefore show the state of all members. Health
+//! connection opens, and when an [`UrgentFields`] part changes. Each node can therefore show the state of all members. Health
 //! reports do not enter the Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,15 +114,15 @@ impl Diagnosis {
 
 /// The parts of a report on which other members base decisions. A change is reported at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Urgent {
+pub(crate) struct UrgentFields {
     missing: Vec<(u64, String)>,
     behind: Vec<(u64, String)>,
 }
 
-impl Urgent {
-    pub(crate) fn new(missing: &[Missing], behind: &[(u64, String)]) -> Urgent {
+impl UrgentFields {
+    pub(crate) fn new(missing: &[Missing], behind: &[(u64, String)]) -> UrgentFields {
         let missing = missing.iter().map(|missing| (missing.id, missing.why.clone())).collect();
-        Urgent { missing, behind: behind.to_vec() }
+        UrgentFields { missing, behind: behind.to_vec() }
     }
 }
 

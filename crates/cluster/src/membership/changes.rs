@@ -14,7 +14,7 @@ use crate::state::State;
 
 impl<S: StateMachine> State<S> {
     /// Sets the cluster to the one in the data directory's identity, or to none.
-    pub(crate) fn belong_to(&self, identity: &Identity) {
+    pub(crate) fn set_cluster(&self, identity: &Identity) {
         let cluster = cluster_of(identity);
         *self.membership.cluster.lock() = cluster;
         if let Some(cluster) = cluster {
@@ -23,7 +23,7 @@ impl<S: StateMachine> State<S> {
     }
 
     /// Updates the members. While this node knows none, it keeps the nodes that have connected to it.
-    pub(crate) fn follow(&self, members: Members) {
+    pub(crate) fn set_members(&self, members: Members) {
         // A newly admitted node knows only the nodes that have connected to it.
         if self.is_alone || members.configuration.members().is_empty() {
             return;
@@ -42,7 +42,7 @@ impl<S: StateMachine> State<S> {
         self.peers.links.follow(others, |id| members.was_removed(id));
         self.health.reports.lock().retain(|id, _| members.get(*id).is_some());
         *self.membership.members.lock() = members;
-        self.compare_versions();
+        self.update_versions();
         self.membership.changes.send_modify(|count| *count += 1);
     }
 
@@ -55,7 +55,7 @@ impl<S: StateMachine> State<S> {
 
     /// Updates the members' versions after a change of the members, their connections or their reports. A member that
     /// is down and was never heard of does not count.
-    pub(crate) fn compare_versions(&self) {
+    pub(crate) fn update_versions(&self) {
         let members = self.membership.members();
         // A node that was just admitted does not know the members yet.
         if self.is_alone || members.iter().next().is_none() {
@@ -74,7 +74,7 @@ impl<S: StateMachine> State<S> {
     }
 
     /// Logs why this node is not admitted, once per reason.
-    pub(crate) fn wait_because(&self, refusal: &Refusal) {
+    pub(crate) fn log_join_refusal(&self, refusal: &Refusal) {
         let mut waiting = self.membership.wait_reason.lock();
         if *waiting != refusal.text {
             let refused = Draft::new(Level::Warn, "raft.join.refused", &*refusal.text);

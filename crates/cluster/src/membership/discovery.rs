@@ -21,7 +21,7 @@ pub(crate) enum Joined {
 }
 
 /// A message for a node without a cluster.
-pub(crate) enum Heard {
+pub(crate) enum Discovery {
     /// A greeting, and the address at which the other node answered if this node connected to it.
     Greeting(Box<Greeting>, Option<String>),
     /// Addresses given by an operator.
@@ -32,21 +32,21 @@ pub(crate) enum Heard {
 
 /// The channel to the task that founds or joins a cluster; closed once the node belongs to one.
 #[derive(Default)]
-pub(crate) struct Hearing(Mutex<Option<mpsc::UnboundedSender<Heard>>>);
+pub(crate) struct DiscoveryChannel(Mutex<Option<mpsc::UnboundedSender<Discovery>>>);
 
-impl Hearing {
+impl DiscoveryChannel {
     /// Passes a message to that task.
     ///
     /// # Errors
     /// This node belongs to a cluster already.
-    pub(crate) fn send(&self, heard: Heard) -> Result<(), mpsc::error::SendError<Heard>> {
+    pub(crate) fn send(&self, heard: Discovery) -> Result<(), mpsc::error::SendError<Discovery>> {
         match &*self.0.lock() {
             Some(sender) => sender.send(heard),
             None => Err(mpsc::error::SendError(heard)),
         }
     }
 
-    pub(crate) fn begin(&self) -> mpsc::UnboundedReceiver<Heard> {
+    pub(crate) fn begin(&self) -> mpsc::UnboundedReceiver<Discovery> {
         let (sender, received) = mpsc::unbounded_channel();
         *self.0.lock() = Some(sender);
         received

@@ -13,13 +13,13 @@ use tokio::sync::{mpsc, oneshot};
 use crate::config::PeerConfig;
 use crate::events::reminders::{Notification, Reminder};
 use crate::events::{Draft, Level};
-use crate::membership::discovery::{GREETING_INTERVAL, Heard, Joined};
+use crate::membership::discovery::{Discovery, GREETING_INTERVAL, Joined};
 use crate::peer::connection::{ask, greet};
 use crate::start::identity::random_incarnation;
 use crate::state::State;
 
 /// Makes an accepted proposal durable.
-pub(crate) type Accept = Box<dyn Fn(&Proposal) -> Result<(), StorageError> + Send>;
+pub(crate) type StoreProposal = Box<dyn Fn(&Proposal) -> Result<(), StorageError> + Send>;
 
 /// Time without a cluster after which a node logs it. Nodes that start together find each other within this time.
 const LOG_AFTER: Millis = Millis(3_000);
@@ -29,7 +29,7 @@ const LOG_AFTER: Millis = Millis(3_000);
 pub(crate) fn find_cluster<S: StateMachine>(
     state: &Arc<State<S>>,
     addresses: Vec<String>,
-    accept: Accept,
+    accept: StoreProposal,
 ) -> oneshot::Receiver<Result<Joined, StorageError>> {
     let (form, formed) = oneshot::channel();
     let received = state.membership.discovery.begin();
@@ -49,8 +49,8 @@ pub(crate) fn find_cluster<S: StateMachine>(
 /// Returns `None` if the node has stopped.
 async fn form_cluster<S: StateMachine>(
     state: &Arc<State<S>>,
-    mut received: mpsc::UnboundedReceiver<Heard>,
-    accept: Accept,
+    mut received: mpsc::UnboundedReceiver<Discovery>,
+    accept: StoreProposal,
 ) -> Option<Result<Joined, StorageError>> {
     let mut forming = Forming::new(state.membership.greeting());
     let begun = state.clock.now().mono;
@@ -62,12 +62,12 @@ async fn form_cluster<S: StateMachine>(
         let now: Mono = state.clock.now().mono;
         let steps = tokio::select! {
             heard = received.recv() => match heard {
-                Some(Heard::Greeting(greeting, address)) => forming.on_greeting(now, *greeting, address.as_deref()),
-                Some(Heard::Addresses(addresses)) => {
+                Some(Discovery::Greeting(greeting, address)) => forming.on_greeting(now, *greeting, address.as_deref()),
+                Some(Discovery::Addresses(addresses)) => {
                     addresses.iter().for_each(|address| forming.meet(address));
                     Vec::new()
                 }
-                Some(Heard::Admitted(cluster)) => {
+                Some(Discovery::Admitted(cluster)) => {
                     state.membership.greeting.lock().cluster = Some(cluster.id);
                     return Some(Ok(Joined::Admitted(cluster)));
                 }

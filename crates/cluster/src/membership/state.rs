@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::admin::action::Retired;
 use crate::config::NodeConfig;
-use crate::membership::discovery::Hearing;
+use crate::membership::discovery::DiscoveryChannel;
 use crate::membership::versions::Versions;
 use crate::status::Cluster;
 
@@ -25,7 +25,7 @@ pub(crate) struct MembershipState {
     /// Why the node has not founded or joined a cluster yet, as text.
     pub(crate) wait_reason: Mutex<String>,
     /// Messages for the task that founds or joins a cluster.
-    pub(crate) discovery: Hearing,
+    pub(crate) discovery: DiscoveryChannel,
     /// The members of group 0, as of the last entry applied here.
     pub(super) members: Mutex<Members>,
     /// Counts changes of the members.
@@ -44,7 +44,7 @@ impl MembershipState {
             restored: AtomicU64::new(0),
             greeting: Mutex::new(greeting),
             wait_reason: Mutex::default(),
-            discovery: Hearing::default(),
+            discovery: DiscoveryChannel::default(),
             members: Mutex::default(),
             changes: watch::Sender::new(0),
             versions: Versions::new(config.peers.is_none()),

@@ -15,10 +15,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::events::{Draft, Events, Level};
 use crate::membership::admission::AdmissionRequest;
-use crate::membership::discovery::{GREETING_INTERVAL, Heard};
+use crate::membership::discovery::{Discovery, GREETING_INTERVAL};
 use crate::membership::recall;
 use crate::peer::handshake::{
-    CODES, Guest, NOT_LEADER, OTHER_CLUSTER, REMOVED, Refusal, TLS, check_certificate, judge,
+    CODES, NOT_LEADER, OTHER_CLUSTER, PeerKind, REMOVED, Refusal, TLS, check_certificate, judge,
 };
 use crate::peer::stream::{Side, Sink, Source, secure};
 use crate::peer::wire::{FrameReader, Frames, Hello, Kind, PROTOCOL};
@@ -48,7 +48,7 @@ pub(super) struct Connection {
     /// The hellos of this node and of the other one.
     pub(super) own: Hello,
     pub(super) theirs: Hello,
-    pub(super) guest: Guest,
+    pub(super) peer_kind: PeerKind,
 }
 
 /// Connects to `address` and does the handshake. `to`: the incarnation expected there; 0: any.
@@ -124,7 +124,7 @@ async fn greet_there<S: StateMachine>(state: &State<S>, stream: TcpStream, to: u
         writer.send(frames.bytes()).await?;
     }
     match judged {
-        Ok(guest) => Ok(Connection { reader, writer, own, theirs, guest }),
+        Ok(peer_kind) => Ok(Connection { reader, writer, own, theirs, peer_kind }),
         Err(refusal) => {
             recall::send(state, &mut writer, &theirs.greeting.me.name).await;
             Err(Failure::Refused(refusal))
@@ -149,12 +149,12 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
     let own = hello(state, theirs.greeting.me.id);
     let judged = judge(&own.greeting, &state.membership.members(), &theirs);
     let mut frames = Frames::default();
-    let guest = match judged {
-        Ok(guest) => guest,
+    let peer_kind = match judged {
+        Ok(peer_kind) => peer_kind,
         // The refusal follows after the proofs, when the other node can trust it.
-        Err(refusal) if refusal.code == REMOVED => Guest::Removed,
+        Err(refusal) if refusal.code == REMOVED => PeerKind::Removed,
         // The other node's cluster may have this node as a member.
-        Err(refusal) if refusal.code == OTHER_CLUSTER && theirs.to != 0 => Guest::Foreign,
+        Err(refusal) if refusal.code == OTHER_CLUSTER && theirs.to != 0 => PeerKind::Foreign,
         Err(refusal) => {
             refuse(&mut writer, &refusal).await;
             return Err(Failure::Refused(refusal));
@@ -171,7 +171,7 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
             // The other node has refused this one, with the reason.
             Err(Failure::Refused(refusal)) => return Err(Failure::Refused(refusal)),
             // An older release closes the connection here.
-            Err(failure) if guest == Guest::Foreign => return Err(failure),
+            Err(failure) if peer_kind == PeerKind::Foreign => return Err(failure),
             given => given,
         };
         if !given.is_ok_and(|given| state.peers.secrets.accepts(&own, &theirs, &given)) {
@@ -180,7 +180,7 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
             return Err(Failure::Refused(refusal));
         }
     }
-    Ok(Connection { reader, writer, own, theirs, guest })
+    Ok(Connection { reader, writer, own, theirs, peer_kind })
 }
 
 /// Only one node uses TLS, or one node rejects the other's certificate.
@@ -273,7 +273,7 @@ pub(crate) async fn greet<S: StateMachine>(state: Arc<State<S>>, address: String
                     let _ = state
                         .membership
                         .discovery
-                        .send(Heard::Greeting(Box::new(met.theirs.greeting), Some(one.clone())));
+                        .send(Discovery::Greeting(Box::new(met.theirs.greeting), Some(one.clone())));
                 }
                 // A name may resolve to addresses that are not reachable from here.
                 Err(Failure::Network(_)) if found.len() > 1 => {}
@@ -311,7 +311,7 @@ async fn introduce_one<S: StateMachine>(state: Arc<State<S>>, address: String) -
         Ok(met) => {
             let name = met.theirs.greeting.me.name.clone();
             // An error means that this node belongs to a cluster by now.
-            let _ = state.membership.discovery.send(Heard::Greeting(Box::new(met.theirs.greeting), Some(address)));
+            let _ = state.membership.discovery.send(Discovery::Greeting(Box::new(met.theirs.greeting), Some(address)));
             Ok(name)
         }
         Err(failure) => Err(failure.to_string()),
@@ -333,12 +333,12 @@ pub(crate) async fn ask<S: StateMachine>(state: Arc<State<S>>, address: String) 
     match timeout(ADMISSION_TIMEOUT, request).await {
         Ok(Ok(cluster)) => {
             // An error means that another node has admitted this one already.
-            let _ = state.membership.discovery.send(Heard::Admitted(cluster));
+            let _ = state.membership.discovery.send(Discovery::Admitted(cluster));
         }
         // This node asks the leader as well.
         Ok(Err(Failure::Refused(refusal))) if refusal.code == NOT_LEADER => {}
         Ok(Err(Failure::Refused(refusal))) => {
-            state.wait_because(&refusal);
+            state.log_join_refusal(&refusal);
             sleep(RETRY_DELAY).await;
         }
         Ok(Err(Failure::Network(_))) | Err(_) => sleep(RETRY_DELAY).await,

@@ -21,7 +21,7 @@ use crate::admin::action::Retired;
 use crate::events::{Draft, Level};
 use crate::health::exchange::{report_to, report_to_all};
 use crate::peer::connection::{Connection, Failure, dial, refused, resolve};
-use crate::peer::handshake::{Guest, REMOVED, Refusal};
+use crate::peer::handshake::{PeerKind, REMOVED, Refusal};
 use crate::peer::links::Link;
 use crate::peer::stream::Source;
 use crate::peer::wire::{FrameReader, Kind};
@@ -92,7 +92,7 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
                 link.connected(met.writer);
                 on_reached(&state, &link, &address, &stated);
                 report_to(&state, &link);
-                state.compare_versions();
+                state.update_versions();
                 state.requests.routes.bump();
                 let has_answered = AtomicBool::new(false);
                 let ended = tokio::select! {
@@ -160,7 +160,7 @@ fn on_reached<S: StateMachine>(state: &State<S>, link: &Link<S>, address: &str, 
 /// Connects to a member at one of its addresses.
 async fn reach<S: StateMachine>(state: &State<S>, id: u64, address: &str) -> Result<Connection, Failure> {
     match dial(state, address, id).await? {
-        met if met.guest == Guest::Member(id) => Ok(met),
+        met if met.peer_kind == PeerKind::Member(id) => Ok(met),
         _ => Err(Error::new(ErrorKind::NotConnected, "the node at this address has not joined the cluster yet").into()),
     }
 }
@@ -168,7 +168,7 @@ async fn reach<S: StateMachine>(state: &State<S>, id: u64, address: &str) -> Res
 /// Notes and logs that a member does not answer at an address.
 fn fail<S: StateMachine>(state: &State<S>, link: &Link<S>, member: &Member, address: &str, failure: &Failure) {
     if link.on_failed() {
-        state.compare_versions();
+        state.update_versions();
     }
     let is_news = link.whereabouts().on_failed(&member.peer, address, failure.to_string());
     // The end of the connection was logged at a higher level.
@@ -219,7 +219,7 @@ pub(super) async fn find_members<S: StateMachine>(state: Arc<State<S>>) {
             for address in resolve(given).await {
                 // `keep_connected` logs why a recorded address does not answer.
                 let Ok(met) = dial(&state, &address, 0).await else { continue };
-                if let Guest::Member(id) = met.guest
+                if let PeerKind::Member(id) = met.peer_kind
                     && let Some(link) = state.peers.links.get(id).filter(|link| !link.is_up())
                 {
                     link.on_found(&address, &met.theirs.greeting.me);

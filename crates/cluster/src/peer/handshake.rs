@@ -62,7 +62,7 @@ pub(crate) const CODES: [&str; 14] = [
 
 /// The node at the other end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Guest {
+pub(crate) enum PeerKind {
     /// A member of this cluster. This node may not know it as a member yet.
     Member(u64),
     /// A node that exchanges greetings only, because one of the two belongs to no cluster.
@@ -74,7 +74,7 @@ pub(crate) enum Guest {
 }
 
 /// Decides from its `hello` whether to accept the other node.
-pub(crate) fn judge(own: &Greeting, members: &Members, hello: &Hello) -> Result<Guest, Refusal> {
+pub(crate) fn judge(own: &Greeting, members: &Members, hello: &Hello) -> Result<PeerKind, Refusal> {
     let other = &hello.greeting;
     let refuse = |code, text| Err(Refusal { code, text });
     let (here, there) = (&own.me.name, &other.me.name);
@@ -114,7 +114,7 @@ pub(crate) fn judge(own: &Greeting, members: &Members, hello: &Hello) -> Result<
         return refuse("stale-incarnation", text);
     }
     if !is_one_cluster {
-        return Ok(Guest::Stranger);
+        return Ok(PeerKind::Stranger);
     }
     if other.shards != own.shards {
         return refuse(
@@ -130,7 +130,7 @@ pub(crate) fn judge(own: &Greeting, members: &Members, hello: &Hello) -> Result<
     }
     // Only an admitted node knows the cluster's id. This node may not know it as a member: this node may have been
     // admitted just now, or have been down while other members joined.
-    Ok(Guest::Member(other.me.id))
+    Ok(PeerKind::Member(other.me.id))
 }
 
 /// Checks that the other node's certificate contains the node name that it sent.
@@ -239,12 +239,12 @@ mod tests {
         let own = greeting("a", 1, Some(9));
         let members = Members::of_voters([own.me.clone(), greeting("b", 2, None).me]);
         let judged = |hello: &Hello| judge(&own, &members, hello);
-        assert_eq!(judged(&hello(greeting("b", 2, Some(9)))), Ok(Guest::Member(2)));
-        assert_eq!(judged(&hello(greeting("b", 2, None))), Ok(Guest::Stranger));
+        assert_eq!(judged(&hello(greeting("b", 2, Some(9)))), Ok(PeerKind::Member(2)));
+        assert_eq!(judged(&hello(greeting("b", 2, None))), Ok(PeerKind::Stranger));
         let unlabelled = Greeting { label: "x".into(), ..greeting("b", 2, Some(9)) };
-        assert_eq!(judged(&hello(unlabelled)), Ok(Guest::Member(2)), "its cluster is known");
-        assert_eq!(judged(&hello(greeting("c", 3, Some(9)))), Ok(Guest::Member(3)), "it was admitted by others");
-        assert_eq!(judged(&hello(greeting("b", 3, Some(9)))), Ok(Guest::Member(3)), "it has taken the place of b");
+        assert_eq!(judged(&hello(unlabelled)), Ok(PeerKind::Member(2)), "its cluster is known");
+        assert_eq!(judged(&hello(greeting("c", 3, Some(9)))), Ok(PeerKind::Member(3)), "it was admitted by others");
+        assert_eq!(judged(&hello(greeting("b", 3, Some(9)))), Ok(PeerKind::Member(3)), "it has taken the place of b");
         let cases = [
             (Hello { protocol: PROTOCOL + 1, ..hello(greeting("b", 2, Some(9))) }, "version"),
             (hello(Greeting { label: "x".into(), ..greeting("b", 2, Some(8)) }), "cluster-token-mismatch"),

@@ -20,10 +20,10 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::admin::action::{Action, Actor, Done, Refused, decode_outcome};
-use crate::health::report::{Diagnosis, Report, Urgent};
+use crate::health::report::{Diagnosis, Report, UrgentFields};
 use crate::membership::versions::Version;
 use crate::peer::outgoing::{Outbox, SocketWriter};
-use crate::peer::requests::{RequestKind, Waiting};
+use crate::peer::requests::{PendingRequests, RequestKind};
 use crate::peer::since::ALWAYS;
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Receipts;
@@ -48,7 +48,7 @@ pub(crate) struct Forward<S: StateMachine> {
     pub(crate) client: ReplyTo<S>,
 }
 
-struct Pending<S: StateMachine> {
+struct PendingForward<S: StateMachine> {
     shard: ShardId,
     sent: bool,
     client: ReplyTo<S>,
@@ -60,11 +60,11 @@ pub(crate) struct Link<S: StateMachine> {
     outbox: Mutex<Outbox>,
     /// The socket; `None` without a connection.
     writing: Mutex<Option<SocketWriter>>,
-    pending: Mutex<BTreeMap<u64, Pending<S>>>,
+    pending: Mutex<BTreeMap<u64, PendingForward<S>>>,
     /// Where receipts of running snapshot transfers go, by shard.
     transfers: Mutex<BTreeMap<ShardId, UnboundedSender<Receipt>>>,
     /// Requests to the member that wait for answers.
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingRequests>,
     pub(crate) wake: Notify,
     /// Notified when the member connects to this node or another address of it becomes known: it is dialled at once.
     pub(crate) called: Notify,
@@ -76,7 +76,7 @@ pub(crate) struct Link<S: StateMachine> {
     /// The version in the member's last health report. `None`: it has sent none on its current connection.
     version: Mutex<Option<Version>>,
     /// What the last health report to the member said, and for which version it was encoded.
-    reported: Mutex<(Urgent, Option<Version>)>,
+    reported: Mutex<(UrgentFields, Option<Version>)>,
     next_request: AtomicU64,
     /// When the last frame arrived on the connection that the member made: milliseconds on this process's clock plus
     /// one; 0: never.
@@ -257,7 +257,7 @@ impl<S: StateMachine> Link<S> {
         self.outbox.lock()
     }
 
-    fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, Pending<S>>> {
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<u64, PendingForward<S>>> {
         self.pending.lock()
     }
 
@@ -311,7 +311,7 @@ impl<S: StateMachine> Link<S> {
         }
         let Forward { shard, operations, wait, client } = forward;
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
-        pending.insert(request, Pending { shard, sent: false, client });
+        pending.insert(request, PendingForward { shard, sent: false, client });
         // Both steps under one lock: a request that `lost` has answered must not be sent on the next connection.
         self.outbox().forwards.push((request, shard, wait, operations));
         drop(pending);
@@ -319,7 +319,7 @@ impl<S: StateMachine> Link<S> {
         Ok(request)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, PendingRequests> {
         self.waiting.lock()
     }
 
@@ -405,7 +405,7 @@ impl<S: StateMachine> Link<S> {
         if self.is_up() {
             // Both steps under one lock: `reported` must describe the report that is sent last.
             let mut reported = self.reported.lock();
-            *reported = (Urgent::new(&report.missing, &diagnosis.findings.behind), self.version());
+            *reported = (UrgentFields::new(&report.missing, &diagnosis.findings.behind), self.version());
             self.outbox().report = Some(report.encode(diagnosis, reported.1.unwrap_or(ALWAYS)));
             self.wake.notify_one();
         }
@@ -413,7 +413,7 @@ impl<S: StateMachine> Link<S> {
 
     /// Whether the member's last health report from this node differs from `urgent`, or was encoded for another
     /// version.
-    pub(crate) fn lacks_report(&self, urgent: &Urgent) -> bool {
+    pub(crate) fn lacks_report(&self, urgent: &UrgentFields) -> bool {
         let (said, version) = &*self.reported.lock();
         self.is_up() && (said != urgent || *version != self.version())
     }

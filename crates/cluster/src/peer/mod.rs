@@ -46,18 +46,18 @@ use base::machine::StateMachine;
 use tokio::sync::watch;
 
 use crate::peer::dialling::{dial_members, find_members};
-use crate::peer::serving::{Serve, accept};
+use crate::peer::serving::{RequestHandler, accept};
 use crate::peer::snapshots::start_receiver;
 use crate::state::State;
 
 /// The thread that carries the connections to other nodes.
-pub(crate) struct Peers<S: StateMachine> {
+pub(crate) struct PeerThread<S: StateMachine> {
     state: Arc<State<S>>,
     stop: watch::Sender<bool>,
     thread: std::thread::JoinHandle<()>,
 }
 
-impl<S: StateMachine> Peers<S> {
+impl<S: StateMachine> PeerThread<S> {
     /// Starts the thread. `answer` serves requests of other members; `watch` runs on the same thread.
     ///
     /// # Errors
@@ -65,9 +65,9 @@ impl<S: StateMachine> Peers<S> {
     pub(crate) fn start(
         state: &Arc<State<S>>,
         listener: TcpListener,
-        answer: Serve<S>,
+        answer: RequestHandler<S>,
         watch: impl Future<Output = ()> + Send + 'static,
-    ) -> std::io::Result<Peers<S>> {
+    ) -> std::io::Result<PeerThread<S>> {
         listener.set_nonblocking(true)?;
         *state.peers.snapshot_pieces.lock() = Some(start_receiver(state.clone())?);
         let (stop, mut stopped) = watch::channel(false);
@@ -88,7 +88,7 @@ impl<S: StateMachine> Peers<S> {
             });
         };
         let thread = std::thread::Builder::new().name("codeq-peers".into()).spawn(run)?;
-        Ok(Peers { state: state.clone(), stop, thread })
+        Ok(PeerThread { state: state.clone(), stop, thread })
     }
 
     /// Closes all connections.

@@ -28,7 +28,7 @@ pub(crate) async fn answer<S: StateMachine>(state: Arc<State<S>>, what: RequestK
             Some(bundle::describe(&state).await)
         }
         RequestKind::Status => state.admin.status_page.get().map(|page| page()).filter(|page| !page.is_empty()),
-        RequestKind::Tell => collect::encode_events(&body, &state.events).ok(),
+        RequestKind::Events => collect::encode_events(&body, &state.events).ok(),
         RequestKind::Save => {
             let mut reader = Reader::new(&body);
             Actor::decode(&mut reader).ok()?.check(Right::Operate).ok()?;

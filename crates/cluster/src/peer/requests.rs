@@ -24,7 +24,7 @@ pub(crate) enum RequestKind {
     /// Perform an operator's action, see [`crate::admin::action::Action`].
     Act = 1,
     /// Return events, see [`crate::events::collect`].
-    Tell = 2,
+    Events = 2,
     /// Write checkpoints, see [`crate::checkpoints::on_demand`].
     Save = 3,
     /// Stage a part of a backup, see [`crate::backup::transfer`].
@@ -57,7 +57,7 @@ pub(crate) fn read(bytes: &Bytes) -> Result<(u64, RequestKind, Bytes), Malformed
     let what = reader.u8()?;
     let what = [
         RequestKind::Act,
-        RequestKind::Tell,
+        RequestKind::Events,
         RequestKind::Save,
         RequestKind::Stage,
         RequestKind::Describe,
@@ -71,12 +71,12 @@ pub(crate) fn read(bytes: &Bytes) -> Result<(u64, RequestKind, Bytes), Malformed
 
 /// Requests that wait for their answers.
 #[derive(Default)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingRequests {
     last: u64,
     answers: BTreeMap<u64, oneshot::Sender<Bytes>>,
 }
 
-impl Waiting {
+impl PendingRequests {
     /// Creates a request and the receiver of its answer. `None`: too many requests wait already.
     pub(crate) fn begin(&mut self, what: RequestKind, body: Vec<u8>) -> Option<(Request, oneshot::Receiver<Bytes>)> {
         // Requests whose caller no longer waits do not count.

@@ -23,13 +23,13 @@ use tokio::time::{sleep, timeout};
 use crate::events::{Draft, Events, Level};
 use crate::health::report::Report;
 use crate::membership::admission::{AdmissionRequest, admit};
-use crate::membership::discovery::Heard;
+use crate::membership::discovery::Discovery;
 use crate::membership::recall;
 use crate::membership::versions::parse;
 use crate::peer::answers::Answers;
 use crate::peer::connection::{Connection, Failure, HANDSHAKE_TIMEOUT, receive, refuse, refused};
 use crate::peer::dialling::SILENCE_MAX;
-use crate::peer::handshake::{Guest, NOT_LEADER, REMOVED, Refusal, judge};
+use crate::peer::handshake::{NOT_LEADER, PeerKind, REMOVED, Refusal, judge};
 use crate::peer::requests::{self, REQUESTS_MAX, RequestKind};
 use crate::peer::since::{ALWAYS, refusal_for};
 use crate::peer::stream::Sink;
@@ -44,7 +44,7 @@ const UNFINISHED_MAX: usize = 64;
 const UNFINISHED_OF_ONE_MAX: usize = 32;
 
 /// Answers a request of another member. Returns `None` if there is no answer.
-pub(crate) type Serve<S> =
+pub(crate) type RequestHandler<S> =
     fn(Arc<State<S>>, RequestKind, Bytes) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send>>;
 
 fn removed(name: &str) -> Refusal {
@@ -128,7 +128,7 @@ impl Drop for HandshakeSlot {
 }
 
 /// Accepts connections until the runtime stops.
-pub(super) async fn accept<S: StateMachine>(state: Arc<State<S>>, listener: TcpListener, answer: Serve<S>) {
+pub(super) async fn accept<S: StateMachine>(state: Arc<State<S>>, listener: TcpListener, answer: RequestHandler<S>) {
     let places = Arc::new(Semaphore::new(UNFINISHED_MAX));
     let unfinished = Arc::new(PendingHandshakes::default());
     loop {
@@ -143,7 +143,7 @@ pub(super) async fn accept<S: StateMachine>(state: Arc<State<S>>, listener: TcpL
                     drop(place);
                     match met {
                         Ok(Ok(met)) => {
-                            if met.guest == Guest::Removed {
+                            if met.peer_kind == PeerKind::Removed {
                                 log_refused(&removed(&met.theirs.greeting.me.name), from, &state.events);
                             }
                             if let Err(Failure::Refused(refusal)) = serve(state.clone(), met, answer).await {
@@ -169,26 +169,30 @@ pub(super) async fn accept<S: StateMachine>(state: Arc<State<S>>, listener: TcpL
 
 /// Serves a connection until it ends. Returns `Refused` if the other node refused this one, or if this node refused to
 /// admit the other one.
-async fn serve<S: StateMachine>(state: Arc<State<S>>, met: Connection, answer: Serve<S>) -> Result<(), Failure> {
-    let Connection { mut reader, mut writer, own, theirs, guest } = met;
+async fn serve<S: StateMachine>(
+    state: Arc<State<S>>,
+    met: Connection,
+    answer: RequestHandler<S>,
+) -> Result<(), Failure> {
+    let Connection { mut reader, mut writer, own, theirs, peer_kind } = met;
     let other = theirs.greeting.clone();
-    if guest == Guest::Removed {
+    if peer_kind == PeerKind::Removed {
         refuse(&mut writer, &removed(&other.me.name)).await;
         return Ok(());
     }
-    if guest == Guest::Foreign {
+    if peer_kind == PeerKind::Foreign {
         // An older release sends nothing more.
         if let Ok(Ok((Kind::Recall, body))) = timeout(HANDSHAKE_TIMEOUT, reader.next()).await {
             recall::hear(&state, &other, &body)?;
         }
         return judge(&own.greeting, &state.membership.members(), &theirs).map(drop).map_err(Failure::Refused);
     }
-    let Guest::Member(id) = guest else {
+    let PeerKind::Member(id) = peer_kind else {
         match timeout(HANDSHAKE_TIMEOUT, reader.next()).await {
             Ok(Ok((Kind::Ask, body))) => return answer_request(&state, &body, (&theirs, &own), writer).await,
             Ok(Ok((Kind::Refused, body))) => return Err(refused(&body)),
             // The other node only exchanged greetings. An error means that this node belongs to a cluster.
-            _ => drop(state.membership.discovery.send(Heard::Greeting(Box::new(other), None))),
+            _ => drop(state.membership.discovery.send(Discovery::Greeting(Box::new(other), None))),
         }
         return Ok(());
     };

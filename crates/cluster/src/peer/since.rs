@@ -53,7 +53,7 @@ impl RequestKind {
     pub(crate) const fn since(self) -> Version {
         match self {
             RequestKind::Act
-            | RequestKind::Tell
+            | RequestKind::Events
             | RequestKind::Save
             | RequestKind::Stage
             | RequestKind::Describe

@@ -15,7 +15,7 @@ use storage::checkpoint::Meta;
 use storage::space::Space;
 use tokio::time::timeout;
 
-use crate::backup::test_load::try_loading;
+use crate::backup::test_load::test_load;
 use crate::events::{Draft, Level};
 use crate::peer::links::Link;
 use crate::peer::snapshot_referral::refer_if_older;
@@ -227,7 +227,7 @@ fn take_piece<S: StateMachine>(
         Received::Part(count) => return Ok(Receipt::Arrived(count)),
         Received::All(arrived) => arrived,
     };
-    let tried = try_loading::<S>(arrived.info, &mut arrived.staged, &state.health.alarms);
+    let tried = test_load::<S>(arrived.info, &mut arrived.staged, &state.health.alarms);
     tried.map_err(|Unreadable(what)| transfer::refused(&arrived.meta, what))?;
     let (done, installed) = tokio::sync::oneshot::channel();
     // The connection may have ended.

@@ -114,14 +114,14 @@ impl<S: StateMachine> Handle<S> {
             Ok(Some(link)) => {
                 let wait = wait.unwrap_or_default().0;
                 match link.forward(Forward { shard, operations, wait, client }) {
-                    Ok(request) => Ok(Some(Waiting::There { link, request })),
+                    Ok(request) => Ok(Some(WaitLocation::Remote { link, request })),
                     Err((_, why)) => Err(why),
                 }
             }
             Err(why) => Err(why),
         };
         let state = self.state.clone();
-        (sent.is_ok(), take_reply(sent.map(|waiting| Pending { state, reply, waiting }), longest))
+        (sent.is_ok(), take_reply(sent.map(|waiting| PendingCall { state, reply, waiting }), longest))
     }
 
     /// Runs a query on this node's state of a shard. With `wait`, waits that long for a better answer. The call itself
@@ -173,7 +173,7 @@ impl<S: StateMachine> Handle<S> {
         let event = Event::Ask { shard, query, freshness, wait, client: ReplyTo::Local { sender, lane } };
         let sent = self.queue(shard, wait, event);
         let state = self.state.clone();
-        take_reply(sent.map(|waiting| Pending { state, reply, waiting }), longest)
+        take_reply(sent.map(|waiting| PendingCall { state, reply, waiting }), longest)
     }
 
     /// Queues a request for the loop.
@@ -182,12 +182,12 @@ impl<S: StateMachine> Handle<S> {
         shard: ShardId,
         wait: Option<Wait>,
         event: Event<S, ReplyTo<S>>,
-    ) -> Result<Option<Waiting<S>>, Unavailable> {
+    ) -> Result<Option<WaitLocation<S>>, Unavailable> {
         if !self.state.inbox.push(shard, event) {
             self.state.counters.refused.fetch_add(1, Ordering::Relaxed);
             return Err(Unavailable::Overloaded);
         }
-        Ok(wait.map(|wait| Waiting::Here { shard, wait: wait.id }))
+        Ok(wait.map(|wait| WaitLocation::Local { shard, wait: wait.id }))
     }
 
     /// Changes the members of a group that this node leads, and waits until the change is applied. Without changes,
@@ -204,7 +204,7 @@ impl<S: StateMachine> Handle<S> {
         let (sender, reply) = oneshot::channel();
         let client = ReplyTo::Local { sender, lane: None };
         self.state.inbox.control(Event::Change { shard, changes, records, client: Some(client) });
-        let pending = Pending { state: self.state.clone(), reply, waiting: None };
+        let pending = PendingCall { state: self.state.clone(), reply, waiting: None };
         match take_reply(Ok(pending), self.propose_timeout.to_std()).await? {
             Reply::Applied { position, .. } => Ok(position),
             Reply::Unavailable(why) => Err(why),
@@ -215,17 +215,17 @@ impl<S: StateMachine> Handle<S> {
 
 /// A request that waits for its reply. If the client goes away, dropping this cancels the wait and undoes the effect of
 /// a reply that has arrived.
-struct Pending<S: StateMachine> {
+struct PendingCall<S: StateMachine> {
     state: Arc<State<S>>,
     reply: oneshot::Receiver<Reply<S>>,
-    waiting: Option<Waiting<S>>,
+    waiting: Option<WaitLocation<S>>,
 }
 
-impl<S: StateMachine> Drop for Pending<S> {
+impl<S: StateMachine> Drop for PendingCall<S> {
     fn drop(&mut self) {
         match self.waiting.take() {
-            Some(Waiting::Here { shard, wait }) => self.state.inbox.control(Event::Forget { shard, wait }),
-            Some(Waiting::There { link, request }) => link.forget(request),
+            Some(WaitLocation::Local { shard, wait }) => self.state.inbox.control(Event::Forget { shard, wait }),
+            Some(WaitLocation::Remote { link, request }) => link.forget(request),
             None => {}
         }
         // From here on the sender of a reply gets it back.
@@ -238,7 +238,7 @@ impl<S: StateMachine> Drop for Pending<S> {
 
 /// Waits for the reply to a request, if the request was queued.
 async fn take_reply<S: StateMachine>(
-    sent: Result<Pending<S>, Unavailable>,
+    sent: Result<PendingCall<S>, Unavailable>,
     longest: Duration,
 ) -> Result<Reply<S>, Unavailable> {
     let mut pending = sent?;
@@ -285,7 +285,7 @@ impl LeaderWait {
 }
 
 /// Where a request waits, so that it can be cancelled when its client goes away.
-enum Waiting<S: StateMachine> {
-    Here { shard: ShardId, wait: u64 },
-    There { link: Arc<Link<S>>, request: u64 },
+enum WaitLocation<S: StateMachine> {
+    Local { shard: ShardId, wait: u64 },
+    Remote { link: Arc<Link<S>>, request: u64 },
 }

@@ -40,14 +40,14 @@ impl<S: StateMachine> Client for ReplyTo<S> {
 pub(crate) type Replies<S> = Vec<(oneshot::Sender<Reply<S>>, Reply<S>)>;
 
 /// The queue between the loop and a lane's task.
-pub(crate) struct Queue<S: StateMachine> {
+pub(crate) struct ReplyQueue<S: StateMachine> {
     waiting: Mutex<Replies<S>>,
     notify: Notify,
 }
 
-impl<S: StateMachine> Queue<S> {
-    pub(crate) fn new() -> Queue<S> {
-        Queue { waiting: Mutex::new(Vec::new()), notify: Notify::new() }
+impl<S: StateMachine> ReplyQueue<S> {
+    pub(crate) fn new() -> ReplyQueue<S> {
+        ReplyQueue { waiting: Mutex::new(Vec::new()), notify: Notify::new() }
     }
 
     /// Queues a turn's replies; leaves `replies` empty.
@@ -66,7 +66,7 @@ impl<S: StateMachine> Queue<S> {
 /// The receiving end of a lane, for its runtime.
 pub struct Lane<S: StateMachine> {
     pub(crate) id: LaneId,
-    pub(crate) queue: Arc<Queue<S>>,
+    pub(crate) queue: Arc<ReplyQueue<S>>,
     pub(crate) undelivered: Undelivered<S>,
 }
 

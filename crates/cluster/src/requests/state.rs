@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use replica::Wait;
 
 use crate::config::Compensate;
-use crate::requests::replies::Queue;
+use crate::requests::replies::ReplyQueue;
 use crate::requests::routes::Routes;
 
 pub(crate) struct RequestState<S: StateMachine> {
     pub(crate) routes: Routes,
-    pub(crate) lanes: Mutex<Vec<Arc<Queue<S>>>>,
+    pub(crate) lanes: Mutex<Vec<Arc<ReplyQueue<S>>>>,
     pub(super) compensate: Compensate<S>,
     next_wait: AtomicU64,
 }

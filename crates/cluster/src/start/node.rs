@@ -21,11 +21,11 @@ use crate::events::{Draft, Emitter, Events, Level, file as event_file};
 use crate::handle::Handle;
 use crate::health::alarms::Alarm;
 use crate::health::disk::SpaceLimits;
-use crate::health::monitor::{Watch, watch_members};
+use crate::health::monitor::{AlarmMonitor, watch_members};
 use crate::http::view::About;
 use crate::membership::discovery::Joined;
 use crate::membership::forming::{find_cluster, own_greeting};
-use crate::peer::Peers;
+use crate::peer::PeerThread;
 use crate::peer::request_handler;
 use crate::start::identity::{accept, accepted, discard_data, identify, join, leave, random_incarnation};
 use crate::start::incomplete_log::{prepare_succession, succeed};
@@ -140,7 +140,7 @@ impl<S: StateMachine> Node<S> {
         let peers = match (listener, &config.peers) {
             (Some(listener), Some(peers)) => {
                 let answer = |state, what, body| Box::pin(request_handler::answer(state, what, body)) as _;
-                let started = Peers::start(&state, listener, answer, watch_members(state.clone()));
+                let started = PeerThread::start(&state, listener, answer, watch_members(state.clone()));
                 Some(started.map_err(|cause| StartError::Listen(peers.listen, cause))?)
             }
             _ => None,
@@ -159,7 +159,7 @@ impl<S: StateMachine> Node<S> {
         let run = move || {
             let limits = SpaceLimits { low: config.disk_low, critical: config.disk_critical };
             // Without this thread, the disk is not monitored; everything else works.
-            let watch = Watch::start(state.clone(), directory.as_deref().map(DataDir::path), limits);
+            let watch = AlarmMonitor::start(state.clone(), directory.as_deref().map(DataDir::path), limits);
             let start = Start { config, state: state.clone(), hooks, identity, founding, fresh: false, succeeds };
             let mut outcome = run_node(&directory, start);
             if let Err(NodeError::Storage(failure)) = &outcome {
@@ -223,7 +223,7 @@ fn run_node<S: StateMachine>(directory: &Option<Arc<DataDir>>, mut start: Start<
         if start.identity.cluster == 0 && !meet_cluster(directory, &mut start)? {
             return Ok(());
         }
-        start.state.belong_to(&start.identity);
+        start.state.set_cluster(&start.identity);
         let ended = match directory {
             None => Driver::run::<MemoryDisk>(Default::default(), None, start),
             Some(directory) => {
@@ -286,7 +286,7 @@ fn give_up_cluster<S: StateMachine>(
         recall.by, recall.cluster
     );
     start.state.events.emit(Draft::new(Level::Warn, "raft.recalled", text).with("by", &*recall.by));
-    start.state.belong_to(&start.identity);
+    start.state.set_cluster(&start.identity);
     let now = start.state.clock.monotonic();
     (0..start.identity.shards).for_each(|shard| start.state.requests.routes.set(ShardId(shard), 0, now));
     start.state.published.status.send_modify(|status| {

@@ -15,14 +15,14 @@ use storage::disk::Disk;
 use storage::identity::Identity;
 use storage::wal::{Options, Wal};
 
-use crate::checkpoints::readers::{READERS, checkpoint_name, patiently, readers};
+use crate::checkpoints::readers::{READERS, checkpoint_name, readers, retry_while_locked};
 use crate::errors::NodeError;
 
 /// Size of the first segment of a new log, in bytes. A node with little load needs no more.
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The opened data of a node.
-pub(crate) struct Opened<S, D: Disk> {
+pub(crate) struct StoredData<S, D: Disk> {
     pub(crate) wal: Wal<D>,
     pub(crate) shards: BTreeMap<ShardId, RestoreShard<S>>,
     pub(crate) checkpoints: BTreeMap<ShardId, Box<dyn Checkpoint>>,
@@ -39,7 +39,7 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
     founding: Option<&Proposal>,
     segment_bytes: u64,
     mut progress: impl FnMut(String),
-) -> Result<Opened<S, D>, NodeError> {
+) -> Result<StoredData<S, D>, NodeError> {
     progress("reading the log".into());
     let options = Options { first_segment_bytes: FIRST_SEGMENT_BYTES, segment_bytes };
     let (wal, mut recovered) = Wal::open(disk, identity.log_extent(directory), options).map_err(NodeError::Storage)?;
@@ -50,7 +50,7 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
             "removed an incomplete write from the end of the log; it was never acknowledged"
         );
     }
-    let mut opened = Opened {
+    let mut opened = StoredData {
         wal,
         shards: BTreeMap::new(),
         checkpoints: BTreeMap::new(),
@@ -64,7 +64,7 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
         let name = checkpoint_name(folder, shard);
         let mut checkpoint: Box<dyn Checkpoint> = match &file {
             Some(file) => {
-                let opened = patiently(|| SqliteCheckpoint::open(file, S::schema()));
+                let opened = retry_while_locked(|| SqliteCheckpoint::open(file, S::schema()));
                 Box::new(opened.map_err(NodeError::Storage)?)
             }
             None => Box::new(MemoryCheckpoint::new(S::schema())),
@@ -73,7 +73,7 @@ pub(crate) fn open<S: StateMachine, D: Disk>(
         let info = ShardInfo { shard, incarnation: identity.cluster_incarnation };
         let restored = restore(info, &mut *checkpoint, &name, log, |checkpoint| {
             let meta = first_checkpoint(founding, ClusterId(identity.cluster));
-            patiently(|| checkpoint.commit(&meta)).map(|()| meta)
+            retry_while_locked(|| checkpoint.commit(&meta)).map(|()| meta)
         });
         let readers = readers(&*checkpoint).map_err(NodeError::Storage)?;
         for (all, reader) in opened.readers.iter_mut().zip(readers) {
