@@ -1,6 +1,6 @@
 //! The macro that declares request bodies.
 
-/// Declares a request body, with its parser and its schema.
+/// Declares a request body, with its parser, its writer and its schema.
 ///
 /// Each field becomes an `Option`, and the service checks which ones are required. Unknown fields are ignored. If the
 /// declaration ends with `..unknown`, that field contains the name of the first unknown field.
@@ -26,10 +26,27 @@ macro_rules! json_object {
                 #[schemars(skip)]
                 pub $unknown: Option<$crate::json::Text<$lifetime>>,
             )?
+            // Public, so that clients can build a body with `..Default::default()`.
+            #[doc(hidden)]
             #[schemars(skip)]
-            mistakes: Vec<$crate::names::Mistake>,
+            pub mistakes: Vec<$crate::names::Mistake>,
+            #[doc(hidden)]
             #[schemars(skip)]
-            lifetime: std::marker::PhantomData<&$lifetime ()>,
+            pub lifetime: std::marker::PhantomData<&$lifetime ()>,
+        }
+
+        impl serde::Serialize for $name<'_> {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                use serde::ser::SerializeMap;
+                let map = serializer.serialize_map(None)?;
+                $(
+                    let mut map = map;
+                    if let Some(value) = &self.$field {
+                        map.serialize_entry($key, value)?;
+                    }
+                )*
+                map.end()
+            }
         }
 
         impl $crate::json::Object for $name<'_> {

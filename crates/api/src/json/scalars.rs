@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::time::Duration;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
@@ -12,7 +13,7 @@ use crate::json::wrong_type::unexpected_string;
 
 /// An integer: any JSON number with an integral value. Saturates at 64 bits, so that a range check refuses larger
 /// numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Int(pub i64);
 
 /// A duration in milliseconds. In JSON it is a number of seconds with up to three decimals. Saturates at 64 bits. Can
@@ -83,6 +84,12 @@ impl Seconds {
     }
 }
 
+impl From<Duration> for Seconds {
+    fn from(length: Duration) -> Seconds {
+        Seconds(i64::try_from(length.as_millis()).unwrap_or(i64::MAX))
+    }
+}
+
 impl Serialize for Seconds {
     /// Writes whole seconds without decimals.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -94,7 +101,7 @@ impl Serialize for Seconds {
 }
 
 /// Any JSON value in its original bytes, including `null`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub struct Any<'a>(pub &'a RawValue);
 
 impl<'de> Deserialize<'de> for Any<'de> {
@@ -125,13 +132,19 @@ impl<'de> Deserialize<'de> for Key<'de> {
 }
 
 /// Text, borrowed unless it contains escapes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Text<'a>(pub Cow<'a, str>);
 
 impl std::ops::Deref for Text<'_> {
     type Target = str;
     fn deref(&self) -> &str {
         &self.0
+    }
+}
+
+impl<'a> From<&'a str> for Text<'a> {
+    fn from(text: &'a str) -> Text<'a> {
+        Text(text.into())
     }
 }
 

@@ -1,4 +1,12 @@
 //! Bodies of the routes under `/v1/codeq`.
+//!
+//! The command line reads responses with the same types, from servers of any version:
+//!
+//! - It ignores unknown members, and an absent member gets its default. `#[schemars(!default, deny_unknown_fields)]`
+//!   keeps this tolerance out of the schema, which describes what this version sends.
+//! - A member with one of a few names has a type parameter. The server writes the default type. A reader chooses text,
+//!   as in `Batch<String>`, and so also accepts the names of later versions.
+//! - A type that borrows is read from a `serde_json::Value`. Members with `skip_deserializing` keep their defaults.
 
 mod batch_requests;
 pub mod cluster;

@@ -24,8 +24,9 @@ pub struct TenantQuota {
 }
 
 /// What the live tasks of a tenant occupy, and its quota.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct QuotaUsage {
     /// The number of delayed, ready and leased tasks.
     pub tasks: u64,
@@ -44,8 +45,9 @@ pub struct QuotaUsage {
 }
 
 /// What the live tasks of a tenant occupy in one shard, and the shard's part of the quota.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct ShardUsage {
     /// The number of the shard.
     pub shard: u16,

@@ -1,7 +1,7 @@
 //! Restores and checkpoints.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A restored backup.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -18,32 +18,35 @@ pub struct Restored {
 }
 
 /// The checkpoints that the members have written.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Checkpoints {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
+pub struct Checkpoints<Name: Default = &'static str> {
     /// Whether every member has written them.
     pub ok: bool,
     /// The members.
-    pub members: Vec<MemberCheckpoints>,
+    pub members: Vec<MemberCheckpoints<Name>>,
 }
 
 /// The checkpoints of a member.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct MemberCheckpoints {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
+pub struct MemberCheckpoints<Name: Default = &'static str> {
     /// The name of the member.
     pub name: String,
     /// Why it has written none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub error: Option<&'static str>,
+    pub error: Option<Name>,
     /// The checkpoint of each shard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<ShardCheckpoint>>,
 }
 
 /// The checkpoint of a shard.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct ShardCheckpoint {
     /// The shard.
     pub group: u16,

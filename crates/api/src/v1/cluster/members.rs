@@ -12,7 +12,7 @@ pub const ADDRESSES_MAX: usize = 32;
 const ADDRESS_PATTERN: &str = "^.+:[0-9]+$";
 
 /// The nodes to which this node introduces itself.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct JoinRequest {
     /// Their peer addresses, as host:port.
@@ -21,7 +21,7 @@ pub struct JoinRequest {
 }
 
 /// A node to add to the cluster.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct MemberRequest {
     /// The peer address of the node, as host:port.
@@ -34,7 +34,7 @@ pub struct MemberRequest {
 }
 
 /// The node that replaces a member.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct ReplaceRequest {
     /// The peer address of the node, as host:port.
@@ -44,7 +44,7 @@ pub struct ReplaceRequest {
 }
 
 /// The removal or the demotion of a voter.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct LeaveRequest {
     /// Whether to proceed even if the cluster loses its majority.
@@ -53,7 +53,7 @@ pub struct LeaveRequest {
 }
 
 /// A transfer of leadership.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct TransferRequest {
     /// The name or the id of the new leader. If absent, the cluster chooses one.
@@ -68,7 +68,7 @@ pub struct TransferRequest {
 }
 
 /// The resignation of a leader.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct StepDownRequest {
     /// How long the node does not become leader again.
@@ -77,8 +77,9 @@ pub struct StepDownRequest {
 }
 
 /// A finished action on the cluster.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct ActionDone {
     /// Always true.
     pub ok: bool,
@@ -96,8 +97,9 @@ pub struct ActionDone {
 }
 
 /// The cluster's time was reset.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct TimeReset {
     /// Always true.
     pub ok: bool,
@@ -106,8 +108,9 @@ pub struct TimeReset {
 }
 
 /// A node that has become a member.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct AddedMember {
     /// Always true.
     pub ok: bool,
@@ -126,8 +129,9 @@ pub struct AddedMember {
 }
 
 /// The result of a join request.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct Joined {
     /// Always true.
     pub ok: bool,
@@ -143,8 +147,9 @@ pub struct Joined {
 }
 
 /// A node that did not answer.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct FailedContact {
     /// Its address.
     pub address: String,
@@ -153,8 +158,9 @@ pub struct FailedContact {
 }
 
 /// Whether the cluster keeps its majority without a node.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct QuorumCheck {
     /// Whether the node can stop.
     pub safe: bool,
@@ -165,8 +171,9 @@ pub struct QuorumCheck {
 }
 
 /// The voters of a shard.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct QuorumNumbers {
     /// The shard.
     pub group: u16,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub const TTL_MS_MAX: u64 = 30 * 86_400_000;
 
 /// A join token to create.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", expecting = "an object")]
 pub struct JoinTokenRequest {
     /// How long the token admits nodes.
@@ -22,8 +22,9 @@ pub struct JoinTokenRequest {
 }
 
 /// A join token, without its secret.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct JoinToken {
     /// Its id: 16 hexadecimal digits.
     pub id: String,
@@ -38,8 +39,9 @@ pub struct JoinToken {
 }
 
 /// A new join token. No other response contains its secret.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct CreatedJoinToken {
     /// Always true.
     pub ok: bool,
@@ -53,8 +55,9 @@ pub struct CreatedJoinToken {
 }
 
 /// The join tokens of the cluster.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct JoinTokens {
     /// The tokens.
     pub tokens: Vec<JoinToken>,

@@ -1,7 +1,7 @@
 //! Counts, states and times of the last minutes.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::json_enum;
 
@@ -9,15 +9,17 @@ use crate::json_enum;
 pub type SampleRow = Vec<Option<u64>>;
 
 /// Counts, states and times, as this node has seen them.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
-pub struct Overview {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Overview<Name: Default = &'static str, Names = &'static [&'static str]> {
     /// The name of this node.
     pub node: String,
     /// The time of this node, in milliseconds since the Unix epoch.
     pub now: u64,
     /// Whose tasks the figures count.
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub scope: Scope,
     /// The number of queues.
     pub queues: u64,
@@ -26,11 +28,11 @@ pub struct Overview {
     /// The time between two rows.
     pub interval_ms: u64,
     /// The names of the values in a row. The first is `at`, in milliseconds since the Unix epoch.
-    pub columns: &'static [&'static str],
+    pub columns: Names,
     /// The samples, oldest first.
     pub rows: Vec<SampleRow>,
     /// The health of the cluster.
-    pub health: Health,
+    pub health: Health<Name>,
     /// The tenants with the most ready tasks. Only for operators of the cluster, on request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenants: Option<Vec<TenantTasks>>,
@@ -42,29 +44,29 @@ pub struct Overview {
 }
 
 /// The health of the cluster, with the alarms that a tenant sees.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
-pub struct Health {
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Health<Name: Default = &'static str> {
     /// Whether the cluster works.
     #[schemars(extend("enum" = ["healthy", "degraded", "unavailable"]))]
-    pub status: &'static str,
+    pub status: Name,
     /// The same as a sentence.
     pub summary: String,
     /// The name of the leader. Absent if a shard has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The alarms of the cluster and of the tenant's queues.
-    pub alarms: Vec<Alarm>,
+    pub alarms: Vec<Alarm<Name>>,
 }
 
 /// A condition that needs attention.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
-pub struct Alarm {
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Alarm<Name: Default = &'static str> {
     /// The name of the alarm.
-    pub kind: &'static str,
+    pub kind: Name,
     /// The member that it is about.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub member: String,
@@ -78,9 +80,9 @@ pub struct Alarm {
 }
 
 /// The tasks of a tenant.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct TenantTasks {
     /// The tenant.
     pub tenant_id: String,
@@ -103,8 +105,10 @@ pub struct TenantTasks {
 
 json_enum! {
     /// Whose tasks an overview counts.
+    #[derive(Default)]
     pub enum Scope {
         /// Those of one tenant.
+        #[default]
         Tenant = "tenant",
         /// Those of all tenants.
         All = "all",

@@ -3,29 +3,30 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::time::Time;
 
 /// Tasks that belong together.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Batch {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Batch<Name: Default = &'static str> {
     /// The id of the batch.
     pub batch_id: String,
     /// Its name.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// Names with values, for searches.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<Box<str>, Box<str>>,
     /// The batch of which it is a child.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_id: Option<String>,
     /// `OPEN` until it is sealed. `FAILED`: no task runs or can start, and not all have completed.
     #[schemars(extend("enum" = ["OPEN", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED"]))]
-    pub state: &'static str,
+    pub state: Name,
     /// Whether producers can no longer add tasks.
     pub sealed: bool,
     /// Whether the batch was cancelled.
@@ -33,7 +34,7 @@ pub struct Batch {
     /// Its tasks by state. A child batch counts as one task.
     pub counts: BatchCounts,
     /// The callback tasks that it has started.
-    pub called: Vec<BatchCallback>,
+    pub called: Vec<BatchCallback<Name>>,
     /// When the batch was created.
     pub created_at: Time,
     /// When it last changed.
@@ -55,8 +56,9 @@ pub struct BatchPage {
 }
 
 /// The numbers of tasks in a batch.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct BatchCounts {
     /// Tasks that wait for other tasks.
     pub waiting: u64,
@@ -73,28 +75,30 @@ pub struct BatchCounts {
 }
 
 /// A callback task that a batch has started.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct BatchCallback {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct BatchCallback<Name: Default = &'static str> {
     /// The condition that started it.
     #[schemars(extend("enum" = ["ended", "succeeded", "died"]))]
-    pub when: &'static str,
+    pub when: Name,
     /// The id of the task, as soon as it is in its queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
 }
 
 /// A task of a batch.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct BatchMember {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct BatchMember<Name: Default = &'static str> {
     /// Its number in the batch.
     pub number: u32,
     /// The name by which other tasks depend on it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// `WAITING`, `ACTIVE`, or the state in which it has ended.
-    pub state: &'static str,
+    pub state: Name,
     /// The id of the task, as soon as it is in its queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
@@ -102,10 +106,10 @@ pub struct BatchMember {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub child_batch_id: Option<String>,
     /// The numbers of the tasks on which it depends.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<u32>,
     /// Whether it depends on all other tasks.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_all: bool,
 }
 
@@ -121,17 +125,18 @@ pub struct BatchTaskPage {
 }
 
 /// A task of a batch that has ended.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct BatchResult {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct BatchResult<Name: Default = &'static str> {
     /// Its number in the batch.
     pub number: u32,
     /// The name by which other tasks depend on it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// The state in which it has ended.
     #[schemars(extend("enum" = ["COMPLETED", "FAILED", "DEAD", "CANCELLED"]))]
-    pub state: &'static str,
+    pub state: Name,
     /// The id of the task, if it was created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
@@ -143,7 +148,7 @@ pub struct BatchResult {
     #[schemars(with = "Option<serde_json::Value>")]
     pub result: Option<Box<RawValue>>,
     /// The task has completed, but its result is no longer kept.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub result_omitted: bool,
 }
 

@@ -15,17 +15,18 @@ use crate::v1::limits::PRIORITY_MAX;
 use crate::v1::requests::RedriveAttempts;
 
 /// An operation on many tasks.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Operation {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Operation<Name: Default = &'static str> {
     /// The id of the operation.
     pub operation_id: String,
     /// What it does.
     #[schemars(extend("enum" = ["dlq.redrive", "dlq.purge", "queue.purge", "tasks.cancel"]))]
-    pub kind: &'static str,
+    pub kind: Name,
     /// Its state.
     #[schemars(extend("enum" = ["RUNNING", "STOPPED", "SUCCEEDED", "FAILED"]))]
-    pub state: &'static str,
+    pub state: Name,
     /// The body of the request that started it.
     #[schemars(extend("type" = ["object", "null"]))]
     pub request: Box<RawValue>,
@@ -53,7 +54,7 @@ pub struct Operation {
     /// The subject of the token that started it.
     pub started_by: String,
     /// Why it has failed.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
 
@@ -69,7 +70,7 @@ pub struct OperationPage {
 }
 
 /// A field that is `None` if its value has another type than `T`, so that the error can name the field.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Lenient<T>(pub Option<T>);
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Lenient<T> {

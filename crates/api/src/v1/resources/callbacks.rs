@@ -1,16 +1,17 @@
 //! Results on their way to webhooks.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::json::Text;
 use crate::json_object;
 use crate::time::Time;
 
 /// The result of a task that its webhook has not accepted.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Callback {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Callback<Name: Default = &'static str> {
     /// The id of the task.
     pub task_id: String,
     /// The name of the queue.
@@ -19,7 +20,7 @@ pub struct Callback {
     pub webhook: String,
     /// `FAILED` if the server has given up.
     #[schemars(extend("enum" = ["PENDING", "FAILED"]))]
-    pub state: &'static str,
+    pub state: Name,
     /// The number of calls so far.
     pub tries: u32,
     /// The id that each call of this result carries.
@@ -27,7 +28,7 @@ pub struct Callback {
     /// When the task ended.
     pub ended_at: Time,
     /// Why the last call failed.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
 

@@ -1,7 +1,7 @@
 //! The history of a task, and the data of events in streams.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::time::Time;
 use crate::v1::task::State;
@@ -41,9 +41,10 @@ pub struct History {
 }
 
 /// A change of a task. An entry of the type `truncated` stands for omitted entries, and has only `count`.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct HistoryEntry {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct HistoryEntry<Name: Default = &'static str, StateName: Default = State> {
     /// The position of the change in the log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<String>,
@@ -53,27 +54,27 @@ pub struct HistoryEntry {
     /// The kind of the change.
     #[serde(rename = "type")]
     #[schemars(extend("enum" = KINDS))]
-    pub kind: &'static str,
+    pub kind: Name,
     /// The cause of the change.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub actor: Option<Actor>,
+    pub actor: Option<Actor<Name>>,
     /// The state before.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub from: Option<State>,
+    pub from: Option<StateName>,
     /// The state after.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub to: Option<State>,
+    pub to: Option<StateName>,
     /// The number of the attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     /// The reason or the error.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The class of the exception behind `reason`, if the worker reported it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub error_type: String,
     /// The stack trace of that exception. A line in its middle says if bytes are missing.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub error_stack: String,
     /// The time until the task becomes ready.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,27 +88,29 @@ pub struct HistoryEntry {
 }
 
 /// The cause of a change of a task.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Actor {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Actor<Name: Default = &'static str> {
     /// The kind of client, or `system` for the server.
     #[schemars(extend("enum" = ACTORS))]
-    pub kind: &'static str,
+    pub kind: Name,
     /// The worker that acted, or that held the task.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub worker_id: String,
     /// The process of an attempt that has ended without completing, if it has a name.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub instance: String,
 }
 
 /// The data of the events `task.*`.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct TaskEvent {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
+pub struct TaskEvent<Name: Default = &'static str, StateName: Default = State> {
     /// The change.
     #[serde(flatten)]
-    pub entry: HistoryEntry,
+    pub entry: HistoryEntry<Name, StateName>,
     /// The id of the task.
     pub task_id: String,
     /// The name of the queue.
@@ -117,9 +120,10 @@ pub struct TaskEvent {
 }
 
 /// The data of the events `queue.*` and `topic.*`.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct QueueEvent {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct QueueEvent<Name: Default = &'static str> {
     /// The name of the queue.
     pub command: String,
     /// The position of the change in the log.
@@ -127,9 +131,9 @@ pub struct QueueEvent {
     /// The time of the change.
     pub at: Time,
     /// The cause of the change.
-    pub actor: QueueActor,
+    pub actor: QueueActor<Name>,
     /// The reason of a pause.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The end of a pause.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -142,14 +146,15 @@ pub struct QueueEvent {
 }
 
 /// The cause of a change of a queue.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct QueueActor {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct QueueActor<Name: Default = &'static str> {
     /// The kind of client, or `system` for the server.
     #[schemars(extend("enum" = ACTORS))]
-    pub kind: &'static str,
+    pub kind: Name,
     /// The subject of the client's token.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub subject: String,
 }
 

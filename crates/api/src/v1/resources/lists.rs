@@ -1,7 +1,7 @@
 //! Tasks in lists and groups.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::time::Time;
 use crate::v1::task::{ResultRecord, Task};
@@ -34,19 +34,21 @@ pub struct TaskAndResult<'a> {
 }
 
 /// Dead letters, grouped by queue and error.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct DeadGroups {
     /// The groups, the largest first.
     pub groups: Vec<DeadGroup>,
     /// Whether the groups count only a part of the dead letters.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
 }
 
 /// Dead letters of one queue with similar errors.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct DeadGroup {
     /// The value of the filter `fingerprint` that selects the group.
     pub fingerprint: String,

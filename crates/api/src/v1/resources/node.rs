@@ -1,13 +1,14 @@
 //! What a node knows about a token, and about itself.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// The rights of a token.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Whoami {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Whoami<Name: Default = &'static str> {
     /// The subject of the token.
     pub subject: String,
     /// The tenant.
@@ -16,10 +17,10 @@ pub struct Whoami {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tenants: Vec<String>,
     /// The strongest of `admin`, `viewer` and `observer` whose rights the token has in the tenant.
-    pub roles: Vec<&'static str>,
+    pub roles: Vec<Name>,
     /// The role in the cluster, if the token has one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub cluster_role: Option<&'static str>,
+    pub cluster_role: Option<Name>,
     /// The operations that the token allows a worker.
     pub scopes: Vec<String>,
     /// The queues from which the token can claim, or `*` for all.
@@ -31,14 +32,15 @@ pub struct Whoami {
 }
 
 /// Why a token is refused, or what it may do.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct TokenExplanation {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct TokenExplanation<Name: Default = &'static str> {
     /// Whether the server accepts the token.
     pub accepted: bool,
     /// The error code that requests with a refused token get.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub code: Option<&'static str>,
+    pub code: Option<Name>,
     /// Why the token is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -49,17 +51,18 @@ pub struct TokenExplanation {
     pub rules: Vec<usize>,
     /// The rights of an accepted token.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub rights: Option<Whoami>,
+    pub rights: Option<Whoami<Name>>,
     /// The kinds of requests, each with the decision for an accepted token.
-    pub permissions: Vec<TokenPermission>,
+    pub permissions: Vec<TokenPermission<Name>>,
 }
 
 /// Whether a token may send a kind of request.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct TokenPermission {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct TokenPermission<Name: Default = &'static str> {
     /// The kind of request, such as `create tasks`.
-    pub action: &'static str,
+    pub action: Name,
     /// Whether the token may send it.
     pub allowed: bool,
     /// Why it may not.

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use crate::time::Time;
 use crate::v1::topic::{TenantLimits, Topic, TopicPolicy};
 
 /// The statistics of a queue. A queue that has never had a task is empty.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct Queue {
     /// The name of the queue.
     pub command: String,
@@ -69,7 +70,7 @@ pub struct Queue {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_ages: Option<Vec<ReadyAge>>,
     /// Whether a part of `readyAges` is an estimate.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ready_ages_estimated: bool,
     /// Whether claims skip the queue.
     pub paused: bool,
@@ -77,7 +78,7 @@ pub struct Queue {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<Time>,
     /// The reason of the pause.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub pause_reason: String,
     /// The subject of the token that paused the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -107,9 +108,16 @@ impl Serialize for PerSecond {
     }
 }
 
+impl<'de> Deserialize<'de> for PerSecond {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<PerSecond, D::Error> {
+        f64::deserialize(deserializer).map(|rate| PerSecond((rate * 10.0).round() as u64))
+    }
+}
+
 /// The activity of a queue. Each list has one number for each interval, the oldest first.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct QueueSeries {
     /// The end of the last interval, in milliseconds since the Unix epoch.
     pub end: u64,
@@ -130,8 +138,9 @@ pub struct QueueSeries {
 }
 
 /// The ready tasks in a range of ages.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct ReadyAge {
     /// The end of the range. The last range has none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -141,8 +150,9 @@ pub struct ReadyAge {
 }
 
 /// A page of queues.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct QueuePage {
     /// The queues.
     pub queues: Vec<Queue>,
@@ -150,7 +160,7 @@ pub struct QueuePage {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_cursor: Option<String>,
     /// Whether the page may lack queues, because the search reached a limit.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
 }
 
@@ -160,7 +170,7 @@ pub struct QueuePage {
 pub struct NewTopicPolicy(pub TopicPolicy);
 
 /// The fields of a `TopicPolicy` to change. `null` removes a field.
-#[derive(Clone, Debug, serde::Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 pub struct TopicChanges(#[schemars(schema_with = "changes_of_policy")] pub Map<String, Value>);
 
 /// Returns the schema of a policy in which every member can be `null`.
@@ -211,8 +221,9 @@ pub struct TopicPage {
 }
 
 /// The numbers of tasks in a queue.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct Depths {
     /// The name of the queue.
     pub command: String,

@@ -1,16 +1,17 @@
 //! Schedules.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::json::Seconds;
 use crate::time::Time;
 
 /// A task that the server creates at the times of a cron expression or at an interval.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Schedule {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Schedule<Name: Default = &'static str> {
     /// The name of the schedule, which is unique in its queue.
     pub name: String,
     /// The name of the queue.
@@ -25,11 +26,11 @@ pub struct Schedule {
     pub time_zone: String,
     /// Which runs the server makes up for after an outage.
     #[schemars(extend("enum" = ["once", "all", "skip"]))]
-    pub missed: &'static str,
+    pub missed: Name,
     /// Present if a run is skipped while the task of the last one has not ended.
     #[schemars(extend("enum" = ["skip"]))]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub overlap: Option<&'static str>,
+    pub overlap: Option<Name>,
     /// No run is earlier.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_at: Option<Time>,
@@ -53,7 +54,7 @@ pub struct Schedule {
     pub last_skipped: Option<SkippedRuns>,
     /// Why the schedule could not create its task now.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub blocked: Option<Blocked>,
+    pub blocked: Option<Blocked<Name>>,
     /// When the schedule was created.
     pub created_at: Time,
     /// When it was last changed.
@@ -61,8 +62,9 @@ pub struct Schedule {
 }
 
 /// A future run of a schedule.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct NextRun {
     /// The time in UTC.
     pub at: Time,
@@ -72,8 +74,9 @@ pub struct NextRun {
 }
 
 /// A past run of a schedule.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct LastRun {
     /// The scheduled time in UTC.
     pub at: Time,
@@ -86,8 +89,9 @@ pub struct LastRun {
 }
 
 /// Consecutive runs that were skipped.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct SkippedRuns {
     /// The time of the first one.
     pub from: Time,
@@ -96,11 +100,12 @@ pub struct SkippedRuns {
 }
 
 /// The error that the task of a schedule would get.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Blocked {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Blocked<Name: Default = &'static str> {
     /// The error code.
-    pub code: &'static str,
+    pub code: Name,
     /// The explanation.
     pub detail: String,
 }

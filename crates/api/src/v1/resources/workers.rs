@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::time::Time;
 
 /// A page of the workers that hold tasks or have sent a request within the last hour.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct Workers {
     /// The workers, by id.
     pub workers: Vec<Worker>,
@@ -21,8 +22,9 @@ pub struct Workers {
 }
 
 /// A worker.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct Worker {
     /// The id of the worker.
     pub worker_id: String,
@@ -35,7 +37,7 @@ pub struct Worker {
     /// The nodes to which it has sent requests.
     pub nodes: BTreeSet<String>,
     /// The program that sent its last claim.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub agent: String,
     /// The time of its last claim.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,8 +51,9 @@ pub struct Worker {
 }
 
 /// A process of a worker.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct WorkerInstance {
     /// The `instance` of its claims. The SDKs send `HOST:PID`.
     pub instance: String,

@@ -1,8 +1,10 @@
 //! The id, the queue and the state of a task.
 
 use schemars::JsonSchema;
-use serde::{Serialize, Serializer};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::json::Text;
 use crate::json_enum;
 use crate::v1::limits::QUEUE_NAME_PATTERN;
 
@@ -27,6 +29,22 @@ impl Serialize for Id {
     }
 }
 
+impl<'de> Deserialize<'de> for Id {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Id, D::Error> {
+        Text::deserialize(deserializer)?
+            .as_bytes()
+            .try_into()
+            .map(Id)
+            .map_err(|_| D::Error::custom("expected a task ID"))
+    }
+}
+
+impl Default for Id {
+    fn default() -> Id {
+        Id(*b"00000000-0000-0000-0000-000000000000")
+    }
+}
+
 /// The schema of a queue's name in a request.
 #[derive(Debug, JsonSchema)]
 #[schemars(inline, description = "")]
@@ -34,10 +52,12 @@ pub struct QueueName(#[schemars(pattern(QUEUE_NAME_PATTERN))] pub String);
 
 json_enum! {
     /// The state of a task.
+    #[derive(Default)]
     pub enum State {
         /// It waits for a time.
         Delayed = "DELAYED",
         /// It waits for a worker.
+        #[default]
         Ready = "READY",
         /// A worker holds it.
         Leased = "LEASED",
@@ -54,8 +74,10 @@ json_enum! {
 
 json_enum! {
     /// The state of a task in codeQ's terms.
+    #[derive(Default)]
     pub enum Status {
         /// Delayed or ready.
+        #[default]
         Pending = "PENDING",
         /// Leased.
         InProgress = "IN_PROGRESS",
@@ -68,8 +90,10 @@ json_enum! {
 
 json_enum! {
     /// Where codeQ would keep a task.
+    #[derive(Default)]
     pub enum Location {
         /// Ready.
+        #[default]
         PendingList = "PENDING_LIST",
         /// Delayed.
         DelayedSet = "DELAYED_ZSET",

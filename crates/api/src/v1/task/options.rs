@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::json::{RawJson, Seconds};
 use crate::json_enum;
@@ -11,14 +11,17 @@ use crate::time::Time;
 use crate::v1::limits::{BACKOFF_SECONDS_MAX, LABEL_VALUE_BYTES_MAX, LABELS_MAX, PERCENT_MAX};
 
 /// The members that few tasks have.
-#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default)]
 pub struct TaskOptions<'a> {
     /// The batch that the task belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_id: Option<&'a str>,
     /// Delays between the attempts. Absent members have the values of the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub retry: Option<Backoff>,
     /// Time from which no worker gets the task.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -28,9 +31,13 @@ pub struct TaskOptions<'a> {
     pub attempt_timeout_seconds: Option<Seconds>,
     /// Names with values, for searches.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub labels: Option<Labels<'a>>,
     /// How long the idempotency key is bound. If absent, for the idempotency window.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub idempotency_mode: Option<IdempotencyMode>,
     /// Tasks of the queue with the same ordering key run one after the other.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,9 +54,13 @@ pub struct TaskOptions<'a> {
     pub progress_text: &'a str,
     /// The tasks of the batch on which this one depends. Absent in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub depends_on: Vec<Dependency<'a>>,
     /// What the attempts have saved for later ones, by name. Absent in lists, and after the task has completed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub saved_state: BTreeMap<&'a str, RawJson<'a>>,
     /// In lists: the task has a `savedState`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

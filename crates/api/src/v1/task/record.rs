@@ -1,7 +1,7 @@
 //! A task.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::json::{RawJson, Writer};
 use crate::time::Time;
@@ -9,16 +9,18 @@ use crate::v1::task::fields::{Id, Location, PayloadEncoding, State, Status};
 use crate::v1::task::options::TaskOptions;
 
 /// A task. Members that are empty or 0 are omitted.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
-pub struct Task<'a> {
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct Task<'a, StateName = State> {
     /// The id.
     pub id: Id,
     /// The name of the queue.
     pub command: &'a str,
     /// The payload, with its original bytes. Lists have it only on request.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub payload: Option<RawJson<'a>>,
     /// 0 to 9; 9 is claimed first.
     #[serde(skip_serializing_if = "is_zero")]
@@ -33,8 +35,12 @@ pub struct Task<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub trace_state: &'a str,
     /// The state in codeQ's terms.
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub status: Status,
     /// Where codeQ would keep the task.
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub last_known_location: Location,
     /// The worker that holds the lease.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,7 +66,7 @@ pub struct Task<'a> {
     /// The time of the last change of the state.
     pub updated_at: Time,
     /// The state.
-    pub state: State,
+    pub state: StateName,
     /// The time at which the task becomes ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run_at: Option<Time>,
@@ -90,6 +96,8 @@ pub struct Task<'a> {
     pub idempotency_key: &'a str,
     /// Present if the payload is a string that holds bytes which are not JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub payload_encoding: Option<PayloadEncoding>,
     /// The size of the payload. Only in lists that omit the payload.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -111,10 +119,14 @@ pub struct Task<'a> {
     pub scheduled_for: Option<Time>,
     /// The result. Only in lists, on request.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub result: Option<RawJson<'a>>,
     /// The members that few tasks have.
     #[serde(flatten)]
     #[schemars(with = "TaskOptions<'a>")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
     pub options: Option<TaskOptions<'a>>,
 }
 

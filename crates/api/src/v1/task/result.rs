@@ -1,7 +1,7 @@
 //! The result of a task.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::json::{self, RawJson, Writer};
 use crate::json_enum;
@@ -41,9 +41,9 @@ pub struct ResultRecord<'a> {
 }
 
 /// A file of a result.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(deny_unknown_fields)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
 pub struct Artifact<'a> {
     /// The name, unique in the result.
     pub name: &'a str,
