@@ -3,8 +3,9 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::json::to_vec;
 use client::{AnyRequest, Repeat};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::interrupt::Notice;
 use crate::output;
@@ -14,19 +15,9 @@ use crate::remote::response::{parse_or_report, report_failure, report_refusal};
 /// Time that an action may take, in addition to `--timeout`. The server responds when the action is complete.
 pub(crate) const ACTION_TIMEOUT: Duration = Duration::from_secs(65);
 
-/// The response to an action.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ActionResult {
-    pub(super) leader: String,
-    pub(super) term: u64,
-    pub(super) duration_ms: u64,
-    pub(super) note: String,
-}
-
 /// A POST request that is not repeated if the server may have executed it.
-pub(crate) fn post(path: &str, body: &serde_json::Value) -> AnyRequest {
-    AnyRequest::post(path, body.to_string(), Repeat::IfDefinite)
+pub(crate) fn post(path: &str, body: &impl Serialize) -> AnyRequest {
+    AnyRequest::post(path, to_vec(body), Repeat::IfDefinite)
 }
 
 /// Sends the request and prints the result, formatted by `describe`.

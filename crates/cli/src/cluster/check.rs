@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use api::v1::cluster::members::QuorumCheck;
 use clap::Subcommand;
-use serde::Deserialize;
 
 use crate::exit::CHECK_FAILED;
 use crate::output;
@@ -23,13 +23,6 @@ pub(crate) enum CheckCommand {
     },
 }
 
-/// `/cluster/check/quorum`
-#[derive(Deserialize)]
-struct QuorumCheck {
-    safe: bool,
-    sentence: String,
-}
-
 /// Checks whether an action is safe.
 pub(crate) fn check(command: &CheckCommand) -> ExitCode {
     let CheckCommand::Quorum { node, endpoint } = command;
@@ -41,7 +34,7 @@ pub(crate) fn check(command: &CheckCommand) -> ExitCode {
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),
     };
-    let Some(QuorumCheck { safe, sentence }) = parse_or_report(&response) else { return ExitCode::FAILURE };
+    let Some(QuorumCheck { safe, sentence, .. }) = parse_or_report(&response) else { return ExitCode::FAILURE };
     output::data(&format!("{} {sentence}", if safe { "PASS" } else { "FAIL" }));
     if safe { ExitCode::SUCCESS } else { ExitCode::from(CHECK_FAILED) }
 }

@@ -3,35 +3,13 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::v1::cluster::backups::{Checkpoints, MemberCheckpoints, ShardCheckpoint};
 use client::{AnyRequest, Repeat};
-use serde::Deserialize;
 
 use crate::exit::failed;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::response::{report_failure, report_refusal};
-
-/// The response of `/cluster/snapshot/trigger`.
-#[derive(Deserialize)]
-struct TriggerResponse {
-    ok: bool,
-    members: Vec<MemberCheckpoints>,
-}
-
-#[derive(Deserialize)]
-struct MemberCheckpoints {
-    name: String,
-    error: Option<String>,
-    #[serde(default)]
-    groups: Vec<ShardCheckpoint>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ShardCheckpoint {
-    group: u16,
-    applied_index: u64,
-}
 
 pub(super) fn trigger(endpoint: &EndpointArgs) -> ExitCode {
     let response =
@@ -40,10 +18,10 @@ pub(super) fn trigger(endpoint: &EndpointArgs) -> ExitCode {
             Ok(response) => return report_refusal(&response),
             Err(error) => return report_failure(&error),
         };
-    match serde_json::from_str::<TriggerResponse>(&response.body) {
+    match serde_json::from_str::<Checkpoints<String>>(&response.body) {
         Ok(triggered) => {
             for MemberCheckpoints { name, error, groups } in triggered.members {
-                for ShardCheckpoint { group, applied_index } in groups {
+                for ShardCheckpoint { group, applied_index } in groups.unwrap_or_default() {
                     output::data(&format!("{name}: shard {group}: applied index {applied_index}"));
                 }
                 if let Some(error) = error {

@@ -2,9 +2,8 @@
 
 use std::process::ExitCode;
 
+use api::v1::resources::{TokenExplanation, TokenPermission, Whoami};
 use clap::Args;
-use serde::Deserialize;
-use serde_json::Value;
 
 use crate::exit::{FORBIDDEN, UNAVAILABLE};
 use crate::output;
@@ -25,36 +24,6 @@ pub(crate) struct ExplainArgs {
     endpoint: EndpointArgs,
 }
 
-#[derive(Deserialize)]
-struct Explanation {
-    code: Option<String>,
-    #[serde(default)]
-    reason: String,
-    claims: Option<Value>,
-    rules: Vec<usize>,
-    rights: Option<Rights>,
-    permissions: Vec<Permission>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Rights {
-    subject: String,
-    tenant_id: String,
-    roles: Vec<String>,
-    cluster_role: Option<String>,
-    event_types: Vec<String>,
-    /// Servers before 0.5 do not send it.
-    #[serde(default)]
-    readable_queues: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Permission {
-    action: String,
-    reason: Option<String>,
-}
-
 pub(super) fn run(args: &ExplainArgs) -> ExitCode {
     let tenant = args.endpoint.tenant().map(|tenant| format!("?tenant={}", client::path_segment(tenant)));
     let response = match args.endpoint.get(&format!("/v1/codeq/whoami/explain{}", tenant.unwrap_or_default())) {
@@ -62,7 +31,7 @@ pub(super) fn run(args: &ExplainArgs) -> ExitCode {
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),
     };
-    let Some(explanation) = parse_or_report::<Explanation>(&response) else { return ExitCode::FAILURE };
+    let Some(explanation) = parse_or_report::<TokenExplanation<String>>(&response) else { return ExitCode::FAILURE };
     if args.fields.are_given() {
         args.fields.print(&[&response.body]);
     } else if args.json {
@@ -77,13 +46,14 @@ pub(super) fn run(args: &ExplainArgs) -> ExitCode {
     }
 }
 
-fn describe(Explanation { code, reason, claims, rules, rights, permissions }: &Explanation) -> String {
+fn describe(explanation: &TokenExplanation<String>) -> String {
+    let TokenExplanation { code, reason, claims, rules, rights, permissions, .. } = explanation;
     let verdict = match code {
-        Some(code) => format!("refused ({code}): {}", escaped_line(reason)),
+        Some(code) => format!("refused ({code}): {}", escaped_line(reason.as_deref().unwrap_or_default())),
         None => "accepted".into(),
     };
     let mut facts = Vec::new();
-    if let Some(Rights { subject, tenant_id, roles, cluster_role, event_types, readable_queues }) = rights {
+    if let Some(Whoami { subject, tenant_id, roles, cluster_role, event_types, readable_queues, .. }) = rights {
         facts.extend([
             ("subject", subject.clone()),
             ("tenant", tenant_id.clone()),
@@ -94,9 +64,9 @@ fn describe(Explanation { code, reason, claims, rules, rights, permissions }: &E
         ]);
     }
     facts.push(("rules", rules.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")));
-    facts.extend(claims.iter().map(|claims| ("claims", claims.to_string())));
+    facts.extend(claims.iter().map(|claims| ("claims", serde_json::json!(claims).to_string())));
     facts.retain(|(_, value)| !value.is_empty());
-    facts.extend(permissions.iter().map(|Permission { action, reason }| {
+    facts.extend(permissions.iter().map(|TokenPermission { action, reason, .. }| {
         (action.as_str(), reason.as_ref().map_or_else(|| "yes".into(), |reason| format!("no: {reason}")))
     }));
     let row = |(name, value): &(&str, String)| vec![(*name).to_owned(), escaped_line(value).into_owned()];

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use api::v1::cluster::members::{FailedContact, JoinRequest, Joined};
 use clap::Args;
-use serde::Deserialize;
 
 use crate::cluster::action::{ACTION_TIMEOUT, post};
 use crate::output;
@@ -22,34 +22,17 @@ pub(crate) struct JoinArgs {
     endpoint: EndpointArgs,
 }
 
-/// The response of `/cluster/join`.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct JoinResponse {
-    contacted: Vec<String>,
-    failed: Vec<UnreachableAddress>,
-    already_member: bool,
-    /// The condition for the nodes to form a cluster, while it is not met.
-    waits_for: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct UnreachableAddress {
-    address: String,
-    reason: String,
-}
-
 /// Connects the server to other nodes, so that they can form a cluster.
 pub(crate) fn join(args: &JoinArgs) -> ExitCode {
     let addresses: Vec<String> = args.addresses.iter().map(|address| with_default_port(address)).collect();
-    let request = post("/cluster/join", &serde_json::json!({ "addresses": addresses }));
+    let request = post("/cluster/join", &JoinRequest { addresses: addresses.clone() });
     let response = match args.endpoint.act(request, ACTION_TIMEOUT) {
         Ok(response) if response.status == 200 => response,
         // 503 `not_joined`: no address responded.
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),
     };
-    let Some(joined) = parse_or_report::<JoinResponse>(&response) else { return ExitCode::FAILURE };
+    let Some(joined) = parse_or_report::<Joined>(&response) else { return ExitCode::FAILURE };
     if joined.already_member {
         output::data("joined already: the node is a member of a cluster");
         return ExitCode::SUCCESS;
@@ -59,7 +42,7 @@ pub(crate) fn join(args: &JoinArgs) -> ExitCode {
     if let Some(what) = joined.waits_for {
         output::data(&format!("no cluster yet: {what}"));
     }
-    for UnreachableAddress { address, reason } in joined.failed {
+    for FailedContact { address, reason } in joined.failed {
         output::note(&format!("{address}: {reason}"));
     }
     ExitCode::SUCCESS

@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::v1::cluster::members::{ActionDone, StepDownRequest, TransferRequest};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 
-use crate::cluster::action::{ACTION_TIMEOUT, ActionResult, act, post};
+use crate::cluster::action::{ACTION_TIMEOUT, act, post};
 use crate::cluster::format::OutputFormat;
 use crate::output;
 use crate::output::fields::FieldArgs;
@@ -75,18 +76,18 @@ pub(crate) fn leader(args: &LeaderArgs) -> ExitCode {
         None => show_leader(args),
         Some(LeaderAction::Transfer { name, zone, group, within, endpoint }) => {
             let within = within.map(|within| within.as_millis() as u64);
-            let body = serde_json::json!({ "to": name, "zone": zone, "group": group, "timeoutMs": within });
+            let body = TransferRequest { to: name.clone(), zone: zone.clone(), group: *group, timeout_ms: within };
             let extra = ACTION_TIMEOUT + Duration::from_millis(within.unwrap_or_default());
             act(endpoint, post("/cluster/leader/transfer", &body), extra, describe_leader)
         }
         Some(LeaderAction::StepDown { hold, endpoint }) => {
-            let body = serde_json::json!({ "holdMs": hold.map(|hold| hold.as_millis() as u64) });
+            let body = StepDownRequest { hold_ms: hold.map(|hold| hold.as_millis() as u64) };
             act(endpoint, post("/cluster/leader/step-down", &body), ACTION_TIMEOUT, describe_leader)
         }
     }
 }
 
-fn describe_leader(ActionResult { leader, term, duration_ms, .. }: &ActionResult) -> String {
+fn describe_leader(ActionDone { leader, term, duration_ms, .. }: &ActionDone) -> String {
     format!("{leader} is the leader in term {term} ({duration_ms} ms)")
 }
 

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
+use api::v1::cluster::members::{ActionDone, AddedMember, LeaveRequest, MemberRequest, ReplaceRequest};
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Repeat};
-use serde::Deserialize;
 
-use crate::cluster::action::{ACTION_TIMEOUT, ActionResult, act, post};
+use crate::cluster::action::{ACTION_TIMEOUT, act, post};
 use crate::cluster::join::with_default_port;
 use crate::cluster::members::{MembersArgs, members};
 use crate::remote::endpoint::EndpointArgs;
@@ -78,30 +78,22 @@ pub(crate) struct LeaveArgs {
     endpoint: EndpointArgs,
 }
 
-/// A node that was added.
-#[derive(Deserialize)]
-struct AddedMember {
-    name: String,
-    voter: bool,
-    note: String,
-}
-
 /// Lists or changes the members of the cluster.
 pub(crate) fn member(command: &MemberCommand) -> ExitCode {
-    let note = |done: &ActionResult| done.note.clone();
+    let note = |done: &ActionDone| done.note.clone();
     match command {
         MemberCommand::List(args) => members(args),
         MemberCommand::Add { address, replica, endpoint } => {
-            let body = serde_json::json!({ "address": with_default_port(address), "replica": replica });
+            let body = MemberRequest { address: with_default_port(address), replica: *replica };
             let when = if *replica { "after promotion" } else { "after it has caught up" };
-            let describe = |AddedMember { name, voter, note }: &AddedMember| match voter {
+            let describe = |AddedMember { name, voter, note, .. }: &AddedMember| match voter {
                 true => format!("{name} is a member and votes: {note}"),
                 false => format!("{name} is a member and votes {when}: {note}"),
             };
             act(endpoint, post("/cluster/members", &body), ACTION_TIMEOUT, describe)
         }
         MemberCommand::Demote { member, force, endpoint } => {
-            let (path, body) = (format!("/cluster/members/{member}/demote"), serde_json::json!({ "force": force }));
+            let (path, body) = (format!("/cluster/members/{member}/demote"), LeaveRequest { force: *force });
             act(endpoint, post(&path, &body), ACTION_TIMEOUT, note)
         }
         MemberCommand::Promote { member, endpoint } => {
@@ -109,10 +101,8 @@ pub(crate) fn member(command: &MemberCommand) -> ExitCode {
             act(endpoint, post(&path, &body), ACTION_TIMEOUT, note)
         }
         MemberCommand::Replace { member, address, endpoint } => {
-            let (path, body) = (
-                format!("/cluster/members/{member}/replace"),
-                serde_json::json!({ "address": with_default_port(address) }),
-            );
+            let (path, body) =
+                (format!("/cluster/members/{member}/replace"), ReplaceRequest { address: with_default_port(address) });
             act(endpoint, post(&path, &body), ACTION_TIMEOUT, note)
         }
         MemberCommand::Remove { member, force, endpoint } => {
@@ -124,8 +114,8 @@ pub(crate) fn member(command: &MemberCommand) -> ExitCode {
 
 /// Removes the server from its cluster.
 pub(crate) fn leave(args: &LeaveArgs) -> ExitCode {
-    let body = serde_json::json!({ "force": args.force });
-    let describe = |done: &ActionResult| {
+    let body = LeaveRequest { force: args.force };
+    let describe = |done: &ActionDone| {
         format!("the server has left the cluster and stops; {} is the leader of the remaining members", done.leader)
     };
     act(&args.endpoint, post("/cluster/leave", &body), ACTION_TIMEOUT, describe)

@@ -3,15 +3,10 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use serde::Deserialize;
+use api::v1::cluster::members::TimeReset;
 
 use crate::cluster::action::{act, post};
 use crate::remote::endpoint::EndpointArgs;
-
-#[derive(Deserialize)]
-struct TimeReset {
-    time: String,
-}
 
 pub(super) fn reset_time(endpoint: &EndpointArgs) -> ExitCode {
     let describe = |done: &TimeReset| format!("the cluster's time is now {}", done.time);

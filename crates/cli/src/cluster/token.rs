@@ -3,12 +3,13 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::v1::cluster::members::ActionDone;
+use api::v1::cluster::tokens::{CreatedJoinToken, JoinToken, JoinTokenRequest, JoinTokens};
 use clap::Subcommand;
 use client::{AnyRequest, Repeat};
-use serde::Deserialize;
 use serde_json::Value;
 
-use crate::cluster::action::{ACTION_TIMEOUT, ActionResult, act, post};
+use crate::cluster::action::{ACTION_TIMEOUT, act, post};
 use crate::cluster::explain;
 use crate::output;
 use crate::output::fields::{FieldArgs, items};
@@ -60,34 +61,11 @@ pub(crate) enum TokenCommand {
     },
 }
 
-/// A new token.
-#[derive(Deserialize)]
-struct NewToken {
-    #[serde(flatten)]
-    token: Token,
-    command: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Token {
-    id: String,
-    expires_in_ms: u64,
-    once: bool,
-    replica: bool,
-    uses: u64,
-}
-
-#[derive(Deserialize)]
-struct TokenList {
-    tokens: Vec<Token>,
-}
-
 pub(crate) fn run(command: &TokenCommand) -> ExitCode {
     match command {
         TokenCommand::Create { ttl, once, replica, fields, endpoint } => {
             let ttl = ttl.map(|ttl| ttl.as_millis() as u64);
-            let body = serde_json::json!({ "ttlMs": ttl, "once": once, "replica": replica });
+            let body = JoinTokenRequest { ttl_ms: ttl, once: *once, replica: *replica };
             let request = post("/cluster/tokens", &body);
             if fields.are_given() {
                 return act(endpoint, request, ACTION_TIMEOUT, |created: &Value| {
@@ -96,20 +74,20 @@ pub(crate) fn run(command: &TokenCommand) -> ExitCode {
                     fields.line(&created)
                 });
             }
-            let describe = |NewToken { token, command }: &NewToken| format!("{}\n{command}", sentence(token));
+            let describe = |new: &CreatedJoinToken| format!("{}\n{}", sentence(&new.created), new.command);
             act(endpoint, request, ACTION_TIMEOUT, describe)
         }
         TokenCommand::Explain(args) => explain::run(args),
         TokenCommand::List { fields, endpoint } => list(fields, endpoint),
         TokenCommand::Revoke { id, endpoint } => {
             let path = format!("/cluster/tokens/{id}");
-            let describe = |_: &ActionResult| format!("token {id} is revoked");
+            let describe = |_: &ActionDone| format!("token {id} is revoked");
             act(endpoint, AnyRequest::delete(&path, Repeat::IfDefinite), ACTION_TIMEOUT, describe)
         }
     }
 }
 
-fn sentence(token: &Token) -> String {
+fn sentence(token: &JoinToken) -> String {
     let whom = match (token.once, token.replica) {
         (true, false) => "one node",
         (true, true) => "one replica",
@@ -129,14 +107,14 @@ fn list(fields: &FieldArgs, endpoint: &EndpointArgs) -> ExitCode {
         fields.print(&items(&response.body, "tokens"));
         return ExitCode::SUCCESS;
     }
-    let Some(TokenList { tokens }) = parse_or_report(&response) else { return ExitCode::FAILURE };
+    let Some(JoinTokens { tokens }) = parse_or_report(&response) else { return ExitCode::FAILURE };
     let mut rows = vec![["Id", "Expires", "Admits", "Type", "Uses"].map(str::to_owned).to_vec()];
     rows.extend(tokens.iter().map(row));
     output::data(&columns(&rows).join("\n"));
     ExitCode::SUCCESS
 }
 
-fn row(token: &Token) -> Vec<String> {
+fn row(token: &JoinToken) -> Vec<String> {
     let expires = match token.expires_in_ms {
         0 => "expired".into(),
         left => format!("{}s", left.div_ceil(1_000)),

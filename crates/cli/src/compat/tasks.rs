@@ -1,11 +1,12 @@
 //! codeQ's commands that send one request: `task create`, `task get`, `task result` and `queue inspect`.
 
 use anyhow::{Context, Result, bail};
+use api::json::{Any, Int, Seconds, Text, to_vec};
+use api::v1::CreateBody;
+use api::v1::resources::Depths;
 use clap::Args;
-use client::{AnyRequest, Repeat, path_segment};
-use serde::Deserialize;
+use client::{AnyRequest, Repeat, Task, path_segment};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 
 use crate::compat::options::GlobalArgs;
 use crate::compat::session::Session;
@@ -60,41 +61,27 @@ pub(super) fn read(global: &GlobalArgs, path: &str) -> Result<()> {
 
 pub(super) fn create(global: &GlobalArgs, args: &CreateArgs) -> Result<()> {
     let payload: Box<RawValue> = serde_json::from_str(&args.payload).context("invalid payload JSON")?;
-    let options = [
-        ("command", Some(args.event.as_str().into())),
-        ("priority", Some(args.priority.into())),
-        ("webhook", args.webhook.as_deref().map(Value::from)),
-        ("maxAttempts", args.max_attempts.filter(|attempts| *attempts > 0).map(Value::from)),
-        ("idempotencyKey", args.idempotency_key.as_deref().map(Value::from)),
-        ("runAt", args.run_at.as_deref().map(Value::from)),
-        ("delaySeconds", args.delay_seconds.filter(|delay| *delay > 0).map(Value::from)),
-    ];
-    let options = options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    let options = Value::Object(options.collect::<Map<String, Value>>()).to_string();
-    // The payload is sent unchanged, so that large numbers keep their precision.
-    let body = format!("{{\"payload\":{payload},{}", options.strip_prefix('{').unwrap_or_default());
-    #[derive(Deserialize)]
-    struct Created {
-        id: String,
-    }
+    let body = to_vec(&CreateBody {
+        command: Some(args.event.as_str().into()),
+        payload: Some(Any(&payload)),
+        priority: Some(Int(args.priority)),
+        webhook: args.webhook.as_deref().map(Text::from),
+        max_attempts: args.max_attempts.filter(|attempts| *attempts > 0).map(Int),
+        idempotency_key: args.idempotency_key.as_deref().map(Text::from),
+        run_at: args.run_at.as_deref().map(Text::from),
+        delay: args.delay_seconds.filter(|delay| *delay > 0).map(|delay| Seconds(delay.saturating_mul(1000))),
+        ..CreateBody::default()
+    });
     let created = send(global, AnyRequest::post("/v1/codeq/tasks", body, Repeat::IfDefinite))?;
-    let Created { id } = serde_json::from_slice(&created).context("cannot parse the response of the server")?;
+    let Task { id, .. } = serde_json::from_slice(&created).context("cannot parse the response of the server")?;
     output::data(&format!("[OK] Task created: {id}"));
     Ok(())
 }
 
 pub(super) fn inspect(global: &GlobalArgs, queue: &str) -> Result<()> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct QueueCounts {
-        ready: u64,
-        delayed: u64,
-        in_progress: u64,
-        dlq: u64,
-    }
     let path = format!("/v1/codeq/admin/queues/{}", path_segment(queue));
     let depths = serde_json::from_slice(&send(global, AnyRequest::get(&path))?);
-    let QueueCounts { ready, delayed, in_progress, dlq } = depths.context("cannot parse the response of the server")?;
+    let Depths { ready, delayed, in_progress, dlq, .. } = depths.context("cannot parse the response of the server")?;
     output::data(&format!("READY: {ready} | DELAYED: {delayed} | IN_PROGRESS: {in_progress} | DLQ: {dlq}"));
     Ok(())
 }

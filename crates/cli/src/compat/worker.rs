@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Args;
-use client::{AnyRequest, Client, Repeat, path_segment};
-use serde::Deserialize;
+use client::{AnyRequest, Client, Repeat, Task, path_segment};
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
@@ -51,14 +50,6 @@ pub(super) struct StartArgs {
     /// Delay before the next attempt after a nack.
     #[arg(long, default_value_t = 5, allow_negative_numbers = true)]
     nack_delay: i64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ClaimedTask {
-    id: String,
-    command: String,
-    lease_token: Option<String>,
 }
 
 pub(super) fn start(global: &GlobalArgs, args: &StartArgs) -> Result<()> {
@@ -126,7 +117,7 @@ impl Worker {
                     }
                     continue;
                 }
-                Ok(answer) if answer.status == 200 => match answer.json::<ClaimedTask>() {
+                Ok(answer) if answer.status == 200 => match answer.json::<Task>() {
                     Ok(task) => {
                         output::data(&format!("[OK] Task claimed: {} ({})", task.id, escaped_line(&task.command)));
                         match self.acknowledge(&task).await {
@@ -149,11 +140,11 @@ impl Worker {
         }
     }
 
-    async fn acknowledge(&self, task: &ClaimedTask) -> Result<(), String> {
+    async fn acknowledge(&self, task: &Task) -> Result<(), String> {
         let Some((what, body)) = &self.finish else { return Ok(()) };
         let mut body = body.clone();
-        if let Some(token) = &task.lease_token {
-            body["leaseToken"] = token.as_str().into();
+        if !task.lease_token.is_empty() {
+            body["leaseToken"] = task.lease_token.as_str().into();
         }
         let path = format!("/v1/codeq/tasks/{}/{what}", path_segment(&task.id));
         // A repetition is safe, because the first request ends the lease.

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::output;
@@ -64,13 +63,6 @@ impl FieldArgs {
 pub(crate) fn items<'a>(object: &'a str, name: &str) -> Vec<&'a str> {
     let items = find(object, name).and_then(|list| serde_json::from_str::<Vec<&RawValue>>(list).ok());
     items.unwrap_or_default().into_iter().map(RawValue::get).collect()
-}
-
-/// The members of an object that are neither objects nor arrays. A payload can be nested too deeply for a `Value`.
-pub(crate) fn plain_members(object: &[u8]) -> Value {
-    let object = String::from_utf8_lossy(object);
-    let plain = members(&object).into_iter().filter(|(_, value)| !value.get().starts_with(['{', '[']));
-    Value::Object(plain.filter_map(|(name, value)| Some((name, serde_json::from_str(value.get()).ok()?))).collect())
 }
 
 fn select<'a>(item: &'a str, name: &str) -> Option<&'a str> {

@@ -1,5 +1,6 @@
 //! Formats tables.
 
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::output::escape::escaped;
@@ -34,9 +35,10 @@ pub(crate) fn columns_from(minimums: &[usize], rows: &[Vec<String>]) -> Vec<Stri
     rows.iter().map(line).collect()
 }
 
-/// A field of an item as a table cell: text unchanged, other values as JSON, a missing value as a dash.
-pub(crate) fn cell(item: &Value, name: &str) -> String {
-    match &item[name] {
+/// A value as a table cell: text unchanged, other values as JSON, a missing value as a dash.
+pub(crate) fn cell(value: &impl Serialize) -> String {
+    // The JSON of a user can be nested too deeply for a `Value`.
+    match serde_json::to_value(value).unwrap_or_else(|_| serde_json::to_string(value).ok().into()) {
         Value::Null => "-".into(),
         Value::String(text) if text.is_empty() => "-".into(),
         Value::String(text) => escaped(&text.replace(['\n', '\r', '\t'], " ")).into_owned(),
@@ -44,11 +46,15 @@ pub(crate) fn cell(item: &Value, name: &str) -> String {
     }
 }
 
-/// Formats the error of a task or of a group of dead letters as one short line.
-pub(crate) fn error_cell(item: &Value) -> String {
-    // A task that has not ended has its error in `lastError`.
-    let name = ["errorSummary", "error"].into_iter().find(|name| item[name].is_string()).unwrap_or("lastError");
-    let line = cell(item, name);
+/// A row with the [`cell`] of each value.
+macro_rules! cells {
+    ($($value:expr),* $(,)?) => { vec![$($crate::output::table::cell(&$value)),*] };
+}
+pub(crate) use cells;
+
+/// Formats the first of `errors` that is not empty as one short line.
+pub(crate) fn error_cell(errors: &[&str]) -> String {
+    let line = cell(&errors.iter().find(|error| !error.is_empty()));
     match line.char_indices().nth(ERROR_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &line[..end]),
         None => line,
@@ -71,11 +77,10 @@ mod tests {
 
     #[test]
     fn an_error_takes_one_short_line() {
-        use serde_json::json;
-        assert_eq!(error_cell(&json!({"error": "Traceback\nKeyError", "errorSummary": "KeyError"})), "KeyError");
-        assert_eq!(error_cell(&json!({"lastError": "busy\nnow"})), "busy now");
-        assert_eq!(error_cell(&json!({"error": "ü".repeat(600)})), format!("{}...", "ü".repeat(ERROR_CHARS_MAX)));
-        assert_eq!(error_cell(&json!({})), "-");
+        assert_eq!(error_cell(&["KeyError", "Traceback\nKeyError"]), "KeyError");
+        assert_eq!(error_cell(&["", "busy\nnow"]), "busy now");
+        assert_eq!(error_cell(&[&"ü".repeat(600)]), format!("{}...", "ü".repeat(ERROR_CHARS_MAX)));
+        assert_eq!(error_cell(&[""]), "-");
     }
 
     #[test]

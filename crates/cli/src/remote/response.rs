@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use client::Error;
+use client::{Error, Problem};
 use serde::Deserialize;
 
 use crate::exit::{FORBIDDEN, OUTCOME_UNKNOWN, QUORUM_AT_RISK, UNAVAILABLE, status_of};
@@ -30,16 +30,14 @@ pub(crate) fn report_failure(error: &anyhow::Error) -> ExitCode {
 
 /// Prints an error response and returns its exit status.
 pub(crate) fn report_refusal(response: &Response) -> ExitCode {
-    let problem: serde_json::Value = serde_json::from_str(&response.body).unwrap_or_default();
-    let [code, field] = ["code", "field"].map(|name| problem[name].as_str().unwrap_or_default());
-    let text = [&problem["detail"], &problem["error"]].into_iter().find_map(|text| text.as_str());
-    let text = wording::of_message(text.unwrap_or(response.body.trim()), code, field);
+    let Problem { code, field, hint, .. } = serde_json::from_str(&response.body).unwrap_or_default();
+    let text = wording::of_message(&response.reason(), &code, &field.unwrap_or_default());
     output::note(&format!("error: {text} (status {})", response.status));
-    if let Some(hint) = problem["hint"].as_str() {
-        output::note(&format!("hint: {}", wording::with_flag_names(hint, code, "")));
+    if let Some(hint) = hint {
+        output::note(&format!("hint: {}", wording::with_flag_names(&hint, &code, "")));
     }
     match response.status {
-        409 if problem["code"] == "quorum_guard" => ExitCode::from(QUORUM_AT_RISK),
+        409 if code == "quorum_guard" => ExitCode::from(QUORUM_AT_RISK),
         401 | 403 => ExitCode::from(FORBIDDEN),
         503 => ExitCode::from(UNAVAILABLE),
         504 => ExitCode::from(OUTCOME_UNKNOWN),
@@ -60,8 +58,7 @@ pub(crate) fn parse_or_report<T: for<'a> Deserialize<'a>>(response: &Response) -
 impl Response {
     /// The reason in an error response.
     pub(crate) fn reason(&self) -> String {
-        let problem: serde_json::Value = serde_json::from_str(&self.body).unwrap_or_default();
-        let text = [&problem["detail"], &problem["error"]].into_iter().find_map(|text| text.as_str());
-        text.unwrap_or(self.body.trim()).to_owned()
+        let Problem { detail, error, .. } = serde_json::from_str(&self.body).unwrap_or_default();
+        [detail, error].into_iter().find(|text| !text.is_empty()).unwrap_or_else(|| self.body.trim().into())
     }
 }

@@ -4,16 +4,17 @@ use std::io::Read;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow};
+use api::v1::resources::{Batch, BatchCounts, BatchMember, BatchResult};
 use clap::{Args, Subcommand};
 use client::{Answer, AnyRequest, Client, Repeat, path_segment};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::exit::usage_error;
 use crate::interrupt::Notice;
 use crate::output;
 use crate::output::progress::Progress;
-use crate::output::table::cell;
+use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::dlq::RedriveOptions;
 use crate::tasks::input::read_json;
@@ -159,8 +160,8 @@ pub(crate) fn run(command: &BatchCommand) -> ExitCode {
             options.run(&client, &path_of(id, "/redrive"), &[]).await?;
             // The redrive has succeeded, whatever becomes of this read.
             let batch = client.send(AnyRequest::get(&path_of(id, ""))).await;
-            let batch: Value = batch.ok().and_then(|answer| answer.json().ok()).unwrap_or_default();
-            if batch["state"] == "FAILED" && batch["counts"]["cancelled"].as_u64() > Some(0) {
+            let batch: Batch<String> = batch.ok().and_then(|answer| answer.json().ok()).unwrap_or_default();
+            if batch.state == "FAILED" && batch.counts.cancelled > 0 {
                 output::note(&format!(
                     "note: cancelled and expired tasks are not included; find them with codeq task list --batch {id} \
                      --state CANCELLED, and run codeq task redrive for each"
@@ -175,15 +176,15 @@ pub(crate) fn run(command: &BatchCommand) -> ExitCode {
             Ok(())
         }),
         BatchCommand::Tasks(TasksArgs { page, target }) => {
-            target.print("tasks", page.limit, &["NUMBER", "NAME", "STATE", "TASK"], |task| {
-                let id = if task["childBatchId"].is_string() { "childBatchId" } else { "taskId" };
-                ["number", "name", "state", id].map(|name| cell(task, name)).to_vec()
+            target.print("tasks", page.limit, &["NUMBER", "NAME", "STATE", "TASK"], |task: &BatchMember<String>| {
+                cells![task.number, task.name, task.state, task.child_batch_id.as_ref().or(task.task_id.as_ref())]
             })
         }
         BatchCommand::Results(ResultsArgs { limit, target }) => {
-            target.print("results", limit.unwrap_or(u32::MAX), &["NUMBER", "NAME", "STATE", "RESULT"], |task| {
-                let result = if task["childBatchId"].is_string() { "childBatchId" } else { "result" };
-                ["number", "name", "state", result].map(|name| cell(task, name)).to_vec()
+            let header = ["NUMBER", "NAME", "STATE", "RESULT"];
+            target.print("results", limit.unwrap_or(u32::MAX), &header, |task: &BatchResult<String>| {
+                let result = task.child_batch_id.clone().unwrap_or_else(|| cell(&task.result));
+                cells![task.number, task.name, task.state, result]
             })
         }
     }
@@ -199,7 +200,13 @@ impl BatchArgs {
     }
 
     /// Prints up to `limit` items of the list `member` of the batch.
-    fn print(&self, member: &str, limit: u32, header: &[&str], row: impl Fn(&Value) -> Vec<String>) -> ExitCode {
+    fn print<T: DeserializeOwned>(
+        &self,
+        member: &str,
+        limit: u32,
+        header: &[&str],
+        row: impl Fn(&T) -> Vec<String>,
+    ) -> ExitCode {
         call(&self.call.endpoint, |client| async move {
             let path = &self.path(&format!("/{member}"));
             List { path, query: Vec::new(), member, header, limit }.print(&client, self.call.format(), row).await
@@ -212,13 +219,10 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     let labels = args.labels.iter().map(|label| ("label", label.clone()));
     let others = [("name", &args.name), ("search", &args.search), ("parentId", &args.parent)];
     let others = others.into_iter().filter_map(|(name, value)| Some((name, value.clone()?)));
-    let row = |batch: &Value| {
-        let counts = &batch["counts"];
-        let sum = |names: &[&str]| names.iter().filter_map(|name| counts[*name].as_u64()).sum::<u64>();
-        let (completed, failed) = (sum(&["completed"]), sum(&["failed", "dead"]));
-        let all = completed + failed + sum(&["waiting", "active", "cancelled"]);
-        let [id, name, state, created] = ["batchId", "name", "state", "createdAt"].map(|name| cell(batch, name));
-        vec![id, name, state, format!("{completed}/{all}"), failed.to_string(), created]
+    let row = |batch: &Batch<String>| {
+        let BatchCounts { waiting, active, completed, failed, dead, cancelled } = batch.counts;
+        let all = waiting + active + completed + failed + dead + cancelled;
+        cells![batch.batch_id, batch.name, batch.state, format!("{completed}/{all}"), failed + dead, batch.created_at]
     };
     let header = &["BATCH", "NAME", "STATE", "COMPLETED", "FAILED", "CREATED"];
     let query = states.chain(labels).chain(others).collect();

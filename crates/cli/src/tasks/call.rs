@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use client::{Answer, Client, Error};
-use serde_json::Value;
+use client::{Answer, Client, Error, Warning};
+use serde::de::DeserializeOwned;
 
 use crate::exit::{NOT_FOUND, status_of};
 use crate::output;
@@ -121,7 +121,11 @@ impl CallArgs {
     }
 
     /// Prints a response. `text` replaces its table.
-    pub(crate) fn print_as(&self, answer: &Answer, text: impl FnOnce(&Value) -> String) -> Result<(), CommandError> {
+    pub(crate) fn print_as<T: DeserializeOwned>(
+        &self,
+        answer: &Answer,
+        text: impl FnOnce(&T) -> String,
+    ) -> Result<(), CommandError> {
         if self.format() == Format::Table {
             print_warnings(answer);
             output::data(&text(&answer.json()?));
@@ -134,16 +138,7 @@ impl CallArgs {
 
 /// Prints the parts of a request that the server has changed or ignored, on standard error.
 pub(crate) fn print_warnings(answer: &Answer) {
-    #[derive(serde::Deserialize)]
-    struct Body {
-        warnings: Vec<Warning>,
-    }
-    #[derive(serde::Deserialize)]
-    struct Warning {
-        detail: String,
-    }
-    let warnings = serde_json::from_slice(&answer.body).map_or(Vec::new(), |Body { warnings }| warnings);
-    for Warning { detail } in warnings {
+    for Warning { detail, .. } in answer.warnings() {
         output::note(&format!("warning: {}", wording::with_flag_names(&detail, "", "")));
     }
 }

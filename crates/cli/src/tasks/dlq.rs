@@ -1,8 +1,10 @@
 //! `codeq dlq`: dead letters.
 
+use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::v1::resources::{DeadGroup, DeadGroups};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use serde_json::Value;
@@ -11,11 +13,12 @@ use crate::duration::seconds;
 use crate::output;
 use crate::output::fields::items;
 use crate::output::record::Format;
-use crate::output::table::{cell, error_cell};
+use crate::output::table::{cells, error_cell};
 use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
 use crate::tasks::filter::SelectionArgs;
-use crate::tasks::list::{List, PageArgs, Table, get_latest, included};
+use crate::tasks::list::{List, PageArgs, Row, Table, get_latest, included};
 use crate::tasks::operation::{BulkArgs, run_bulk};
+use crate::tasks::received::ReceivedTask;
 
 #[derive(Subcommand)]
 pub(crate) enum DlqCommand {
@@ -113,8 +116,10 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
     match command {
         DlqCommand::List(args) => call(&args.call.endpoint, |client| async move {
             let header = ["TASK", "QUEUE", "ATTEMPTS", "DIED", "ERROR"];
-            let names = ["id", "command", "attempts", "finishedAt"];
-            let row = |task: &Value| names.iter().map(|name| cell(task, name)).chain([error_cell(task)]).collect();
+            let row = |received: &ReceivedTask| {
+                let task = received.task();
+                cells![task.id, task.command, NonZero::new(task.attempts), task.finished_at, received.error_cell()]
+            };
             let mut query = args.filter.conditions(&client).await?;
             query.extend(included(args.call.format()));
             let list = List { path: "/v1/codeq/dlq", query, member: "tasks", header: &header, limit: args.page.limit };
@@ -129,18 +134,17 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
                 return Ok(());
             }
             print_warnings(&answer);
-            let body: Value = answer.json()?;
+            let body: DeadGroups = answer.json()?;
             if let Format::Fields(fields) = args.call.format() {
                 fields.print(&items(&String::from_utf8_lossy(&answer.body), "groups"));
             } else {
-                let names = ["fingerprint", "count", "command", "lastAt"];
                 let mut table = Table::new(&["FINGERPRINT", "COUNT", "QUEUE", "LAST", "ERROR"]);
-                let row =
-                    |group: &Value| names.iter().map(|name| cell(group, name)).chain([error_cell(group)]).collect();
-                let groups = body["groups"].as_array().map(Vec::as_slice).unwrap_or_default();
-                table.lines(groups, row, true).iter().for_each(|line| output::data(line));
+                table
+                    .lines(body.groups.iter().map(group_row).collect(), true)
+                    .iter()
+                    .for_each(|line| output::data(line));
             }
-            if body["partial"].as_bool().unwrap_or(false) {
+            if body.partial {
                 output::note(
                     "the list is incomplete: the time limit was reached; narrow the filter, for example with --queue",
                 );
@@ -158,4 +162,10 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &[("confirm", confirm)]).await
         }),
     }
+}
+
+fn group_row(group: &DeadGroup) -> Row {
+    let error = error_cell(&[group.error_summary.as_deref().unwrap_or_default(), &group.error]);
+    let cells = cells![group.fingerprint, group.count, group.command, group.last_at, error];
+    Row { tenant: Some(group.tenant_id.clone()), cells }
 }

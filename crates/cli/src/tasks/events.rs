@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
+use api::v1::resources::{Operation, QueueEvent, TaskEvent};
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::output;
@@ -68,18 +70,22 @@ fn line(kind: &str, data: &Value) -> String {
     if kind == "gap" {
         return "gap: some events are missing because the servers no longer store them".into();
     }
-    let at = if data["at"].is_string() { cell(data, "at") } else { cell(data, "updatedAt") };
-    let mut text = format!("{at}  {kind}");
+    // The data is read as each shape, so that a type of a later version also shows the members that it shares.
+    let TaskEvent::<&str, &str> { entry, task_id, command, .. } = TaskEvent::deserialize(data).unwrap_or_default();
+    let queue = QueueEvent::<&str>::deserialize(data).unwrap_or_default();
+    let operation = Operation::<&str>::deserialize(data).ok().filter(|operation| !operation.operation_id.is_empty());
+    let operation = operation.as_ref();
+    let mut text = format!("{}  {kind}", cell(&entry.at.or(operation.map(|operation| operation.updated_at))));
     for (name, value) in [
-        ("queue", cell(data, "command")),
-        ("task", cell(data, "taskId")),
-        ("operation", cell(data, "operationId")),
-        ("attempt", cell(data, "attempt")),
-        ("worker", cell(&data["actor"], "workerId")),
-        ("by", cell(&data["actor"], "subject")),
-        ("delay_ms", cell(data, "delayMs")),
-        ("processed", cell(data, "processed")),
-        ("reason", cell(data, "reason")),
+        ("queue", cell(&command)),
+        ("task", cell(&task_id)),
+        ("operation", cell(&operation.map(|operation| &operation.operation_id))),
+        ("attempt", cell(&entry.attempt)),
+        ("worker", cell(&entry.actor.map(|actor| actor.worker_id))),
+        ("by", cell(&queue.actor.subject)),
+        ("delay_ms", cell(&entry.delay_ms)),
+        ("processed", cell(&operation.map(|operation| operation.processed))),
+        ("reason", cell(&entry.reason)),
     ] {
         if value != "-" {
             text += &format!(" {name}={value}");

@@ -2,17 +2,16 @@
 
 use clap::Args;
 use client::{Answer, AnyRequest, Client, Error};
-use serde::Deserialize;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use crate::interrupt::Notice;
 use crate::output;
-use crate::output::fields::items;
+use crate::output::fields::{find, items};
 use crate::output::progress::Progress;
 use crate::output::record::Format;
 use crate::output::table::{cell, columns_from};
 use crate::tasks::call::CommandError;
-use crate::tasks::pages::{INDEX_WAIT_MAX, path_with};
+use crate::tasks::pages::{INDEX_WAIT_MAX, Page, parse, path_with};
 
 /// Limits the length of a list.
 #[derive(Args)]
@@ -74,11 +73,11 @@ pub(crate) struct List<'a> {
 impl List<'_> {
     /// Prints the list page by page. `row` returns the cells of an item. A search that needs several pages for its
     /// items shows its progress.
-    pub(crate) async fn print(
+    pub(crate) async fn print<T: DeserializeOwned>(
         &self,
         client: &Client,
         format: Format<'_>,
-        row: impl Fn(&Value) -> Vec<String>,
+        row: impl Fn(&T) -> Vec<String>,
     ) -> Result<(), CommandError> {
         let mut table = Table::new(self.header);
         let mut progress = Progress::new();
@@ -95,8 +94,10 @@ impl List<'_> {
             let (page, items): (Page, _) = (answer.json()?, items(&text, self.member));
             match format {
                 Format::Table => {
-                    let items: Vec<Value> = items.iter().filter_map(|item| serde_json::from_str(item).ok()).collect();
-                    table.lines(&items, &row, page.next_cursor.is_none()).iter().for_each(|line| output::item(line));
+                    let tenant = |item| parse(find(item, "tenantId")?).ok();
+                    let rows = items.iter().map(|item| Ok(Row { tenant: tenant(item), cells: row(&parse(item)?) }));
+                    let rows = rows.collect::<anyhow::Result<_>>()?;
+                    table.lines(rows, page.next_cursor.is_none()).iter().for_each(|line| output::item(line));
                 }
                 Format::Json => items.iter().for_each(|item| output::item(item)),
                 Format::Fields(fields) => {
@@ -126,15 +127,10 @@ impl List<'_> {
     }
 }
 
-/// The members of a page beside its items.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Page {
-    next_cursor: Option<String>,
-    #[serde(default)]
-    partial: bool,
-    #[serde(default)]
-    scanned: u64,
+/// An item of a [`Table`].
+pub(super) struct Row {
+    pub(super) tenant: Option<String>,
+    pub(super) cells: Vec<String>,
 }
 
 /// A table that is printed page by page. It gets a column for the tenant as soon as its items have several.
@@ -152,8 +148,8 @@ impl<'a> Table<'a> {
     }
 
     /// The lines of a page. The header waits for the first item, or for the last page.
-    pub(super) fn lines(&mut self, items: &[Value], row: impl Fn(&Value) -> Vec<String>, is_last: bool) -> Vec<String> {
-        for tenant in items.iter().filter_map(|item| item["tenantId"].as_str()) {
+    pub(super) fn lines(&mut self, items: Vec<Row>, is_last: bool) -> Vec<String> {
+        for tenant in items.iter().filter_map(|item| item.tenant.as_deref()) {
             if *self.first_tenant.get_or_insert_with(|| tenant.into()) != tenant && !self.spans_tenants {
                 self.spans_tenants = true;
                 self.widths.clear();
@@ -168,7 +164,7 @@ impl<'a> Table<'a> {
         let needs_header = self.widths.is_empty() && (is_last || !items.is_empty());
         let header = self.header.iter().map(|&name| name.to_owned()).collect();
         let header = needs_header.then(|| with_tenant(header, "TENANT".into()));
-        let rows = items.iter().map(|item| with_tenant(row(item), cell(item, "tenantId")));
+        let rows = items.into_iter().map(|item| with_tenant(item.cells, cell(&item.tenant)));
         let rows: Vec<Vec<String>> = header.into_iter().chain(rows).collect();
         for cells in &rows {
             self.widths.resize(cells.len(), 0);
@@ -181,20 +177,20 @@ impl<'a> Table<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     /// Goal: pages share one header and the widths of their columns, until a second tenant appears.
     #[test]
     fn pages_form_one_table() {
         let mut table = Table::new(&["ID", "N"]);
         let mut page = |items: &[(&str, &str)]| {
-            let items: Vec<Value> = items.iter().map(|(id, tenant)| json!({"id": id, "tenantId": tenant})).collect();
-            table.lines(&items, |item| vec![cell(item, "id"), "1".into()], false)
+            let row =
+                |&(id, tenant): &(&str, &str)| Row { tenant: Some(tenant.into()), cells: vec![id.into(), "1".into()] };
+            table.lines(items.iter().map(row).collect(), false)
         };
         assert!(page(&[]).is_empty());
         assert_eq!(page(&[("long", "acme")]), ["ID    N", "long  1"]);
         assert_eq!(page(&[("a", "acme")]), ["a     1"]);
         assert_eq!(page(&[("b", "other")]), ["ID  TENANT  N", "b   other   1"]);
-        assert_eq!(Table::new(&["ID", "N"]).lines(&[], |_| Vec::new(), true), ["ID  N"]);
+        assert_eq!(Table::new(&["ID", "N"]).lines(Vec::new(), true), ["ID  N"]);
     }
 }

@@ -9,6 +9,7 @@
 //! | `options` | the options of new tasks |
 //! | `filter`, `list` | select tasks, and print a list page by page |
 //! | `pages` | reads a whole list |
+//! | `received` | reads a task in a response |
 //! | `short_id` | finds the task that a short ID means |
 //! | `spelling` | warns about mistyped queues |
 //! | `rate` | the options that limit how fast tasks start |
@@ -31,6 +32,7 @@ mod pages;
 pub(crate) mod policy;
 pub(crate) mod queue;
 mod rate;
+mod received;
 pub(crate) mod schedule;
 mod short_id;
 mod spelling;

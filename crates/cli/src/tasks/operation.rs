@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::v1::resources::Operation;
 use clap::{Args, Subcommand};
 use client::{Answer, AnyRequest, Client, Repeat, path_segment};
 use serde_json::{Map, Value};
@@ -11,7 +12,7 @@ use crate::interrupt::Notice;
 use crate::output::escape::escaped_line;
 use crate::output::progress::Progress;
 use crate::output::record::Record;
-use crate::output::table::cell;
+use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::as_object;
 use crate::tasks::list::{List, PageArgs};
@@ -123,13 +124,13 @@ pub(crate) async fn run_bulk(
     if args.detach {
         return print(&args.call, &begun);
     }
-    follow(client, &cell(&begun.json()?, "operationId"), &args.call, true).await
+    follow(client, &begun.json::<Operation<String>>()?.operation_id, &args.call, true).await
 }
 
 /// Starts a bulk operation and waits for its end, without printing it.
 pub(crate) async fn run_to_end(client: &Client, path: &str, body: &Value) -> Result<(), CommandError> {
-    let begun: Value = start(client, path, body).await?.json()?;
-    check_state(&wait_for_end(client, &cell(&begun, "operationId")).await?.json()?, true)
+    let begun: Operation<String> = start(client, path, body).await?.json()?;
+    check_state(&wait_for_end(client, &begun.operation_id).await?.json()?, true)
 }
 
 async fn start(client: &Client, path: &str, body: &Value) -> Result<Answer, CommandError> {
@@ -147,9 +148,9 @@ async fn follow(client: &Client, id: &str, args: &CallArgs, to_end: bool) -> Res
 }
 
 fn print(args: &CallArgs, answer: &Answer) -> Result<(), CommandError> {
-    args.print_as(answer, |operation| {
+    args.print_as(answer, |operation: &Operation<String>| {
         let mut record = Record::parse(&answer.body).unwrap_or_default();
-        if let Some((name, _)) = record.field("changed").filter(|_| operation["dryRun"] == true) {
+        if let Some((name, _)) = record.field("changed").filter(|_| operation.dry_run) {
             *name = "wouldChange".into();
         }
         record.to_text()
@@ -163,8 +164,8 @@ async fn wait_for_end(client: &Client, id: &str) -> Result<Answer, CommandError>
     let mut line = Progress::new();
     loop {
         let answer = client.send(AnyRequest::get(&path_of(id))).await?;
-        let operation: Value = answer.json()?;
-        if cell(&operation, "state") != "RUNNING" {
+        let operation: Operation<String> = answer.json()?;
+        if operation.state != "RUNNING" {
             return Ok(answer);
         }
         line.show(&progress(&operation));
@@ -173,29 +174,29 @@ async fn wait_for_end(client: &Client, id: &str) -> Result<Answer, CommandError>
 }
 
 /// The cells of an operation in the list.
-fn row(operation: &Value) -> Vec<String> {
-    let names = ["operationId", "kind", "state", "changed", "skipped", "startedAt", "startedBy"];
-    let [id, mut kind, state, mut changed, skipped, started, by] = names.map(|name| cell(operation, name));
-    let request = &operation["request"];
+fn row(operation: &Operation<String>) -> Vec<String> {
+    let Operation { operation_id, state, skipped, started_at, started_by, .. } = operation;
+    let (mut kind, mut changed) = (operation.kind.clone(), operation.changed.to_string());
+    let request: Value = operation.request.get().parse().unwrap_or_default();
     let queues = match &request["filter"]["command"] {
-        _ if kind == "queue.purge" => cell(request, "confirm"),
+        _ if kind == "queue.purge" => cell(&request["confirm"]),
         Value::Array(queues) => {
             escaped_line(&queues.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")).into()
         }
-        _ => cell(&request["filter"], "command"),
+        queue => cell(queue),
     };
-    if operation["dryRun"] == true {
+    if operation.dry_run {
         (kind, changed) = (format!("{kind} (dry run)"), format!("0 of {changed}"));
     }
-    vec![id, kind, queues, state, changed, skipped, started, by]
+    cells![operation_id, kind, queues, state, changed, skipped, started_at, started_by]
 }
 
 /// Returns an error if the operation has failed, or if it was stopped although it should run `to_end`.
-fn check_state(operation: &Value, to_end: bool) -> Result<(), CommandError> {
-    match cell(operation, "state").as_str() {
-        "FAILED" => Err(anyhow::anyhow!("the operation failed: {}", cell(operation, "error")).into()),
+fn check_state(operation: &Operation<String>, to_end: bool) -> Result<(), CommandError> {
+    match operation.state.as_str() {
+        "FAILED" => Err(anyhow::anyhow!("the operation failed: {}", cell(&operation.error)).into()),
         "STOPPED" if to_end => {
-            let id = cell(operation, "operationId");
+            let id = cell(&operation.operation_id);
             Err(anyhow::anyhow!("the operation was stopped; to resume it, run codeq operation resume {id}").into())
         }
         _ => Ok(()),
@@ -203,10 +204,9 @@ fn check_state(operation: &Value, to_end: bool) -> Result<(), CommandError> {
 }
 
 /// The progress of an operation in one line.
-fn progress(operation: &Value) -> String {
-    let number = |name: &str| operation[name].as_u64().unwrap_or_default();
-    let (done, kind) = (number("processed"), cell(operation, "kind"));
-    match operation["estimatedTotal"].as_u64().filter(|total| *total > 0) {
+fn progress(operation: &Operation<String>) -> String {
+    let (done, kind) = (operation.processed, cell(&operation.kind));
+    match operation.estimated_total.filter(|total| *total > 0) {
         Some(total) => {
             let share = (done.min(total) * 100 / total) as usize;
             let bar: String = (0..20).map(|place| if place < share / 5 { '#' } else { '.' }).collect();
@@ -223,6 +223,7 @@ mod tests {
 
     #[test]
     fn progress_is_a_line() {
+        let progress = |json: &Value| progress(&serde_json::from_value(json.clone()).unwrap());
         let half = json!({"kind": "dlq.redrive", "processed": 50, "estimatedTotal": 100});
         assert_eq!(progress(&half), "dlq.redrive [##########..........]  50 %, 50 of 100");
         let more = json!({"kind": "dlq.redrive", "processed": 150, "estimatedTotal": 100});

@@ -1,12 +1,13 @@
 //! Reads a whole list for a command that acts on it. Unlike a list that is printed, it is never outdated.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::Context;
 use client::{AnyRequest, Client, path_segment};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
 
+use crate::output::fields::find;
 use crate::tasks::call::CommandError;
 
 /// Time for a server to index recent changes, in addition to `--timeout`. Thousands of new tasks take a while.
@@ -14,6 +15,20 @@ pub(super) const INDEX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Number of items per page.
 const PAGE_ITEMS: u32 = 200;
+
+/// The members that the pages of all lists have beside their items.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Page {
+    pub(super) next_cursor: Option<String>,
+    pub(super) partial: bool,
+    pub(super) scanned: u64,
+}
+
+/// Parses a part of a response.
+pub(super) fn parse<T: DeserializeOwned>(json: &str) -> anyhow::Result<T> {
+    serde_json::from_str(json).context("cannot parse the response of the server")
+}
 
 /// The pages of a list of the API.
 pub(super) struct Pages {
@@ -41,11 +56,10 @@ impl Pages {
         let mut query = self.query.clone();
         query.extend(self.cursor.take().map(|cursor| ("cursor", cursor)));
         let request = AnyRequest::get(&path_with(&self.path, &query)).waiting(INDEX_WAIT_MAX);
-        let members: BTreeMap<String, Box<RawValue>> = client.send(request).await?.json()?;
-        let read = |name: &str| members.get(name).map_or("null", |value| value.get());
-        self.cursor = serde_json::from_str(read("nextCursor")).map_err(anyhow::Error::from)?;
+        let answer = client.send(request).await?;
+        self.cursor = answer.json::<Page>()?.next_cursor;
         self.has_ended = self.cursor.is_none();
-        Ok(Some(serde_json::from_str(read(self.member)).map_err(anyhow::Error::from)?))
+        Ok(Some(parse(find(&String::from_utf8_lossy(&answer.body), self.member).unwrap_or("null"))?))
     }
 
     /// Returns the items of all pages.

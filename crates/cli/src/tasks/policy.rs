@@ -1,8 +1,10 @@
 //! `codeq queue policy`: the policies of queues.
 
+use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::v1::Topic;
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Client, QueuePolicy, path_segment};
 use serde_json::Value;
@@ -10,7 +12,7 @@ use serde_json::Value;
 use crate::duration::seconds;
 use crate::output;
 use crate::output::record::{Format, Record};
-use crate::output::table::cell;
+use crate::output::table::{cell, cells};
 use crate::remote::wording::policy_flag;
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::limit::{Limit, limit};
@@ -191,18 +193,18 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
 async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     let header =
         ["QUEUE", "VERSION", "IN FLIGHT", "RATE", "IN FLIGHT/KEY", "RATE/KEY", "CONSUMERS", "PENDING", "ATTEMPTS"];
-    let row = |item: &Value| {
-        let (policy, limits) = (&item["policy"], &item["policy"]["limits"]);
-        vec![
-            cell(item, "topicName"),
-            cell(item, "version"),
-            cell(limits, "maxInFlight"),
-            rate_cell(&limits["claimsPerMinute"], &limits["claimIntervalSeconds"]),
-            cell(limits, "maxInFlightPerKey"),
-            rate_cell(&limits["claimsPerMinutePerKey"], &limits["claimIntervalSecondsPerKey"]),
-            cell(policy, "maxConsumers"),
-            cell(limits, "maxPending"),
-            cell(policy, "maxAttempts"),
+    let row = |Topic { topic_name, version, policy, .. }: &Topic| {
+        let limits = &policy.limits;
+        cells![
+            topic_name,
+            version,
+            limits.max_in_flight,
+            rate_cell(limits.claims_per_minute, limits.claim_interval_seconds),
+            limits.max_in_flight_per_key,
+            rate_cell(limits.claims_per_minute_per_key, limits.claim_interval_seconds_per_key),
+            NonZero::new(policy.max_consumers),
+            limits.max_pending,
+            NonZero::new(policy.max_attempts),
         ]
     };
     let query = vec![("prefix", args.prefix.clone())];
@@ -217,21 +219,22 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn rate_cell(per_minute: &Value, interval_seconds: &Value) -> String {
-    match (per_minute.as_u64(), interval_seconds.as_u64()) {
+fn rate_cell(per_minute: Option<i64>, interval_seconds: Option<i64>) -> String {
+    match (per_minute, interval_seconds) {
         (Some(starts), _) => format!("{starts}/min"),
         (None, Some(seconds)) => format!("1/{seconds}s"),
         (None, None) => "-".into(),
     }
 }
 
-/// A policy as a table, with a line for each option of `codeq queue policy set` that it has.
+/// A policy as a table, with a line for each option of `codeq queue policy set` that it has. It walks the JSON,
+/// so that it also shows the options of later versions.
 fn describe(item: &Value) -> String {
     let mut record = Record::default();
-    record.push("queue", cell(item, "topicName"));
+    record.push("queue", cell(&item["topicName"]));
     add_options(&mut record, "", &item["policy"]);
     for name in ["version", "updatedAt"] {
-        record.push(name, cell(item, name));
+        record.push(name, cell(&item[name]));
     }
     record.to_text()
 }
@@ -246,7 +249,7 @@ fn add_options(record: &mut Record, prefix: &str, object: &Value) {
             add_options(record, &format!("{path}."), value);
         } else {
             let unit = if name.contains("Seconds") { "s" } else { "" };
-            record.push(policy_flag(&path).unwrap_or(&path), cell(object, name) + unit);
+            record.push(policy_flag(&path).unwrap_or(&path), cell(value) + unit);
         }
     }
 }

@@ -3,13 +3,16 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::json::{Seconds, to_vec};
+use api::v1::PauseBody;
+use api::v1::resources::{Queue, Schedule};
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Client, Repeat, path_segment};
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::duration::seconds;
 use crate::interrupt::Notice;
-use crate::output::table::cell;
+use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::FilterArgs;
 use crate::tasks::list::{List, PageArgs};
@@ -122,11 +125,8 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
         }),
         QueueCommand::Policy(command) => policy::run(command),
         QueueCommand::Pause(PauseArgs { reason, length, target }) => {
-            let mut body = json!({"reason": reason});
-            if let Some(length) = length {
-                body["durationSeconds"] = seconds(*length).into();
-            }
-            target.post("/pause", &body)
+            let (reason, duration) = (Some(reason.as_str().into()), length.map(Seconds::from));
+            target.post("/pause", &PauseBody { reason, duration, ..PauseBody::default() })
         }
         QueueCommand::Resume(target) => target.post("/resume", &json!({})),
         QueueCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
@@ -155,15 +155,15 @@ pub(crate) fn run(command: &QueueCommand) -> ExitCode {
 /// Deletes everything that prevents the deletion of a queue. Deletes nothing while workers hold tasks of it.
 async fn purge_all(client: &Client, queue: &QueueArgs) -> Result<(), CommandError> {
     let command = &queue.command;
-    let stats: Value = client.send(AnyRequest::get(&queue.path(""))).await?.json()?;
-    if let Some(leased @ 1..) = stats["inProgress"].as_u64() {
+    let stats: Queue = client.send(AnyRequest::get(&queue.path(""))).await?.json()?;
+    if let leased @ 1.. = stats.in_progress {
         let advice = "pause the queue, then wait for them or cancel them";
         return Err(anyhow::anyhow!("workers hold {leased} of the tasks of {command}; {advice}").into());
     }
     let _notice = Notice::new(format!("queue {command} is not deleted yet; to continue, repeat the command"));
     let schedules = Pages::new("/v1/codeq/schedules", "schedules", vec![("command", command.clone())]);
-    for schedule in schedules.all::<Value>(client).await? {
-        client.delete_schedule(command, schedule["name"].as_str().unwrap_or_default()).await?;
+    for schedule in schedules.all::<Schedule<String>>(client).await? {
+        client.delete_schedule(command, &schedule.name).await?;
     }
     run_to_end(client, &queue.path("/purge"), &json!({"confirm": command})).await?;
     let dead = json!({"confirm": "purge", "filter": {"command": command}});
@@ -176,16 +176,16 @@ fn list(args: &ListArgs) -> ExitCode {
     pairs.extend(flags.into_iter().filter(|(_, given)| *given).map(|(name, _)| (name, "true".to_owned())));
     call(&args.call.endpoint, |client| async move {
         let header = ["QUEUE", "READY", "DELAYED", "LEASED", "DEAD", "PAUSED"];
-        let row = |queue: &Value| {
-            let mut cells: Vec<String> =
-                ["command", "ready", "delayed", "inProgress", "dlq"].iter().map(|name| cell(queue, name)).collect();
-            let is_paused = queue["paused"].as_bool().unwrap_or(false);
-            cells.push(match (is_paused, cell(queue, "pauseReason")) {
-                (false, _) => "-".into(),
-                (true, reason) if reason == "-" => "yes".into(),
-                (true, reason) => reason,
-            });
-            cells
+        let row = |queue: &Queue| {
+            let pause = if queue.pause_reason.is_empty() { "yes" } else { &queue.pause_reason };
+            cells![
+                queue.command,
+                queue.ready,
+                queue.delayed,
+                queue.in_progress,
+                queue.dlq,
+                queue.paused.then_some(pause)
+            ]
         };
         let list =
             List { path: "/v1/codeq/queues", query: pairs, member: "queues", header: &header, limit: args.page.limit };
@@ -198,21 +198,20 @@ impl QueueArgs {
         format!("/v1/codeq/queues/{}{rest}", path_segment(&self.command))
     }
 
-    fn post(&self, rest: &str, body: &Value) -> ExitCode {
+    fn post(&self, rest: &str, body: &impl Serialize) -> ExitCode {
         call(&self.call.endpoint, |client| async move {
             warn_if_unknown(&client, &self.command).await;
-            let request = AnyRequest::post(&self.path(rest), body.to_string(), Repeat::Always);
+            let request = AnyRequest::post(&self.path(rest), to_vec(body), Repeat::Always);
             self.call.print_as(&client.send(request).await?, describe_pause)
         })
     }
 }
 
-fn describe_pause(queue: &Value) -> String {
-    let [name, until, ready, leased] = ["command", "pausedUntil", "ready", "inProgress"].map(|name| cell(queue, name));
-    let state = match (queue["paused"] == true, queue["pausedUntil"].is_string()) {
+fn describe_pause(queue: &Queue) -> String {
+    let state = match (queue.paused, queue.paused_until) {
         (false, _) => "is not paused".into(),
-        (true, false) => "is paused".into(),
-        (true, true) => format!("is paused until {until}"),
+        (true, None) => "is paused".into(),
+        (true, Some(until)) => format!("is paused until {until}"),
     };
-    format!("queue {name} {state}: {ready} ready, {leased} leased")
+    format!("queue {} {state}: {} ready, {} leased", cell(&queue.command), queue.ready, queue.in_progress)
 }

@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
+use api::json::Seconds;
+use api::v1::resources::Schedule;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Client, Missed, NewSchedule, NewTask, Repeat, path_segment};
-use serde_json::Value;
 
-use crate::output::table::{cell, columns};
+use crate::output::table::{cell, cells, columns};
 use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
 use crate::tasks::filter::OneQueueArgs;
 use crate::tasks::input::read_json;
@@ -114,18 +115,13 @@ pub(crate) fn run(command: &ScheduleCommand) -> ExitCode {
         ScheduleCommand::Set(args) => call(&args.target.call.endpoint, |client| set(client, args)),
         ScheduleCommand::List(ListArgs { queue, page, call: given }) => call(&given.endpoint, |client| async move {
             let header = ["QUEUE", "SCHEDULE", "WHEN", "TIME ZONE", "NEXT RUN", "RUNS"];
-            let row = |schedule: &Value| {
-                let next = match schedule["paused"].as_bool() {
-                    Some(true) => "paused".into(),
-                    _ if schedule.get("blocked").is_some() => {
-                        format!("blocked: {}", cell(&schedule["blocked"], "code"))
-                    }
-                    _ if schedule["nextRuns"][0].is_null() => "ended".into(),
-                    _ => cell(&schedule["nextRuns"][0], "local"),
+            let row = |schedule: &Schedule<String>| {
+                let next = match &schedule.blocked {
+                    _ if schedule.paused => "paused".into(),
+                    Some(blocked) => format!("blocked: {}", blocked.code),
+                    None => schedule.next_runs.first().map_or("ended".into(), |next| next.local.clone()),
                 };
-                let [command, name, zone, runs] =
-                    ["command", "name", "timeZone", "runs"].map(|name| cell(schedule, name));
-                vec![command, name, when(schedule), zone, next, runs]
+                cells![schedule.command, schedule.name, when(schedule), schedule.time_zone, next, schedule.runs]
             };
             let pairs = queue.name().into_iter().map(|queue| ("command", queue.to_owned())).collect();
             let list = List {
@@ -199,42 +195,40 @@ async fn show(client: Client, target: &ScheduleArgs) -> Result<(), CommandError>
 }
 
 /// The cron expression or the interval of a schedule.
-fn when(schedule: &Value) -> String {
-    match schedule["intervalSeconds"].as_f64() {
-        Some(seconds) => format!("every {:?}", Duration::from_secs_f64(seconds)),
-        None => cell(schedule, "cron"),
+fn when(schedule: &Schedule<String>) -> String {
+    match schedule.interval_seconds {
+        Some(Seconds(ms)) => format!("every {:?}", Duration::from_millis(ms.unsigned_abs())),
+        None => cell(&schedule.cron),
     }
 }
 
 /// The lines that describe a schedule. Each run has one.
-fn rows(schedule: &Value) -> Vec<Vec<String>> {
-    let row = |name: &str, text: String| vec![name.to_owned(), text];
-    let run = |run: &Value| format!("{} = {}", cell(run, "local"), cell(run, "at"));
+fn rows(schedule: &Schedule<String>) -> Vec<Vec<String>> {
     let mut rows = vec![
-        row("queue", cell(schedule, "command")),
-        row("schedule", cell(schedule, "name")),
-        row("when", format!("{} {}", when(schedule), cell(schedule, "timeZone"))),
-        row("missed", cell(schedule, "missed")),
-        row("task", cell(schedule, "task")),
-        row("runs", cell(schedule, "runs")),
+        cells!["queue", schedule.command],
+        cells!["schedule", schedule.name],
+        cells!["when", format!("{} {}", when(schedule), schedule.time_zone)],
+        cells!["missed", schedule.missed],
+        cells!["task", schedule.task],
+        cells!["runs", schedule.runs],
     ];
-    for (field, name) in [("overlap", "overlap"), ("startAt", "start"), ("endAt", "end")] {
-        rows.extend(schedule.get(field).map(|_| row(name, cell(schedule, field))));
+    rows.extend(schedule.overlap.iter().map(|overlap| cells!["overlap", overlap]));
+    rows.extend(schedule.start_at.map(|start| cells!["start", start]));
+    rows.extend(schedule.end_at.map(|end| cells!["end", end]));
+    if let Some(last) = &schedule.last_run {
+        rows.push(cells!["last run", format!("{} = {} as {}", cell(&last.local), last.at, cell(&last.task_id))]);
     }
-    if let Some(last) = schedule.get("lastRun") {
-        rows.push(row("last run", format!("{} as {}", run(last), cell(last, "taskId"))));
+    if let Some(skipped) = &schedule.last_skipped {
+        rows.push(cells!["last skipped", format!("{} to {}", skipped.from, skipped.to)]);
     }
-    if let Some(skipped) = schedule.get("lastSkipped") {
-        rows.push(row("last skipped", format!("{} to {}", cell(skipped, "from"), cell(skipped, "to"))));
+    if let Some(blocked) = &schedule.blocked {
+        rows.push(cells!["blocked", format!("{} ({})", blocked.detail, blocked.code)]);
     }
-    if let Some(blocked) = schedule.get("blocked") {
-        rows.push(row("blocked", format!("{} ({})", cell(blocked, "detail"), cell(blocked, "code"))));
+    if schedule.paused {
+        rows.push(cells!["next run", "paused"]);
+    } else if schedule.next_runs.is_empty() {
+        rows.push(cells!["next run", "none"]);
     }
-    if schedule["paused"] == true {
-        rows.push(row("next run", "paused".into()));
-    } else if schedule["nextRuns"][0].is_null() {
-        rows.push(row("next run", "none".into()));
-    }
-    rows.extend(schedule["nextRuns"].as_array().into_iter().flatten().map(|next| row("next run", run(next))));
+    rows.extend(schedule.next_runs.iter().map(|next| cells!["next run", format!("{} = {}", next.local, next.at)]));
     rows
 }

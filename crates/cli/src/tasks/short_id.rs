@@ -2,11 +2,11 @@
 
 use anyhow::anyhow;
 use client::Client;
-use serde_json::Value;
 
-use crate::output::table::{cell, columns};
+use crate::output::table::{cell, cells, columns};
 use crate::tasks::call::CommandError;
 use crate::tasks::pages::Pages;
+use crate::tasks::received::ReceivedTask;
 
 /// Whether `id` has the form of a short ID.
 pub(super) fn is_short(id: &str) -> bool {
@@ -25,13 +25,14 @@ pub(super) struct Found {
 /// No task has this ID, or several do. Each shard can have one with the same short ID.
 pub(super) async fn find(client: &Client, id: &str) -> Result<Found, CommandError> {
     let condition = (if is_short(id) { "shortId" } else { "ids" }, id.to_owned());
-    let tasks: Vec<Value> = Pages::new("/v1/codeq/tasks", "tasks", vec![condition]).all(client).await?;
-    match &tasks[..] {
+    let tasks: Vec<ReceivedTask> = Pages::new("/v1/codeq/tasks", "tasks", vec![condition]).all(client).await?;
+    match &tasks.iter().map(ReceivedTask::task).collect::<Vec<_>>()[..] {
         [] => Err(CommandError::NotFound(format!("error: no task has the ID {id}"))),
-        [task] => Ok(Found { id: cell(task, "id"), tenant: cell(task, "tenantId") }),
+        [task] => Ok(Found { id: cell(&task.id), tenant: cell(&task.tenant_id) }),
         several => {
-            let row = |task| ["id", "tenantId", "command", "state", "createdAt"].map(|name| cell(task, name)).to_vec();
-            let candidates = columns(&several.iter().map(row).collect::<Vec<_>>()).join("\n  ");
+            let rows =
+                several.iter().map(|task| cells![task.id, task.tenant_id, task.command, task.state, task.created_at]);
+            let candidates = columns(&rows.collect::<Vec<_>>()).join("\n  ");
             Err(anyhow!("{} tasks have the short ID {id}; use a full ID:\n  {candidates}", several.len()).into())
         }
     }

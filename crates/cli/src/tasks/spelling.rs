@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use api::v1::resources::{Queue, QueuePage};
 use client::{AnyRequest, Client, path_segment};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use crate::output;
 
@@ -37,16 +38,16 @@ pub(super) async fn warn_if_similar(client: &Client, queue: &str) {
 async fn is_unknown(client: &Client, queue: &str) -> bool {
     let stats = read(client, &format!("/v1/codeq/queues/{}", path_segment(queue))).await;
     // A policy or a pause sets `updatedAt`.
-    stats.is_some_and(|stats| stats["enqueuedTotal"] == 0 && stats["updatedAt"].is_null())
+    stats.is_some_and(|stats: Queue| stats.enqueued_total == 0 && stats.updated_at.is_none())
 }
 
 async fn similar(client: &Client, queue: &str) -> Option<String> {
-    let page = read(client, &format!("/v1/codeq/queues?limit={CANDIDATES_MAX}&consistency=linearizable")).await?;
-    let mut names = page["queues"].as_array()?.iter().filter_map(|known| known["command"].as_str());
-    names.find(|name| is_typo(queue, name)).map(str::to_owned)
+    let page: QueuePage =
+        read(client, &format!("/v1/codeq/queues?limit={CANDIDATES_MAX}&consistency=linearizable")).await?;
+    page.queues.into_iter().map(|known| known.command).find(|name| is_typo(queue, name))
 }
 
-async fn read(client: &Client, path: &str) -> Option<Value> {
+async fn read<T: DeserializeOwned>(client: &Client, path: &str) -> Option<T> {
     let answer = tokio::time::timeout(CHECK_TIMEOUT, client.first_answer(AnyRequest::get(path))).await.ok()?.ok()?;
     if answer.status == 200 { answer.json().ok() } else { None }
 }

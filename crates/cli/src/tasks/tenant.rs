@@ -2,13 +2,14 @@
 
 use std::process::ExitCode;
 
+use api::json::to_vec;
+use api::v1::QuotaUsage;
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Client, TenantPolicy, path_segment};
-use serde_json::{Value, json};
 
 use crate::output;
 use crate::output::record::{Format, render};
-use crate::output::table::{cell, columns};
+use crate::output::table::{cells, columns};
 use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::limit::{Limit, limit};
 use crate::tasks::rate::{RateOptions, interval};
@@ -92,28 +93,23 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
 async fn quota(client: Client, args: &QuotaArgs) -> Result<(), CommandError> {
     let path = format!("/v1/codeq/tenants/{}/quota", path_segment(&args.target.tenant));
     if args.max_tasks.is_some() || args.max_bytes.is_some() {
-        let known: Value = client.send(AnyRequest::get(&path)).await?.json()?;
-        let own = |name: &str| known["own"][name].as_i64();
-        let quota = json!({
-            "maxTasks": args.max_tasks.unwrap_or(own("maxTasks")),
-            "maxBytes": args.max_bytes.unwrap_or(own("maxBytes")),
-        });
-        client.send(AnyRequest::put(&path).body(quota.to_string())).await?;
+        let mut quota = client.send(AnyRequest::get(&path)).await?.json::<QuotaUsage>()?.own;
+        quota.max_tasks = args.max_tasks.unwrap_or(quota.max_tasks);
+        quota.max_bytes = args.max_bytes.unwrap_or(quota.max_bytes);
+        client.send(AnyRequest::put(&path).body(to_vec(&quota))).await?;
     }
     let answer = client.send(AnyRequest::get(&path)).await?;
     args.target.call.print_as(&answer, |usage| columns(&usage_rows(usage)).join("\n"))
 }
 
 /// The usage in all shards together, and in each one if there are several.
-fn usage_rows(usage: &Value) -> Vec<Vec<String>> {
-    let row = |shard: String, figures: &Value| {
-        let cells = ["tasks", "maxTasks", "bytes", "maxBytes"].map(|name| cell(figures, name));
-        [shard].into_iter().chain(cells).collect()
-    };
-    let header = ["SHARD", "TASKS", "MAX TASKS", "BYTES", "MAX BYTES"].map(str::to_owned).into();
-    let mut rows = vec![header, row("all".into(), usage)];
-    let shards = usage["shards"].as_array().filter(|shards| shards.len() > 1);
-    rows.extend(shards.into_iter().flatten().map(|shard| row(cell(shard, "shard"), shard)));
+fn usage_rows(usage: &QuotaUsage) -> Vec<Vec<String>> {
+    let mut rows = vec![
+        cells!["SHARD", "TASKS", "MAX TASKS", "BYTES", "MAX BYTES"],
+        cells!["all", usage.tasks, usage.max_tasks, usage.bytes, usage.max_bytes],
+    ];
+    let shards = usage.shards.iter().filter(|_| usage.shards.len() > 1);
+    rows.extend(shards.map(|usage| cells![usage.shard, usage.tasks, usage.max_tasks, usage.bytes, usage.max_bytes]));
     rows
 }
 

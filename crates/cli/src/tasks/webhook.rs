@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
+use api::v1::resources::Callback;
 use clap::{Args, Subcommand, ValueEnum};
 use client::{AnyRequest, Repeat};
-use serde_json::Value;
 
-use crate::output::table::cell;
+use crate::output::table::cells;
 use crate::tasks::call::{CallArgs, call};
 use crate::tasks::filter::{Conditions, OneQueueArgs, as_object, past_time};
 use crate::tasks::list::{List, PageArgs};
@@ -101,8 +101,9 @@ pub(crate) fn run(command: &WebhookCommand) -> ExitCode {
                 warn_if_unknown(&client, queue).await;
             }
             let header = ["TASK", "QUEUE", "STATE", "TRIES", "ENDED", "WEBHOOK", "ERROR"];
-            let names = ["taskId", "command", "state", "tries", "endedAt", "webhook", "error"];
-            let row = |one: &Value| names.iter().map(|name| cell(one, name)).collect();
+            let row = |one: &Callback<String>| {
+                cells![one.task_id, one.command, one.state, one.tries, one.ended_at, one.webhook, one.error]
+            };
             let list = List {
                 path: "/v1/codeq/webhooks",
                 query: args.filter.conditions(args.queue.name()),

@@ -22,6 +22,7 @@ mod many;
 mod moving;
 mod operate;
 mod other_names;
+mod other_versions;
 mod output;
 mod process;
 mod released;

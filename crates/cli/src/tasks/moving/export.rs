@@ -7,18 +7,22 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use api::v1::Topic;
+use api::v1::resources::{self, Queue, Whoami};
 use clap::Args;
 use client::{AnyRequest, Client, Error};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use crate::interrupt::Notice;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call};
-use crate::tasks::moving::file::{Line, Schedule, Writer};
+use crate::tasks::moving::file::{JsonText, Line, Schedule, Writer};
 use crate::tasks::moving::queue_export::{QueueExport, has_changed, live_tasks};
-use crate::tasks::moving::source_task::RawObject;
-use crate::tasks::pages::Pages;
+use crate::tasks::moving::source_task::copy;
+use crate::tasks::pages::{Pages, parse};
+use crate::tasks::received::Members;
 
 /// The fields of a schedule beside its task.
 const RULE: [&str; 7] = ["cron", "intervalSeconds", "timeZone", "missed", "overlap", "startAt", "endAt"];
@@ -53,24 +57,27 @@ pub(crate) fn export(args: &ExportArgs) -> ExitCode {
 
 /// Refuses a token whose lists would lack exported queues, or their payloads. `queues` is empty for all.
 async fn check_reads_all(client: &Client, queues: &[String]) -> Result<(), CommandError> {
-    let rights: Value = match client.send(AnyRequest::get("/v1/codeq/whoami")).await {
+    let answer = match client.send(AnyRequest::get("/v1/codeq/whoami")).await {
         // The oldest servers have neither this route nor such tokens.
         Err(Error::Refused(refusal)) if refusal.status == 404 => return Ok(()),
-        answer => answer?.json()?,
+        answer => answer?,
     };
-    let names = |member: &str| serde_json::from_value::<Vec<String>>(rights[member].clone()).ok();
-    // Up to version 0.4, the event types of any token narrow its lists.
-    let older = || match rights["roles"][0] == "observer" {
-        true => Some(Vec::new()),
-        false => names("eventTypes").filter(|names| !names.is_empty()),
+    let rights: Whoami<String> = answer.json()?;
+    let readable = if answer.json::<Members>()?.contains_key("readableQueues") {
+        Some(rights.readable_queues)
+    } else if rights.roles.first().is_some_and(|role| role == "observer") {
+        Some(Vec::new())
+    } else {
+        // Up to version 0.4, the event types of any token narrow its lists.
+        Some(rights.event_types).filter(|names| !names.is_empty())
     };
-    let why = match names("readableQueues").or_else(older) {
+    let why = match readable {
         None => return Ok(()),
         Some(own) if own == ["*"] || !queues.is_empty() && queues.iter().all(|queue| own.contains(queue)) => {
             return Ok(());
         }
         // The lists that follow are refused with the reason.
-        Some(_) if rights["tenantId"] == "" => return Ok(()),
+        Some(_) if rights.tenant_id.is_empty() => return Ok(()),
         Some(own) if own.is_empty() => {
             "a token with the role observer cannot export, because it cannot read payloads".into()
         }
@@ -89,10 +96,15 @@ struct Export<'a> {
 
 impl Export<'_> {
     async fn write(&self, mut file: Writer) -> Result<(), CommandError> {
-        let queues = self.list("/v1/codeq/queues", "queues", "command").await?;
-        let policies = self.list("/v1/codeq/admin/topics", "topics", "topicName").await?;
-        let schedules = self.list("/v1/codeq/schedules", "schedules", "command").await?;
-        let is_known = |name: &String| queues.iter().chain(&schedules).any(|item| item.text("command") == *name);
+        let queues = self.queues().await?;
+        let policies = self.list::<Topic>("/v1/codeq/admin/topics", "topics", |topic| &topic.topic_name).await?;
+        let schedules = self
+            .list::<resources::Schedule<String>>("/v1/codeq/schedules", "schedules", |schedule| &schedule.command)
+            .await?;
+        let is_known = |name: &String| {
+            queues.iter().any(|queue| queue.command == *name)
+                || schedules.iter().any(|(schedule, _)| schedule.command == *name)
+        };
         if let Some(name) = self.args.queues.iter().find(|name| !is_known(name)) {
             return Err(CommandError::NotFound(format!("error: the tenant has no queue {name}")));
         }
@@ -100,17 +112,16 @@ impl Export<'_> {
         for queue in &queues {
             tasks += self.write_queue(queue, &mut file).await?;
         }
-        for topic in &policies {
-            let policy = topic.get("policy").ok_or_else(|| anyhow::anyhow!("the server has not sent a policy"))?;
-            file.write(&Line::Policy { queue: topic.text("topicName"), policy })?;
+        for (topic, members) in &policies {
+            file.write(&Line::Policy { queue: topic.topic_name.clone(), policy: parse(members["policy"].get())? })?;
         }
-        for schedule in &schedules {
+        for (schedule, members) in &schedules {
             file.write(&Line::Schedule(Schedule {
-                queue: schedule.text("command"),
-                name: schedule.text("name"),
-                paused: schedule.get("paused").unwrap_or_default(),
-                task: schedule.json("task")?,
-                rule: schedule.fields(&RULE),
+                queue: schedule.command.clone(),
+                name: schedule.name.clone(),
+                paused: schedule.paused,
+                task: JsonText(schedule.task.clone()),
+                rule: copy(members, &RULE),
             }))?;
         }
         self.check_unchanged(&queues).await?;
@@ -123,47 +134,54 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Returns the items of a list that belong to the exported queues. `queue` is the field that names it.
-    async fn list(
+    /// Returns the items of a list that belong to the exported queues, each also with its original members.
+    async fn list<T: DeserializeOwned>(
         &self,
-        path: &'static str,
+        path: &str,
         member: &'static str,
-        queue: &str,
-    ) -> Result<Vec<RawObject>, CommandError> {
-        let mut items: Vec<RawObject> = Pages::new(path, member, Vec::new()).all(self.client).await?;
-        items.retain(|item| self.args.queues.is_empty() || self.args.queues.contains(&item.text(queue)));
+        queue_of: fn(&T) -> &String,
+    ) -> Result<Vec<(T, Members)>, CommandError> {
+        let mut items = Vec::new();
+        for json in Pages::new(path, member, Vec::new()).all::<Box<RawValue>>(self.client).await? {
+            items.push((parse(json.get())?, parse(json.get())?));
+        }
+        items.retain(|(item, _)| self.args.queues.is_empty() || self.args.queues.contains(queue_of(item)));
         Ok(items)
     }
 
+    async fn queues(&self) -> Result<Vec<Queue>, CommandError> {
+        let queues = self.list::<Queue>("/v1/codeq/queues", "queues", |queue| &queue.command).await?;
+        Ok(queues.into_iter().map(|(queue, _)| queue).collect())
+    }
+
     /// Writes the pause and the tasks of a queue, and returns the number of tasks.
-    async fn write_queue(&self, queue: &RawObject, file: &mut Writer) -> Result<u64, CommandError> {
-        let name = queue.text("command");
-        if queue.get("paused") == Some(true) {
-            file.write(&Line::Pause { queue: name.clone(), reason: queue.text("pauseReason") })?;
+    async fn write_queue(&self, queue: &Queue, file: &mut Writer) -> Result<u64, CommandError> {
+        let name = &queue.command;
+        if queue.paused {
+            file.write(&Line::Pause { queue: name.clone(), reason: queue.pause_reason.clone() })?;
         }
-        if let Some(end) = queue.get::<String>("pausedUntil") {
+        if let Some(end) = queue.paused_until {
             output::note(&format!("warning: the pause of {name} moves without its end, {end}"));
         }
-        if let dead @ 1.. = queue.number("dlq") {
+        if let dead @ 1.. = queue.dlq {
             output::note(&format!("warning: the dead letters of {name} do not move ({dead}); redrive them first"));
         }
         if live_tasks(queue) == 0 {
             return Ok(0);
         }
-        QueueExport::new(self.client, file, &name, self.args.force).run().await
+        QueueExport::new(self.client, file, name, self.args.force).run().await
     }
 
     /// Fails if a task was created or claimed since `before` was read. The move would lose it or run it twice.
-    async fn check_unchanged(&self, before: &[RawObject]) -> Result<(), CommandError> {
-        let totals = |queue: &RawObject| [queue.number("enqueuedTotal"), queue.number("claimedTotal")];
-        let before: BTreeMap<String, &RawObject> = before.iter().map(|queue| (queue.text("command"), queue)).collect();
-        for queue in self.list("/v1/codeq/queues", "queues", "command").await? {
-            let name = queue.text("command");
+    async fn check_unchanged(&self, before: &[Queue]) -> Result<(), CommandError> {
+        let totals = |queue: &Queue| [queue.enqueued_total, queue.claimed_total];
+        let before: BTreeMap<&String, &Queue> = before.iter().map(|queue| (&queue.command, queue)).collect();
+        for queue in self.queues().await? {
+            let name = &queue.command;
             // A redrive changes neither total.
-            let is_same =
-                |known: &&RawObject| totals(known) == totals(&queue) && live_tasks(known) >= live_tasks(&queue);
-            if !before.get(&name).is_some_and(is_same) {
-                return Err(has_changed(&name));
+            let is_same = |known: &&Queue| totals(known) == totals(&queue) && live_tasks(known) >= live_tasks(&queue);
+            if !before.get(name).is_some_and(is_same) {
+                return Err(has_changed(name));
             }
         }
         Ok(())

@@ -8,17 +8,18 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Args;
-use client::{AnyRequest, Client, Repeat, path_segment};
+use client::{AnyRequest, Client, Problem, Repeat, path_segment};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::interrupt::Notice;
 use crate::output;
+use crate::output::fields::{find, items};
 use crate::remote::endpoint::EndpointArgs;
 use crate::tasks::call::{CommandError, call, print_warnings};
 use crate::tasks::moving::file::{self, Fields, Line, Schedule, Task};
-use crate::tasks::moving::source_task::RawObject;
+use crate::tasks::pages::parse;
 
 /// Maximum number of tasks in a request.
 const REQUEST_TASKS_MAX: usize = 100;
@@ -82,11 +83,6 @@ struct Creation<'a> {
     options: &'a Fields,
 }
 
-#[derive(serde::Deserialize)]
-struct Created {
-    results: Vec<RawObject>,
-}
-
 #[derive(Serialize)]
 struct ScheduleBody<'a> {
     task: &'a RawValue,
@@ -144,7 +140,8 @@ impl Import<'_> {
         let request = first.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         let answer = self.client.send(request).await?;
         print_warnings(&answer);
-        let Created { results } = answer.json()?;
+        let text = String::from_utf8_lossy(&answer.body);
+        let results = items(&text, "results");
         if results.len() != tasks.len() {
             return Err(anyhow!("the server has answered {} of {} tasks", results.len(), tasks.len()).into());
         }
@@ -172,17 +169,18 @@ impl Import<'_> {
 
 impl Counts {
     /// Counts the result of a creation. Returns an error if the task was refused, unless it has expired.
-    fn add(&mut self, task: &Task, result: &RawObject) -> anyhow::Result<()> {
+    fn add(&mut self, task: &Task, result: &str) -> anyhow::Result<()> {
         let Task { id, queue, .. } = task;
-        match result.get::<String>("code") {
-            None if result.get("replayed") == Some(true) => self.known += 1,
-            None => self.created += 1,
-            Some(_) if result.text("field").ends_with(".expiresAt") => {
+        let Problem { code, field, detail, error, .. } = parse(result)?;
+        match code.as_str() {
+            "" if find(result, "replayed") == Some("true") => self.known += 1,
+            "" => self.created += 1,
+            _ if field.is_some_and(|field| field.ends_with(".expiresAt")) => {
                 output::note(&format!("warning: task {id} of {queue} is left out: it expires before it can run"));
                 self.expired += 1;
             }
-            Some(code) => {
-                let reason: String = result.get("detail").unwrap_or_else(|| result.text("error"));
+            _ => {
+                let reason = if detail.is_empty() { error } else { detail };
                 anyhow::bail!("task {id} of {queue} was not imported: {reason} ({code})");
             }
         }

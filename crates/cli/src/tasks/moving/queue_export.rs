@@ -11,13 +11,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::anyhow;
+use api::time::Time;
+use api::v1::resources::Queue;
+use api::v1::task::Id;
 use client::{AnyRequest, Client, path_segment};
 
 use crate::output;
 use crate::tasks::call::CommandError;
 use crate::tasks::moving::file::{Line, Writer};
-use crate::tasks::moving::source_task::{RawObject, SourceTask};
+use crate::tasks::moving::source_task::{creation, obstacles, own_key};
 use crate::tasks::pages::Pages;
+use crate::tasks::received::ReceivedTask;
 
 /// The export of one queue.
 pub(super) struct QueueExport<'a> {
@@ -31,7 +35,7 @@ pub(super) struct QueueExport<'a> {
     written: u64,
     idempotency_keys: BTreeSet<String>,
     /// The ordering keys that a retry holds up, with its due time.
-    held_until: BTreeMap<String, String>,
+    held_until: BTreeMap<String, Time>,
 }
 
 impl<'a> QueueExport<'a> {
@@ -51,11 +55,14 @@ impl<'a> QueueExport<'a> {
     /// Writes the tasks, and returns their number.
     pub(super) async fn run(mut self) -> Result<u64, CommandError> {
         self.write_all("LEASED", "created", |_| true).await?;
-        let is_retry_with_key = |task: &SourceTask| task.ordering_key().is_some() && task.0.number("attempts") > 0;
+        let is_retry_with_key =
+            |source: &ReceivedTask| source.options().ordering_key.is_some() && source.task().attempts > 0;
         self.write_all("DELAYED", "created", is_retry_with_key).await?;
         self.write_all("DELAYED", "created", |_| true).await?;
         let oldest = self.oldest_of_keys().await?;
-        let is_next = |task: &SourceTask| task.ordering_key().is_none_or(|key| oldest.get(&key) == Some(&task.id()));
+        let is_next = |source: &ReceivedTask| {
+            source.options().ordering_key.is_none_or(|key| oldest.get(key) == Some(&source.task().id))
+        };
         self.write_all("READY", "queue", is_next).await?;
         if !oldest.is_empty() {
             self.write_all("READY", "created", |_| true).await?;
@@ -72,12 +79,12 @@ impl<'a> QueueExport<'a> {
     }
 
     /// Returns the id of the oldest ready task of each ordering key.
-    async fn oldest_of_keys(&self) -> Result<BTreeMap<String, String>, CommandError> {
+    async fn oldest_of_keys(&self) -> Result<BTreeMap<String, Id>, CommandError> {
         let mut oldest = BTreeMap::new();
         let mut pages = self.pages("READY", "created", "");
-        while let Some(tasks) = pages.next::<SourceTask>(self.client).await? {
-            for (key, task) in tasks.iter().filter_map(|task| Some((task.ordering_key()?, task))) {
-                oldest.entry(key).or_insert_with(|| task.id());
+        while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
+            for (key, source) in tasks.iter().filter_map(|source| Some((source.options().ordering_key?, source))) {
+                oldest.entry(key.into()).or_insert_with(|| source.task().id);
             }
         }
         Ok(oldest)
@@ -88,58 +95,58 @@ impl<'a> QueueExport<'a> {
         &mut self,
         state: &str,
         order: &str,
-        is_wanted: impl Fn(&SourceTask) -> bool,
+        is_wanted: impl Fn(&ReceivedTask) -> bool,
     ) -> Result<(), CommandError> {
         let mut pages = self.pages(state, order, "payload");
-        while let Some(tasks) = pages.next::<SourceTask>(self.client).await? {
-            for task in tasks.iter().filter(|task| is_wanted(task)) {
-                if self.seen.insert(task.id()) {
-                    self.write(task)?;
+        while let Some(tasks) = pages.next::<ReceivedTask>(self.client).await? {
+            for source in tasks.iter().filter(|source| is_wanted(source)) {
+                if self.seen.insert(source.task().id.as_str().into()) {
+                    self.write(source)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn write(&mut self, task: &SourceTask) -> anyhow::Result<()> {
-        let name = format!("task {} of {}", task.id(), self.queue);
-        anyhow::ensure!(task.0.get("redacted") != Some(true), "the token cannot read the payload of {name}");
-        if task.0.get("cancelRequested") == Some(true) {
+    fn write(&mut self, source: &ReceivedTask) -> anyhow::Result<()> {
+        let name = format!("task {} of {}", source.task().id.as_str(), self.queue);
+        anyhow::ensure!(!source.options().redacted, "the token cannot read the payload of {name}");
+        if source.task().cancel_requested {
             output::note(&format!("warning: {name} does not move, because it is being cancelled"));
             return Ok(());
         }
-        for (what, effect) in task.obstacles() {
+        for (what, effect) in obstacles(source) {
             anyhow::ensure!(self.force, "{name} {what}; wait until it has ended, or use --force: {effect}");
             output::note(&format!("warning: {name} {what}: {effect}"));
         }
-        let mut key = task.own_key();
+        let mut key = own_key(source);
         // A key can be used again after its window. The import would take the second task for a repetition.
         if key.take_if(|key| !self.idempotency_keys.insert(key.clone())).is_some() {
             output::note(&format!("warning: {name} moves without its idempotency key, which another task has too"));
         }
-        let run_at = self.due_time(task);
-        self.file.write(&Line::Task(task.creation(key, run_at)?))?;
+        let run_at = self.due_time(source);
+        self.file.write(&Line::Task(creation(source, key, run_at)?))?;
         self.written += 1;
         Ok(())
     }
 
-    /// Returns when the task becomes ready. The server's times have one format, so they compare as texts.
-    fn due_time(&mut self, task: &SourceTask) -> Option<String> {
-        let own: Option<String> = task.0.get("runAt");
-        let Some(key) = task.ordering_key() else { return own };
-        if let Some(time) = own.clone().filter(|_| task.0.number("attempts") > 0) {
-            self.held_until.entry(key.clone()).or_insert(time);
+    /// Returns when the task becomes ready.
+    fn due_time(&mut self, source: &ReceivedTask) -> Option<Time> {
+        let own = source.task().run_at;
+        let Some(key) = source.options().ordering_key else { return own };
+        if let Some(time) = own.filter(|_| source.task().attempts > 0) {
+            self.held_until.entry(key.into()).or_insert(time);
         }
-        own.max(self.held_until.get(&key).cloned())
+        own.max(self.held_until.get(key).copied())
     }
 }
 
-async fn read_queue(client: &Client, queue: &str) -> Result<RawObject, CommandError> {
+async fn read_queue(client: &Client, queue: &str) -> Result<Queue, CommandError> {
     Ok(client.send(AnyRequest::get(&format!("/v1/codeq/queues/{}", path_segment(queue)))).await?.json()?)
 }
 
-pub(super) fn live_tasks(queue: &RawObject) -> u64 {
-    ["ready", "delayed", "inProgress"].iter().map(|state| queue.number(state)).sum()
+pub(super) fn live_tasks(queue: &Queue) -> u64 {
+    queue.ready + queue.delayed + queue.in_progress
 }
 
 pub(super) fn has_changed(queue: &str) -> CommandError {

@@ -1,10 +1,13 @@
 //! Joins the history of a task with its logs and its latest error: why each attempt failed, and where it ran.
 
-use serde_json::Value;
+use api::v1::resources::{AttemptLog, HistoryEntry, TaskLogs};
+use api::v1::task::Task;
 
 use crate::output::escape::escaped_line;
 use crate::output::record::indented;
-use crate::tasks::task::logs::{Log, Logs};
+use crate::tasks::task::logs::{gap, heading};
+
+type Entry = HistoryEntry<String, String>;
 
 /// The types of history entries that set the error of a task.
 const FAILURES: [&str; 5] = ["retry", "expired", "failed", "dead", "cancelled"];
@@ -20,29 +23,29 @@ pub(super) struct Attempts {
 
 #[derive(Default)]
 struct Attempt {
-    /// The history entry that ended it. `Null` while it runs, or if the history has lost the entry.
-    end: Value,
-    log: Option<Log>,
+    /// The history entry that ended it. Empty while it runs, or if the history has lost the entry.
+    end: Entry,
+    log: Option<AttemptLog>,
 }
 
 impl Attempts {
-    pub(super) fn new(task: &Value, history: &[Value], logs: Logs) -> Attempts {
-        let mut gaps: Vec<String> = logs.gap().into_iter().collect();
+    pub(super) fn new(task: &Task<'_, &str>, history: &[Entry], logs: TaskLogs) -> Attempts {
+        let mut gaps: Vec<String> = gap(&logs).into_iter().collect();
         let mut logs = logs.logs;
         let mut attempts = Vec::new();
-        let mut claim = &Value::Null;
+        let mut claim = None;
         let latest = history.iter().rposition(is_failure);
         let mut have_latest_error = false;
         for (index, entry) in history.iter().enumerate() {
-            if entry["type"] == "claimed" {
-                claim = entry;
-            } else if entry["type"] == "truncated" {
-                claim = &Value::Null;
-                gaps.push(format!("The history omits {} entries in its middle.", entry["count"]));
-            } else if entry["from"] == "LEASED" && entry["to"] != "LEASED" {
-                let own = logs.iter().position(|log| claim["position"] == log.position);
+            if entry.kind == "claimed" {
+                claim = entry.position.as_ref();
+            } else if entry.kind == "truncated" {
+                claim = None;
+                gaps.push(format!("The history omits {} entries in its middle.", entry.count.unwrap_or_default()));
+            } else if entry.from.as_deref() == Some("LEASED") && entry.to != entry.from {
+                let own = logs.iter().position(|log| claim == Some(&log.position));
                 // Earlier logs belong to attempts that the history omits.
-                let mut taken: Vec<Log> = logs.drain(..own.map_or(0, |own| own + 1)).collect();
+                let mut taken: Vec<AttemptLog> = logs.drain(..own.map_or(0, |own| own + 1)).collect();
                 let mut attempt = Attempt { end: entry.clone(), log: taken.pop() };
                 attempts.extend(taken.into_iter().map(Attempt::of_log));
                 if Some(index) == latest {
@@ -62,44 +65,48 @@ impl Attempts {
     }
 }
 
-fn is_failure(entry: &Value) -> bool {
-    FAILURES.iter().any(|kind| entry["type"] == *kind)
+fn is_failure(entry: &Entry) -> bool {
+    FAILURES.iter().any(|kind| entry.kind == *kind)
+}
+
+fn non_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }
 
 impl Attempt {
-    fn of_log(log: Log) -> Attempt {
-        Attempt { end: Value::Null, log: Some(log) }
+    fn of_log(log: AttemptLog) -> Attempt {
+        Attempt { end: Entry::default(), log: Some(log) }
     }
 
     /// Replaces the shortened error of the history with that of the task. Returns whether the task has one.
-    fn take_error_of(&mut self, task: &Value) -> bool {
-        let Some(message) = task.get("error").or_else(|| task.get("lastError")) else { return false };
-        self.end["reason"] = message.clone();
-        if let Some(stack) = task.get("errorStack") {
-            self.end["errorStack"] = stack.clone();
+    fn take_error_of(&mut self, task: &Task<'_, &str>) -> bool {
+        let Some(message) = non_empty(task.error).or(non_empty(task.last_error)) else { return false };
+        self.end.reason = message.into();
+        if let Some(stack) = non_empty(task.error_stack) {
+            self.end.error_stack = stack.into();
         }
         true
     }
 
     fn to_text(&self) -> String {
-        let text = |name: &str| self.end[name].as_str().filter(|text| !text.is_empty());
         let mut lines = vec![escaped_line(&self.heading()).into_owned()];
-        let error: Vec<&str> = [text("errorType"), text("reason")].into_iter().flatten().collect();
+        let error: Vec<&str> =
+            [non_empty(&self.end.error_type), non_empty(&self.end.reason)].into_iter().flatten().collect();
         let error = match error[..] {
             [kind, message] if message.starts_with(kind) => message.into(),
             _ => error.join(": "),
         };
         lines.extend((!error.is_empty()).then(|| indented(&error, 2)));
         let log = self.log.as_ref().map(|log| log.text.as_str());
-        for (name, text) in [("Stack trace", text("errorStack")), ("Log", log)] {
+        for (name, text) in [("Stack trace", non_empty(&self.end.error_stack)), ("Log", log)] {
             lines.extend(text.map(|text| format!("  {name}:\n{}", indented(text, 4))));
         }
         lines.join("\n")
     }
 
     fn heading(&self) -> String {
-        let (end, actor) = (&self.end, &self.end["actor"]);
-        let Some(kind) = end["type"].as_str() else { return self.log.as_ref().map(Log::heading).unwrap_or_default() };
+        let (end, actor) = (&self.end, self.end.actor.clone().unwrap_or_default());
+        let Some(kind) = non_empty(&end.kind) else { return self.log.as_ref().map(heading).unwrap_or_default() };
         let outcome = match kind {
             "retry" | "dead" => "failed",
             "expired" => "lost its lease",
@@ -107,12 +114,12 @@ impl Attempt {
             "released" => "was returned",
             other => other,
         };
-        let of_log = self.log.as_ref().map(|log| log.instance.as_str()).filter(|instance| !instance.is_empty());
-        let instance = actor["instance"].as_str().or(of_log).map(|instance| format!(" on {instance}"));
-        let worker = actor["workerId"].as_str().map(|worker| format!(" (worker {worker})"));
-        let at = end["at"].as_str().map(|at| format!(" at {at}"));
+        let of_log = self.log.as_ref().and_then(|log| non_empty(&log.instance));
+        let instance = non_empty(&actor.instance).or(of_log).map(|instance| format!(" on {instance}"));
+        let worker = non_empty(&actor.worker_id).map(|worker| format!(" (worker {worker})"));
+        let at = end.at.map(|at| format!(" at {at}"));
         let details: String = [at, instance, worker].into_iter().flatten().collect();
-        format!("Attempt {} {outcome}{details}", end["attempt"])
+        format!("Attempt {} {outcome}{details}", end.attempt.unwrap_or_default())
     }
 }
 
@@ -140,18 +147,20 @@ mod tests {
             end("dead", "sho...rt"),
             claim("0:1:9"),
         ];
-        let log = |position: &str| json!({"attempt": 1, "position": position, "startedAt": "T", "text": position});
+        let history = history.map(|entry| serde_json::from_value(entry).unwrap());
+        let at = "2026-11-21T09:00:00.000Z";
+        let log = |position: &str| json!({"attempt": 1, "position": position, "startedAt": at, "text": position});
         let logs = json!({"logs": [log("0:1:5"), log("0:1:8"), log("0:1:9")], "omittedLogs": 1});
-        let task = json!({"lastError": "whole", "errorStack": "a\n\u{1b}[2J"});
+        let task = Task { last_error: "whole", error_stack: "a\n\u{1b}[2J", ..Task::default() };
         let attempts = Attempts::new(&task, &history, serde_json::from_value(logs).unwrap());
         assert!(attempts.have_latest_error);
         assert_eq!(
             attempts.paragraphs(),
             [
                 "Attempt 1 failed on web\\n1\n  first",
-                "Attempt 1, logged since T\n  Log:\n    0:1:5",
+                "Attempt 1, logged since 2026-11-21T09:00:00.000Z\n  Log:\n    0:1:5",
                 "Attempt 1 failed on web\\n1\n  whole\n  Stack trace:\n    a\n    \\u{1b}[2J\n  Log:\n    0:1:8",
-                "Attempt 1, logged since T\n  Log:\n    0:1:9",
+                "Attempt 1, logged since 2026-11-21T09:00:00.000Z\n  Log:\n    0:1:9",
                 "Logs of earlier attempts that the server no longer has: 1.",
                 "The history omits 9 entries in its middle.",
             ]

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use api::json::{Int, Seconds, Text};
+use api::v1::EditBody;
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
-use serde_json::{Map, Value};
 
-use crate::duration::seconds;
 use crate::exit::failed;
 use crate::remote::tokens::Side;
 use crate::tasks::call::CommandError;
@@ -89,23 +89,18 @@ pub(super) fn edit(args: &EditArgs) -> ExitCode {
 
 /// The body of an edit.
 fn changes(args: &EditArgs) -> Result<String> {
-    let options = [
-        ("priority", args.priority.map(Value::from)),
-        ("delaySeconds", args.delay.map(|delay| seconds(delay).into())),
-        ("runAt", args.run_at.clone().map(Value::from)),
-        ("maxAttempts", args.max_attempts.map(Value::from)),
-        ("webhook", args.webhook.clone().map(Value::from)),
-    ];
-    let options: Map<String, Value> =
-        options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
-    if options.is_empty() && args.payload.is_none() {
+    let payload = args.payload.as_deref().map(read_json).transpose()?;
+    let body = serde_json::to_string(&EditBody {
+        priority: args.priority.map(|priority| Int(priority.into())),
+        delay: args.delay.map(Seconds::from),
+        run_at: args.run_at.as_deref().map(Text::from),
+        max_attempts: args.max_attempts.map(|attempts| Int(attempts.into())),
+        webhook: args.webhook.as_deref().map(Text::from),
+        payload: payload.as_deref(),
+        ..EditBody::default()
+    })?;
+    if body == "{}" {
         bail!("no changes given: set at least one option, see codeq task edit --help");
-    }
-    let mut body = Value::Object(options).to_string();
-    if let Some(payload) = &args.payload {
-        let comma = if body == "{}" { "" } else { "," };
-        // The payload is sent unchanged, so that large numbers keep their precision.
-        body = format!("{}{comma}\"payload\":{}}}", body.trim_end_matches('}'), read_json(payload)?);
     }
     Ok(body)
 }

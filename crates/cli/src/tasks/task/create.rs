@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clap::Args;
 use client::{AnyRequest, Client, IdempotencyMode, NewTask, Repeat};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::output;
@@ -13,6 +12,7 @@ use crate::output::table::cell;
 use crate::tasks::call::{CallArgs, CommandError, print_warnings};
 use crate::tasks::input::read_json;
 use crate::tasks::options::TaskOptionArgs;
+use crate::tasks::received::ReceivedTask;
 use crate::tasks::spelling::warn_if_similar;
 use crate::tasks::task::lines;
 use crate::tasks::task::target::Target;
@@ -82,15 +82,16 @@ pub(super) async fn create(client: Client, args: &CreateArgs, completed: &Cell<b
     match args.wait {
         None => Ok(()),
         Some(longest) => {
-            let task = Target::new(&cell(&answer.json()?, "id"));
+            let task = Target::new(answer.json::<ReceivedTask>()?.task().id.as_str());
             wait_for_result(&client, &task, longest, args.call.format(), completed).await
         }
     }
 }
 
 /// The note that a task with this idempotency key already exists, and how to run the work again.
-fn replay_note(key: &str, task: &Value) -> String {
-    let (id, state) = (cell(task, "id"), cell(task, "state"));
+fn replay_note(key: &str, received: &ReceivedTask) -> String {
+    let task = received.task();
+    let (id, state) = (cell(&task.id), cell(&task.state));
     let again = match state.as_str() {
         "DEAD" | "FAILED" | "CANCELLED" => format!("; to run it again, use `codeq task redrive {id}`"),
         "COMPLETED" => "; a new task needs another key".into(),

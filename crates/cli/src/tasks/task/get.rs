@@ -1,17 +1,21 @@
 //! `codeq task get`. As text, it adds the result and the attempts to the fields of the task.
 
+use api::v1::resources::TaskLogs;
+use api::v1::task::Artifact;
 use client::{AnyRequest, Client};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::output;
-use crate::output::fields::{find, plain_members};
+use crate::output::fields::find;
 use crate::output::record::{Format, Record};
 use crate::output::table::cell;
 use crate::remote::wording;
 use crate::tasks::call::{CallArgs, CommandError};
 use crate::tasks::pages::Pages;
+use crate::tasks::received::ReceivedTask;
 use crate::tasks::task::attempts::Attempts;
-use crate::tasks::task::logs::Logs;
+use crate::tasks::task::logs::read_logs;
 use crate::tasks::task::target::Target;
 
 pub(super) async fn get(client: &Client, target: &Target, args: &CallArgs) -> Result<(), CommandError> {
@@ -20,21 +24,22 @@ pub(super) async fn get(client: &Client, target: &Target, args: &CallArgs) -> Re
         args.print(&answer);
         return Ok(());
     };
-    let task = plain_members(&answer.body);
-    let is_redacted = task["redacted"] == true;
+    let received: ReceivedTask = answer.json()?;
+    let (task, is_redacted) = (received.task(), received.options().redacted);
     join_progress(&mut record);
-    if task["resultKey"].is_string() && !is_redacted {
+    if !task.result_key.is_empty() && !is_redacted {
         or_warn("result", add_result(client, target, &mut record).await)?;
     }
-    let mut logs = Logs::default();
+    let mut logs = TaskLogs::default();
     if record.remove("hasLogs").is_some() && !is_redacted {
-        logs = or_warn("logs", Logs::read(client, target).await)?;
+        logs = or_warn("logs", read_logs(client, target).await)?;
     }
     let history = Pages::new(&target.path("/history"), "entries", Vec::new()).all(client).await;
     let attempts = Attempts::new(&task, &or_warn("attempts", history)?, logs);
     if attempts.have_latest_error {
         record.remove("errorStack");
-        for name in ["error", "lastError"].into_iter().filter(|name| task[name].as_str().is_some_and(is_trace)) {
+        let errors = [("error", task.error), ("lastError", task.last_error)];
+        for (name, _) in errors.into_iter().filter(|(_, error)| is_trace(error)) {
             record.remove(name);
         }
     }
@@ -71,10 +76,10 @@ async fn add_result(client: &Client, target: &Target, record: &mut Record) -> Re
         record.push("result", result.into());
     }
     let artifacts = find(&body, "result.artifacts").and_then(|list| serde_json::from_str::<Vec<Value>>(list).ok());
-    for artifact in artifacts.unwrap_or_default() {
-        let size = artifact["size"].as_u64().map(|bytes| format!("{bytes} bytes"));
-        let kind = artifact.get("contentType").map(|_| cell(&artifact, "contentType"));
-        let parts = [Some(cell(&artifact, "name")), kind, size, Some(cell(&artifact, "url"))];
+    for artifact in artifacts.iter().flatten().flat_map(Artifact::deserialize) {
+        let size = artifact.size.map(|bytes| format!("{bytes} bytes"));
+        let kind = artifact.content_type.as_ref().map(cell);
+        let parts = [Some(cell(&artifact.name)), kind, size, Some(cell(&artifact.url))];
         record.push("artifact", parts.into_iter().flatten().collect::<Vec<_>>().join("  "));
     }
     Ok(())

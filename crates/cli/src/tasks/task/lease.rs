@@ -3,15 +3,16 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::json::{Int, Seconds, Text, to_vec};
+use api::v1::task::ResultStatus;
+use api::v1::{ClaimBody, HeartbeatBody, NackBody, ReleaseBody, ResultBody};
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::duration::seconds;
 use crate::exit::usage_error;
 use crate::output;
+use crate::output::fields::items;
 use crate::output::record::{Format, render};
 use crate::remote::tokens::Side;
 use crate::tasks::call::{CallArgs, CommandError, print_warnings};
@@ -56,24 +57,24 @@ pub(crate) struct LeaseArgs {
 pub(crate) struct HeartbeatArgs {
     /// New lease duration, from now. Default: the lease duration of the queue.
     #[arg(long, value_parser = crate::duration::duration)]
-    pub(super) extend: Option<Duration>,
+    extend: Option<Duration>,
     /// Completed part of the task in percent, shown to clients.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(0..=100))]
-    pub(super) progress: Option<u8>,
+    progress: Option<u8>,
     /// Remark about the progress.
     #[arg(long, value_name = "TEXT", requires = "progress")]
-    pub(super) progress_text: Option<String>,
+    progress_text: Option<String>,
     #[command(flatten)]
-    pub(super) lease: LeaseArgs,
+    lease: LeaseArgs,
 }
 
 #[derive(Args)]
 pub(crate) struct AbandonArgs {
     /// Delay before the task is ready again. Default: none.
     #[arg(long, value_parser = crate::duration::duration)]
-    pub(super) delay: Option<Duration>,
+    delay: Option<Duration>,
     #[command(flatten)]
-    pub(super) lease: LeaseArgs,
+    lease: LeaseArgs,
 }
 
 #[derive(Args)]
@@ -89,47 +90,44 @@ pub(crate) struct CompleteArgs {
 pub(crate) struct FailArgs {
     /// Error message, stored with the task.
     #[arg(long)]
-    pub(super) error: String,
+    error: String,
     #[command(flatten)]
-    pub(super) lease: LeaseArgs,
+    lease: LeaseArgs,
 }
 
 #[derive(Args)]
 pub(crate) struct NackArgs {
     /// Reason, stored with the task.
     #[arg(long, default_value = "")]
-    pub(super) reason: String,
+    reason: String,
     /// Delay before the next attempt. Default: the backoff of the queue.
     #[arg(long, value_parser = crate::duration::duration)]
-    pub(super) delay: Option<Duration>,
+    delay: Option<Duration>,
     #[command(flatten)]
-    pub(super) lease: LeaseArgs,
+    lease: LeaseArgs,
 }
 
 impl LeaseArgs {
     /// Sends a request about a claimed task. A repetition is safe, because the first request ends the lease.
-    pub(super) fn send(self, rest: &str, body: Value) -> ExitCode {
-        let Value::Object(mut body) = body else { unreachable!("bodies are objects") };
-        body.extend(self.lease_token.map(|token| ("leaseToken".to_owned(), token.into())));
-        body.retain(|_, value| !value.is_null());
-        post(Side::Worker, &self.task, rest, &Value::Object(body), Repeat::Always)
+    fn send(&self, rest: &str, body: &impl Serialize) -> ExitCode {
+        post(Side::Worker, &self.task, rest, body, Repeat::Always)
+    }
+
+    fn token(&self) -> Option<Text<'_>> {
+        self.lease_token.as_deref().map(Text::from)
     }
 }
 
 pub(super) async fn claim(client: Client, args: &ClaimArgs) -> Result<(), CommandError> {
-    #[derive(Deserialize)]
-    struct ClaimResponse {
-        tasks: Vec<Box<RawValue>>,
-    }
-    let mut body = json!({
-        "commands": args.commands,
-        "count": args.count,
-        "waitSeconds": seconds(args.wait),
-        "leaseSeconds": args.lease.map(seconds),
-        "instance": args.instance,
-    });
-    body.as_object_mut().expect("it is one").retain(|_, value| !value.is_null());
-    let request = AnyRequest::post("/v1/codeq/tasks/claim/batch", body.to_string(), Repeat::IfDefinite);
+    let body = ClaimBody {
+        commands: Some(args.commands.iter().map(|queue| queue.as_str().into()).collect()),
+        count: Some(Int(args.count.into())),
+        wait: Some(args.wait.into()),
+        lease: args.lease.map(Seconds::from),
+        instance: args.instance.as_deref().map(Text::from),
+        ..ClaimBody::default()
+    };
+    let request = AnyRequest::post("/v1/codeq/tasks/claim/batch", to_vec(&body), Repeat::IfDefinite);
     let answer = client.send(request.waiting(args.wait)).await?;
     if answer.status == 204 {
         for queue in &args.commands {
@@ -138,8 +136,8 @@ pub(super) async fn claim(client: Client, args: &ClaimArgs) -> Result<(), Comman
         return Err(CommandError::NotFound("no task is ready to claim".into()));
     }
     print_warnings(&answer);
-    let ClaimResponse { tasks } = answer.json()?;
-    let tasks: Vec<&str> = tasks.iter().map(|task| task.get()).collect();
+    let text = String::from_utf8_lossy(&answer.body);
+    let tasks = items(&text, "tasks");
     match args.call.format() {
         Format::Table => {
             let tables: Vec<String> = tasks.iter().map(|task| render(task.as_bytes(), Format::Table)).collect();
@@ -152,19 +150,36 @@ pub(super) async fn claim(client: Client, args: &ClaimArgs) -> Result<(), Comman
 }
 
 pub(super) fn complete(CompleteArgs { lease, result }: &CompleteArgs) -> ExitCode {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Completion<'a> {
-        status: &'a str,
-        /// Sent unchanged, so that large numbers keep their precision.
-        result: Box<RawValue>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        lease_token: Option<&'a str>,
-    }
     let result = match read_json(result) {
         Ok(result) => result,
         Err(error) => return usage_error(&format!("{error:#}")),
     };
-    let body = Completion { status: "COMPLETED", result, lease_token: lease.lease_token.as_deref() };
-    post(Side::Worker, &lease.task, "/result", &body, Repeat::Always)
+    let (status, result) = (Some(ResultStatus::Completed.name().into()), Some(&*result));
+    lease.send("/result", &ResultBody { status, result, lease_token: lease.token(), ..ResultBody::default() })
+}
+
+pub(super) fn fail(FailArgs { error, lease }: &FailArgs) -> ExitCode {
+    let (status, error) = (Some(ResultStatus::Failed.name().into()), Some(error.as_str().into()));
+    lease.send("/result", &ResultBody { status, error, lease_token: lease.token(), ..ResultBody::default() })
+}
+
+pub(super) fn nack(NackArgs { reason, delay, lease }: &NackArgs) -> ExitCode {
+    let (reason, delay) = (Some(reason.as_str().into()), delay.map(Seconds::from));
+    lease.send("/nack", &NackBody { reason, delay, lease_token: lease.token(), ..NackBody::default() })
+}
+
+pub(super) fn abandon(AbandonArgs { delay, lease }: &AbandonArgs) -> ExitCode {
+    let delay = delay.map(Seconds::from);
+    lease.send("/abandon", &ReleaseBody { delay, lease_token: lease.token(), ..ReleaseBody::default() })
+}
+
+pub(super) fn heartbeat(args: &HeartbeatArgs) -> ExitCode {
+    let body = HeartbeatBody {
+        extend: args.extend.map(Seconds::from),
+        progress: args.progress.map(f64::from),
+        progress_text: args.progress_text.as_deref().map(Text::from),
+        lease_token: args.lease.token(),
+        ..HeartbeatBody::default()
+    };
+    args.lease.send("/heartbeat", &body)
 }

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use api::json::Writer;
+use api::v1::resources::{AttemptLog, TaskLogs};
 use clap::Args;
 use client::{AnyRequest, Client};
-use serde::{Deserialize, Serialize};
 
 use crate::interrupt::Notice;
 use crate::output;
 use crate::output::escape::escaped_line;
-use crate::output::fields::plain_members;
 use crate::output::progress::Progress;
 use crate::output::record::{Format, indented, render};
 use crate::tasks::call::CommandError;
+use crate::tasks::received::ReceivedTask;
 use crate::tasks::task::target::{Target, TaskArgs};
 use crate::tasks::task::watch::{POLL_INTERVAL, activity};
 
@@ -28,59 +29,47 @@ pub(crate) struct LogsArgs {
     pub(super) task: TaskArgs,
 }
 
-/// The logs of a task, oldest first.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct Logs {
-    pub(super) logs: Vec<Log>,
-    omitted_logs: u64,
+pub(super) async fn read_logs(client: &Client, task: &Target) -> Result<TaskLogs, CommandError> {
+    Ok(client.send(AnyRequest::get(&task.path("/logs"))).await?.json()?)
 }
 
-/// The log of one attempt.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct Log {
-    attempt: u32,
-    /// The position of the claim in the history. Unlike `attempt`, it is unique.
-    pub(super) position: String,
-    pub(super) instance: String,
-    started_at: String,
-    /// With `omitted_bytes`, a line says how many in place of the middle.
-    pub(super) text: String,
-    omitted_bytes: usize,
+/// A sentence about the logs that are gone, if there are any.
+pub(super) fn gap(logs: &TaskLogs) -> Option<String> {
+    let count = logs.omitted_logs;
+    (count > 0).then(|| format!("Logs of earlier attempts that the server no longer has: {count}."))
 }
 
-impl Logs {
-    pub(super) async fn read(client: &Client, task: &Target) -> Result<Logs, CommandError> {
-        Ok(client.send(AnyRequest::get(&task.path("/logs"))).await?.json()?)
-    }
-
-    /// A sentence about the logs that are gone, if there are any.
-    pub(super) fn gap(&self) -> Option<String> {
-        let count = self.omitted_logs;
-        (count > 0).then(|| format!("Logs of earlier attempts that the server no longer has: {count}."))
-    }
+pub(super) fn heading(log: &AttemptLog) -> String {
+    let place = if log.instance.is_empty() { String::new() } else { format!(" on {}", log.instance) };
+    format!("Attempt {}{place}, logged since {}", log.attempt, log.started_at)
 }
 
-impl Log {
-    pub(super) fn heading(&self) -> String {
-        let place = if self.instance.is_empty() { String::new() } else { format!(" on {}", self.instance) };
-        format!("Attempt {}{place}, logged since {}", self.attempt, self.started_at)
-    }
+/// Removes the first `printed` bytes that the attempt has logged. Returns the number of all its bytes.
+fn skip(log: &mut AttemptLog, printed: usize) -> usize {
+    let marker = |bytes: u64| format!("\n... {bytes} bytes are missing ...\n");
+    let parts = log.text.split_once(&marker(log.omitted_bytes)).filter(|_| log.omitted_bytes > 0);
+    let (head, tail) = parts.unwrap_or((&log.text, ""));
+    let tail_start = head.len() + parts.map_or(0, |_| log.omitted_bytes as usize);
+    let logged = tail_start + tail.len();
+    let from = |text: &str, start: usize| text[text.ceil_char_boundary(start)..].to_owned();
+    log.omitted_bytes = tail_start.saturating_sub(printed.max(head.len())) as u64;
+    let gap = if log.omitted_bytes > 0 { marker(log.omitted_bytes) } else { String::new() };
+    log.text = from(head, printed) + &gap + &from(tail, printed.saturating_sub(tail_start));
+    logged
+}
 
-    /// Removes the first `printed` bytes that the attempt has logged. Returns the number of all its bytes.
-    fn skip(&mut self, printed: usize) -> usize {
-        let marker = |bytes: usize| format!("\n... {bytes} bytes are missing ...\n");
-        let parts = self.text.split_once(&marker(self.omitted_bytes)).filter(|_| self.omitted_bytes > 0);
-        let (head, tail) = parts.unwrap_or((&self.text, ""));
-        let tail_start = head.len() + parts.map_or(0, |_| self.omitted_bytes);
-        let logged = tail_start + tail.len();
-        let from = |text: &str, start: usize| text[text.ceil_char_boundary(start)..].to_owned();
-        self.omitted_bytes = tail_start.saturating_sub(printed.max(head.len()));
-        let gap = if self.omitted_bytes > 0 { marker(self.omitted_bytes) } else { String::new() };
-        self.text = from(head, printed) + &gap + &from(tail, printed.saturating_sub(tail_start));
-        logged
-    }
+/// The JSON output. Unlike a response, it also has an empty `instance`.
+fn to_json(log: &AttemptLog) -> Vec<u8> {
+    let mut json = Vec::new();
+    let mut object = Writer::object(&mut json);
+    object.number("attempt", log.attempt.into());
+    object.text("position", &log.position);
+    object.text("instance", &log.instance);
+    object.time("startedAt", log.started_at.0);
+    object.text("text", &log.text);
+    object.number("omittedBytes", log.omitted_bytes);
+    object.end();
+    json
 }
 
 pub(super) async fn logs(client: &Client, target: &Target, args: &LogsArgs) -> Result<(), CommandError> {
@@ -88,7 +77,7 @@ pub(super) async fn logs(client: &Client, target: &Target, args: &LogsArgs) -> R
     if args.follow {
         follow(client, target, &mut printer).await?;
     } else {
-        printer.print(Logs::read(client, target).await?);
+        printer.print(read_logs(client, target).await?);
     }
     if printer.printed.is_empty() {
         let of = args.attempt.map(|attempt| format!(" of attempt {attempt}")).unwrap_or_default();
@@ -103,12 +92,12 @@ async fn follow(client: &Client, target: &Target, printer: &mut Printer<'_>) -> 
     let mut progress = Progress::new();
     loop {
         // The task comes first: if it has ended, the logs that follow are complete.
-        let task = plain_members(&client.send(AnyRequest::get(&target.path(""))).await?.body);
-        printer.print(Logs::read(client, target).await?);
-        if task["finishedAt"].is_string() {
+        let received: ReceivedTask = client.send(AnyRequest::get(&target.path(""))).await?.json()?;
+        printer.print(read_logs(client, target).await?);
+        if received.task().finished_at.is_some() {
             return Ok(());
         }
-        progress.show(&activity(&task));
+        progress.show(&activity(&received));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -122,14 +111,14 @@ struct Printer<'a> {
 }
 
 impl Printer<'_> {
-    fn print(&mut self, logs: Logs) {
-        if let Some(gap) = logs.gap().filter(|_| self.printed.is_empty() && !self.has_named_gap) {
+    fn print(&mut self, logs: TaskLogs) {
+        if let Some(gap) = gap(&logs).filter(|_| self.printed.is_empty() && !self.has_named_gap) {
             output::note(&gap);
             self.has_named_gap = true;
         }
         for mut log in logs.logs.into_iter().filter(|log| self.args.attempt.is_none_or(|only| only == log.attempt)) {
             let printed = self.printed.get(&log.position).copied();
-            let logged = log.skip(printed.unwrap_or_default());
+            let logged = skip(&mut log, printed.unwrap_or_default());
             if printed.is_some_and(|printed| logged <= printed) {
                 continue;
             }
@@ -137,11 +126,11 @@ impl Printer<'_> {
             match self.args.task.call.format() {
                 Format::Table => {
                     if printed.is_none() && self.args.attempt.is_none() {
-                        output::item(&format!("== {} ==", escaped_line(&log.heading())));
+                        output::item(&format!("== {} ==", escaped_line(&heading(&log))));
                     }
                     output::item(&indented(&log.text, 0));
                 }
-                format => output::item(&render(&serde_json::to_vec(&log).expect("a log is JSON"), format)),
+                format => output::item(&render(&to_json(&log), format)),
             }
         }
     }
@@ -155,9 +144,12 @@ mod tests {
     #[test]
     fn only_new_bytes_remain() {
         let rest = |printed: usize| {
-            let mut log =
-                Log { text: "ab\n... 10 bytes are missing ...\nyz".into(), omitted_bytes: 10, ..Log::default() };
-            assert_eq!(log.skip(printed), 14);
+            let mut log = AttemptLog {
+                text: "ab\n... 10 bytes are missing ...\nyz".into(),
+                omitted_bytes: 10,
+                ..AttemptLog::default()
+            };
+            assert_eq!(skip(&mut log, printed), 14);
             log.text
         };
         assert_eq!(rest(1), "b\n... 10 bytes are missing ...\nyz");

@@ -15,11 +15,10 @@ mod watch;
 use std::cell::Cell;
 use std::process::ExitCode;
 
+use api::v1::{CancelBody, RedriveBody};
 use clap::Subcommand;
 use client::Repeat;
-use serde_json::json;
 
-use crate::duration::seconds;
 use crate::exit::usage_error;
 use crate::headings::Headings;
 use crate::remote::tokens::Side;
@@ -28,7 +27,8 @@ use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, cancel_ma
 use crate::tasks::task::create::{CreateArgs, create};
 use crate::tasks::task::get::get;
 use crate::tasks::task::lease::{
-    AbandonArgs, ClaimArgs, CompleteArgs, FailArgs, HeartbeatArgs, NackArgs, claim, complete,
+    AbandonArgs, ClaimArgs, CompleteArgs, FailArgs, HeartbeatArgs, NackArgs, abandon, claim, complete, fail, heartbeat,
+    nack,
 };
 use crate::tasks::task::logs::{LogsArgs, logs};
 use crate::tasks::task::read::{HistoryArgs, ListArgs, history, list};
@@ -141,34 +141,24 @@ pub(crate) fn run(command: TaskCommand) -> ExitCode {
         TaskCommand::CancelMany(args) => call(&args.bulk.call.endpoint, |client| cancel_many(client, &args)),
         TaskCommand::Watch(args) => watch(&args),
         TaskCommand::Cancel(CancelArgs { reason, force, task }) => {
-            let body = json!({"reason": reason, "force": force});
+            let body = CancelBody { reason: Some(reason.as_str().into()), force: Some(force), ..CancelBody::default() };
             post(Side::Producer, &task, "/cancel", &body, Repeat::Always)
         }
-        TaskCommand::Redrive(task) => post(Side::Producer, &task, "/redrive", &json!({}), Repeat::IfDefinite),
+        TaskCommand::Redrive(task) => {
+            post(Side::Producer, &task, "/redrive", &RedriveBody::default(), Repeat::IfDefinite)
+        }
         TaskCommand::Delete(_) => usage_error(
             "to stop a task, run codeq task cancel ID; to delete it permanently, run codeq queue purge QUEUE --id ID \
              --yes, or for a dead letter codeq dlq purge --id ID --yes",
         ),
         TaskCommand::Claim(args) => call_as(Side::Worker, &args.call.endpoint, |client| claim(client, &args)),
-        TaskCommand::Heartbeat(HeartbeatArgs { extend, progress, progress_text, lease }) => {
-            let extend = extend.map(seconds);
-            lease.send(
-                "/heartbeat",
-                json!({"extendSeconds": extend, "progress": progress, "progressText": progress_text}),
-            )
-        }
+        TaskCommand::Heartbeat(args) => heartbeat(&args),
         TaskCommand::Spawn(args) => resume::spawn(&args),
         TaskCommand::Save(args) => resume::save(&args),
         TaskCommand::Step(args) => resume::step(&args),
         TaskCommand::Complete(args) => complete(&args),
-        TaskCommand::Fail(FailArgs { error, lease }) => {
-            lease.send("/result", json!({"status": "FAILED", "error": error}))
-        }
-        TaskCommand::Nack(NackArgs { reason, delay, lease }) => {
-            lease.send("/nack", json!({"reason": reason, "delaySeconds": delay.map(seconds)}))
-        }
-        TaskCommand::Abandon(AbandonArgs { delay, lease }) => {
-            lease.send("/abandon", json!({"delaySeconds": delay.map(seconds)}))
-        }
+        TaskCommand::Fail(args) => fail(&args),
+        TaskCommand::Nack(args) => nack(&args),
+        TaskCommand::Abandon(args) => abandon(&args),
     }
 }

@@ -1,13 +1,16 @@
 //! `codeq task history|list`.
 
+use std::num::NonZero;
+
+use api::v1::resources::HistoryEntry;
 use clap::Args;
 use client::Client;
-use serde_json::Value;
 
-use crate::output::table::{cell, error_cell};
+use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError};
 use crate::tasks::filter::{SelectionArgs, StateArgs};
 use crate::tasks::list::{List, PageArgs, included};
+use crate::tasks::received::ReceivedTask;
 use crate::tasks::task::target::{Target, TaskArgs};
 
 #[derive(Args)]
@@ -33,27 +36,18 @@ pub(crate) struct ListArgs {
 
 pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) -> Result<(), CommandError> {
     let header = ["AT", "TYPE", "WHO", "ATTEMPT", "STATE", "DETAILS"];
-    let row = |entry: &Value| {
-        let named = |name: &str, unit: &str| entry[name].as_u64().map(|number| format!("{unit}{number}"));
+    let row = |entry: &HistoryEntry<String, String>| {
         let details = [
-            named("count", "times="),
-            named("leaseMs", "lease_ms="),
-            named("delayMs", "delay_ms="),
-            entry["errorType"].as_str().map(|_| format!("type={}", cell(entry, "errorType"))),
-            entry["reason"].as_str().map(|_| cell(entry, "reason")),
+            ("times=", cell(&entry.count)),
+            ("lease_ms=", cell(&entry.lease_ms)),
+            ("delay_ms=", cell(&entry.delay_ms)),
+            ("type=", cell(&entry.error_type)),
         ];
-        let details: Vec<String> = details.into_iter().flatten().collect();
-        let actor = &entry["actor"];
-        let who = ["kind", "workerId", "instance"].map(|name| cell(actor, name)).into_iter().filter(|part| part != "-");
-        let who: Vec<String> = who.collect();
-        vec![
-            cell(entry, "at"),
-            cell(entry, "type"),
-            who.join(" "),
-            cell(entry, "attempt"),
-            cell(entry, "to"),
-            details.join(" "),
-        ]
+        let details = details.iter().filter(|(_, text)| text != "-").map(|(name, text)| format!("{name}{text}"));
+        let details: Vec<String> = details.chain((!entry.reason.is_empty()).then(|| cell(&entry.reason))).collect();
+        let who = entry.actor.iter().flat_map(|actor| cells![actor.kind, actor.worker_id, actor.instance]);
+        let who = who.filter(|part| part != "-").collect::<Vec<_>>().join(" ");
+        vec![cell(&entry.at), cell(&entry.kind), who, cell(&entry.attempt), cell(&entry.to), details.join(" ")]
     };
     let list =
         List { path: &task.path("/history"), query: Vec::new(), member: "entries", header: &header, limit: args.limit };
@@ -62,16 +56,10 @@ pub(super) async fn history(client: &Client, task: &Target, args: &HistoryArgs) 
 
 pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     let header = ["TASK", "QUEUE", "STATE", "PRIORITY", "ATTEMPTS", "UPDATED", "ERROR"];
-    let row = |task: &Value| {
-        let mut cells: Vec<String> = ["id", "command", "state", "priority", "attempts", "updatedAt"]
-            .iter()
-            .map(|name| cell(task, name))
-            .chain([error_cell(task)])
-            .collect();
-        if cells[3] == "-" {
-            cells[3] = "0".into();
-        }
-        cells
+    let row = |received: &ReceivedTask| {
+        let task = received.task();
+        let attempts = NonZero::new(task.attempts);
+        cells![task.id, task.command, task.state, task.priority, attempts, task.updated_at, received.error_cell()]
     };
     let mut pairs = args.filter.conditions(&client).await?;
     pairs.extend(args.states.pairs());

@@ -10,18 +10,16 @@ use anyhow::{Context, anyhow};
 use api::v1::limits::NAME_BYTES_MAX;
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
-use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::exit::usage_error;
 use crate::remote::tokens::Side;
 use crate::tasks::call::CommandError;
 use crate::tasks::input::read_json;
+use crate::tasks::pages::parse;
+use crate::tasks::received::Members;
 use crate::tasks::task::lease::LeaseArgs;
 use crate::tasks::task::target::Target;
-
-/// The members of a body. They are sent unchanged, so that large numbers keep their precision.
-type Members = BTreeMap<String, Box<RawValue>>;
 
 #[derive(Args)]
 pub(crate) struct SpawnArgs {
@@ -105,12 +103,8 @@ async fn run_step(
     task: &Target,
     StepArgs { lease, name, program }: &StepArgs,
 ) -> Result<Option<ExitCode>, CommandError> {
-    #[derive(Deserialize)]
-    struct Task {
-        #[serde(default, rename = "savedState")]
-        saved: Members,
-    }
-    let Task { saved } = client.send(AnyRequest::get(&task.path(""))).await?.json()?;
+    let members: Members = client.send(AnyRequest::get(&task.path(""))).await?.json()?;
+    let saved: Members = parse(members.get("savedState").map_or("{}", |saved| saved.get()))?;
     let printed = match saved.get(name) {
         Some(value) => serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()),
         None => {

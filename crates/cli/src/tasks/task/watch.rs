@@ -1,26 +1,24 @@
 //! `codeq task watch` and `codeq task create --wait`: wait for the result of a task.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
 use client::{Answer, AnyRequest, Client, Code};
-use serde::Deserialize;
-use serde_json::Value;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::to_raw_value;
 
 use crate::interrupt::Notice;
 use crate::output;
-use crate::output::fields::plain_members;
+use crate::output::fields::find;
 use crate::output::progress::Progress;
 use crate::output::record::{Format, Record, render};
 use crate::output::table::cell;
 use crate::remote::tokens::Side;
 use crate::tasks::call::CommandError;
-use crate::tasks::pages::path_with;
+use crate::tasks::pages::{parse, path_with};
+use crate::tasks::received::{Members, ReceivedTask};
 use crate::tasks::task::target::{Target, TaskArgs};
 
 /// Interval between two queries of a task that has not ended.
@@ -56,15 +54,6 @@ pub(super) async fn wait_for_result(
     format: Format<'_>,
     completed: &Cell<bool>,
 ) -> Result<(), CommandError> {
-    #[derive(Deserialize)]
-    struct ResultResponse {
-        task: TaskState,
-        result: Box<RawValue>,
-    }
-    #[derive(Deserialize)]
-    struct TaskState {
-        state: String,
-    }
     let id = &task.id;
     let notice = Notice::new(format!(
         "the task continues; to wait again, run codeq task watch {id}; to cancel it, run codeq task cancel {id}"
@@ -74,9 +63,11 @@ pub(super) async fn wait_for_result(
         never = show_progress(client, task) => match never {},
     };
     drop(notice);
-    let ResultResponse { task: TaskState { state }, result } = answer.json()?;
+    let text = String::from_utf8_lossy(&answer.body);
+    let [ended, result] = ["task", "result"].map(|name| find(&text, name).unwrap_or_default());
+    let state = parse::<ReceivedTask>(ended)?.task().state.to_owned();
     completed.set(state == "COMPLETED");
-    let body = result.get().as_bytes();
+    let body = result.as_bytes();
     match Record::parse(body).filter(|_| format == Format::Table) {
         Some(mut record) => {
             // A result calls dead and cancelled tasks failed.
@@ -84,7 +75,7 @@ pub(super) async fn wait_for_result(
             output::data(&record.to_text());
         }
         None if matches!(format, Format::Fields(_)) => {
-            let mut members: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(body).unwrap_or_default();
+            let mut members: Members = serde_json::from_slice(body).unwrap_or_default();
             members.extend(to_raw_value(&state).map(|state| ("state".to_owned(), state)));
             output::data(&render(&serde_json::to_vec(&members).expect("it was JSON"), format));
         }
@@ -117,27 +108,27 @@ async fn show_progress(client: &Client, task: &Target) -> Infallible {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         // The request for the result reports errors.
-        if let Ok(answer) = client.send(AnyRequest::get(&task.path(""))).await {
-            progress.show(&activity(&plain_members(&answer.body)));
+        if let Ok(task) = client.send(AnyRequest::get(&task.path(""))).await.and_then(|answer| answer.json()) {
+            progress.show(&activity(&task));
         }
     }
 }
 
 /// What a task does or waits for, in one line.
-pub(super) fn activity(task: &Value) -> String {
-    let text = |name: &str| cell(task, name);
-    let attempt = format!("attempt {} of {}", text("attempts"), text("maxAttempts"));
-    let activity = match text("state").as_str() {
-        "READY" => format!("waits for a worker of queue {}", text("command")),
-        "DELAYED" if task["lastError"].is_string() => format!("{attempt} failed; the next is at {}", text("runAt")),
-        "DELAYED" => format!("delayed until {}", text("runAt")),
+pub(super) fn activity(received: &ReceivedTask) -> String {
+    let (task, options) = (received.task(), received.options());
+    let attempt = format!("attempt {} of {}", task.attempts, task.max_attempts);
+    let activity = match cell(&task.state).as_str() {
+        "READY" => format!("waits for a worker of queue {}", cell(&task.command)),
+        "DELAYED" if !task.last_error.is_empty() => format!("{attempt} failed; the next is at {}", cell(&task.run_at)),
+        "DELAYED" => format!("delayed until {}", cell(&task.run_at)),
         "LEASED" => {
-            let place = task["instance"].as_str().map(|instance| format!(" on {instance}"));
-            let percent = task["progress"].as_u64().map(|percent| format!(": {percent} %"));
-            let remark = task["progressText"].as_str().map(|remark| format!(" {remark}"));
+            let place = options.instance.map(|instance| format!(" on {instance}"));
+            let percent = options.progress.map(|percent| format!(": {percent} %"));
+            let remark = (!options.progress_text.is_empty()).then(|| format!(" {}", options.progress_text));
             [Some(attempt), place, percent, remark].into_iter().flatten().collect()
         }
         other => other.to_lowercase(),
     };
-    format!("task {}: {activity}", text("id"))
+    format!("task {}: {activity}", cell(&task.id))
 }

@@ -86,7 +86,7 @@ async fn watch(client: &Client, args: &TopArgs) -> Result<(), CommandError> {
         };
         if is_due {
             // After a failure, the last page stays with its time.
-            let since = page.overview["now"].as_u64().unwrap_or_default().saturating_sub(WINDOW_MS);
+            let since = page.overview.now.saturating_sub(WINDOW_MS);
             match read_page(client, order, usize::from(height), since).await {
                 Ok(new) => (page, problem) = (new, None),
                 Err(error) => problem = Some(error.to_string()),

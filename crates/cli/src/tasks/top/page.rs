@@ -2,11 +2,12 @@
 
 use std::cmp::Ordering;
 
+use api::v1::dashboard::overview::Overview;
+use api::v1::resources::QueuePage;
 use client::{AnyRequest, Client};
-use serde_json::Value;
 
 use crate::output::escape::escaped_line;
-use crate::output::table::{cell, columns, shortened};
+use crate::output::table::{cells, columns, shortened};
 use crate::tasks::top::order::Order;
 
 /// Number of seconds from which the rates are derived.
@@ -37,43 +38,32 @@ pub(super) enum Tone {
 
 /// The answers of the server.
 pub(super) struct Page {
-    pub(super) overview: Value,
-    queues: Value,
+    pub(super) overview: Overview<String, Vec<String>>,
+    queues: QueuePage,
 }
 
 /// Reads the overview after `since`, in milliseconds since the Unix epoch, and the first queues.
 pub(super) async fn read_page(client: &Client, order: Order, queues: usize, since: u64) -> Result<Page, client::Error> {
     let order = order.column().api_name;
     let limit = queues.clamp(1, 500);
-    let parsed = |answer: client::Answer| serde_json::from_slice(&answer.body).unwrap_or_default();
-    let overview = parsed(client.send(AnyRequest::get(&format!("/v1/codeq/overview?after={since}"))).await?);
+    let overview = client.send(AnyRequest::get(&format!("/v1/codeq/overview?after={since}"))).await?.json()?;
     let path = format!("/v1/codeq/queues?order={order}&limit={limit}");
-    let queues = parsed(client.send(AnyRequest::get(&path)).await?);
+    let queues = client.send(AnyRequest::get(&path)).await?.json()?;
     Ok(Page { overview, queues })
 }
 
 impl Page {
     /// The overview. With a `width`, it has curves and fits into a terminal.
     pub(super) fn lines(&self, width: usize) -> Vec<Line> {
-        let (overview, health) = (&self.overview, &self.overview["health"]);
+        let Overview { node, now, health, .. } = &self.overview;
         let mut lines = Vec::new();
         let mut push = |tone, text: String| lines.push(Line { text: escaped_line(&text).into_owned(), tone });
-        let text = |value: &Value, name: &str| value[name].as_str().unwrap_or("-").to_owned();
-        let tone = if health["status"] == "healthy" { Tone::Strong } else { Tone::Alarm };
-        push(
-            tone,
-            format!(
-                "{}  {}: {}  leader {}",
-                text(overview, "node"),
-                text(health, "status"),
-                text(health, "summary"),
-                text(health, "leader")
-            ),
-        );
-        let now = overview["now"].as_u64().unwrap_or_default();
-        for alarm in health["alarms"].as_array().into_iter().flatten() {
-            let age = now.saturating_sub(alarm["since"].as_u64().unwrap_or(now));
-            push(Tone::Alarm, format!("! {}: {}, for {}", text(alarm, "kind"), text(alarm, "text"), duration(age)));
+        let tone = if health.status == "healthy" { Tone::Strong } else { Tone::Alarm };
+        let leader = health.leader.as_deref().unwrap_or("-");
+        push(tone, format!("{node}  {}: {}  leader {leader}", health.status, health.summary));
+        for alarm in &health.alarms {
+            let age = duration(now.saturating_sub(alarm.since));
+            push(Tone::Alarm, format!("! {}: {}, for {age}", alarm.kind, alarm.text));
         }
         push(Tone::Plain, String::new());
         let last = |name: &str| self.column(name).last().copied().flatten();
@@ -128,18 +118,18 @@ impl Page {
             }
         }
         push(Tone::Plain, String::new());
-        let queues = self.queues["queues"].as_array().map(Vec::as_slice).unwrap_or_default();
+        let queues = &self.queues.queues;
         let mut rows = vec![
             ["QUEUE", "READY", "DELAYED", "RETRYING", "LEASED", "DEAD", "IN/S", "OUT/S", "OLDEST", "WORKERS", ""]
                 .map(str::to_owned)
                 .to_vec(),
         ];
         rows.extend(queues.iter().map(|queue| {
-            let names = ["command", "ready", "delayed", "retrying", "inProgress", "dlq", "inPerSecond", "outPerSecond"];
-            let mut cells: Vec<String> = names.iter().map(|name| cell(queue, name)).collect();
-            cells.push(queue["oldestReadyAgeMs"].as_u64().map_or("-".into(), duration));
-            cells.push(cell(queue, "consumers"));
-            cells.push(if queue["paused"] == true { "paused".into() } else { String::new() });
+            let mut cells =
+                cells![queue.command, queue.ready, queue.delayed, queue.retrying, queue.in_progress, queue.dlq];
+            let oldest = queue.oldest_ready_age_ms.map(duration);
+            cells.extend(cells![queue.in_per_second, queue.out_per_second, oldest, queue.consumers]);
+            cells.push(if queue.paused { "paused".into() } else { String::new() });
             cells
         }));
         for (place, line) in queue_lines(rows, width).into_iter().enumerate() {
@@ -156,10 +146,8 @@ impl Page {
 
     /// The values of a column, oldest first.
     fn column(&self, name: &str) -> Vec<Option<u64>> {
-        let columns = self.overview["columns"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let Some(place) = columns.iter().position(|known| known == name) else { return Vec::new() };
-        let rows = self.overview["rows"].as_array().map(Vec::as_slice).unwrap_or_default();
-        rows.iter().map(|row| row[place].as_u64()).collect()
+        let Some(place) = self.overview.columns.iter().position(|known| known == name) else { return Vec::new() };
+        self.overview.rows.iter().map(|row| *row.get(place)?).collect()
     }
 }
 
@@ -237,14 +225,18 @@ fn duration(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, from_value, json};
+
+    fn page(overview: Value, queues: Value) -> Page {
+        Page { overview: from_value(overview).unwrap(), queues: from_value(queues).unwrap() }
+    }
 
     /// Goal: the overview shows health, alarms, rates, tasks, times and queues, and text of others cannot control the
     /// terminal.
     #[test]
     fn an_overview_is_text() {
-        let page = Page {
-            overview: json!({
+        let page = page(
+            json!({
                 "node": "node-a", "now": 100_000, "columns": ["at", "created", "ready", "oldestReadyAt", "waitP50"],
                 "rows": [[98_000, 3, 1, 90_000, null], [99_000, 2, 7, 90_000, 12]],
                 "health": {
@@ -252,10 +244,11 @@ mod tests {
                     "alarms": [{"kind": "no-claims", "text": "tasks of \u{1b}[2J are ready", "since": 40_000}],
                 },
             }),
-            queues: json!({"queues": [
-                {"command": "mail", "ready": 7, "inPerSecond": 2.5, "oldestReadyAgeMs": 10_000, "paused": true},
+            json!({"queues": [
+                {"command": "mail", "ready": 7, "inPerSecond": 2.5, "oldestReadyAgeMs": 10_000, "paused": true,
+                    "delayed": 1, "retrying": 2, "inProgress": 3, "dlq": 4, "consumers": 5},
             ]}),
-        };
+        );
         let lines = page.lines(120);
         assert_eq!(
             lines[0],
@@ -272,17 +265,17 @@ mod tests {
         assert_eq!(row("tasks"), "tasks ready 7 delayed - leased - dead - oldest 10 s");
         assert_eq!(row("waiting"), "waiting p50 12 ms p95 - p99 -");
         assert_eq!(row("created"), "created █▆");
-        assert_eq!(row("mail"), "mail 7 - - - - 2.5 - 10 s - paused");
+        assert_eq!(row("mail"), "mail 7 1 2 3 4 2.5 - 10 s 5 paused");
     }
 
     /// Goal: 80 columns show the numbers of a queue with the longest name, and all rates.
     #[test]
     fn a_narrow_terminal_keeps_the_numbers() {
         let name = format!("first{}last", "x".repeat(119));
-        let page = Page {
-            overview: json!({"columns": ["created", "claimed", "completed", "dead"], "rows": [[9000, 9000, 9000, 77]]}),
-            queues: json!({"queues": [{"command": name, "ready": 1_000_000, "dlq": 42, "paused": true}]}),
-        };
+        let page = page(
+            json!({"columns": ["created", "claimed", "completed", "dead"], "rows": [[9000, 9000, 9000, 77]]}),
+            json!({"queues": [{"command": name, "ready": 1_000_000, "dlq": 42, "paused": true}]}),
+        );
         let lines: Vec<String> = page.lines(80).into_iter().map(|line| line.text).collect();
         assert_eq!(excess(&lines, 80), 0, "{lines:#?}");
         let has = |parts: &[&str]| lines.iter().any(|line| parts.iter().all(|part| line.contains(part)));

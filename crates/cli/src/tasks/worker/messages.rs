@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use api::v1::resources::Queue;
 use client::{AfterFailure, AnyRequest, Client, Error, Summary, Task, WorkerEvent, path_segment};
 
 use crate::output;
@@ -82,7 +83,7 @@ pub(super) async fn warn_about_new_queues(client: &Client, queues: &[String]) {
         loop {
             match client.send(AnyRequest::get(&format!("/v1/codeq/queues/{}", path_segment(queue)))).await {
                 Ok(answer) => {
-                    if answer.json::<serde_json::Value>().is_ok_and(|queue| queue["enqueuedTotal"] == 0) {
+                    if answer.json::<Queue>().is_ok_and(|queue| queue.enqueued_total == 0) {
                         output::note(&format!(
                             "queue {queue} has never had a task; check its name. Waiting for the first task"
                         ));

@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use api::time::Time;
+use api::v1::resources::{Worker, WorkerInstance, Workers};
 use clap::Args;
 use client::{AnyRequest, Client, Repeat, path_segment};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::output;
+use crate::output::fields::items;
 use crate::output::record::Format;
-use crate::output::table::cell;
+use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError, call};
-use crate::tasks::list::Table;
-use crate::tasks::pages::path_with;
+use crate::tasks::list::{Row, Table};
+use crate::tasks::pages::{parse, path_with};
 use crate::tasks::spelling::warn_if_unknown;
 
 const WORKERS: &str = "/v1/codeq/workers";
@@ -41,14 +43,12 @@ pub(crate) struct DrainArgs {
     call: CallArgs,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Page {
-    workers: Vec<Value>,
-    /// The members that have not reported all of their workers.
-    #[serde(default)]
-    missing: BTreeSet<String>,
-    next_cursor: Option<String>,
+/// An item of the list.
+struct Process {
+    worker_id: String,
+    instance: WorkerInstance,
+    /// The JSON output, which also has the members of later versions.
+    json: Value,
 }
 
 pub(super) fn list(args: &ListArgs) -> ExitCode {
@@ -58,9 +58,12 @@ pub(super) fn list(args: &ListArgs) -> ExitCode {
         if let Some(queue) = queue.filter(|_| found.is_empty()) {
             warn_if_unknown(&client, queue).await;
         }
-        let texts: Vec<String> = found.iter().map(Value::to_string).collect();
+        let texts: Vec<String> = found.iter().map(|process| process.json.to_string()).collect();
         match args.call.format() {
-            Format::Table => Table::new(&HEADER).lines(&found, row, true).iter().for_each(|line| output::item(line)),
+            Format::Table => {
+                let rows = found.iter().map(|process| Row { tenant: None, cells: row(process) }).collect();
+                Table::new(&HEADER).lines(rows, true).iter().for_each(|line| output::item(line));
+            }
             Format::Json => texts.iter().for_each(|text| output::item(text)),
             Format::Fields(fields) => fields.print(&texts.iter().map(String::as_str).collect::<Vec<_>>()),
         }
@@ -69,13 +72,16 @@ pub(super) fn list(args: &ListArgs) -> ExitCode {
 }
 
 /// Returns the processes of all workers, or those that claim from `queue`.
-async fn read(client: &Client, queue: Option<&str>) -> Result<Vec<Value>, CommandError> {
+async fn read(client: &Client, queue: Option<&str>) -> Result<Vec<Process>, CommandError> {
     let (mut found, mut missing, mut cursor) = (Vec::new(), BTreeSet::new(), None);
     loop {
         let query = [("command", queue.map(str::to_owned)), ("cursor", cursor)];
         let query: Vec<_> = query.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        let page: Page = client.send(AnyRequest::get(&path_with(WORKERS, &query))).await?.json()?;
-        found.extend(page.workers.iter().flat_map(processes));
+        let answer = client.send(AnyRequest::get(&path_with(WORKERS, &query))).await?;
+        let page: Workers = answer.json()?;
+        for worker in items(&String::from_utf8_lossy(&answer.body), "workers") {
+            found.extend(processes(worker)?);
+        }
         missing.extend(page.missing);
         cursor = page.next_cursor;
         if cursor.is_none() {
@@ -86,57 +92,60 @@ async fn read(client: &Client, queue: Option<&str>) -> Result<Vec<Value>, Comman
         output::note(&format!("note: workers of these nodes may be missing: {}", Vec::from_iter(missing).join(", ")));
     }
     // The server selects workers, whose processes can have different queues. One without queues claims from all.
-    found.retain(|process| queue.is_none_or(|queue| queues(process).is_empty() || queues(process).contains(&queue)));
+    found.retain(|Process { instance, .. }| {
+        queue.is_none_or(|queue| instance.commands.is_empty() || instance.commands.contains(queue))
+    });
     Ok(found)
 }
 
 /// Returns the processes of a worker. One further item stands for its claims without the name of a process.
-fn processes(worker: &Value) -> Vec<Value> {
-    let mut all = worker["instances"].as_array().cloned().unwrap_or_default();
-    let [tasks, waiting] = ["tasks", "waiting"].map(|name| {
-        let count = |item: &Value| item[name].as_u64().unwrap_or_default();
-        count(worker).saturating_sub(all.iter().map(count).sum())
-    });
-    if all.is_empty() || tasks + waiting > 0 {
-        let mut unnamed = json!({"tasks": tasks, "waiting": waiting, "commands": worker["commands"]});
-        if all.is_empty() {
-            unnamed["agent"] = worker["agent"].clone();
-            unnamed["lastSeenAt"] = worker["lastClaimAt"].as_str().max(worker["lastExtendAt"].as_str()).into();
-        }
-        all.push(unnamed);
+fn processes(json: &str) -> anyhow::Result<Vec<Process>> {
+    let Worker { worker_id, tasks, waiting, commands, agent, last_claim_at, last_extend_at, instances, .. } =
+        parse(json)?;
+    let tasks = tasks.saturating_sub(instances.iter().map(|instance| instance.tasks).sum());
+    let waiting = waiting.saturating_sub(instances.iter().map(|instance| instance.waiting).sum());
+    let process = |instance, mut json: Value| {
+        json["workerId"] = json!(worker_id);
+        Process { worker_id: worker_id.clone(), instance, json }
+    };
+    let mut all = Vec::new();
+    for (instance, json) in instances.into_iter().zip(items(json, "instances")) {
+        all.push(process(instance, parse(json)?));
     }
-    all.iter_mut().for_each(|process| process["workerId"] = worker["workerId"].clone());
-    all
+    if all.is_empty() || tasks + waiting > 0 {
+        let mut json = json!({"tasks": tasks, "waiting": waiting, "commands": commands});
+        let mut unnamed = WorkerInstance { tasks, waiting, commands, ..WorkerInstance::default() };
+        if all.is_empty() {
+            let seen = last_claim_at.max(last_extend_at);
+            (json["agent"], json["lastSeenAt"]) = (json!((!agent.is_empty()).then_some(&agent)), json!(seen));
+            (unnamed.agent, unnamed.last_seen_at) = (agent, seen.unwrap_or_default());
+        }
+        all.push(process(unnamed, json));
+    }
+    Ok(all)
 }
 
-fn queues(process: &Value) -> Vec<&str> {
-    process["commands"].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
-}
-
-fn row(process: &Value) -> Vec<String> {
-    let has = |name: &str| process[name].as_u64().is_some_and(|count| count > 0);
-    let state = match (process["draining"] == true, has("tasks")) {
+fn row(Process { worker_id, instance, .. }: &Process) -> Vec<String> {
+    let state = match (instance.draining, instance.tasks > 0) {
         (true, true) => "draining",
         (true, false) => "drained",
         (false, true) => "working",
-        (false, false) if has("waiting") => "waiting",
+        (false, false) if instance.waiting > 0 => "waiting",
         (false, false) => "inactive",
     };
-    let mut shown = process.clone();
-    shown["commands"] = queues(process).join(",").into();
-    shown["state"] = state.into();
     // The version may be followed by a comment, such as the number of slots.
-    shown["agent"] = process["agent"].as_str().and_then(|agent| agent.split(" (").next()).into();
-    let names = ["instance", "host", "agent", "commands", "slots", "tasks", "state", "lastSeenAt", "workerId"];
-    names.map(|name| cell(&shown, name)).into()
+    let version = instance.agent.split(" (").next();
+    let queues = Vec::from_iter(instance.commands.iter().cloned()).join(",");
+    let seen = Some(instance.last_seen_at).filter(|seen| *seen != Time::default());
+    cells![instance.instance, instance.host, version, queues, instance.slots, instance.tasks, state, seen, worker_id]
 }
 
 pub(super) fn drain(args: &DrainArgs) -> ExitCode {
     call(&args.call.endpoint, |client| async move {
         let path = format!("{WORKERS}/{}/drain", path_segment(&args.instance));
         let answer = client.send(AnyRequest::post(&path, "{}", Repeat::Always)).await?;
-        args.call.print_as(&answer, |process| {
-            let [name, tasks] = ["instance", "tasks"].map(|name| cell(process, name));
+        args.call.print_as(&answer, |process: &WorkerInstance| {
+            let (name, tasks) = (cell(&process.instance), process.tasks);
             format!("{name} gets no more tasks, and exits when its running tasks have ended (now: {tasks})")
         })
     })
@@ -151,7 +160,8 @@ mod tests {
     fn every_task_of_a_worker_is_in_a_row() {
         let named = json!({"instance": "a:1", "agent": "codeq-go/1 (8 slots)", "tasks": 2, "draining": true});
         let worker = json!({"workerId": "w", "commands": ["mail", "sms"], "tasks": 3, "instances": [named]});
-        let rows: Vec<String> = processes(&worker).iter().map(|process| row(process).join(" ")).collect();
+        let rows: Vec<String> =
+            processes(&worker.to_string()).unwrap().iter().map(|process| row(process).join(" ")).collect();
         assert_eq!(rows, ["a:1 - codeq-go/1 - - 2 draining - w", "- - - mail,sms - 1 working - w"]);
     }
 }

@@ -1,0 +1,55 @@
+//! Servers of other versions: their responses lack members, or have further members and names.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+
+use crate::process::run;
+
+const ID: &str = "7b06e441-4628-8000-8000-000000030000";
+const AT: &str = "2026-11-21T09:00:00.000Z";
+
+/// Runs a command whose request gets the response `body`, and returns its last line with single spaces.
+fn last_line(command: &str, body: &Value) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let url = format!("http://{}", listener.local_addr().expect("it listens"));
+    let body = body.to_string();
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept()?;
+        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    });
+    let args: Vec<&str> = command.split(' ').chain(["--timeout", "5m"]).collect();
+    let end = run(&args, &[("CODEQ_ENDPOINTS", &url)]);
+    assert_eq!(end.status, Some(0), "{command}: {end:?}");
+    end.output.lines().last().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Goal: a table shows an item with absent members, unknown members and unknown names, and JSON output keeps them.
+#[test]
+fn lists_show_items_of_any_version() {
+    let check = |command: &str, list: &str, mut item: Value, row: &str| {
+        item["later"] = json!({"a": [1]});
+        let page = json!({list: [item], "later": true});
+        assert_eq!(last_line(command, &page).replace(ID, "ID").replace(AT, "AT"), row);
+        assert_eq!(last_line(&format!("{command} -o json"), &page), item.to_string());
+    };
+    let task = json!({"id": ID, "state": "NEW", "status": "NEW", "payloadEncoding": "new", "idempotencyMode": "new",
+        "updatedAt": AT, "lastError": "a \"b\"\nc"});
+    check("task list", "tasks", task, "ID - NEW 0 - AT a \"b\" c");
+    let entry = json!({"type": "new", "to": "NEW", "actor": {"kind": "robot", "later": 1}});
+    check(&format!("task history {ID}"), "entries", entry, "- new robot - NEW");
+    check("queue list", "queues", json!({"command": "mail", "ready": 2}), "mail 2 0 0 0 -");
+    let batch =
+        json!({"state": "NEW", "counts": {"dead": 1, "later": 0}, "called": [{"when": "new"}], "createdAt": AT});
+    check("batch list", "batches", batch, "- - NEW 0/1 1 AT");
+    let operation = json!({"kind": "new", "state": "NEW", "startedAt": AT});
+    check("operation list", "operations", operation, "- new - NEW 0 0 AT -");
+    let schedule = json!({"missed": "new", "intervalSeconds": 1.5, "blocked": {"code": "new"}});
+    check("schedule list", "schedules", schedule, "- - every 1.5s - blocked: new 0");
+    check("webhook list", "webhooks", json!({"state": "NEW", "endedAt": AT}), "- - NEW 0 AT - -");
+
+    let workers = json!({"workers": [{"workerId": "w", "instances": [{"later": 1}]}]});
+    assert_eq!(last_line("worker list -o json", &workers), r#"{"later":1,"workerId":"w"}"#);
+}
