@@ -44,12 +44,17 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
     let from = if args.latest { Some(LATEST.version) } else { args.from.as_deref() };
     let mut tests = Vec::new();
     for release in RELEASES.iter().filter(|release| from.is_none_or(|from| from == release.version)) {
+        let mut scenarios = release.scenarios().to_vec();
+        scenarios.retain(|scenario| args.only.is_empty() || args.only.contains(scenario));
+        if scenarios.is_empty() {
+            continue;
+        }
         let old = release.program(released.as_deref());
         if !old.exists() {
             ensure!(released.is_none(), "--released lacks {}", old.display());
             build(release, &old)?;
         }
-        tests.extend(nextest::names(&format!("upgrade::from_{}", release.version), &args.only));
+        tests.extend(nextest::names(&format!("upgrade::from_{}", release.version), &scenarios));
     }
     let released = released.map(|folder| folder.display().to_string()).unwrap_or_default();
     nextest::run(&tests, &new, Limit::Short, &[(variables::RELEASED, released)])

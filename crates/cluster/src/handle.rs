@@ -179,7 +179,8 @@ impl<S: StateMachine> Handle<S> {
     }
 
     /// A member that runs an older version than `version` (major and minor), or that has not reported its version yet,
-    /// as the beginning of a sentence; `None`: no such member is known.
+    /// as the beginning of a sentence; `None`: no such member is known. Every member counts as at least 0.3, because
+    /// the node refuses older ones.
     pub fn behind(&self, version: (u32, u32)) -> Option<String> {
         self.state.membership.versions.behind(version)
     }

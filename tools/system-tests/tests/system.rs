@@ -48,41 +48,26 @@ faults! {
 
 /// Defines a test for each upgrade scenario from each release.
 macro_rules! upgrades {
-    ($($release:ident: $version:literal,)*) => {
+    ($($release:ident: $version:literal { $($name:ident: $scenario:ident),* },)*) => {
         const _: () = assert!([$($version),*].len() == RELEASES.len(), "each release needs its tests");
 
         mod upgrade {
             $(mod $release {
                 use system_tests::upgrade::{Scenario, test};
 
-                #[test]
-                fn old_leader() -> anyhow::Result<()> {
-                    test($version, Scenario::OldLeader)
-                }
-
-                #[test]
-                fn new_leader() -> anyhow::Result<()> {
-                    test($version, Scenario::NewLeader)
-                }
-
-                #[test]
-                fn behind() -> anyhow::Result<()> {
-                    test($version, Scenario::Behind)
-                }
-
-                #[test]
-                fn back() -> anyhow::Result<()> {
-                    test($version, Scenario::Back)
-                }
+                $(#[test]
+                fn $name() -> anyhow::Result<()> {
+                    test($version, Scenario::$scenario)
+                })*
             })*
         }
     };
 }
 
 upgrades! {
-    from_0_1_0: "0.1.0",
-    from_0_3_0: "0.3.0",
-    from_0_4_0: "0.4.0",
+    from_0_1_0: "0.1.0" { refused: Refused },
+    from_0_3_0: "0.3.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back },
+    from_0_4_0: "0.4.0" { old_leader: OldLeader, new_leader: NewLeader, behind: Behind, back: Back },
 }
 
 #[test]

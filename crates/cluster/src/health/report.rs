@@ -1,6 +1,6 @@
 //! Health reports. Every member sends its state to every other member over the peer connection: at an interval, when a
-//! connection opens, and when an [`UrgentFields`] part changes. Each node can therefore show the state of all members. Health
-//! reports do not enter the Raft log.
+//! connection opens, and when an [`UrgentFields`] part changes. Each node can therefore show the state of all members.
+//! Health reports do not enter the Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,15 +12,13 @@ use replica::triage::Vitals;
 use replica::{Configuration, Member, Progress, ShardStatus};
 
 use crate::health::alarms::{Alarm, AlarmKind};
-use crate::membership::versions::Version;
-use crate::peer::since::REPORT_MEASUREMENTS;
 use crate::status::Stage;
 
 /// Maximum length of a list in a report. A report with a longer list is malformed.
 const LIST_MAX: u64 = 1_024;
 
 /// Kind numbers that mark an unreachable member and a member that is behind in the list of alarms. No alarm uses them.
-/// Every release skips the items that it does not know, so a report has them before the receiver's version is known.
+/// Every release skips the items that it does not know.
 const MISSING: u8 = 0;
 const BEHIND: u8 = u8::MAX;
 
@@ -146,8 +144,7 @@ impl Report {
         }
     }
 
-    /// Encodes the parts of the report and of the diagnosis that a member of version `receiver` reads.
-    pub(crate) fn encode(&self, diagnosis: &Diagnosis, receiver: Version) -> Vec<u8> {
+    pub(crate) fn encode(&self, diagnosis: &Diagnosis) -> Vec<u8> {
         let findings = &diagnosis.findings;
         let mut bytes = Vec::new();
         bytes.put_bytes(self.build.as_bytes());
@@ -184,9 +181,6 @@ impl Report {
         }
         bytes.put_varint(self.moved.len() as u64);
         self.moved.iter().for_each(|member| member.put(&mut bytes));
-        if receiver < REPORT_MEASUREMENTS {
-            return bytes;
-        }
         let mut more = Vec::new();
         more.put_option(self.measured.checkpoint_bytes);
         more.put_option(self.measured.sync_p99_micros);
@@ -243,7 +237,7 @@ impl Report {
         let moved = (0..count(&mut reader)?).map(|_| Member::read(&mut reader)).collect::<Result<_, _>>()?;
         let mut measured = Measured::default();
         let mut notes = &[][..];
-        // Older versions end here.
+        // Versions before 0.3 end here, and so does 0.4 until it knows the receiver's version.
         if !reader.is_empty() {
             let mut more = Reader::new(reader.bytes()?);
             measured = Measured { checkpoint_bytes: more.option()?, sync_p99_micros: more.option()? };
@@ -365,17 +359,14 @@ mod tests {
         };
         let alarms = Alarm::LATER.map(|alarm| (alarm, alarm.name().to_owned(), Millis(7))).to_vec();
         let diagnosis = Diagnosis { findings, alarms, sync: Some(Millis(8)), memory: Some(1 << 30) };
-        let bytes = report.encode(&diagnosis, REPORT_MEASUREMENTS);
+        let bytes = report.encode(&diagnosis);
         let whole = Ok((report.clone(), diagnosis.clone()));
         assert_eq!(Report::decode(&bytes), whole);
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later), whole, "a newer version may append fields");
         let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
-        let for_first_release = report.encode(&diagnosis, (0, 1));
         let diagnosis = Diagnosis { sync: None, memory: None, ..diagnosis };
         let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, diagnosis);
-        assert_eq!(Report::decode(&for_first_release).as_ref(), Ok(&older));
-        assert!(Report::decode(&for_first_release[..for_first_release.len() - 1]).is_err(), "it has nothing appended");
         assert_eq!(read.collect::<Vec<_>>(), [older], "only the report of an older version is shorter");
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));
     }

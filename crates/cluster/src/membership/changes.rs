@@ -66,8 +66,9 @@ impl<S: StateMachine> State<S> {
         let version = |member: &Member| match reports.get(&member.id) {
             Some((_, report, _)) => Some((member.name.clone(), Some(report.build.clone()))),
             None => {
-                let link = self.peers.links.get(member.id).filter(|link| !link.is_down());
-                link.map(|_| (member.name.clone(), None))
+                let link = self.peers.links.get(member.id)?;
+                let unsupported = link.unsupported.borrow().clone();
+                (unsupported.is_some() || !link.is_down()).then(|| (member.name.clone(), unsupported))
             }
         };
         self.membership.versions.set(others.filter_map(version).collect());

@@ -22,8 +22,7 @@ pub(crate) async fn send<S: StateMachine>(state: &State<S>, writer: &mut Sink, n
     let recall =
         own.cluster.and_then(|cluster| Recall::of(&own.me, cluster, decides, &state.membership.members(), name));
     if let Some(recall) = recall {
-        // An earlier version answers a member of another cluster with a refusal instead of a hello.
-        let mut frames = Frames::to(Kind::Recall.since());
+        let mut frames = Frames::default();
         frames.put(Kind::Recall, |body| recall.encode(body));
         // If this is lost, the node receives it at the next connection.
         let _ = writer.send(frames.bytes()).await;

@@ -10,6 +10,10 @@ use replica::{Operations, Unavailable};
 /// A program version: major and minor. Releases that differ only in the third number know the same operations.
 pub(crate) type Version = (u32, u32);
 
+/// The oldest version that may run in the same cluster. Every member counts as at least this version: an older one
+/// takes no part until it is upgraded (`peer::version_check`).
+pub(crate) const OLDEST_SUPPORTED: Version = (0, 3);
+
 /// The versions of the other members.
 pub(crate) struct Versions {
     /// The oldest one, in one number, because every request reads it.
@@ -34,7 +38,7 @@ impl Versions {
 
     fn oldest(&self) -> Version {
         let packed = self.oldest.load(Ordering::Relaxed);
-        ((packed >> 32) as u32, packed as u32)
+        OLDEST_SUPPORTED.max(((packed >> 32) as u32, packed as u32))
     }
 
     /// Returns a member that runs an older version than `version`, as the beginning of a sentence.
@@ -94,17 +98,25 @@ mod tests {
         assert_eq!(Versions::new(true).behind((9, 9)), None);
         let versions = Versions::new(false);
         let member = |name: &str, build: Option<&str>| (name.to_owned(), build.map(str::to_owned));
-        assert_eq!(versions.behind((0, 3)).as_deref(), Some("this node does not know the members yet"));
-        versions.set(vec![member("b", Some("0.3.1")), member("c", Some("0.2.0"))]);
-        assert_eq!(versions.behind((0, 3)).as_deref(), Some("member c runs version 0.2.0"));
-        assert_eq!(versions.behind((0, 2)), None);
-        versions.set(vec![member("b", None), member("c", Some("0.3.0"))]);
-        assert_eq!(versions.behind((0, 3)).as_deref(), Some("member b has not reported its version yet"));
-        assert_eq!(versions.older((0, 3)), None);
-        assert_eq!(versions.older((0, 4)).as_deref(), Some("member c runs version 0.3.0"));
-        versions.set(vec![member("c", Some("0.3.0"))]);
+        assert_eq!(versions.behind((0, 4)).as_deref(), Some("this node does not know the members yet"));
+        versions.set(vec![member("b", Some("0.4.1")), member("c", Some("0.3.0"))]);
+        assert_eq!(versions.behind((0, 4)).as_deref(), Some("member c runs version 0.3.0"));
         assert_eq!(versions.behind((0, 3)), None);
+        versions.set(vec![member("b", None), member("c", Some("0.4.0"))]);
+        assert_eq!(versions.behind((0, 4)).as_deref(), Some("member b has not reported its version yet"));
+        assert_eq!(versions.older((0, 4)), None);
+        assert_eq!(versions.older((0, 5)).as_deref(), Some("member c runs version 0.4.0"));
+        versions.set(vec![member("c", Some("0.4.0"))]);
+        assert_eq!(versions.behind((0, 4)), None);
         versions.set(Vec::new());
         assert_eq!(versions.behind((9, 9)), None);
+    }
+
+    #[test]
+    fn every_member_counts_as_at_least_the_oldest_supported_version() {
+        let versions = Versions::new(false);
+        assert_eq!(versions.behind(OLDEST_SUPPORTED), None);
+        versions.set(vec![("b".into(), None), ("c".into(), Some("0.1.0".into()))]);
+        assert_eq!(versions.behind(OLDEST_SUPPORTED), None);
     }
 }

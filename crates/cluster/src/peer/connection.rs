@@ -13,6 +13,7 @@ use replica::forming::ClusterId;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
 
+use crate::clock::Clock;
 use crate::events::{Draft, Events, Level};
 use crate::membership::admission::AdmissionRequest;
 use crate::membership::discovery::{Discovery, GREETING_INTERVAL};
@@ -28,6 +29,9 @@ use crate::status::Cluster;
 /// Longest time for the whole handshake, and for establishing the TCP connection.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The silence after which a connection between members is closed.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Addresses of one DNS name that a node greets at most.
 const ADDRESSES_MAX: usize = 16;
@@ -170,8 +174,6 @@ pub(super) async fn receive<S: StateMachine>(state: &State<S>, stream: TcpStream
         let given = match expect(&mut reader, Kind::Proof).await {
             // The other node has refused this one, with the reason.
             Err(Failure::Refused(refusal)) => return Err(Failure::Refused(refusal)),
-            // An older release closes the connection here.
-            Err(failure) if peer_kind == PeerKind::Foreign => return Err(failure),
             given => given,
         };
         if !given.is_ok_and(|given| state.peers.secrets.accepts(&own, &theirs, &given)) {
@@ -212,6 +214,11 @@ pub(super) async fn refuse(writer: &mut Sink, refusal: &Refusal) {
     });
     // The other node may have closed the connection.
     let _ = writer.send(frames.bytes()).await;
+}
+
+/// Reads the next frame of a member, for at most [`SILENCE_MAX`].
+pub(super) async fn next_frame(clock: &Clock, reader: &mut FrameReader<Source>) -> std::io::Result<(Kind, Bytes)> {
+    clock.timeout(SILENCE_MAX, reader.next()).await.map_err(|_| Error::from(ErrorKind::TimedOut))?
 }
 
 /// Reads the next frame, which must be of this kind.

@@ -20,10 +20,11 @@ use tokio::time::{interval, sleep};
 use crate::admin::action::Retired;
 use crate::events::{Draft, Level};
 use crate::health::exchange::{report_to, report_to_all};
-use crate::peer::connection::{Connection, Failure, dial, refused, resolve};
+use crate::peer::connection::{Connection, Failure, dial, next_frame, refused, resolve};
 use crate::peer::handshake::{PeerKind, REMOVED, Refusal};
 use crate::peer::links::Link;
 use crate::peer::stream::Source;
+use crate::peer::version_check::{check_supported, until_unsupported};
 use crate::peer::wire::{FrameReader, Kind};
 use crate::state::State;
 
@@ -41,9 +42,8 @@ const BRIEF_MAX: u32 = 3;
 const STATED_LAST: Duration = Duration::from_secs(60);
 const FIND_LAST: Duration = Duration::from_secs(10);
 
-/// Interval of pings on a connection, and the silence after which the connection is closed.
+/// Interval of pings on a connection.
 const PING_INTERVAL: Duration = Duration::from_millis(250);
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Longest time for which clients wait for a former leader. One that is well answers within a round trip and a sync.
 const FORMER_LEADER_MAX: Millis = Millis(1_000);
@@ -74,7 +74,7 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
         let id = recorded.id;
         let name = &recorded.name;
         let address = link.whereabouts().next_address(&recorded.peer);
-        match reach(&state, id, &address).await {
+        match reach(&state, &link, &address).await {
             Ok(met) => {
                 let connected = Instant::now();
                 let is_flapping = brief_count >= BRIEF_MAX;
@@ -97,6 +97,7 @@ async fn keep_connected<S: StateMachine>(state: Arc<State<S>>, link: Arc<Link<S>
                 let has_answered = AtomicBool::new(false);
                 let ended = tokio::select! {
                     ended = talk(&state, &link, met.reader, &has_answered) => ended,
+                    refused = until_unsupported(&link, name) => refused,
                     () = forgotten(&mut target) => Ok(()),
                     never = try_stated(&state, &link, &address, stated) => never,
                     never = log_if_lasting(&state, up) => never,
@@ -158,9 +159,11 @@ fn on_reached<S: StateMachine>(state: &State<S>, link: &Link<S>, address: &str, 
 }
 
 /// Connects to a member at one of its addresses.
-async fn reach<S: StateMachine>(state: &State<S>, id: u64, address: &str) -> Result<Connection, Failure> {
-    match dial(state, address, id).await? {
-        met if met.peer_kind == PeerKind::Member(id) => Ok(met),
+async fn reach<S: StateMachine>(state: &State<S>, link: &Link<S>, address: &str) -> Result<Connection, Failure> {
+    match dial(state, address, link.id).await? {
+        met if met.peer_kind == PeerKind::Member(link.id) => {
+            check_supported(link, &met.theirs.greeting.me.name).map(|()| met)
+        }
         _ => Err(Error::new(ErrorKind::NotConnected, "the node at this address has not joined the cluster yet").into()),
     }
 }
@@ -191,7 +194,7 @@ async fn try_stated<S: StateMachine>(
 ) -> Result<(), Failure> {
     if stated.peer != connected {
         let mut pause = RETRY_LAST;
-        while let Err(failure) = reach(state, link.id, &stated.peer).await {
+        while let Err(failure) = reach(state, link, &stated.peer).await {
             fail(state, link, &stated, &stated.peer, &failure);
             sleep(pause).await;
             pause = (pause * 2).min(STATED_LAST);
@@ -241,11 +244,7 @@ async fn talk<S: StateMachine>(
     let answered = AtomicU64::new(state.clock.monotonic().0);
     let receive = async {
         loop {
-            let (kind, body) = state
-                .clock
-                .timeout(SILENCE_MAX, reader.next())
-                .await
-                .map_err(|_| Error::from(ErrorKind::TimedOut))??;
+            let (kind, body) = next_frame(&state.clock, &mut reader).await?;
             let now = state.clock.monotonic();
             link.on_answered(now);
             answered.store(now.0, Ordering::Relaxed);

@@ -26,6 +26,9 @@ pub(crate) struct Refusal {
 /// The code for a node that was removed from the cluster.
 pub(crate) const REMOVED: &str = "removed-member";
 
+/// The code for another peer protocol, or for a member whose version is too old.
+pub(crate) const VERSION: &str = "version";
+
 /// The code for a member of another cluster.
 pub(crate) const OTHER_CLUSTER: &str = "cluster-id-mismatch";
 
@@ -45,7 +48,7 @@ pub(crate) const BAD_TOKEN: &str = "bad-token";
 /// All codes of refusals.
 pub(crate) const CODES: [&str; 14] = [
     TLS,
-    "version",
+    VERSION,
     "cluster-token-mismatch",
     OTHER_CLUSTER,
     "groups-mismatch",
@@ -80,7 +83,7 @@ pub(crate) fn judge(own: &Greeting, members: &Members, hello: &Hello) -> Result<
     let (here, there) = (&own.me.name, &other.me.name);
     if hello.protocol != PROTOCOL {
         return refuse(
-            "version",
+            VERSION,
             format!(
                 "{there} uses version {} of the peer protocol, {here} uses version {PROTOCOL}; run the same codeq \
                  release on both",

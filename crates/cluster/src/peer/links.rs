@@ -24,7 +24,6 @@ use crate::health::report::{Diagnosis, Report, UrgentFields};
 use crate::membership::versions::Version;
 use crate::peer::outgoing::{Outbox, SocketWriter};
 use crate::peer::requests::{PendingRequests, RequestKind};
-use crate::peer::since::ALWAYS;
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Receipts;
 use crate::requests::replies::ReplyTo;
@@ -75,7 +74,9 @@ pub(crate) struct Link<S: StateMachine> {
     is_unreached: AtomicBool,
     /// The version in the member's last health report. `None`: it has sent none on its current connection.
     version: Mutex<Option<Version>>,
-    /// What the last health report to the member said, and for which version it was encoded.
+    /// The member's last reported version, such as `0.1.0`, if this node refuses it.
+    pub(crate) unsupported: watch::Sender<Option<String>>,
+    /// What the last health report to the member said, and `version` at that time.
     reported: Mutex<(UrgentFields, Option<Version>)>,
     next_request: AtomicU64,
     /// When the last frame arrived on the connection that the member made: milliseconds on this process's clock plus
@@ -108,6 +109,7 @@ impl<S: StateMachine> Link<S> {
             has_failed: AtomicBool::new(false),
             is_unreached: AtomicBool::new(false),
             version: Mutex::default(),
+            unsupported: watch::Sender::new(None),
             reported: Mutex::default(),
             next_request: AtomicU64::new(1),
             spoke: AtomicU64::new(0),
@@ -167,14 +169,12 @@ impl<S: StateMachine> Link<S> {
         *self.version.lock()
     }
 
-    /// Notes the version in a health report of the member.
+    /// Notes the supported version in a health report of the member.
     pub(crate) fn on_reported(&self, version: Version) {
         *self.version.lock() = Some(version);
-    }
-
-    /// The version whose messages the member certainly reads.
-    pub(crate) fn reads(&self) -> Version {
-        self.version().unwrap_or(ALWAYS)
+        if self.unsupported.send_if_modified(|build| build.take().is_some()) {
+            self.called.notify_one();
+        }
     }
 
     /// Notes a frame on the connection that the member made.
@@ -185,12 +185,6 @@ impl<S: StateMachine> Link<S> {
     /// Counts a connection that the member has made.
     pub(crate) fn on_called(&self) {
         self.incoming.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Notes the first frame on such a connection: the member may have restarted with another version. A connection
-    /// without frames only searches for other members.
-    pub(crate) fn on_first_frame(&self) {
-        *self.version.lock() = None;
     }
 
     /// Counts the end of a connection that the member has made.
@@ -323,11 +317,11 @@ impl<S: StateMachine> Link<S> {
         self.waiting.lock()
     }
 
-    /// Sends a request to the member. `None`: the member cannot be reached or is too old for the request, or too many
-    /// requests wait. The receiver fails if the connection ends.
+    /// Sends a request to the member. `None`: the member cannot be reached, or too many requests wait. The receiver
+    /// fails if the connection ends.
     pub(crate) fn request(&self, what: RequestKind, body: Vec<u8>) -> Option<oneshot::Receiver<Bytes>> {
         let mut waiting = self.waiting();
-        if !self.is_up() || what.since() > self.reads() {
+        if !self.is_up() {
             return None;
         }
         let (request, answer) = waiting.begin(what, body)?;
@@ -344,9 +338,6 @@ impl<S: StateMachine> Link<S> {
 
     /// Asks the member to perform an action, and waits for the outcome.
     pub(crate) async fn act(&self, actor: &Actor, action: &Action) -> Result<Done, Refused> {
-        if action.since() > self.reads() {
-            return Err(Refused::NotAllowed("the leader runs an older version; finish the upgrade first".into()));
-        }
         let mut body = Vec::new();
         actor.encode(&mut body);
         body.extend_from_slice(&action.encode());
@@ -406,13 +397,13 @@ impl<S: StateMachine> Link<S> {
             // Both steps under one lock: `reported` must describe the report that is sent last.
             let mut reported = self.reported.lock();
             *reported = (UrgentFields::new(&report.missing, &diagnosis.findings.behind), self.version());
-            self.outbox().report = Some(report.encode(diagnosis, reported.1.unwrap_or(ALWAYS)));
+            self.outbox().report = Some(report.encode(diagnosis));
             self.wake.notify_one();
         }
     }
 
-    /// Whether the member's last health report from this node differs from `urgent`, or was encoded for another
-    /// version.
+    /// Whether the member's last health report from this node differs from `urgent`, or is older than the member's
+    /// connection. A member drops reports until it knows this node as a member.
     pub(crate) fn lacks_report(&self, urgent: &UrgentFields) -> bool {
         let (said, version) = &*self.reported.lock();
         self.is_up() && (said != urgent || *version != self.version())

@@ -15,7 +15,8 @@
 //!
 //! Reading order:
 //!
-//! - The protocol: `wire` (the bytes), `stream` (the socket, plain or TLS), `handshake` (which nodes may connect).
+//! - The protocol: `wire` (the bytes), `stream` (the socket, plain or TLS), `handshake` and `version_check` (which
+//!   nodes may connect).
 //! - The queues: `links`, `outgoing`, `requests` and `answers`.
 //! - The connections: `connection`, `dialling`, `serving`, `request_handler`, and `presence` (which members count).
 //! - Snapshots: `snapshots`, `transfer` and `snapshot_referral`.
@@ -30,12 +31,12 @@ mod presence;
 pub(crate) mod request_handler;
 pub(crate) mod requests;
 mod serving;
-pub(crate) mod since;
 mod snapshot_referral;
 pub(crate) mod snapshots;
 pub(crate) mod state;
 pub(crate) mod stream;
 pub(crate) mod transfer;
+mod version_check;
 pub(crate) mod wire;
 
 use std::net::TcpListener;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::io::{Error, ErrorKind};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,13 +26,12 @@ use crate::membership::discovery::Discovery;
 use crate::membership::recall;
 use crate::membership::versions::parse;
 use crate::peer::answers::Answers;
-use crate::peer::connection::{Connection, Failure, HANDSHAKE_TIMEOUT, receive, refuse, refused};
-use crate::peer::dialling::SILENCE_MAX;
-use crate::peer::handshake::{NOT_LEADER, PeerKind, REMOVED, Refusal, judge};
+use crate::peer::connection::{Connection, Failure, HANDSHAKE_TIMEOUT, next_frame, receive, refuse, refused};
+use crate::peer::handshake::{NOT_LEADER, PeerKind, REMOVED, Refusal, VERSION, judge};
 use crate::peer::requests::{self, REQUESTS_MAX, RequestKind};
-use crate::peer::since::{ALWAYS, refusal_for};
 use crate::peer::stream::Sink;
 use crate::peer::transfer::Piece;
+use crate::peer::version_check::read_until_report;
 use crate::peer::wire::{Frames, Hello, Kind};
 use crate::requests::replies::ReplyTo;
 use crate::state::State;
@@ -42,6 +40,9 @@ use crate::state::State;
 /// closed at once, so that one address cannot block the others.
 const UNFINISHED_MAX: usize = 64;
 const UNFINISHED_OF_ONE_MAX: usize = 32;
+
+/// Pause before the refusal of an unsupported member, which logs each refusal and reconnects at once.
+const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Answers a request of another member. Returns `None` if there is no answer.
 pub(crate) type RequestHandler<S> =
@@ -168,7 +169,7 @@ pub(super) async fn accept<S: StateMachine>(state: Arc<State<S>>, listener: TcpL
 }
 
 /// Serves a connection until it ends. Returns `Refused` if the other node refused this one, or if this node refused to
-/// admit the other one.
+/// admit the other one or does not support its version.
 async fn serve<S: StateMachine>(
     state: Arc<State<S>>,
     met: Connection,
@@ -181,7 +182,7 @@ async fn serve<S: StateMachine>(
         return Ok(());
     }
     if peer_kind == PeerKind::Foreign {
-        // An older release sends nothing more.
+        // A recall follows if the other cluster has a member with this node's name.
         if let Ok(Ok((Kind::Recall, body))) = timeout(HANDSHAKE_TIMEOUT, reader.next()).await {
             recall::hear(&state, &other, &body)?;
         }
@@ -215,17 +216,13 @@ async fn serve<S: StateMachine>(
     let (respond, responses) = tokio::sync::mpsc::unbounded_channel();
     let places = Arc::new(Semaphore::new(REQUESTS_MAX));
     let receive = async {
-        let mut is_first = true;
+        let mut first_frames = read_until_report(&state, &other.me, &mut reader).await?.into_iter();
         loop {
-            let (kind, body) = state
-                .clock
-                .timeout(SILENCE_MAX, reader.next())
-                .await
-                .map_err(|_| Error::from(ErrorKind::TimedOut))??;
+            let (kind, body) = match first_frames.next() {
+                Some(frame) => frame,
+                None => next_frame(&state.clock, &mut reader).await?,
+            };
             if let Some(link) = state.peers.links.get(id) {
-                if std::mem::take(&mut is_first) {
-                    link.on_first_frame();
-                }
                 link.on_spoke(state.clock.now().mono);
             }
             match kind {
@@ -264,7 +261,7 @@ async fn serve<S: StateMachine>(
     };
     let ended: Result<(), Failure> = tokio::select! {
         ended = receive => ended,
-        ended = send_answers(&state, id, &answers, &mut writer, Results { pongs, receipts, responses }) => {
+        ended = send_answers(&state, &answers, &mut writer, Results { pongs, receipts, responses }) => {
             ended.map_err(Failure::from)
         }
         () = state.membership.removed(id) => {
@@ -283,6 +280,10 @@ async fn serve<S: StateMachine>(
     left.into_iter().for_each(|(_, reply)| state.compensate(reply));
     if let Err(Failure::Network(failure)) = &ended {
         tracing::debug!(target: "raft", event = "raft.peer.disconnected", peer = %other.me.name, "{failure}");
+    }
+    if let Err(Failure::Refused(refusal @ Refusal { code: VERSION, .. })) = &ended {
+        sleep(REFUSAL_DELAY).await;
+        refuse(&mut writer, refusal).await;
     }
     ended
 }
@@ -363,7 +364,6 @@ struct Results {
 
 async fn send_answers<S: StateMachine>(
     state: &State<S>,
-    to: u64,
     answers: &Answers<S>,
     writer: &mut Sink,
     results: Results,
@@ -387,13 +387,7 @@ async fn send_answers<S: StateMachine>(
                 for (request, reply) in &taken {
                     body.put_varint(*request);
                     bytes.clear();
-                    match reply {
-                        Reply::Unavailable(why) => {
-                            let receiver = state.peers.links.get(to).map_or(ALWAYS, |link| link.reads());
-                            Reply::<S>::Unavailable(refusal_for(receiver, *why)).encode(&mut bytes);
-                        }
-                        reply => reply.encode(&mut bytes),
-                    }
+                    reply.encode(&mut bytes);
                     body.put_bytes(&bytes);
                 }
             });

@@ -22,6 +22,9 @@
 //! ```
 //!
 //! All numbers are little-endian or varints. An invalid frame closes the connection; the node keeps running.
+//!
+//! Every supported version reads all these frames, requests and actions. Send a new one only to a member whose
+//! `Link::version` reads it.
 
 use std::io::{Error, ErrorKind};
 
@@ -33,10 +36,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use replica::forming::Greeting;
 
-use crate::membership::versions::Version;
-
-/// Version of this protocol. Nodes with different versions refuse each other, so a change that can wait for the
-/// receiver's upgrade belongs in `since` instead.
+/// Version of this protocol. Nodes with different versions refuse each other, so a change ends rolling upgrades.
 pub(crate) const PROTOCOL: u16 = 5;
 
 const MAGIC: &[u8; 9] = b"codeqpeer";
@@ -85,22 +85,15 @@ const KINDS: [Kind; 17] = [
     Kind::Recall,
 ];
 
-/// Encoded frames that wait to be written. By default they are for a node of any version.
+/// Encoded frames that wait to be written.
 #[derive(Debug, Default)]
 pub(crate) struct Frames {
     bytes: Vec<u8>,
-    receiver: Version,
 }
 
 impl Frames {
-    /// Begins frames for a node that runs at least the version `receiver`.
-    pub(crate) fn to(receiver: Version) -> Frames {
-        Frames { bytes: Vec::new(), receiver }
-    }
-
     /// Adds a frame whose body `write` appends.
     pub(crate) fn put(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) {
-        assert!(kind.since() <= self.receiver, "the receiver reads this kind of frame");
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; FRAME_HEADER]);
         self.bytes.put_u8(kind as u8);

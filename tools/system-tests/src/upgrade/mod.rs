@@ -40,6 +40,19 @@ pub enum Scenario {
     Behind,
     /// Upgrade two nodes, then return both to the release while an upgraded node leads.
     Back,
+    /// Upgrade one node of a release that is too old and return it. Upgrade it again, then restart all nodes upgraded.
+    Refused,
+}
+
+impl Release {
+    /// Returns the scenarios that apply to the release.
+    pub fn scenarios(&self) -> &'static [Scenario] {
+        if self.rolls {
+            &[Scenario::OldLeader, Scenario::NewLeader, Scenario::Behind, Scenario::Back]
+        } else {
+            &[Scenario::Refused]
+        }
+    }
 }
 
 /// The longest time for which a write may wait in a timed run.
@@ -64,6 +77,9 @@ pub fn test(version: &str, scenario: Scenario) -> Result<()> {
     let failed = || format!("{name} failed; the nodes' logs are in {}", Cluster::logs(&name).display());
     let pause = under_load(&Programs { release, old, new }, scenario, &name).with_context(failed)?;
     println!("longest pause of writes: {} ms", pause.as_millis());
+    if !release.rolls {
+        return Ok(());
+    }
     check_duration("the longest pause of writes", pause, PAUSE_MAX).with_context(failed)
 }
 
@@ -79,6 +95,7 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
             Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
             Scenario::Behind => behind(&mut nodes, programs.release),
             Scenario::Back => back(&mut nodes, &mut usage),
+            Scenario::Refused => refused(&mut nodes, &mut usage),
         })?;
         usage.end()?;
         shared.drain();
@@ -88,7 +105,8 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
     judge(&ledger, &servers, COMMANDS)?;
     nodes.check_versions()?;
     nodes.check_replicas()?;
-    for (place, name) in NAMES.iter().enumerate() {
+    // A release that is too old cannot decode the health report that it receives before its refusal.
+    for (place, name) in NAMES.iter().enumerate().filter(|_| programs.release.rolls) {
         let undecoded = nodes.count_logged(place, "invalid message")? + nodes.count_logged(place, "invalid frame")?;
         ensure!(undecoded == 0, "{name} could not decode {undecoded} messages of its peers");
     }
@@ -146,6 +164,21 @@ fn back(nodes: &mut Nodes<'_>, usage: &mut Usage) -> Result<()> {
     nodes.go_back(1)?;
     nodes.go_back(0)?;
     usage.check().context("after the return to the release")
+}
+
+/// Takes both ways out of a direct upgrade from a release that is too old.
+fn refused(nodes: &mut Nodes<'_>, usage: &mut Usage) -> Result<()> {
+    nodes.back_up()?;
+    nodes.lead(0)?;
+    nodes.upgrade_refused(0)?;
+    nodes.stop_unchecked(0)?;
+    nodes.start_old_again(0)?;
+    usage.check().context("after the return to the release")?;
+    nodes.upgrade_refused(0)?;
+    (0..NODES).try_for_each(|place| nodes.stop_unchecked(place))?;
+    (0..NODES).try_for_each(|place| nodes.start(place, Version::New))?;
+    (0..NODES).try_for_each(|place| nodes.wait_for(place))?;
+    usage.check().context("after the restart of all nodes")
 }
 
 /// The use of a release's features in the states of one cluster.

@@ -70,10 +70,32 @@ impl<'a> Nodes<'a> {
         self.wait_for(place)
     }
 
-    /// The steps "Go back". A release with an older data format must refuse the converted directory, and starts with an
-    /// empty one. Any other release continues with the directory.
+    /// Upgrades a node although the release is too old. Checks that both sides log the remedy, that the others keep
+    /// serving, and that the node is not ready.
+    pub(super) fn upgrade_refused(&mut self, place: usize) -> Result<()> {
+        let remedy = "upgrade all nodes to 0.4.0 first";
+        self.stop(place)?;
+        let before = (0..NODES).map(|node| self.count_logged(node, remedy)).collect::<Result<Vec<_>>>()?;
+        self.start(place, Version::New)?;
+        for (node, before) in before.iter().enumerate() {
+            wait_until("each node to log the refusal", || Ok(self.count_logged(node, remedy)? > *before))?;
+        }
+        let others = Retrying(Cluster::others(place).map(|other| self.cluster.addr(other)).to_vec());
+        others.post("/v1/codeq/tasks", &json!({ "command": "refused", "payload": 1 }))?;
+        let ready = eventually(PATIENCE, || self.cluster.get(place, "/readyz"))?;
+        ensure!(ready.status == 503, "the upgraded node has no leader, but /readyz returned {ready}");
+        Ok(())
+    }
+
+    /// The steps "Go back".
     pub(super) fn go_back(&mut self, place: usize) -> Result<()> {
         self.stop(place)?;
+        self.start_old_again(place)
+    }
+
+    /// A release with an older data format must refuse the converted directory, and starts with an empty one. Any other
+    /// release continues with the directory.
+    pub(super) fn start_old_again(&mut self, place: usize) -> Result<()> {
         if !self.programs.release.reads_new_data() {
             self.start(place, Version::Old)?;
             let (status, log) = self.cluster.wait_until_ended(place)?;
@@ -96,6 +118,10 @@ impl<'a> Nodes<'a> {
     /// Stops a node as soon as the check of the quorum allows it.
     pub(super) fn stop(&mut self, place: usize) -> Result<()> {
         eventually(PATIENCE, || self.check_quorum(place))?;
+        self.stop_unchecked(place)
+    }
+
+    pub(super) fn stop_unchecked(&mut self, place: usize) -> Result<()> {
         self.cluster.terminate(place)?;
         self.cluster.wait_until_stopped(place)
     }

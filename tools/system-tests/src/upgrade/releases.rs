@@ -18,13 +18,15 @@ pub struct Release {
     /// The format of its data directories and snapshots.
     format: u32,
     pub(super) features: Features,
+    /// Whether its clusters upgrade to the program under test node by node.
+    pub(super) rolls: bool,
 }
 
 /// All releases, oldest first.
 pub const RELEASES: [Release; 3] = [
-    Release { version: "0.1.0", commit: "23faf58", format: 1, features: Features::Basic },
-    Release { version: "0.3.0", commit: "9a88e11", format: 2, features: Features::TaskOptions },
-    Release { version: "0.4.0", commit: "9188b32", format: 3, features: Features::LongTasks },
+    Release { version: "0.1.0", commit: "23faf58", format: 1, features: Features::Basic, rolls: false },
+    Release { version: "0.3.0", commit: "9a88e11", format: 2, features: Features::TaskOptions, rolls: true },
+    Release { version: "0.4.0", commit: "9188b32", format: 3, features: Features::LongTasks, rolls: true },
 ];
 
 /// The data format that the program under test writes.

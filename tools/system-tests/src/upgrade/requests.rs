@@ -7,7 +7,7 @@ use harness::{PATIENCE, eventually};
 use serde_json::json;
 
 use crate::features::client::Retrying;
-use crate::features::tasks::{Features, artifact};
+use crate::features::tasks::Features;
 use crate::features::{Clients, expect};
 use crate::upgrade::releases::Release;
 
@@ -25,22 +25,17 @@ pub(super) fn free_form_annotations(clients: &Clients) -> Result<()> {
 /// the member when it refuses a new feature.
 pub(super) fn check_warnings(release: Release, upgraded: SocketAddr, queue: &str) -> Result<()> {
     let client = Retrying(vec![upgraded]);
-    let created = client.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
+    client.create(queue, json!({ "command": queue, "payload": 1, "labels": { "region": "eu" } }))?;
     let task = client.claim(queue)?;
-    if release.features >= Features::TaskOptions {
-        let returned = client.report(&task, "nack", json!({ "delaySeconds": 3_600 }))?;
-        if release.features >= Features::LongTasks {
-            ensure!(returned["warnings"][0].is_null(), "every member supports the delay, but it returned {returned}");
-            return Ok(());
-        }
-        return expect(&returned, "/warnings/0/field", &json!("delaySeconds"));
+    let returned = client.report(&task, "nack", json!({ "delaySeconds": 3_600 }))?;
+    if release.features >= Features::LongTasks {
+        ensure!(returned["warnings"][0].is_null(), "every member supports the delay, but it returned {returned}");
+    } else {
+        expect(&returned, "/warnings/0/field", &json!("delaySeconds"))?;
     }
-    expect(&created, "/warnings/0/field", &json!("labels"))?;
-    let result = json!({ "status": "COMPLETED", "result": {}, "artifacts": [artifact()] });
-    expect(&client.report(&task, "result", result)?, "/warnings/0/field", &json!("artifacts"))?;
     // During an election, the refusal has another reason.
     eventually(PATIENCE, || {
-        let refused = harness::ask(upgraded, "PATCH", &format!("/v1/codeq/admin/topics/{queue}"), None, "{}")?;
+        let refused = harness::ask(upgraded, "POST", "/cluster/time/reset", None, "{}")?;
         let names_it = refused.text().contains(&format!("runs version {}", release.version));
         ensure!(refused.status == 503 && names_it, "a new feature returned {refused}");
         Ok(())
