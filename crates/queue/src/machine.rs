@@ -267,7 +267,7 @@ impl StateMachine for QueueMachine {
     }
 
     fn checkpoints_since() -> (u32, u32) {
-        version::V0_4
+        version::V0_5
     }
 
     fn since(operation: &[u8]) -> (u32, u32) {

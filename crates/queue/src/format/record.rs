@@ -16,20 +16,22 @@ use crate::types::task_state::State;
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     row: Box<[u8]>,
-    /// The length of the payload if only the checkpoint contains it.
-    stored: Option<u32>,
+    /// The payload, if the row only refers to it.
+    stored: Option<Payload>,
 }
 
 impl Record {
-    /// Encodes an ended task. Overwrites `buffer`.
-    pub(crate) fn new(task: &TaskView, buffer: &mut Vec<u8>) -> Record {
+    /// Encodes an ended task. Overwrites `buffer`. `has_row`: whether the checkpoint contains the payload, or will
+    /// after the save in progress.
+    pub(crate) fn new(task: &TaskView, has_row: bool, buffer: &mut Vec<u8>) -> Record {
         buffer.clear();
-        encode(task, &mut RowWriter::new(buffer));
-        let stored = match task.payload {
-            Payload::Resident(_) => None,
-            Payload::Stored(length) => Some(length),
-        };
-        Record { row: buffer.as_slice().into(), stored }
+        put(task, has_row, &mut RowWriter::new(buffer));
+        Record { row: buffer.as_slice().into(), stored: has_row.then(|| task.payload.clone()) }
+    }
+
+    /// Returns its size in memory, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        self.row.len() + self.stored.as_ref().map_or(0, Payload::resident_bytes) as usize
     }
 
     pub(crate) fn row(&self) -> Row<'_> {
@@ -37,7 +39,7 @@ impl Record {
     }
 
     pub(crate) fn view(&self, id: TaskId) -> TaskView {
-        read(&self.row, id, self.stored).expect("the row was written by this type")
+        read(&self.row, id, self.stored.clone()).expect("the row was written by this type")
     }
 }
 
@@ -50,6 +52,10 @@ pub fn encoded(task: &TaskView) -> Vec<u8> {
 
 /// Encodes the row of an ended task.
 pub fn encode(task: &TaskView, row: &mut RowWriter<'_>) {
+    put(task, false, row);
+}
+
+fn put(task: &TaskView, has_row: bool, row: &mut RowWriter<'_>) {
     row.text(&task.tenant);
     row.text(&task.command);
     row.text(task.state.name());
@@ -61,8 +67,8 @@ pub fn encode(task: &TaskView, row: &mut RowWriter<'_>) {
     row.number(task.ended_at.unwrap_or_default().0);
     row.maybe_text(&task.error);
     match &task.payload {
-        Payload::Resident(payload) => row.readable(payload),
-        Payload::Stored(_) => row.value(Value::Stored(PAYLOADS)),
+        Payload::Resident(payload) if !has_row => row.readable(payload),
+        _ => row.value(Value::Stored(PAYLOADS)),
     }
     match &task.result {
         Some(result) => row.readable(result),
@@ -92,8 +98,8 @@ pub fn decode(row: &[u8], id: TaskId) -> Result<TaskView, Malformed> {
     read(row, id, None)
 }
 
-/// Decodes a row. `stored` is the length of the payload if only the checkpoint contains it.
-fn read(row: &[u8], id: TaskId, stored: Option<u32>) -> Result<TaskView, Malformed> {
+/// Decodes a row. `stored` is the payload if the row only refers to it.
+fn read(row: &[u8], id: TaskId, stored: Option<Payload>) -> Result<TaskView, Malformed> {
     let mut row = Row(row).reader();
     let r = &mut row;
     let view = TaskView {
@@ -109,7 +115,7 @@ fn read(row: &[u8], id: TaskId, stored: Option<u32>) -> Result<TaskView, Malform
         ended_at: Some(Index(r.number()?)),
         error: r.text()?.into(),
         payload: match stored {
-            Some(length) => r.value().map(|_| Payload::Stored(length))?,
+            Some(payload) => r.value().map(|_| payload)?,
             None => Payload::Resident(r.maybe_bytes()?.ok_or(Malformed)?.into()),
         },
         result: r.maybe_bytes()?.map(Into::into),

@@ -1,7 +1,7 @@
 //! The tables and views of a shard's checkpoint.
 //!
 //! A live task has one row, and a second row for its payload, which is written once. An ended task has one row in a
-//! slice of its table.
+//! slice of its table. If its payload has a row already, the storage leaves it there.
 
 use base::rows::{Column, Index as RowIndex, Schema, Table, TableId, View};
 
@@ -225,6 +225,8 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! { batch BLOB NULL, first INTEGER NULL, tasks BLOB NULL },
         indexes: &[],
     },
+    // The storage manages this table. With it, a payload stays in `payloads` when its task ends.
+    Table { name: "orphaned_payloads", sliced: false, columns: &[], indexes: &[] },
 ];
 
 /// SQL expression for the id of a row's task, as clients see it.

@@ -71,8 +71,8 @@ impl TaskStore {
             self.ended.redrivable.insert(task.key, place);
         }
         self.saves.ended.push(task.key);
-        let record = Record::new(view, &mut self.ended.buffer);
-        self.ended.recent_bytes += record.row().0.len();
+        let record = Record::new(view, task.saving.payload, &mut self.ended.buffer);
+        self.ended.recent_bytes += record.size();
         self.ended.moved_bytes += if task.saving.payload { view.payload.len() } else { 0 };
         self.ended
             .recent
@@ -91,7 +91,7 @@ impl TaskStore {
                 (true, None)
             }
         };
-        let record = Record::new(view, &mut self.ended.buffer);
+        let record = Record::new(view, false, &mut self.ended.buffer);
         self.ended.recent.insert(key, UnsavedRecord { record, slice, table, is_saved, contents });
     }
 

@@ -118,6 +118,10 @@ impl TaskStore {
         {
             // A task that was redriven before the freeze is no longer among the ended ones.
             if let Some(ended) = self.ended.saving.get(&key) {
+                if ended.is_saved {
+                    // This also deletes a payload that the older record has left in its place.
+                    changes.delete(ended.table, ended.slice, key as i64);
+                }
                 changes.put_row(ended.table, ended.slice, key as i64, ended.record.row());
                 if let Some(contents) = &ended.contents {
                     changes.put(ARTIFACTS, ended.slice, key as i64, |row| row.value(Value::Blob(contents)));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::rows::{RowSource, TableId, Unreadable};
 use base::{Incarnation, ShardId};
 use cluster::salvage::{DroppedRow, Mended};
-use queue::checkpoint::{LIVE, PAYLOADS};
+use queue::checkpoint::{COMPLETED, DEAD, FAILED, LIVE, PAYLOADS};
 use queue::{Op, TaskId, TaskKey, codec, schema};
 
 /// Cancels live tasks that have lost their payloads, and removes what remains of live tasks that are lost.
@@ -19,14 +19,26 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
         Ok(())
     })?;
     let mut mended = Mended::default();
+    let without_payload: BTreeSet<i64> =
+        dropped.iter().filter(|row| row.table == PAYLOADS).map(|row| row.key).collect();
+    let mut ended = BTreeSet::new();
+    for table in [COMPLETED, FAILED, DEAD].into_iter().filter(|_| !without_payload.is_empty()) {
+        rows.for_each(table, &mut |_, key, _| {
+            if without_payload.contains(&key) && ended.insert(key) {
+                mended.changes.put(PAYLOADS, 0, key, |row| row.text("null"));
+            }
+            Ok(())
+        })?;
+    }
     for &DroppedRow { table, key } in dropped {
         let name = schema().tables[usize::from(table)].name;
-        if let Some(loss) = loss_of_batch(name) {
+        if let Some(loss) = harmless_loss(name) {
             mended.losses.push(format!("{loss} (row {key} of table {name})"));
             continue;
         }
         let loss = match name {
             "live" | "completed" | "failed" | "dead" => "is lost",
+            "payloads" if ended.contains(&key) => "has lost its payload",
             "payloads" => "has lost its payload and is cancelled",
             "artifacts" => "has lost its artifacts",
             "idempotency" => "has lost its idempotency key",
@@ -35,12 +47,10 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
         let incarnation = epochs.range(..=key as u64).next_back().map(|(_, incarnation)| *incarnation);
         let id = TaskId::new(incarnation.unwrap_or_default(), shard, TaskKey(key as u64));
         mended.losses.push(format!("task {id} {loss}"));
-        if table == LIVE {
+        if [LIVE, COMPLETED, FAILED, DEAD].contains(&table) {
             mended.changes.delete(PAYLOADS, 0, key);
         }
     }
-    let without_payload: BTreeSet<i64> =
-        dropped.iter().filter(|row| row.table == PAYLOADS).map(|row| row.key).collect();
     let mut live_tasks = 0;
     rows.for_each(LIVE, &mut |_, key, row| {
         live_tasks += 1;
@@ -57,12 +67,13 @@ pub(crate) fn mend(shard: ShardId, dropped: &[DroppedRow], rows: &mut dyn RowSou
     Ok(mended)
 }
 
-/// Describes the loss of a row of batches on which no other state depends.
-fn loss_of_batch(table: &str) -> Option<&'static str> {
+/// Describes the loss of a row that belongs to no task, and on which no other state depends.
+fn harmless_loss(table: &str) -> Option<&'static str> {
     match table {
         "closed_batches" => Some("the record of a batch that has ended is lost"),
         "batch_pages" => Some("a batch that has ended has lost a part of its list of tasks"),
         "batch_results" => Some("a batch has lost its copy of a result, and uses that of the task while it is kept"),
+        "orphaned_payloads" => Some("the payload of a deleted task remains in the file"),
         _ => None,
     }
 }

@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use base::codec::Malformed;
-use base::rows::{Row, RowSource, Schema, TableId, Unreadable};
+use base::rows::{Row, RowSource, Schema, TableId, Unreadable, Value};
 use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::ffi::{Error as Failure, SQLITE_BUSY};
@@ -16,8 +16,9 @@ use rusqlite::types::ValueRef;
 
 use crate::StorageError;
 use crate::checkpoint::Meta;
+use crate::checkpoint::sqlite::in_place::{InPlace, value_at};
 use crate::checkpoint::sqlite::verify::verify;
-use crate::checkpoint::sqlite::{Rows, check_tables, error, name, open_read_only, read_meta};
+use crate::checkpoint::sqlite::{Rows, check_tables, checksum, error, name, open_read_only, read_meta, read_row};
 use crate::connection::open_for_writing;
 
 /// Maximum number of rows that [`CheckpointFile::counts`] returns.
@@ -101,7 +102,7 @@ impl CheckpointFile {
     }
 
     /// Writes all replicated rows as SQL statements, ordered by table and key. Two nodes with checkpoints at the same
-    /// index produce the same lines.
+    /// index produce the same lines, whichever values they have left in place.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -109,21 +110,40 @@ impl CheckpointFile {
         let failed = error(&self.path, "read");
         line(&format!("-- applied index {}, term {}", self.meta.index, self.meta.term));
         let mut text = String::new();
-        for (_, _, table) in self.each_table() {
-            let sql = format!("SELECT * FROM {table} ORDER BY key");
+        for (id, slice, table) in self.each_table() {
+            let visible = InPlace::of(&self.schema).map_or("1".into(), |in_place| in_place.visible(id, &self.tables));
+            let sql = format!("SELECT * FROM {table} WHERE {visible} ORDER BY key");
+            let place = InPlace::of_owner(&self.schema, id).map(|(_, place)| place);
             let mut statement = self.connection.prepare(&sql).map_err(&failed)?;
             let columns = statement.column_count();
             let mut rows = statement.query([]).map_err(&failed)?;
             while let Some(row) = rows.next().map_err(&failed)? {
+                let values = (0..columns).map(|column| row.get_ref(column));
+                let mut values: Vec<_> = values.collect::<Result<_, _>>().map_err(&failed)?;
+                let key = row.get(0).map_err(&failed)?;
+                // A damaged row is written as it is.
+                let whole = place.filter(|place| values[place + 1] == ValueRef::Null).and_then(|place| {
+                    Some((place, read_row(&self.connection, &self.path, &self.schema, id, slice, key).ok()??))
+                });
+                if let Some((place, whole)) = &whole {
+                    values[place + 1] = match value_at(Row(whole), *place) {
+                        Some(Value::Text(text)) => ValueRef::Text(text.as_bytes()),
+                        Some(Value::Blob(blob)) => ValueRef::Blob(blob),
+                        Some(Value::Int(number)) => ValueRef::Integer(number),
+                        _ => ValueRef::Null,
+                    };
+                    let original = self.schema.tables[usize::from(id)].original_columns();
+                    values[original + 1] = ValueRef::Integer(checksum(key, whole).into());
+                }
                 text.clear();
                 text.push_str("INSERT INTO ");
                 text.push_str(&table);
                 text.push_str(" VALUES(");
-                for column in 0..columns {
+                for (column, value) in values.into_iter().enumerate() {
                     if column > 0 {
                         text.push(',');
                     }
-                    put_literal(row.get_ref(column).map_err(&failed)?, &mut text);
+                    put_literal(value, &mut text);
                 }
                 text.push_str(");");
                 line(&text);

@@ -6,6 +6,7 @@
 //!
 //! A new row can take a value from a stored one. If that row is damaged, the new row gets an empty text instead, and
 //! the complement of its checksum. The damage thus stays detectable, and checkpoints can still be written and restored.
+//! A schema can also leave such values [in place](in_place).
 //!
 //! A schema can grow: a later version adds columns and tables. Added columns follow `checksum`, where SQLite can add
 //! them without rewriting the table. Opening a file adds what is missing in one transaction. Snapshots and backups of
@@ -23,6 +24,7 @@
 mod caches;
 mod held_log;
 mod image;
+mod in_place;
 mod install;
 mod look;
 mod pages;
@@ -35,7 +37,7 @@ mod snapshot;
 mod verify;
 mod write;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -58,6 +60,7 @@ use crate::space::space;
 
 pub use caches::{PAGE_CACHE_BYTES_MAX, limit_page_caches};
 use held_log::HeldLog;
+use in_place::{InPlace, value_at, with_value};
 pub use look::{CheckpointFile, Counted};
 use pin::Pins;
 use reclaim::Usage;
@@ -67,7 +70,7 @@ use snapshot::{SqliteSnapshots, Temporary};
 pub use verify::verify_file;
 
 /// The highest format that this program reads.
-const FORMAT_MAX: i64 = 3;
+const FORMAT_MAX: i64 = 4;
 
 /// Returns the format of files with this schema: [`FORMAT_MAX`] if the schema has grown, otherwise 1.
 fn format_of(schema: &Schema) -> i64 {
@@ -93,6 +96,8 @@ pub struct SqliteCheckpoint {
     /// The existing tables with their slices. The slice is 0 for a table that is not sliced.
     tables: BTreeSet<(TableId, u32)>,
     in_transaction: bool,
+    /// The keys of the rows that have got an [owner](in_place) in this transaction.
+    owned: RefCell<BTreeSet<i64>>,
     /// SQLite's log may hold records of an earlier process that were not rewritten yet.
     log_is_found: bool,
     /// Locked while the file is replaced, or opened by another thread.
@@ -197,6 +202,7 @@ impl SqliteCheckpoint {
             schema,
             tables: BTreeSet::new(),
             in_transaction: false,
+            owned: RefCell::default(),
             log_is_found,
             replacing,
             damage: Cell::default(),
@@ -383,6 +389,7 @@ impl Checkpoint for SqliteCheckpoint {
                     self.delete_run(table, slice, std::iter::once(key).chain(more))?;
                 }
                 Change::DropSlice { table, slice } => {
+                    self.list_orphans(table, slice)?;
                     self.drop_slice(table, slice).map_err(error(&self.path, "write"))?;
                 }
             }
@@ -397,6 +404,8 @@ impl Checkpoint for SqliteCheckpoint {
     }
 
     fn commit(&mut self, meta: &Meta) -> Result<(), StorageError> {
+        self.begin()?;
+        self.delete_orphans()?;
         self.show(meta)?;
         let log = self.keep_log()?;
         self.usage.on_commit(log.pages);
@@ -412,6 +421,7 @@ impl Checkpoint for SqliteCheckpoint {
     fn reclaim(&mut self, now: Mono, period: Millis) -> Result<Reclaimed, StorageError> {
         match self.report_reader(now)? {
             Some(log_bytes) => Ok(Reclaimed::Held { file: self.path.display().to_string(), log_bytes }),
+            None if self.sweep()? => Ok(Reclaimed::Part),
             None => self.reclaim_step(now, period),
         }
     }
@@ -424,6 +434,7 @@ impl Checkpoint for SqliteCheckpoint {
             params![meta.index.0 as i64, meta.term.0 as i64, meta.configuration, i64::from(meta_checksum(meta))];
         self.connection.execute("INSERT OR REPLACE INTO checkpoint VALUES (0, ?, ?, ?, ?)", values).map_err(&failed)?;
         self.connection.execute_batch("COMMIT").map_err(&failed)?;
+        self.owned.get_mut().clear();
         self.in_transaction = false;
         Ok(())
     }
@@ -591,6 +602,10 @@ impl RowSource for Rows<'_> {
                 {
                     return Err(damaged(key));
                 }
+                match fill_in(connection, path, schema, (table, key), &mut bytes) {
+                    Ok(()) | Err(StorageError::Damaged { .. }) => {}
+                    Err(cause) => return Err(unreadable(cause.to_string())),
+                }
                 visit(slice, key, Row(&bytes)).map_err(|Malformed| damaged(key))?;
             }
         }
@@ -692,9 +707,38 @@ fn read_row(
     };
     let mut bytes = Vec::new();
     match encode(row, schema.tables[usize::from(table)].original_columns(), key, &mut bytes) {
-        Condition::Intact => Ok(Some(bytes)),
+        Condition::Intact => fill_in(connection, path, schema, (table, key), &mut bytes).map(|()| Some(bytes)),
         Condition::ValueLost | Condition::Damaged => Err(wrong_checksum(path, &table_name, key)),
     }
+}
+
+/// Reads a row whose value another row takes.
+fn read_source(
+    connection: &Connection,
+    path: &Path,
+    schema: &Schema,
+    (table, key): (TableId, i64),
+) -> Result<Vec<u8>, StorageError> {
+    read_row(connection, path, schema, table, 0, key)?.ok_or_else(|| {
+        let what = format!("{} has no row {key}", name(schema, table, 0));
+        StorageError::damaged(&path.display().to_string(), None, what)
+    })
+}
+
+/// Gives a row the value that it has left [in place](in_place), if it has. After an error, that value is an empty text.
+fn fill_in(
+    connection: &Connection,
+    path: &Path,
+    schema: &Schema,
+    (table, key): (TableId, i64),
+    row: &mut Vec<u8>,
+) -> Result<(), StorageError> {
+    let owner = InPlace::of_owner(schema, table).filter(|(_, place)| value_at(Row(row), *place) == Some(Value::Null));
+    let Some((in_place, place)) = owner else { return Ok(()) };
+    let source = read_source(connection, path, schema, (in_place.source, key));
+    let value = source.as_ref().ok().and_then(|source| value_at(Row(source), 0));
+    *row = with_value(Row(row), place, value.unwrap_or(Value::Text("")));
+    source.map(drop)
 }
 
 fn wrong_checksum(path: &Path, table: &str, key: i64) -> StorageError {

@@ -6,6 +6,7 @@ use base::rows::{Projection, Row, RowView, RowWriter, Scan, TableId, Value};
 use rusqlite::Statement;
 
 use crate::StorageError;
+use crate::checkpoint::sqlite::in_place::InPlace;
 use crate::checkpoint::sqlite::{SqliteReader, error, index_name, name, read_row, value};
 
 impl RowView for SqliteReader {
@@ -90,9 +91,16 @@ impl RowView for SqliteReader {
         let table_name = name(&self.schema, scan.table, scan.slice);
         let index = scan.index.map(|(index, _)| &definition.indexes[index]);
         let order = index.and_then(|index| index.order);
-        let wanted = scan.wanted.iter().map(|wanted| match *wanted {
-            Projection::Value(place) => format!(", {}", definition.columns[place].name),
-            Projection::Bytes(place) => format!(", octet_length({})", definition.columns[place].name),
+        let owner = InPlace::of_owner(&self.schema, scan.table);
+        let wanted = scan.wanted.iter().map(|wanted| {
+            let (place, expression) = match *wanted {
+                Projection::Value(place) => (place, definition.columns[place].name.into()),
+                Projection::Bytes(place) => (place, format!("octet_length({})", definition.columns[place].name)),
+            };
+            match owner.filter(|(_, column)| *column == place) {
+                Some((in_place, _)) => format!(", {}", in_place.either(&table_name, &expression)),
+                None => format!(", {expression}"),
+            }
         });
         let by = index.map(|index| format!(" INDEXED BY {}", index_name(&table_name, index))).unwrap_or_default();
         let mut conditions: Vec<String> = Vec::new();

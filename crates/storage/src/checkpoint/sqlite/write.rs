@@ -1,10 +1,10 @@
 //! Inserts and deletes the rows of a checkpoint file.
 
-use base::codec::Malformed;
 use base::rows::{Row, RowWriter, Schema, TableId, Value};
 use rusqlite::Statement;
 
-use super::{Condition, SqliteCheckpoint, checksum, error, name, read_row};
+use super::in_place::{InPlace, value_at, with_value};
+use super::{Condition, SqliteCheckpoint, checksum, error, name, read_source};
 use crate::StorageError;
 
 /// Number of rows in a statement, if there are that many. SQLite keeps its positions in the table and the indexes
@@ -28,6 +28,7 @@ impl SqliteCheckpoint {
         // With the key and the checksum.
         let width = columns.1 + 2;
         let together = ROWS_PER_STATEMENT.min(PARAMETERS_MAX / width);
+        let owner = InPlace::of_owner(&self.schema, table);
         let rows: Vec<_> = rows.collect();
         let (many, rest) = rows.split_at(rows.len() - rows.len() % together);
         for (rows, count) in [(many, together), (rest, 1)].into_iter().filter(|(rows, _)| !rows.is_empty()) {
@@ -36,7 +37,13 @@ impl SqliteCheckpoint {
             for rows in rows.chunks(count) {
                 for (offset, &(key, row)) in (0..).step_by(width).zip(rows) {
                     if !bind(&mut statement, offset, (key, row), columns).map_err(&failed)? {
-                        let (resolved, condition) = self.resolve(key, row)?;
+                        let (resolved, condition) = match owner {
+                            Some((_, place)) => {
+                                self.owned.borrow_mut().insert(key);
+                                (with_value(row, place, Value::Null), Condition::Intact)
+                            }
+                            None => self.resolve(key, row)?,
+                        };
                         bind(&mut statement, offset, (key, Row(&resolved)), columns).map_err(&failed)?;
                         if condition == Condition::ValueLost {
                             let marked = i64::from(!checksum(key, &resolved));
@@ -61,10 +68,16 @@ impl SqliteCheckpoint {
             keys.for_each(drop);
             return Ok(());
         }
-        let sql = format!("DELETE FROM {} WHERE key = ?", name(&self.schema, table, slice));
-        let mut statement = self.connection.prepare_cached(&sql).map_err(&failed)?;
-        for key in keys {
-            statement.execute([key]).map_err(&failed)?;
+        let name = name(&self.schema, table, slice);
+        let prepare = |sql: String| self.connection.prepare_cached(&sql).map_err(&failed);
+        let of_owned = InPlace::of_owner(&self.schema, table).map(|(in_place, _)| in_place.delete_owned(&name));
+        let statements = of_owned.into_iter().chain([format!("DELETE FROM {name} WHERE key = ?")]);
+        let mut statements: Vec<_> = statements.map(prepare).collect::<Result<_, _>>()?;
+        let is_source = InPlace::of(&self.schema).is_some_and(|in_place| in_place.source == table);
+        for key in keys.filter(|key| !(is_source && self.owned.borrow().contains(key))) {
+            for statement in &mut statements {
+                statement.execute([key]).map_err(&failed)?;
+            }
         }
         Ok(())
     }
@@ -94,12 +107,8 @@ impl SqliteCheckpoint {
 
     /// Appends the first value of the row `key` of `table` to `row`.
     fn append_stored(&self, table: TableId, key: i64, row: &mut Vec<u8>) -> Result<(), StorageError> {
-        let missing = || {
-            let what = format!("{} has no row {key}", name(&self.schema, table, 0));
-            StorageError::damaged(&self.path.display().to_string(), None, what)
-        };
-        let stored = read_row(&self.connection, &self.path, &self.schema, table, 0, key)?.ok_or_else(missing)?;
-        RowWriter::new(row).value(Row(&stored).reader().value().map_err(|Malformed| missing())?);
+        let stored = read_source(&self.connection, &self.path, &self.schema, (table, key))?;
+        RowWriter::new(row).value(value_at(Row(&stored), 0).unwrap_or(Value::Null));
         Ok(())
     }
 }

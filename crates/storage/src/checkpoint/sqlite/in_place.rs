@@ -1,0 +1,174 @@
+//! Leaves a value in its place when it moves into the row of a slice, so that it is written once.
+//!
+//! A schema asks for this with a table `orphaned_NAME` without columns. It applies to the first column of the table
+//! `NAME`, the *source*, and to the columns of sliced tables with the same name. The state machine promises:
+//!
+//! - The transaction that takes a [`Value::Stored`] from the source also deletes its row there.
+//! - It deletes the new row before it replaces it, or uses the key in the source again.
+//! - It never uses the keys of a dropped slice again, and writes no null into the column.
+//!
+//! The new row then has null in the column, and *owns* the row of the source, whose deletion waits for that of the
+//! owner. Readers get the owner with the value filled in. A slice can own more rows than one transaction may delete on a
+//! full disk, so dropping it lists them as *orphans*, which are deleted in steps.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use base::rows::{Row, RowWriter, Schema, TableId, Value};
+
+use super::{SqliteCheckpoint, error, name};
+use crate::StorageError;
+use crate::space::space;
+
+/// Number of orphans that are listed or deleted together.
+const ORPHANS_PER_PART: usize = 64;
+
+/// Time after which a step deletes no further orphans.
+const STEP_MAX: Duration = Duration::from_millis(50);
+
+/// A step deletes one orphan for each such amount of free space, in bytes. Each can add a page to SQLite's log.
+const FREE_BYTES_PER_ORPHAN: u64 = 32 << 10;
+
+/// The tables of a schema whose values stay in place.
+#[derive(Clone, Copy)]
+pub(super) struct InPlace {
+    schema: Schema,
+    pub(super) source: TableId,
+    orphans: TableId,
+}
+
+impl InPlace {
+    pub(super) fn of(schema: &Schema) -> Option<InPlace> {
+        let tables = || (0..).zip(schema.tables);
+        let mut empty = tables().filter(|(_, table)| table.columns.is_empty());
+        let (orphans, source) = empty.find_map(|(id, table)| Some((id, table.name.strip_prefix("orphaned_")?)))?;
+        let (source, _) = tables().find(|(_, table)| table.name == source)?;
+        Some(InPlace { schema: *schema, source, orphans })
+    }
+
+    /// Returns these tables, and the position of the column, if rows of `table` can be owners.
+    pub(super) fn of_owner(schema: &Schema, table: TableId) -> Option<(InPlace, usize)> {
+        let table = Some(&schema.tables[usize::from(table)]).filter(|table| table.sliced)?;
+        let in_place = InPlace::of(schema)?;
+        Some((in_place, table.columns.iter().position(|column| column.name == in_place.column())?))
+    }
+
+    fn column(&self) -> &'static str {
+        self.schema.tables[usize::from(self.source)].columns[0].name
+    }
+
+    fn name(&self, table: TableId) -> &'static str {
+        self.schema.tables[usize::from(table)].name
+    }
+
+    /// Returns the SQL that evaluates `expression` for the value of a row of `slice`, wherever that value is.
+    pub(super) fn either(&self, slice: &str, expression: &str) -> String {
+        let source = self.name(self.source);
+        format!("coalesce({expression}, (SELECT {expression} FROM {source} WHERE {source}.key = {slice}.key))")
+    }
+
+    /// Returns the SQL that selects the keys of the owners in `slice`.
+    fn owners(&self, slice: &str) -> String {
+        format!("SELECT key FROM {slice} WHERE {} IS NULL", self.column())
+    }
+
+    /// Returns the SQL that deletes the row that the row with a given key in `slice` owns.
+    pub(super) fn delete_owned(&self, slice: &str) -> String {
+        format!("DELETE FROM {} WHERE key = ({} AND key = ?)", self.name(self.source), self.owners(slice))
+    }
+
+    /// Returns the SQL condition for the rows of `table` that a file would have if values were copied.
+    pub(super) fn visible(&self, table: TableId, tables: &BTreeSet<(TableId, u32)>) -> String {
+        if table != self.source {
+            return u8::from(table != self.orphans).to_string();
+        }
+        let keys = tables.iter().filter_map(|&(table, slice)| match InPlace::of_owner(&self.schema, table) {
+            Some(_) => Some(self.owners(&name(&self.schema, table, slice))),
+            None => (table == self.orphans).then(|| format!("SELECT key FROM {}", self.name(table))),
+        });
+        format!("key NOT IN ({})", keys.collect::<Vec<_>>().join(" UNION ALL "))
+    }
+}
+
+/// Returns the value at `place` in a row.
+pub(super) fn value_at(row: Row<'_>, place: usize) -> Option<Value<'_>> {
+    let mut values = row.reader();
+    std::iter::from_fn(|| values.value().ok()).nth(place)
+}
+
+/// Returns a row with another value at `place`.
+pub(super) fn with_value(row: Row<'_>, place: usize, value: Value<'_>) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(row.0.len());
+    let (mut values, mut writer) = (row.reader(), RowWriter::new(&mut bytes));
+    for (number, old) in std::iter::from_fn(|| values.value().ok()).enumerate() {
+        writer.value(if number == place { value } else { old });
+    }
+    bytes
+}
+
+impl SqliteCheckpoint {
+    /// Lists the rows that a slice owns as orphans, before the slice is dropped.
+    pub(super) fn list_orphans(&self, table: TableId, slice: u32) -> Result<(), StorageError> {
+        let owner = InPlace::of_owner(&self.schema, table).filter(|_| self.tables.contains(&(table, slice)));
+        let Some((in_place, _)) = owner else { return Ok(()) };
+        let failed = error(&self.path, "write");
+        let sql = in_place.owners(&name(&self.schema, table, slice));
+        let mut statement = self.connection.prepare(&sql).map_err(&failed)?;
+        let mut keys = statement.query_map([], |row| row.get(0)).map_err(&failed)?.fuse();
+        loop {
+            let part: Vec<i64> = keys.by_ref().take(ORPHANS_PER_PART).collect::<Result<_, _>>().map_err(&failed)?;
+            if part.is_empty() {
+                return Ok(());
+            }
+            self.put_run(in_place.orphans, 0, part.into_iter().map(|key| (key, Row(&[]))))?;
+        }
+    }
+
+    /// Returns the keys of the next orphans.
+    fn next_orphans(&self) -> rusqlite::Result<Vec<i64>> {
+        let Some(in_place) = InPlace::of(&self.schema) else { return Ok(Vec::new()) };
+        // A damaged key could name a row that is in use.
+        let sql = format!("SELECT key, checksum FROM {} ORDER BY key", in_place.name(in_place.orphans));
+        let mut statement = self.connection.prepare_cached(&sql)?;
+        let keys = statement.query_map([], |row| {
+            let key = row.get(0)?;
+            Ok((row.get(1).ok() == Some(super::checksum(key, &[]))).then_some(key))
+        })?;
+        keys.filter_map(Result::transpose).take(ORPHANS_PER_PART).collect()
+    }
+
+    /// Deletes some orphans in the current transaction.
+    pub(super) fn delete_orphans(&self) -> Result<(), StorageError> {
+        let Some(InPlace { source, orphans, .. }) = InPlace::of(&self.schema) else { return Ok(()) };
+        let free = space(&self.path).map_or(0, |space| space.free);
+        let start = Instant::now();
+        for _ in 0..=free / FREE_BYTES_PER_ORPHAN / ORPHANS_PER_PART as u64 {
+            let keys = self.next_orphans().map_err(error(&self.path, "read"))?;
+            for table in [source, orphans] {
+                self.delete_run(table, 0, keys.iter().copied())?;
+            }
+            if keys.len() < ORPHANS_PER_PART || start.elapsed() >= STEP_MAX {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes some orphans between two checkpoints. Returns whether it did.
+    pub(super) fn sweep(&mut self) -> Result<bool, StorageError> {
+        if self.in_transaction || self.next_orphans().map_err(error(&self.path, "read"))?.is_empty() {
+            return Ok(false);
+        }
+        self.adopt_log()?;
+        // While a reader uses an older version, each step would make SQLite's log longer.
+        if !self.keep_log()?.is_copied {
+            return Ok(false);
+        }
+        let failed = error(&self.path, "write");
+        let behavior = rusqlite::TransactionBehavior::Immediate;
+        let transaction = rusqlite::Transaction::new_unchecked(&self.connection, behavior).map_err(&failed)?;
+        self.delete_orphans()?;
+        transaction.commit().map_err(&failed)?;
+        self.keep_log().map(|_| true)
+    }
+}
