@@ -126,7 +126,7 @@ impl<'a> ErrorDetails<'a> {
 /// The history of a live task since its creation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    bytes: Vec<u8>,
+    bytes: Box<[u8]>,
     /// The number of entries, without dropped ones.
     entries: u32,
     /// The offset of the last entry.
@@ -154,7 +154,7 @@ impl History {
     }
 
     pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.bytes
+        self.bytes.into()
     }
 
     /// Appends `entry`, whose encoding is `bytes`. Beyond `entries_max`, drops entries from the middle. Consecutive
@@ -169,17 +169,18 @@ impl History {
         {
             let mut before = Reader::new(&self.bytes[self.last as usize..]);
             entry.count += Entry::read(since, &mut before).map_or(0, |before| before.count);
-            self.bytes.truncate(self.last as usize);
+            self.bytes = self.bytes[..self.last as usize].into();
             self.entries -= 1;
         }
         if self.entries >= entries_max {
             self.leave_out(since, entries_max);
         }
         self.last = self.bytes.len() as u32;
-        match entry.count {
-            1 => self.bytes.extend_from_slice(bytes),
-            _ => entry.put(since, &mut self.bytes),
+        let mut merged = Vec::new();
+        if entry.count != 1 {
+            entry.put(since, &mut merged);
         }
+        self.bytes = [&self.bytes[..], if entry.count == 1 { bytes } else { &merged }].concat().into();
         self.entries += 1;
     }
 
@@ -210,7 +211,7 @@ impl History {
         }
         let mut mark = Vec::new();
         Entry::truncated(before + u64::from(self.entries - kept)).put(since, &mut mark);
-        self.bytes.splice(from..to, mark);
+        self.bytes = [&self.bytes[..from], &mark, &self.bytes[to..]].concat().into();
         self.entries = kept;
     }
 }

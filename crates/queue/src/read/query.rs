@@ -44,7 +44,7 @@ pub(crate) fn answer(
                 return (task(store, tenant, *id), None);
             };
             let task = store.tasks().get(slot);
-            let history = task.extras.as_ref().map_or(Vec::new(), |extras| extras.history.bytes().to_vec());
+            let history = task.history().to_vec();
             let waits = after.is_some_and(|after| !store.changes().has_changed(id.key.0, after));
             let view = TaskView { history, ..view_of(store, task) };
             (Answer::Task(Arc::new(view)), waits.then(|| change_of(id.key.0)))

@@ -35,9 +35,8 @@ pub(crate) fn cancel(
         if !store.tasks().get(slot).cancel_requested {
             let reason: Arc<str> = store.truncate_error(reason).into();
             let attempt = store.tasks().get(slot).attempts;
-            let details = store.change_details(slot);
-            *details.cancel_requested = true;
-            details.extras.get_or_insert_default().rare.get_or_insert_default().cancel_reason = reason.clone();
+            *store.change_details(slot).cancel_requested = true;
+            store.change_extras(slot, |extras| extras.change_reports(|reports| reports.cancel_reason = reason.clone()));
             let state = Some(State::Leased);
             let note = HistoryNote { from: state, to: state, attempt, reason: &reason, ..HistoryNote::default() };
             store.note(slot, HistoryKind::CancelRequested, &note);

@@ -84,7 +84,7 @@ fn lease(store: &mut TaskStore, selection: &Selection, claim: &Claim<'_>, holder
     let attempt = store.selected(selection).attempts + 1;
     let token = store.next_lease_token(attempt);
     let max_run = store.queue_policy(selection.queue).and_then(|policy| policy.max_run);
-    let own = store.selected(selection).options().and_then(|options| options.attempt_timeout);
+    let own = store.selected(selection).attempt_timeout();
     let limit = max_run.into_iter().chain(own).min();
     let length = lease_bounds(store, selection.queue).clamp(claim.lease).min(limit.unwrap_or(Millis::MAX));
     let deadline = store.clocks().lease + length;

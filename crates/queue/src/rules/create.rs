@@ -1,12 +1,13 @@
 //! Creates tasks.
 
-use std::sync::Arc;
-
 use base::Millis;
 
+use crate::format::history::History;
 use crate::rules::admission::{check_payload, check_room};
 use crate::state::dirty::SaveState;
-use crate::state::task::{Due, Extras, RareFields, Slot, Stage, Task};
+use crate::state::extras::Extras;
+use crate::state::packed::Field;
+use crate::state::task::{Due, Slot, Stage, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::idempotency::Duplicate;
@@ -64,15 +65,8 @@ pub(crate) fn create(
     };
     let max_attempts = max_attempts.clamp(1, ATTEMPTS_MAX);
     let key_text = creation_key.map(CreationKey::stored_text).unwrap_or_default();
-    let has_extras = !key_text.is_empty() || !create.webhook.is_empty() || create.options.is_some();
-    let extras = has_extras.then(|| {
-        Box::new(Extras {
-            webhook: create.webhook.into(),
-            idempotency_key: key_text.into(),
-            rare: RareFields { options: new_options(store, create), ..RareFields::default() }.stored(),
-            ..Extras::default()
-        })
-    });
+    let texts = [(Field::Webhook, create.webhook), (Field::IdempotencyKey, key_text)];
+    let extras = Extras::new(&texts, new_options(store, create), History::default()).stored();
     if let Some(creation_key) = &creation_key {
         store.remember(queue, creation_key, key.0, mode);
     }
@@ -103,11 +97,10 @@ pub(crate) fn create(
 }
 
 /// Returns the options of a new task. The time until it expires begins now.
-fn new_options(store: &TaskStore, create: &Create<'_>) -> Option<Arc<TaskMetadata>> {
-    let options = create.options.as_ref()?;
-    let Some(length) = options.expires_in else { return Some(options.clone()) };
-    let expires_at = Some(store.clocks().schedule + length);
-    TaskMetadata { expires_at, expires_in: None, ..options.as_ref().clone() }.stored()
+fn new_options(store: &TaskStore, create: &Create<'_>) -> Option<TaskMetadata> {
+    let options = create.options.as_deref()?;
+    let expires_at = options.expires_in.map(|length| store.clocks().schedule + length).or(options.expires_at);
+    Some(TaskMetadata { expires_at, expires_in: None, ..options.clone() })
 }
 
 /// The stage of a task that is in no index.

@@ -1,12 +1,11 @@
 //! Edits delayed and ready tasks. For a dead task, the payload and the maximum number of attempts can be changed before
 //! a redrive.
 
-use std::sync::Arc;
-
 use crate::format::record;
 use crate::format::tables::DEAD;
 use crate::rules::admission::check_payload;
 use crate::state::ended::{RecordPlace, Redrivable};
+use crate::state::packed::Field;
 use crate::state::task::{Due, Slot, Stage};
 use crate::task::events::HistoryNote;
 use crate::task::store::TaskStore;
@@ -37,7 +36,7 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>) -> Result<Outcome, Re
         *details.max_attempts = limit.clamp(1, ATTEMPTS_MAX).max(attempts.saturating_add(1));
     }
     if let Some(webhook) = edit.webhook {
-        details.extras.get_or_insert_default().webhook = Arc::from(webhook);
+        store.change_extras(slot, |extras| extras.packed.set_text(Field::Webhook, webhook));
     }
     if let Some(payload) = edit.payload {
         store.replace_payload(slot, payload);

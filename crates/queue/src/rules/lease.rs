@@ -1,7 +1,5 @@
 //! The operations of a worker on its lease: which worker may act on a task, and until when.
 
-use std::sync::Arc;
-
 use base::{LeaseTime, Millis};
 
 use crate::state::task::{Due, Slot, Task};
@@ -14,7 +12,7 @@ use crate::types::failure::Failure;
 use crate::types::history::HistoryKind;
 use crate::types::logs::AttemptLog;
 use crate::types::op::{Credential, End, LeaseRef};
-use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, SAVED_BYTES_MAX, TaskMetadata};
+use crate::types::options::{EXPIRED, PROGRESS_BYTES_MAX, Progress, SAVED_BYTES_MAX, pair_bytes};
 use crate::types::outcome::Outcome;
 use crate::types::policy::LeaseBounds;
 use crate::types::rejection::Rejection;
@@ -65,21 +63,19 @@ pub(crate) fn report_progress(
     let slot = leased_slot(store, lease)?;
     let text = text[..text.floor_char_boundary(PROGRESS_BYTES_MAX)].into();
     let progress = Some(Progress { percent: percent.min(100), text });
-    let rare = store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default();
-    let options = rare.options.as_deref().cloned().unwrap_or_default();
-    rare.options = TaskMetadata { progress, ..options }.stored();
+    store.change_extras(slot, |extras| extras.change_reports(|reports| reports.progress = progress));
     extend(store, lease, length)
 }
 
 /// Saves values for later attempts: all of them, or none.
 pub(crate) fn save(store: &mut TaskStore, lease: &LeaseRef<'_>, values: &[(&str, &str)]) -> Result<Outcome, Rejection> {
     let slot = leased_slot(store, lease)?;
-    let mut options = store.tasks().get(slot).options().cloned().unwrap_or_default();
-    options.saved.extend(values.iter().map(|(name, value)| ((*name).into(), (*value).into())));
-    if options.saved_bytes() > SAVED_BYTES_MAX {
+    let mut saved = store.tasks().get(slot).reports().map(|reports| reports.saved.clone()).unwrap_or_default();
+    saved.extend(values.iter().map(|(name, value)| ((*name).into(), (*value).into())));
+    if pair_bytes(&saved) > SAVED_BYTES_MAX {
         return Err(Rejection::StateTooLarge);
     }
-    store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default().options = options.stored();
+    store.change_extras(slot, |extras| extras.change_reports(|reports| reports.saved = saved));
     Ok(Outcome::Done)
 }
 
@@ -95,8 +91,9 @@ pub(crate) fn log(
     let held = task.lease().expect("it is held");
     let empty =
         AttemptLog::new(held.index, task.attempts, &held.instance().unwrap_or_default(), store.clocks().schedule);
-    let rare = store.change_details(slot).extras.get_or_insert_default().rare.get_or_insert_default();
-    Arc::make_mut(rare.options.get_or_insert_default()).logs.get_or_insert_default().append(empty, offset, text);
+    store.change_extras(slot, |extras| {
+        extras.change_reports(|reports| reports.logs.get_or_insert_default().append(empty, offset, text));
+    });
     Ok(Outcome::Done)
 }
 

@@ -1,7 +1,5 @@
 //! Returns ended tasks to their queues.
 
-use std::sync::Arc;
-
 use base::Millis;
 
 use crate::format::history::History;
@@ -9,7 +7,9 @@ use crate::format::record;
 use crate::rules::admission::check_room;
 use crate::rules::create::UNPLACED;
 use crate::state::dirty::SaveState;
-use crate::state::task::{Due, Extras, RareFields, Task};
+use crate::state::extras::Extras;
+use crate::state::packed::Field;
+use crate::state::task::{Due, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::store::TaskStore;
@@ -52,20 +52,19 @@ pub(crate) fn redrive(
     observer.before_redrive(&record, &mut options);
     let attempts = if redrive.keep_attempts { record.attempts } else { 0 };
     let used_up = attempts >= record.max_attempts;
-    let extras = Extras {
-        webhook: record.webhook,
-        idempotency_key: record.idempotency_key,
-        last_error: record.error,
-        history,
-        rare: RareFields { options: redriven_options(store, options), ..RareFields::default() }.stored(),
-    };
+    let texts = [
+        (Field::Webhook, &*record.webhook),
+        (Field::IdempotencyKey, &record.idempotency_key),
+        (Field::LastError, &record.error),
+    ];
+    let extras = Extras::new(&texts, Some(redriven_options(store, options)), history);
     let task = Task {
         key,
         created_at: record.created_at,
         updated_at: store.clocks().schedule,
         payload: record.payload,
         stage: UNPLACED,
-        extras: Some(Box::new(extras)),
+        extras: extras.stored(),
         queue,
         attempts,
         // May exceed the limit for new tasks: the number of an attempt never exceeds the maximum.
@@ -89,7 +88,7 @@ pub(crate) fn redrive(
 }
 
 /// Returns the options of a redriven task: without the label of a dead letter, and without an expiry in the past.
-fn redriven_options(store: &TaskStore, options: TaskMetadata) -> Option<Arc<TaskMetadata>> {
+fn redriven_options(store: &TaskStore, options: TaskMetadata) -> TaskMetadata {
     let expires_at = options.expires_at.filter(|time| *time > store.clocks().schedule);
-    TaskMetadata { dead_letter_topic: None, expires_at, ..options }.stored()
+    TaskMetadata { dead_letter_topic: None, expires_at, ..options }
 }

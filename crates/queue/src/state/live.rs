@@ -8,6 +8,7 @@ use base::map::IdMap;
 
 use crate::state::deadlines::DueIndex;
 use crate::state::dirty::{DirtyMark, DirtySet};
+use crate::state::extras::Extras;
 use crate::state::lanes::FullCredits;
 use crate::state::limiter::Openings;
 use crate::state::pause::Pauses;
@@ -143,6 +144,11 @@ impl LiveTasks {
         let task = self.slab.get_mut(slot);
         let stored = Payload::Stored(task.payload.len() as u32);
         task.saving.payload.then(|| std::mem::replace(&mut task.payload, stored))
+    }
+
+    /// Changes the extras of a task whose change is announced.
+    pub(crate) fn change_extras(&mut self, slot: Slot, change: impl FnOnce(&mut Extras)) {
+        change(self.slab.get_mut(slot).extras.get_or_insert_default());
     }
 
     /// Counts a dead task that a checkpoint contains.

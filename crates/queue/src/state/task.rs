@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use base::{Index, LeaseTime, ScheduleTime, Stamps};
+use base::{Index, LeaseTime, Millis, ScheduleTime, Stamps};
 
-use crate::format::history::History;
 use crate::state::dirty::SaveState;
+use crate::state::extras::{Extras, Reports};
+use crate::state::packed::Field;
 use crate::state::wait_keys::hash;
 use crate::types::id::LeaseToken;
 use crate::types::options::TaskMetadata;
@@ -76,38 +77,8 @@ pub(crate) struct LeaseDetails {
     pub(crate) latest: Option<LeaseTime>,
 }
 
-/// Fields that most waiting tasks do not need.
-#[derive(Clone, Default)]
-pub(crate) struct Extras {
-    pub(crate) webhook: Arc<str>,
-    pub(crate) idempotency_key: Arc<str>,
-    /// The error of the last failed attempt.
-    pub(crate) last_error: Arc<str>,
-    pub(crate) history: History,
-    pub(crate) rare: Option<Box<RareFields>>,
-}
-
-/// Fields that few tasks need at all. [`Extras`] has one pointer to them, so that other tasks need no memory for them.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct RareFields {
-    /// The reason why the worker was asked to stop.
-    pub(crate) cancel_reason: Arc<str>,
-    pub(crate) options: Option<Arc<TaskMetadata>>,
-}
-
 /// Maximum size of the other properties of a task in a message to its worker, in bytes: names, ids and times.
 const OTHER_BYTES: usize = 1 << 10;
-
-impl Extras {
-    pub(crate) fn is_empty(&self) -> bool {
-        let texts = [&self.webhook, &self.idempotency_key, &self.last_error];
-        texts.iter().all(|text| text.is_empty()) && self.history.is_empty() && self.rare.is_none()
-    }
-
-    pub(crate) fn options(&self) -> Option<&Arc<TaskMetadata>> {
-        self.rare.as_ref()?.options.as_ref()
-    }
-}
 
 impl Lease {
     /// Returns the token of the lease for the attempt with this number.
@@ -132,13 +103,6 @@ impl LeaseDetails {
     }
 }
 
-impl RareFields {
-    /// Returns the value to store: `None` if no field is set.
-    pub(crate) fn stored(self) -> Option<Box<RareFields>> {
-        (self != RareFields::default()).then(|| Box::new(self))
-    }
-}
-
 impl Task {
     pub(crate) fn state(&self) -> State {
         match self.stage {
@@ -150,19 +114,37 @@ impl Task {
 
     /// Returns the size of the task in a message to its worker, in bytes.
     pub(crate) fn size(&self) -> u64 {
-        let texts = self.extras.as_deref().map_or(0, |extras| {
-            let options = extras.options().map_or(0, |options| options.size());
-            extras.webhook.len() + extras.idempotency_key.len() + extras.last_error.len() + options
-        });
+        let texts = self.extras.as_deref().map_or(0, Extras::text_bytes);
         (self.payload.len() + texts + OTHER_BYTES) as u64
     }
 
-    pub(crate) fn options(&self) -> Option<&TaskMetadata> {
-        self.extras.as_ref()?.options().map(Arc::as_ref)
+    /// Returns a copy of its options. Transitions use the accessors below.
+    pub(crate) fn options(&self) -> Option<Arc<TaskMetadata>> {
+        self.extras.as_ref()?.options()
+    }
+
+    pub(crate) fn has(&self, field: Field) -> bool {
+        self.extras.as_ref().is_some_and(|extras| extras.packed.get(field).is_some())
+    }
+
+    pub(crate) fn text(&self, field: Field) -> Option<&str> {
+        self.extras.as_ref()?.packed.text(field)
+    }
+
+    pub(crate) fn history(&self) -> &[u8] {
+        self.extras.as_ref().map_or(&[], |extras| extras.history.bytes())
+    }
+
+    pub(crate) fn reports(&self) -> Option<&Reports> {
+        self.extras.as_ref()?.reports()
+    }
+
+    pub(crate) fn attempt_timeout(&self) -> Option<Millis> {
+        self.extras.as_ref()?.packed.number(Field::AttemptTimeout).map(Millis)
     }
 
     pub(crate) fn expires_at(&self) -> Option<ScheduleTime> {
-        self.options()?.expires_at
+        self.extras.as_ref()?.packed.number(Field::ExpiresAt).map(ScheduleTime)
     }
 
     /// Returns whether no worker may get the task any more.
@@ -178,15 +160,16 @@ impl Task {
     }
 
     pub(crate) fn ordering_key(&self) -> Option<Box<str>> {
-        self.options()?.ordering_key.clone()
+        self.text(Field::OrderingKey).map(Box::from)
     }
 
     pub(crate) fn fairness_key(&self) -> Option<Box<str>> {
-        self.options()?.fairness_key.clone()
+        self.text(Field::FairnessKey).map(Box::from)
     }
 
+    /// Returns whether other tasks decide when a worker can get the task.
     pub(crate) fn has_keys(&self) -> bool {
-        self.options().is_some_and(TaskMetadata::has_keys)
+        self.has(Field::OrderingKey) || self.has(Field::FairnessKey)
     }
 }
 

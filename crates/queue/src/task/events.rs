@@ -53,7 +53,7 @@ impl TaskStore {
         let (reason, details) = match note.details {
             None => (&reason[..reason.floor_char_boundary(REASON_BYTES_MAX)], ErrorDetails::default()),
             Some(details) => {
-                let used = self.tasks.get(slot).extras.as_ref().map_or(0, |extras| extras.history.bytes().len());
+                let used = self.tasks.get(slot).history().len();
                 short_reason = cut_middle(reason, REASON_BYTES_MAX);
                 short_stack = cut_middle(details.stack, history_stack_bytes_max(used, self.policy.error_bytes_max));
                 (&*short_reason, ErrorDetails { stack: &short_stack, ..details })
@@ -82,12 +82,11 @@ impl TaskStore {
         let (id, queue) = (self.id(key), self.tasks.queue(queue));
         let encoded = put_task_event(&mut self.events, (&queue.tenant, &queue.command), id, created_at, &entry);
         let entries_max = self.policy.history_entries_max;
-        let task = self.tasks.slab.get_mut(slot);
         // The task itself contains the data of its creation.
-        if what != HistoryKind::Created && (entries_max > 0 || task.extras.is_some()) {
-            let history = &mut task.extras.get_or_insert_default().history;
+        if what != HistoryKind::Created && (entries_max > 0 || !task.history().is_empty()) {
             let since = (TaskKey(key).index(), created_at);
-            history.push(entry, &self.events.bytes[encoded], since, entries_max);
+            let encoded = &self.events.bytes[encoded];
+            self.tasks.change_extras(slot, |extras| extras.history.push(entry, encoded, since, entries_max));
         }
     }
 

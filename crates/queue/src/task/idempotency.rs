@@ -4,6 +4,7 @@ use base::{LeaseTime, Millis};
 
 use crate::state::bindings::{Binding, UNTIL_ENDED, first_half};
 use crate::state::key_logs::BoundKey;
+use crate::state::packed::Field;
 use crate::state::task::{Slot, Task};
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey, IdempotencyKey};
@@ -107,10 +108,10 @@ impl TaskStore {
 
     /// Frees the idempotency key of a task that leaves memory, if it is bound until then.
     pub(crate) fn release_key(&mut self, task: &Task) {
-        let is_bound = task.options().is_some_and(|options| options.idempotency_mode.is_some());
-        if let Some(extras) = task.extras.as_ref().filter(|_| is_bound) {
+        if task.has(Field::IdempotencyMode) {
             let queue = self.tasks.queue(task.queue);
-            let scope = scope_digest(&queue.tenant, &queue.command, &extras.idempotency_key);
+            let scope =
+                scope_digest(&queue.tenant, &queue.command, task.text(Field::IdempotencyKey).unwrap_or_default());
             self.free_key(task.key, Some(scope));
         }
     }

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use base::{LeaseTime, Millis, ScheduleTime};
 
 use crate::format::artifacts::encode_contents;
-use crate::state::task::{Due, Extras, Lease, RareFields, Slot, Stage, Task};
+use crate::state::extras::Extras;
+use crate::state::packed::Field;
+use crate::state::task::{Due, Lease, Slot, Stage, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::selection::Selection;
@@ -34,7 +36,6 @@ use crate::types::task_state::State;
 pub(crate) struct TaskDetails<'a> {
     pub(crate) max_attempts: &'a mut u32,
     pub(crate) cancel_requested: &'a mut bool,
-    pub(crate) extras: &'a mut Option<Box<Extras>>,
 }
 
 /// How a task ends.
@@ -211,8 +212,8 @@ impl TaskStore {
         let random =
             base::rng::mix_all(&[self.ids.incarnation_of(task.key), task.key, u64::from(attempts), self.entry.index.0]);
         let of_queue = self.queue_policy(task.queue).map(|own| &own.backoff);
-        let of_task = task.options().and_then(|options| options.retry.as_ref());
-        let own = of_queue.into_iter().chain(of_task);
+        let of_task = task.extras.as_ref().and_then(|extras| extras.packed.options()?.retry);
+        let own = of_queue.into_iter().chain(&of_task);
         let backoff = own.fold(self.policy.backoff, |general, own| own.over(general));
         let delay = match delay {
             RetryDelay::Backoff => backoff.delay(attempts, random),
@@ -223,8 +224,8 @@ impl TaskStore {
         let worker = self.tasks.get(slot).lease().map(|lease| lease.worker.clone()).unwrap_or_default();
         let instance = self.recorded_instance(slot);
         self.tasks.slab.get_mut(slot).attempts = attempts;
-        let error: Arc<str> = self.truncate_error(error).into();
-        self.set_last_error(slot, error.clone(), details.unwrap_or_default());
+        let error = self.truncate_error(error);
+        self.set_last_error(slot, error, details.unwrap_or_default());
         if delay == Millis(0) {
             self.become_ready(slot);
         } else {
@@ -238,7 +239,7 @@ impl TaskStore {
             worker: &worker,
             instance,
             attempt: attempts,
-            reason: &error,
+            reason: error,
             details,
             delay: Some(delay),
             lease: None,
@@ -250,15 +251,12 @@ impl TaskStore {
     }
 
     /// Replaces the error of a live task whose change is announced.
-    fn set_last_error(&mut self, slot: Slot, message: Arc<str>, details: ErrorDetails<'_>) {
-        let details = details.stored(live_stack_bytes_max(&message, self.policy.error_bytes_max));
-        let extras = self.tasks.slab.get_mut(slot).extras.get_or_insert_default();
-        extras.last_error = message;
-        if details.is_some() || extras.options().is_some_and(|options| options.error.is_some()) {
-            let mut rare = extras.rare.take().map_or_else(RareFields::default, |rare| *rare);
-            TaskMetadata::set_error(&mut rare.options, details);
-            extras.rare = rare.stored();
-        }
+    fn set_last_error(&mut self, slot: Slot, message: &str, details: ErrorDetails<'_>) {
+        let details = details.stored(live_stack_bytes_max(message, self.policy.error_bytes_max));
+        self.tasks.change_extras(slot, |extras| {
+            extras.packed.set_text(Field::LastError, message);
+            extras.change_reports(|reports| reports.error = details);
+        });
     }
 
     /// Ends a task. The task leaves memory, and its record is kept until the retention time ends.
@@ -357,11 +355,13 @@ impl TaskStore {
     pub(crate) fn change_details(&mut self, slot: Slot) -> TaskDetails<'_> {
         self.change(slot);
         let task = self.tasks.slab.get_mut(slot);
-        TaskDetails {
-            max_attempts: &mut task.max_attempts,
-            cancel_requested: &mut task.cancel_requested,
-            extras: &mut task.extras,
-        }
+        TaskDetails { max_attempts: &mut task.max_attempts, cancel_requested: &mut task.cancel_requested }
+    }
+
+    /// Changes the texts of a live task, or what its attempts have reported.
+    pub(crate) fn change_extras(&mut self, slot: Slot, change: impl FnOnce(&mut Extras)) {
+        self.change(slot);
+        self.tasks.change_extras(slot, change);
     }
 
     /// Announces a change of a live task, for the checkpoint and for requests that wait for the task or its queue.
@@ -378,8 +378,7 @@ impl TaskStore {
 
     /// Returns the reason why the worker of this task was asked to stop.
     pub(crate) fn cancel_reason(&self, slot: Slot) -> Arc<str> {
-        let rare = self.tasks.get(slot).extras.as_ref().and_then(|extras| extras.rare.as_ref());
-        rare.map(|rare| rare.cancel_reason.clone()).unwrap_or_default()
+        self.tasks.get(slot).reports().map(|reports| reports.cancel_reason.clone()).unwrap_or_default()
     }
 }
 

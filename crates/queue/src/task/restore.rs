@@ -15,11 +15,13 @@ use crate::format::tables::{DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, 
 use crate::state::bindings::Binding;
 use crate::state::dirty::{DirtyMark, SaveState};
 use crate::state::ended::{Redrivable, Slice};
+use crate::state::extras::Extras;
 use crate::state::limiter::{QueueLimiter, TenantLimiter};
 use crate::state::live::LiveTasks;
+use crate::state::packed::Field;
 use crate::state::pause::Pause;
 use crate::state::queue::{QUEUES_MAX, QueueName};
-use crate::state::task::{Due, Extras, Lease, LeaseDetails, RareFields, Slot, Stage, Task};
+use crate::state::task::{Due, Lease, LeaseDetails, Slot, Stage, Task};
 use crate::task::rows::HELD;
 use crate::task::store::TaskStore;
 use crate::types::id::TaskKey;
@@ -176,7 +178,7 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
         Ok(())
     })?;
     rows.for_each(QUEUES, &mut |_, key, row| restore_queue(store, key, &mut row.reader()))?;
-    let mut ready: Vec<(u64, Slot)> = Vec::new();
+    let mut ready: Vec<Slot> = Vec::new();
     rows.for_each(LIVE, &mut |slice, key, row| {
         // Without slices, the row keys of tasks are unique.
         if slice != 0 {
@@ -184,10 +186,9 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
         }
         let (task, has_turn) = restore_task(store, key as u64, &mut row.reader())?;
         let slot = match &task.stage {
-            Stage::Ready { place, .. } => {
-                let place = *place;
+            Stage::Ready { .. } => {
                 let slot = store.tasks.slab.insert(task);
-                ready.push((place, slot));
+                ready.push(slot);
                 slot
             }
             Stage::Held => store.tasks.slab.insert(task),
@@ -225,9 +226,13 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
     }
     (0..store.tasks.tenants.len() as u32).for_each(|owner| store.enter_tenant_limiter(owner));
     store.tasks.opened.clear();
-    ready.sort_unstable();
-    for (place, slot) in ready {
-        store.push_ready(slot, place);
+    let place = |store: &TaskStore, slot| match store.tasks.get(slot).stage {
+        Stage::Ready { place, .. } => place,
+        _ => panic!("only ready tasks are listed"),
+    };
+    ready.sort_unstable_by_key(|slot| (place(store, *slot), *slot));
+    for slot in ready {
+        store.push_ready(slot, place(store, slot));
     }
     // The lists have the right tasks already. This counts what claims can take after them.
     for &queue in &queues {
@@ -314,24 +319,20 @@ fn restore_task(store: &mut TaskStore, key: u64, row: &mut RowReader<'_>) -> Res
         _ => return Err(Malformed),
     };
     let cancel_requested = row.number()? != 0;
-    let cancel_reason = row.text()?.into();
-    let mut extras = Extras {
-        last_error: row.text()?.into(),
-        webhook: row.text()?.into(),
-        idempotency_key: row.text()?.into(),
-        history: History::default(),
-        rare: None,
-    };
+    let cancel_reason = row.text()?;
+    let texts = [(Field::LastError, row.text()?), (Field::Webhook, row.text()?), (Field::IdempotencyKey, row.text()?)];
     let payload = Payload::Stored(row.narrow()?);
-    extras.history = History::read(row.maybe_bytes()?.unwrap_or_default(), (TaskKey(key).index(), created_at))?;
-    extras.rare = RareFields { cancel_reason, options: record::options(row)? }.stored();
+    let history = History::read(row.maybe_bytes()?.unwrap_or_default(), (TaskKey(key).index(), created_at))?;
+    let mut extras = Extras::new(&texts, record::options(row)?.map(Arc::unwrap_or_clone), history);
+    if !cancel_reason.is_empty() {
+        extras.change_reports(|reports| reports.cancel_reason = cancel_reason.into());
+    }
     let instance = row.added_text()?.into();
     let details = LeaseDetails { instance, latest: row.added_number()?.map(LeaseTime) }.stored();
     if let Stage::Leased(lease) = &mut stage {
         lease.details = details;
     }
     let has_turn = row.added_number()?.is_some();
-    let plain = extras.is_empty();
     if usize::from(priority) >= PRIORITIES || !row.is_empty() {
         return Err(Malformed);
     }
@@ -341,7 +342,7 @@ fn restore_task(store: &mut TaskStore, key: u64, row: &mut RowReader<'_>) -> Res
         updated_at,
         payload,
         stage,
-        extras: (!plain).then(|| Box::new(extras)),
+        extras: extras.stored(),
         queue,
         attempts,
         max_attempts,

@@ -8,10 +8,11 @@ use crate::format::tables::{LIVE, PAYLOADS, QUEUES, TENANTS};
 use crate::state::dirty::{DirtyMark, SaveState};
 use crate::state::lanes;
 use crate::state::limiter::{QueueLimiter, TenantLimiter};
+use crate::state::packed::Field;
 use crate::state::pause::Pause;
 use crate::state::queue::Counters;
 use crate::state::saves::FrozenRows;
-use crate::state::task::{Due, Extras, Slot, Stage, Task};
+use crate::state::task::{Due, Slot, Stage, Task};
 use crate::task::store::TaskStore;
 use crate::types::task::Payload;
 
@@ -191,16 +192,14 @@ impl TaskStore {
                 row.number(lease.until.0);
             }
         }
-        let none = Extras::default();
-        let extras = task.extras.as_deref().unwrap_or(&none);
         row.number(u64::from(task.cancel_requested));
-        row.maybe_text(extras.rare.as_ref().map_or("", |rare| &rare.cancel_reason));
-        row.maybe_text(&extras.last_error);
-        row.maybe_text(&extras.webhook);
-        row.maybe_text(&extras.idempotency_key);
+        row.maybe_text(task.reports().map_or("", |reports| &reports.cancel_reason));
+        for field in [Field::LastError, Field::Webhook, Field::IdempotencyKey] {
+            row.maybe_text(task.text(field).unwrap_or_default());
+        }
         row.number(task.payload.len() as u64);
-        row.maybe_blob(extras.history.bytes());
-        record::put_options(extras.options().map(|options| &**options), row);
+        row.maybe_blob(task.history());
+        record::put_options(task.options().as_deref(), row);
         let details = task.lease().and_then(|lease| lease.details.as_ref());
         row.added_text(details.map_or("", |details| &details.instance));
         row.added_number(details.and_then(|details| details.latest).map(|time| time.0));

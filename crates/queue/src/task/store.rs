@@ -12,10 +12,11 @@ use crate::state::changes::RecentChanges;
 use crate::state::ended::EndedTasks;
 use crate::state::ids::TaskIds;
 use crate::state::live::LiveTasks;
+use crate::state::packed::Field;
 use crate::state::payloads::PayloadCache;
 use crate::state::saves::PendingRows;
 use crate::state::sessions::Sessions;
-use crate::state::task::{Due, Extras, Slot, Stage, Task, estimate};
+use crate::state::task::{Due, Slot, Stage, Task, estimate};
 use crate::task::context::EffectBuffer;
 use crate::types::history::Terms;
 use crate::types::id::{TaskId, TaskKey};
@@ -162,7 +163,7 @@ impl TaskStore {
     pub(crate) fn view(&self, task: &Task) -> TaskView {
         let queue = &self.tasks.queues[task.queue as usize];
         let lease = task.lease();
-        let extras = task.extras.as_deref();
+        let text = |field| task.text(field).map(Arc::from).unwrap_or_default();
         TaskView {
             id: self.id(task.key),
             tenant: queue.tenant.clone(),
@@ -175,7 +176,7 @@ impl TaskStore {
             lease_until: lease.map(|lease| lease.until),
             attempts: task.attempts,
             max_attempts: task.max_attempts,
-            error: extras.map(|extras| extras.last_error.clone()).unwrap_or_default(),
+            error: text(Field::LastError),
             run_at: match task.stage {
                 Stage::Delayed(due) => Some(self.estimate(due)),
                 _ => None,
@@ -185,10 +186,10 @@ impl TaskStore {
             finished_at: None,
             ended_at: None,
             result: None,
-            webhook: extras.map(|extras| extras.webhook.clone()).unwrap_or_default(),
-            idempotency_key: extras.map(|extras| extras.idempotency_key.clone()).unwrap_or_default(),
+            webhook: text(Field::Webhook),
+            idempotency_key: text(Field::IdempotencyKey),
             cancel_requested: task.cancel_requested,
-            options: extras.and_then(Extras::options).cloned(),
+            options: task.options(),
             history: Vec::new(),
         }
     }

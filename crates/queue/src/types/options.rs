@@ -1,4 +1,4 @@
-//! The rare properties of a task, in one value. A task without them needs no memory for them.
+//! The rare properties of a task, in one value. A live task keeps them packed (`state::extras`).
 //!
 //! Logs and checkpoints contain them as JSON. A property that a replica does not know could change how it treats the
 //! task, so unknown members are an error.
@@ -231,19 +231,13 @@ impl TaskMetadata {
 
     /// Returns the length of the texts.
     pub fn size(&self) -> usize {
-        let labels: usize = self.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
         let progress = self.progress.as_ref().map_or(0, |progress| progress.text.len());
         let texts = [&self.trace_parent, &self.trace_state, &self.ordering_key, &self.fairness_key];
         let results = self.batch.iter().flat_map(|batch| &batch.depends_on).map(Dependency::result_bytes);
         let ErrorDetails { kind, stack } = TaskMetadata::error_details(Some(self));
         let logs = self.logs.as_deref().map_or(0, Logs::size);
-        let others = [labels, progress, self.saved_bytes(), logs, kind.len(), stack.len()];
+        let others = [pair_bytes(&self.labels), progress, pair_bytes(&self.saved), logs, kind.len(), stack.len()];
         texts.into_iter().flatten().map(|text| text.len()).chain(results).chain(others).sum()
-    }
-
-    /// Returns the size of the names and values in [`TaskMetadata::saved`].
-    pub(crate) fn saved_bytes(&self) -> usize {
-        self.saved.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
     /// Removes the saved state from the stored options of a task.
@@ -266,11 +260,6 @@ impl TaskMetadata {
         }
     }
 
-    /// Returns whether other tasks decide when a worker can get the task.
-    pub(crate) fn has_keys(&self) -> bool {
-        self.ordering_key.is_some() || self.fairness_key.is_some()
-    }
-
     /// Returns the options as JSON.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("options are JSON values")
@@ -286,6 +275,11 @@ impl TaskMetadata {
         }
         serde_json::from_str(text).map(TaskMetadata::stored).map_err(|_| Malformed)
     }
+}
+
+/// Returns the length of the names and values.
+pub(crate) fn pair_bytes(pairs: &BTreeMap<Box<str>, Box<str>>) -> usize {
+    pairs.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
 #[cfg(test)]
