@@ -10,7 +10,7 @@ use cluster::view::{BUILD, NodeView};
 use cluster::{Freshness, Readers, Time};
 use queue::TaskView;
 use queue::bulk::steps::Ahead;
-use queue::bulk::{BulkId, BulkKind, BulkState, Operation};
+use queue::bulk::{BulkId, BulkState, Operation};
 use queue::listing::{Listing, Place, Reached};
 use service::bulk::request::plan_of;
 use service::operations::{self, Proposal};
@@ -112,10 +112,6 @@ impl BulkSteps {
 
     /// Runs the next step of an operation. Returns `false` if it failed and must be retried.
     async fn advance(&mut self, shard: ShardId, operation: &Operation) -> bool {
-        // A redrive brings tasks back into memory. It continues when there is room.
-        if operation.kind == BulkKind::DeadRedrive && self.shards.check_memory().is_err() {
-            return false;
-        }
         let key = (shard, operation.id);
         let plan = match plan_of(operation, self.rate_max) {
             Ok(plan) => plan,

@@ -25,6 +25,7 @@ mod busy_workers;
 mod local;
 mod memory;
 mod outbox;
+mod pressure;
 mod runner;
 mod schedules;
 mod signals;

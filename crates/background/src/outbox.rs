@@ -32,10 +32,7 @@ impl Outbox {
     /// Proposes operations at their receiver, and then confirms them at the sender. Returns both shards.
     async fn send(&self, from: ShardId, dispatch: Dispatch) -> (ShardId, ShardId) {
         let Dispatch { to, operation, confirmation } = dispatch;
-        // New tasks need space on the disks. Memory does not count: the outbox holds them already, and the batches that
-        // wait for them free their memory only when they end.
-        let has_room = self.shards.check_disk().is_ok();
-        if !(has_room && self.propose(to, &operation).await && self.propose(from, &confirmation).await) {
+        if !(self.propose(to, &operation).await && self.propose(from, &confirmation).await) {
             tokio::time::sleep(AGAIN).await;
         }
         (from, to)

@@ -123,15 +123,12 @@ async fn take_step(
     now: ScheduleTime,
 ) -> Result<(), Option<Box<Problem>>> {
     let step = Rule::stored(&schedule.rule).and_then(|rule| schedule.step(&rule, now)).ok_or_else(unreadable)?;
-    if step.run.is_some() {
-        shards.check_room()?;
-    }
     match shards.submit(shard, &operations::schedule(ScheduleOp::Step(step))).await {
         Ok((_, Ok(_))) => Ok(()),
         // A client has changed or deleted the schedule meanwhile.
         Ok((_, Err(Rejection::RecordChanged | Rejection::NoSchedule))) => Err(None),
         Ok((_, Err(why))) => Err(Some(rejected(&why, LegacyErrorText::Tasks, None))),
-        Err(_) => Err(None),
+        Err(problem) => Err(Some(problem).filter(|problem| problem.code == Code::NoSpace)),
     }
 }
 

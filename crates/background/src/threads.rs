@@ -19,6 +19,7 @@ use crate::busy_workers::BusyWorkers;
 use crate::local::{FileWatch, IssuerKeys, OutputWatch};
 use crate::memory::{MemoryWatch, Shed};
 use crate::outbox::Outbox;
+use crate::pressure::PressureWatch;
 use crate::runner::{Failures, Runner, Running};
 use crate::schedules::ScheduleSteps;
 use crate::signals::Signals;
@@ -73,6 +74,7 @@ impl Background {
             .with(ScheduleSteps::new(shards.clone(), signals.schedules.clone(), metrics.clone()))
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
+            .with(PressureWatch::new(shards.clone()))
             .with(BatchReview::new(shards.clone()));
         let courier = Arc::new(Courier {
             shards: shards.clone(),

@@ -242,6 +242,13 @@ pub trait StateMachine: Sized + Send + 'static {
         Admission::Propose
     }
 
+    /// Returns the outcome of an operation for which this node has no room. Apply would not refuse it, so unlike after
+    /// [`Admission::Refuse`], the leader leaves it out also if it proposes the other operations of its request.
+    fn refuse(&self, operation: &[u8]) -> Option<Self::Outcome> {
+        let _ = operation;
+        None
+    }
+
     /// Returns true if an applied operation had no effect, so that its client may continue to wait.
     fn found_nothing(&self, outcome: &Self::Outcome) -> bool {
         let _ = outcome;
@@ -297,8 +304,8 @@ pub trait StateMachine: Sized + Send + 'static {
         false
     }
 
-    /// Returns whether the leader must hold operations back until the save in progress has ended, because the state
-    /// changes faster than it is saved. If so, [`StateMachine::wants_save`] must return true too.
+    /// Returns whether the next save must not grow. The replica then proposes and applies nothing until that save has
+    /// begun. If so, [`StateMachine::wants_save`] must return true too.
     fn is_save_overdue(&self) -> bool {
         false
     }

@@ -157,6 +157,23 @@ impl<S: StateMachine> Handle<S> {
         check_memory(&self.state, Memory { used, budget });
     }
 
+    /// Tells the node how many bytes of memory and of disk space the work that it has accepted will still need. The disk
+    /// space counts as used for `space-low`. So does the memory for its alarms, beyond 15 % of the budget.
+    pub fn reserve(&self, memory: u64, disk: u64) {
+        self.state.health.reserved_memory.store(memory, Ordering::Relaxed);
+        self.state.health.reserved_disk.store(disk, Ordering::Relaxed);
+    }
+
+    /// The free space of the disk at the last check that is not [reserved](Handle::reserve), in bytes.
+    pub fn unreserved_disk_space(&self) -> u64 {
+        self.state.health.unreserved(*self.state.health.space.lock()).free
+    }
+
+    /// The memory in use at the last call of [`Handle::set_memory`], in bytes.
+    pub fn memory_used(&self) -> Option<u64> {
+        self.state.health.memory()
+    }
+
     /// The budget of the last call of [`Handle::set_memory`], in bytes.
     pub fn memory_budget(&self) -> Option<u64> {
         Some(self.state.health.memory_budget.load(Ordering::Relaxed)).filter(|budget| *budget > 0)

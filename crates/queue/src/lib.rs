@@ -101,6 +101,11 @@ pub mod idempotency {
     pub use crate::types::session::*;
 }
 
+/// Whether there is room for an operation.
+pub mod admission {
+    pub use crate::types::admission::*;
+}
+
 /// The history of a task.
 pub mod history {
     pub use crate::format::history::entries;

@@ -16,13 +16,15 @@ use crate::features::outbox;
 use crate::format::create::{is_creation, plain_creation};
 use crate::format::tables::SCHEMA;
 use crate::format::{codec, outcome_codec, version};
+use crate::read::capacity::{Capacity, NodeLimits};
 use crate::read::query;
-use crate::rules::admission::{Capacity, NodeLimits};
+use crate::rules::limits::queue_refusal;
 use crate::rules::{cancel, claim, create, delete, edit, lease, policy, redrive};
 use crate::state::wait_keys::work_of;
 use crate::task::entry::earliest;
 use crate::task::restore;
 use crate::task::store::TaskStore;
+use crate::types::admission::Footprint;
 use crate::types::batch_limits::BatchLimits;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
@@ -69,6 +71,12 @@ impl QueueMachine {
         self.store.limit_payload_memory(bytes_max);
     }
 
+    /// Limits what the changes for one save may need. From half of it on the machine wants a save, and at the limit its
+    /// replica applies no entry until a save has begun.
+    pub fn limit_saves(&mut self, save_max: Footprint) {
+        self.store.limit_saves(save_max);
+    }
+
     /// Sets the settings that this node gives the shard when it becomes leader.
     pub fn set_own_policy(&mut self, policy: Policy) {
         self.own_policy = Some(policy);
@@ -86,7 +94,7 @@ impl QueueMachine {
     }
 
     fn capacity(&self) -> Capacity<'_> {
-        Capacity::new(&self.store, self.node_limits)
+        Capacity { store: &self.store, features: &self.features, limits: self.node_limits }
     }
 
     /// Runs the due phase or one operation. The store borrows the buffers of `effects` meanwhile, so that no transition
@@ -141,6 +149,11 @@ impl QueueMachine {
             Op::Configure(policy) => {
                 store.configure(*policy);
                 Ok(Outcome::Configured)
+            }
+            Op::SetStorageQuota { tenant, bytes } => store.set_storage_quota(tenant, *bytes),
+            Op::Conserve(begins) => {
+                store.conserve(*begins);
+                Ok(Outcome::Done)
             }
             Op::PostponeDeletion(by) => {
                 store.postpone_deletion(*by);
@@ -313,13 +326,16 @@ impl StateMachine for QueueMachine {
             self.store.claim_keys(&claim, keys);
             return Admission::Nothing(Outcome::Claimed(Vec::new()));
         }
-        let capacity = self.capacity();
-        let refusal = if is_creation(operation) && capacity.is_limited() {
-            plain_creation(operation).ok().and_then(|create| capacity.refusal(&create))
+        let refusal = if is_creation(operation) && self.store.tasks().has_policies() {
+            plain_creation(operation).ok().and_then(|create| queue_refusal(&self.store, &create))
         } else {
-            self.features.refusal(operation, &capacity)
+            self.features.schedules.task_of_step(operation).and_then(|task| self.capacity().refusal_of_run(&task))
         };
         refusal.map_or(Admission::Propose, |rejection| Admission::Refuse(Outcome::Rejected(rejection)))
+    }
+
+    fn refuse(&self, operation: &[u8]) -> Option<Outcome> {
+        self.capacity().refusal(operation).map(Outcome::Rejected)
     }
 
     fn found_nothing(&self, outcome: &Outcome) -> bool {
@@ -338,7 +354,6 @@ impl StateMachine for QueueMachine {
         earliest(self.store.next_due(&self.features.observers), self.features.next_due(self.store.clocks()))
     }
 
-    /// Storing a task or a setting creates a tenant, and tenants are never removed.
     fn is_untouched(&self) -> bool {
         self.store.tasks().is_untouched() && self.features.is_untouched()
     }

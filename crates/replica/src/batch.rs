@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base::codec::{Malformed, Reader, Write};
 use base::limits::TURN_OPERATIONS;
-use base::machine::{EntryInfo, WaitKey};
+use base::machine::{EntryInfo, StateMachine, WaitKey};
 use base::{Index, LeaseTime, Mono, ScheduleTime, Stamps, Term};
 use consensus::codec::OPERATIONS;
 
@@ -103,6 +103,43 @@ pub(crate) struct Pending<C> {
     pub(crate) count: usize,
     /// Set if the request may continue to wait when it finds no work.
     pub(crate) retry: Option<Retry>,
+    pub(crate) refused: Refusals,
+}
+
+/// The operations of a request that [`StateMachine::refuse`] has left out: the index of each, with its encoded outcome.
+#[derive(Default)]
+pub(crate) struct Refusals(Vec<(usize, Vec<u8>)>);
+
+impl Refusals {
+    /// Removes the operations for which `machine` has no room.
+    pub(crate) fn take<S: StateMachine>(machine: &S, operations: &mut Operations) -> Refusals {
+        let refusal = |(index, operation)| {
+            let mut outcome = Vec::new();
+            S::encode_outcome(&machine.refuse(operation)?, &mut outcome);
+            Some((index, outcome))
+        };
+        let refused: Vec<_> = operations.iter().enumerate().filter_map(refusal).collect();
+        if !refused.is_empty() {
+            for (index, operation) in std::mem::take(operations).iter().enumerate() {
+                if refused.binary_search_by_key(&index, |(index, _)| *index).is_err() {
+                    operations.push(|bytes| bytes.extend_from_slice(operation));
+                }
+            }
+        }
+        Refusals(refused)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the outcomes of the whole request, from those of its other operations.
+    pub(crate) fn among<S: StateMachine>(self, mut outcomes: Vec<S::Outcome>) -> Vec<S::Outcome> {
+        for (index, outcome) in self.0 {
+            outcomes.insert(index, S::decode_outcome(&outcome).expect("this machine has encoded it"));
+        }
+        outcomes
+    }
 }
 
 /// The data for proposing a request again.
@@ -118,7 +155,7 @@ pub(crate) struct Retry {
 
 /// Requests that wait to become part of an entry.
 pub(crate) struct Batch<C> {
-    /// By [`originator`](base::machine::StateMachine::originator). None is empty.
+    /// By [`originator`](StateMachine::originator). None is empty.
     lines: BTreeMap<u64, OriginatorQueue<C>>,
     /// The originator whose turn it is, or the next one.
     turn: u64,
@@ -285,7 +322,7 @@ mod tests {
             operations.push(|bytes| bytes.extend(std::iter::repeat_n(7, *size)));
         }
         let count = operations.len();
-        (operations, Pending { client: Some(0), count, retry: None })
+        (operations, Pending { client: Some(0), count, retry: None, refused: Refusals::default() })
     }
 
     #[test]

@@ -364,7 +364,7 @@ impl<S: StateMachine, C: Client> Runner<S, C> {
     fn is_outrun(&self) -> bool {
         let written = self.log_bytes - self.log_bytes_at_checkpoint;
         let written_max = (self.config.checkpoint_log_bytes / 2).saturating_mul(3).max(STALL_BYTES_MIN);
-        self.saving.is_some() && (written >= written_max || self.replica.is_save_overdue())
+        (self.saving.is_some() && written >= written_max) || self.replica.is_save_overdue()
     }
 
     /// Begins a round of checkpoints if one is due or requested.

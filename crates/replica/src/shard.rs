@@ -16,7 +16,7 @@ use consensus::{
     Group, LostLog, MemberChange, Message, Progress, Refused, Role, SnapshotOf, Status, Ticket, decode_changes,
 };
 
-use crate::batch::{Batch, Operations, Pending, Retry, operations, put_header, read_entry};
+use crate::batch::{Batch, Operations, Pending, Refusals, Retry, operations, put_header, read_entry};
 use crate::catch_up::{CatchUp, Followers, PROBE_INTERVAL};
 use crate::config::ReplicaConfig;
 use crate::deadlines::{Clocks, next_proposal};
@@ -320,7 +320,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     }
 
     pub(crate) fn wants_checkpoint(&self) -> bool {
-        self.group.wants_checkpoint() || self.machine.as_ref().is_some_and(S::wants_save)
+        self.group.wants_checkpoint() || self.machine.as_ref().is_some_and(S::wants_save) || self.is_save_overdue()
     }
 
     pub(crate) fn is_save_overdue(&self) -> bool {
@@ -359,7 +359,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     pub(crate) fn submit(
         &mut self,
         now: Now,
-        operations: Operations,
+        mut operations: Operations,
         wait: Option<Wait>,
         client: C,
         fx: &mut Effects<S, C>,
@@ -377,6 +377,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             return refuse(fx, client, Unavailable::NoLeader);
         }
         let mut keys = Vec::new();
+        let left_out = Refusals::take(self.loaded(), &mut operations);
         let mut refused = Vec::new();
         let mut nothing = None;
         for operation in operations.iter() {
@@ -391,10 +392,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         // A refusal of one operation may be invalid once the others are applied. So the request is refused only if all
         // its operations are.
         if refused.len() == operations.len() {
+            let refused = left_out.among::<S>(refused);
             return self.reply_when_confirmed(now, UnconfirmedReply::Nothing(self.position(), refused, client), fx);
         }
-        let deadline = wait.map(|Wait { id, up_to }| (id, now.mono + up_to));
-        match (nothing.filter(|_| operations.len() == 1), deadline) {
+        let deadline = wait.filter(|_| left_out.is_empty()).map(|Wait { id, up_to }| (id, now.mono + up_to));
+        match (nothing.filter(|_| operations.len() == 1 && left_out.is_empty()), deadline) {
             (Some(nothing), None) => {
                 self.reply_when_confirmed(now, UnconfirmedReply::Nothing(self.position(), vec![nothing], client), fx)
             }
@@ -420,7 +422,11 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                     let agreed = self.agreed(now);
                     self.stamper.iter_mut().for_each(|stamper| stamper.reset(agreed));
                 }
-                self.batch.push(originator, operations, Pending { client: Some(client), count, retry });
+                self.batch.push(
+                    originator,
+                    operations,
+                    Pending { client: Some(client), count, retry, refused: left_out },
+                );
             }
         }
     }
@@ -472,7 +478,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Registers a client that waits for the last proposed entry.
     fn await_last(&mut self, client: Option<C>) {
         let (index, term) = (self.group.status().last, self.status.term);
-        let requests = vec![Pending { client, count: 0, retry: None }];
+        let requests = vec![Pending { client, count: 0, retry: None, refused: Refusals::default() }];
         self.proposals.push_back(Proposal { index, term, bytes: 0, requests });
     }
 
@@ -663,12 +669,17 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
 
     /// Returns whether the shard has no pending work, now or later. Operations that wait for a restore do not count.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.has_consensus_work() && (self.batch.is_empty() || self.is_swapping())
+        !self.has_consensus_work() && !self.is_save_overdue() && (self.batch.is_empty() || self.is_swapping())
     }
 
     fn has_consensus_work(&self) -> bool {
-        let can_apply = !self.is_paused && self.restoring.is_none() && !self.committed.is_empty();
-        self.installing.is_none() && (self.group.has_work() || can_apply)
+        self.installing.is_none() && (self.group.has_work() || (self.may_apply() && !self.committed.is_empty()))
+    }
+
+    /// Returns whether the state may change. A save that is overdue holds up followers and the replay at a start too,
+    /// because they have no more room than the leader.
+    fn may_apply(&self) -> bool {
+        !self.is_paused && self.restoring.is_none() && !self.is_save_overdue()
     }
 
     /// Returns when the next turn is due if no event arrives.
@@ -735,9 +746,8 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
     /// Applies committed entries, up to a restore that must be completed first.
     fn apply_committed(&mut self, now: Now, fx: &mut Effects<S, C>) -> Result<(), Fault> {
         let before = self.applied;
-        while !self.is_paused
+        while self.may_apply()
             && !self.is_acknowledging
-            && self.restoring.is_none()
             && let Some(entry) = self.committed.pop_front()
         {
             self.apply(now, &entry, fx)?;
@@ -862,6 +872,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 let operation = operation.map_err(|_| fault)?;
                 outcomes.push(machine.apply(operation, &mut effects).map_err(|_| fault)?);
             }
+            let outcomes = request.refused.among::<S>(outcomes);
             let Some(client) = request.client else { continue };
             if let Some(key) = request.retry.as_ref().and_then(|retry| retry.woken_by) {
                 self.waiters.settled(key);
@@ -927,7 +938,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         let Some(nothing) = nothing.into_iter().next().filter(|_| nothing_now) else {
             let operations = retry.operations;
             let retry = Retry { operations: Operations::default(), woken_by: None, ..retry };
-            return self.propose_soon(operations, Pending { client: Some(client), count: 1, retry: Some(retry) });
+            return self.propose_soon(
+                operations,
+                Pending { client: Some(client), count: 1, retry: Some(retry), refused: Refusals::default() },
+            );
         };
         let target = WaitTarget::Work { operations: retry.operations, nothing };
         let waiter = Waiter { wait: retry.wait, keys, deadline: retry.deadline, client, target };
@@ -1054,7 +1068,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                 WaitTarget::Work { .. } if client.is_gone() => self.waiters.settled(key),
                 WaitTarget::Work { operations, .. } => {
                     let retry = Retry { operations: Operations::default(), wait, deadline, rank, woken_by: Some(key) };
-                    self.propose_soon(operations, Pending { client: Some(client), count: 1, retry: Some(retry) });
+                    self.propose_soon(
+                        operations,
+                        Pending { client: Some(client), count: 1, retry: Some(retry), refused: Refusals::default() },
+                    );
                 }
             }
         }
@@ -1069,7 +1086,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
                     if self.lags() || !matches!(self.loaded().admit(operation, &mut Vec::new()), Admission::Nothing(_))
                     {
                         // The available work may go to an earlier request, so the log decides.
-                        self.propose_soon(operations, Pending { client: Some(client), count: 1, retry: None });
+                        self.propose_soon(
+                            operations,
+                            Pending { client: Some(client), count: 1, retry: None, refused: Refusals::default() },
+                        );
                         continue;
                     }
                     UnconfirmedReply::Nothing(self.position(), vec![nothing], client)
@@ -1138,7 +1158,10 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
             }
             self.group.propose(term, entry)?;
             // An entry without operations follows. It applies what is due under the new settings.
-            self.propose_soon(Operations::default(), Pending { client: None, count: 0, retry: None });
+            self.propose_soon(
+                Operations::default(),
+                Pending { client: None, count: 0, retry: None, refused: Refusals::default() },
+            );
         }
         self.must_open = false;
         Ok(())

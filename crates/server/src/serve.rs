@@ -6,7 +6,7 @@ use std::sync::Arc;
 use auth::Authenticator;
 use auth::rate_limits::RateLimits;
 use background::{Background, Signals};
-use cluster::{Data, Handle, Hooks, LocalSocket, Node, NodeError, Reply};
+use cluster::{Data, DiskDefaults, Handle, Hooks, LocalSocket, Node, NodeError, Reply};
 use config::reload::Reload;
 use config::settings::Settings;
 use grpc_api::GrpcApi;
@@ -20,6 +20,7 @@ use observe::live::policy::PolicyWatch;
 use observe::metrics::Metrics;
 use observe::traces::Traces;
 use queue::QueueMachine;
+use queue::admission::Footprint;
 use service::claim::give_back;
 use service::epochs::Epochs;
 use service::room::Rooms;
@@ -33,6 +34,9 @@ use crate::descriptors::fit_connections;
 use crate::exit::Exit;
 use crate::handlers::{Handlers, Protocols, transport_options};
 use crate::unjoined;
+
+/// The ended tasks that wait for the next save may take 1/`SAVE_PART` of the memory budget.
+const SAVE_PART: u64 = 32;
 
 /// A running server.
 pub struct Server {
@@ -99,7 +103,6 @@ impl Server {
             settings: settings.clone(),
             webhooks,
             waiting: Arc::default(),
-            brake: Arc::default(),
             rooms: Arc::new(Rooms::new(settings.limits.pending_body_bytes_max)),
             batch_queues: Arc::default(),
             workers: Arc::default(),
@@ -257,12 +260,17 @@ fn hooks(settings: &Settings, epochs: Arc<Epochs>, observers: Vec<Arc<dyn Observ
     let Settings { policy, limits, .. } = *settings;
     let payload_bytes = (limits.payload_cache_bytes / usize::from(settings.node.shards)) as u64;
     let batch_bytes = limits.memory_budget.map_or(0, |budget| config::batch_bytes(budget, settings.node.shards.into()));
+    let save_max = Footprint {
+        memory: limits.memory_budget.map_or(u64::MAX, |budget| budget / SAVE_PART / u64::from(settings.node.shards)),
+        disk: DiskDefaults::of(&settings.node.data, settings.node.shards).save_bytes,
+    };
     Hooks {
         prepare: Box::new(move |machine: &mut QueueMachine| {
             machine.set_own_policy(policy);
             machine.limit_live_tasks(limits.live_tasks_max);
             machine.limit_batch_memory(batch_bytes);
             machine.limit_payload_memory(payload_bytes);
+            machine.limit_saves(save_max);
             epochs.set(machine);
         }),
         observe: Box::new(move |signals| observers.iter().for_each(|observer| observer.observe(signals))),

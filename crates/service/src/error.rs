@@ -71,7 +71,7 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         }
         Rejection::TooManyTasks => {
             let detail = "the shard has reached limits.maxLiveTasks, or the share of memory.budget for the waiting \
-                          tasks of batches; retry after tasks have ended";
+                          tasks of batches; let workers end tasks, or run `codeq queue purge QUEUE`";
             Problem::new(Code::NoSpace, detail).retry_after(1000)
         }
         Rejection::IsLeased => Problem::new(
@@ -177,6 +177,13 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         Rejection::QueueHasSchedules => Problem::new(Code::QueueNotEmpty, "the queue has schedules; delete them first"),
         Rejection::TaskQuota { most } => quota_exceeded(&format!("{most} live tasks (maxTasks)")),
         Rejection::ByteQuota { most } => quota_exceeded(&format!("{most} bytes of payloads (maxBytes)")),
+        Rejection::StorageQuota { most } => {
+            let detail = format!(
+                "the tenant has reached its quota of {most} stored bytes in this shard, which includes ended tasks; \
+                 wait for their retention, or run `codeq task cleanup --older-than 0s`"
+            );
+            Problem::new(Code::QuotaExceeded, detail).retry_after(5_000)
+        }
         Rejection::SequenceSettled => Problem::new(
             Code::SequenceSettled,
             "a later key of this session has a floor above this sequence; use a new sequence for a new task",

@@ -36,8 +36,8 @@ mod version_gate;
 mod writing;
 
 // What requests share.
+pub mod admission;
 pub mod artifacts;
-pub mod brake;
 pub mod caller;
 pub mod checks;
 pub mod cursor;

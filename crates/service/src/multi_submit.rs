@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::{ApiResult, Problem};
 use base::{Position, ShardId};
 use cluster::{Operations, Unavailable};
+use futures_util::future::Either;
 
 use crate::error::unavailable;
 use crate::operations::{OutcomeType, Proposal};
@@ -32,12 +33,31 @@ struct Part {
     indexes: Vec<usize>,
 }
 
+impl Part {
+    /// Returns the admitted operations, and passes the index of each other item to `refuse`.
+    fn retain(self, verdicts: Vec<ApiResult<()>>, mut refuse: impl FnMut(usize, Box<Problem>)) -> Part {
+        let mut admitted = Part::default();
+        for ((operation, index), verdict) in self.operations.iter().zip(self.indexes).zip(verdicts) {
+            match verdict {
+                Ok(()) => {
+                    admitted.operations.push(|bytes| bytes.extend_from_slice(operation));
+                    admitted.indexes.push(index);
+                }
+                Err(problem) => refuse(index, problem),
+            }
+        }
+        admitted
+    }
+}
+
 /// The outcomes of the items of a request.
 pub struct Submitted<T> {
     /// The position of each entry.
     pub positions: Vec<Position>,
     /// The outcome of each item. An error: the item was not proposed, or its outcome is unknown.
     pub items: Vec<ApiResult<Applied<T>>>,
+    /// Set if there was no room for any item.
+    pub shortage: Option<Box<Problem>>,
 }
 
 impl<T> Default for MultiSubmit<T> {
@@ -68,20 +88,37 @@ impl<T> MultiSubmit<T> {
         self.by_shard.keys().copied()
     }
 
-    /// Submits all items. The call itself queues the operations.
+    /// Submits all items. The call itself queues the operations, unless there is no room for some.
     ///
     /// # Errors
     /// No item is known to have been applied.
     pub fn submit(self, shards: &Shards) -> impl Future<Output = ApiResult<Submitted<T>>> + use<T> {
-        let MultiSubmit { items, by_shard, full } = self;
-        let submit = |(shard, part): (ShardId, Part)| (shards.submit_all(shard, part.operations, None), part.indexes);
+        let MultiSubmit { mut items, by_shard, full } = self;
+        let submit = |(shard, part): (ShardId, Part)| match shards.screen(shard, &part.operations) {
+            None => Either::Left((shards.submit_all(shard, part.operations, None), part.indexes)),
+            Some(verdicts) => Either::Right((Box::pin(verdicts), shards.clone(), shard, part)),
+        };
         let parts: Vec<_> = full.into_iter().chain(by_shard).map(submit).collect();
         async move {
             let mut positions = Vec::new();
             let mut failure = None;
             let mut replies = Vec::new();
             replies.resize_with(items.len(), || Err(Unavailable::Unknown));
-            for (submitted, indexes) in parts {
+            let mut shortage = None;
+            for part in parts {
+                let (submitted, indexes) = match part {
+                    Either::Left(submitted) => submitted,
+                    Either::Right((verdicts, shards, shard, part)) => {
+                        let admitted = part.retain(verdicts.await, |index, problem| {
+                            shortage.get_or_insert_with(|| problem.clone());
+                            items[index] = Err(problem);
+                        });
+                        if admitted.indexes.is_empty() {
+                            continue;
+                        }
+                        (shards.submit_all(shard, admitted.operations, None), admitted.indexes)
+                    }
+                };
                 match submitted.await {
                     Ok((position, outcomes)) => {
                         positions.push(position);
@@ -103,7 +140,8 @@ impl<T> MultiSubmit<T> {
                 let (position, outcome) = reply.map_err(unavailable)?;
                 Ok((position, outcome_type.read(Some(outcome)).map_err(unavailable)?))
             });
-            Ok(Submitted { positions, items: items.collect() })
+            let shortage = shortage.filter(|_| positions.is_empty());
+            Ok(Submitted { shortage, positions, items: items.collect() })
         }
     }
 }

@@ -57,6 +57,12 @@ impl<'a, T> Proposal<'a, T> {
         Proposal { body: Body::Encoded { bytes, since }, outcome_type: self.outcome_type }
     }
 
+    /// Returns false for the tasks of a batch. Their service admits them, because only it can recognise the repeat of a
+    /// batch that has left memory.
+    pub(crate) fn needs_admission(&self) -> bool {
+        !matches!(self.body, Body::Op(Op::Batch(_)))
+    }
+
     pub(crate) fn size_hint(&self) -> usize {
         match &self.body {
             Body::Op(Op::Create(create)) => OPERATION_BYTES + create.payload.len() + create.webhook.len(),
@@ -369,4 +375,9 @@ pub fn prepared(bytes: &[u8]) -> Proposal<'_, ()> {
 #[expect(clippy::needless_pass_by_value, reason = "all readers of outcomes have one signature")]
 fn done(outcome: Outcome) -> Option<()> {
     matches!(outcome, Outcome::Done).then_some(())
+}
+
+/// Makes the tasks of a shard stay within their reserve, or ends that.
+pub fn conserve(begins: bool) -> Proposal<'static, ()> {
+    Proposal::new(Op::Conserve(begins), done)
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
+use queue::admission::{ShardUsage, Storage};
 use queue::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
 use queue::bulk::Operation;
 use queue::history::Terms;
@@ -260,10 +261,34 @@ pub fn outbox() -> Question<Vec<Dispatch>> {
     })
 }
 
-/// Reads whether the shard has reached its maximum of live tasks.
-pub fn is_full() -> Question<bool> {
-    Question::new(Query::IsFull, |answer| match answer {
-        Answer::IsFull(is_full) => Some(is_full),
+/// Reads why the shard has no room for a task of this tenant.
+pub fn refusal(tenant: Arc<str>) -> Question<Option<Rejection>> {
+    Question::new(Query::Refusal(tenant), |answer| match answer {
+        Answer::Refusal(answer) => Some(answer),
+        _ => None,
+    })
+}
+
+/// Reads which of these encoded operations are repeats.
+pub fn repeats(operations: Vec<Box<[u8]>>) -> Question<Vec<bool>> {
+    Question::new(Query::Repeats(operations.into()), |answer| match answer {
+        Answer::Repeats(answer) => Some(answer),
+        _ => None,
+    })
+}
+
+/// Reads what the shard holds.
+pub fn usage() -> Question<ShardUsage> {
+    Question::new(Query::Usage, |answer| match answer {
+        Answer::Usage(answer) => Some(answer),
+        _ => None,
+    })
+}
+
+/// Reads what a tenant stores in the shard, with its quota.
+pub fn storage(tenant: Arc<str>) -> Question<Storage> {
+    Question::new(Query::Storage(tenant), |answer| match answer {
+        Answer::Storage(answer) => Some(answer),
         _ => None,
     })
 }

@@ -5,23 +5,17 @@ use std::sync::Arc;
 use api::{ApiResult, Code, Problem};
 use base::{Millis, Position, ScheduleTime, ShardId};
 use cluster::{Clock, Freshness, Handle, LaneId, NodeConfig, Operations, Stage, Unavailable};
+use futures_util::future::{Either, FutureExt};
+use queue::admission::Demand;
 use queue::id::shard_of;
-use queue::{Outcome, QueueMachine, Rejection, TaskId};
+use queue::{Outcome, QueueMachine, Rejection, TaskId, codec};
 
+use crate::admission::{Admission, Refusal};
 use crate::epochs::Epochs;
 use crate::error::{LegacyErrorText, task_not_found, unavailable};
 use crate::operations::Proposal;
-use crate::queries::Question;
+use crate::queries::{self, Question};
 use crate::version_gate::VersionGate;
-
-/// A result of up to this size is accepted however full the disk is, in bytes.
-const SMALL_RESULT_BYTES: usize = 256;
-
-/// The disk space that larger results leave free, in bytes.
-const KEPT_FREE_BYTES: u64 = 32 << 20;
-
-/// On an almost full disk, a result is accepted if this many of its size fit.
-const RESULTS_THAT_FIT: u64 = 1_024;
 
 /// A node of the cluster that replicates the queues.
 pub type Node = Handle<QueueMachine>;
@@ -36,6 +30,7 @@ pub struct Shards {
     /// The lane on which the thread receives its replies together. `None`: each reply wakes it.
     lane: Option<LaneId>,
     epochs: Arc<Epochs>,
+    admission: Admission,
     clock: Clock,
     propose_timeout: Millis,
 }
@@ -43,7 +38,14 @@ pub struct Shards {
 impl Shards {
     /// Returns the shards of `node`, which was started with `config`.
     pub fn new(node: Node, config: &NodeConfig, epochs: Arc<Epochs>) -> Shards {
-        Shards { node, lane: None, epochs, clock: config.clock.clone(), propose_timeout: config.propose_timeout }
+        Shards {
+            admission: Admission::new(node.clone()),
+            node,
+            lane: None,
+            epochs,
+            clock: config.clock.clone(),
+            propose_timeout: config.propose_timeout,
+        }
     }
 
     /// Returns the same shards for a thread that receives its replies on `lane`.
@@ -139,57 +141,49 @@ impl Shards {
         }
     }
 
-    /// Checks that the cluster has room for new tasks.
-    ///
-    /// # Errors
-    /// The disk or the memory of a member is almost full.
-    pub fn check_room(&self) -> ApiResult<()> {
-        self.check_disk()?;
-        self.check_memory()
+    /// Returns what compares demands with the memory and the disks of the members.
+    pub fn admission(&self) -> &Admission {
+        &self.admission
     }
 
-    /// Checks that all members have memory for more live tasks.
-    ///
-    /// # Errors
-    /// A member is near its memory budget.
-    pub fn check_memory(&self) -> ApiResult<()> {
-        let Some(member) = self.node.lacks_memory() else { return Ok(()) };
-        let advice = if self.node.is_bloated() { "retry at another node" } else { "retry after tasks have ended" };
-        let detail = format!("the memory of member {member} is almost full (memory.budget); {advice}");
-        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(1_000)))
+    /// Checks a demand for which there is no operation yet. [`Shards::submit`] checks that of each operation.
+    pub(crate) fn admit(&self, demand: Demand) -> ApiResult<()> {
+        self.admission.refusal(demand).map_or(Ok(()), |refusal| Err(self.admission.problem(refusal)))
     }
 
-    /// Checks that enough members have disk space for new tasks.
-    ///
-    /// # Errors
-    /// The disk of a member is almost full.
-    pub fn check_disk(&self) -> ApiResult<()> {
-        let Some(member) = self.node.lacks_room() else { return Ok(()) };
-        let detail = format!(
-            "the disk of member {member} is almost full (storage.diskLow); free disk space there to create tasks"
-        );
-        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(5_000)))
-    }
-
-    /// Checks that the disk has room for a result of `bytes` bytes. While new tasks are refused, the largest accepted
-    /// result shrinks with the free space, so that results cannot fill the disk, and small ones always end their tasks.
-    ///
-    /// # Errors
-    /// The disk is almost full, and the result is large.
-    pub fn check_disk_for_result(&self, bytes: usize) -> ApiResult<()> {
-        if bytes <= SMALL_RESULT_BYTES {
-            return Ok(());
+    /// Returns `None` if there is room for all operations. Otherwise the future returns for each whether it is admitted,
+    /// after the shard has said which are repeats.
+    pub(crate) fn screen(
+        &self,
+        shard: ShardId,
+        operations: &Operations,
+    ) -> Option<impl Future<Output = Vec<ApiResult<()>>> + use<>> {
+        let pressure = self.admission.pressure()?;
+        let (mut refusals, mut doubtful) = (Vec::new(), Vec::new());
+        for bytes in operations.iter() {
+            let op = codec::decode(bytes).ok();
+            let refusal = op.as_ref().and_then(|op| Refusal::under(&pressure, op.demand()));
+            let can_repeat = refusal.is_some() && op.is_some_and(|op| op.can_repeat());
+            doubtful.extend(can_repeat.then(|| bytes.into()));
+            refusals.push((refusal, can_repeat));
         }
-        let Some(member) = self.node.lacks_room() else { return Ok(()) };
-        let Some((free, _)) = self.node.disk_space() else { return Ok(()) };
-        if bytes as u64 <= free.saturating_sub(KEPT_FREE_BYTES) / RESULTS_THAT_FIT {
-            return Ok(());
-        }
-        let detail = format!(
-            "the disk of member {member} is too full for a result of {bytes} bytes; free disk space there, and send \
-             the result again"
-        );
-        Err(Box::new(Problem::new(Code::NoSpace, detail).retry_after(5_000)))
+        let first = refusals.iter().find_map(|(refusal, _)| *refusal)?;
+        let (shards, usual) = (self.clone(), self.admission.problem(first));
+        Some(async move {
+            let repeats = match doubtful.is_empty() {
+                true => Ok(Default::default()),
+                false => shards.read(shard, queries::repeats(doubtful), Freshness::Linearizable).await,
+            };
+            let mut repeats = repeats.map(|(_, repeats)| repeats.into_iter());
+            let verdict = |(refusal, can_repeat): (Option<Refusal>, bool)| match refusal {
+                None => Ok(()),
+                Some(_) if can_repeat && repeats.as_mut().map_err(|unread| unread.clone())?.next() == Some(true) => {
+                    Ok(())
+                }
+                Some(refusal) => Err(if refusal == first { usual.clone() } else { shards.admission.problem(refusal) }),
+            };
+            refusals.into_iter().map(verdict).collect()
+        })
     }
 
     /// Proposes an operation, and returns its outcome. The call itself queues the operation, so operations keep the
@@ -204,16 +198,22 @@ impl Shards {
     ) -> impl Future<Output = ApiResult<Applied<T>>> + use<'s, T> {
         let mut operations = Operations::with_capacity(proposal.size_hint());
         operations.push(|bytes| proposal.encode(bytes));
-        let submitted = self.submit_all(shard, operations, None);
+        let submitted = match proposal.needs_admission().then(|| self.screen(shard, &operations)).flatten() {
+            None => Either::Left(self.submit_all(shard, operations, None).map(Ok)),
+            Some(verdicts) => Either::Right(Box::pin(async move {
+                verdicts.await.into_iter().collect::<ApiResult<()>>()?;
+                ApiResult::Ok(self.submit_all(shard, operations, None).await)
+            })),
+        };
         let since = proposal.since();
         let outcome_type = proposal.outcome_type();
         async move {
-            let (position, mut outcomes) = submitted.await.map_err(|why| self.versions().not_executed(since, why))?;
+            let (position, mut outcomes) = submitted.await?.map_err(|why| self.versions().not_executed(since, why))?;
             Ok((position, outcome_type.read(outcomes.pop()).map_err(unavailable)?))
         }
     }
 
-    /// Proposes encoded operations in one entry. With `wait`, a claim waits up to that time for a task.
+    /// Proposes admitted operations in one entry. With `wait`, a claim waits up to that time for a task.
     pub(crate) fn submit_all(
         &self,
         shard: ShardId,

@@ -10,7 +10,6 @@ use observe::workers::Workers;
 use tokio::sync::Notify;
 
 use crate::batch_queues::BatchQueues;
-use crate::brake::Brake;
 use crate::lifecycle::Lifecycle;
 use crate::room::Rooms;
 use crate::shards::Shards;
@@ -27,8 +26,6 @@ pub struct SharedState {
     pub webhooks: Arc<Webhooks>,
     /// The requests that wait on this node.
     pub waiting: Arc<Waiting>,
-    /// Slows claims while failed attempts fill the memory.
-    pub brake: Arc<Brake>,
     /// The memory of requests in progress.
     pub rooms: Arc<Rooms>,
     /// The queues of the batches that workers have met.

@@ -78,12 +78,15 @@ pub(super) fn wait_for_check<S: StateMachine>(
     stopped: &Receiver<()>,
     interval: Duration,
 ) -> Result<(), RecvTimeoutError> {
-    let near = near_limit(*state.health.space.lock(), limits);
+    // Reserves count only for the first limit.
+    let is_low = state.health.alarms.is_raised(AlarmKind::SpaceLow);
+    let counted = |space| if is_low { space } else { state.health.unreserved(space) };
+    let near = near_limit(counted(*state.health.space.lock()), limits);
     let Some((directory, limit)) = directory.zip(near) else { return stopped.recv_timeout(interval) };
     let start = Instant::now();
     loop {
         let outcome = stopped.recv_timeout(NEAR_POLL_INTERVAL);
-        let is_due = start.elapsed() >= interval || space(directory).is_ok_and(|found| found.free < limit);
+        let is_due = start.elapsed() >= interval || space(directory).is_ok_and(|found| counted(found).free < limit);
         if is_due || outcome != Err(RecvTimeoutError::Timeout) {
             return outcome;
         }
@@ -148,17 +151,19 @@ pub(super) fn check_disk<S: StateMachine>(
     // A failed query is repeated at the next check.
     let Ok(found) = space(directory) else { return };
     *state.health.space.lock() = found;
+    let counted = |kind| if kind == AlarmKind::SpaceLow { state.health.unreserved(found) } else { found };
     let text = |kind: AlarmKind, room: Room| {
-        let free = found.free >> 20;
+        let (free, reserved) = (counted(kind).free >> 20, (found.free - counted(kind).free) >> 20);
         let wanted = room.of(found.total) >> 20;
         let free = format!("{free} MiB free in {}, below the limit of {wanted} MiB", directory.display());
         match kind {
             AlarmKind::SpaceCritical if steps_back(state) => format!("{free}; this member accepts no new log entries"),
+            _ if reserved > 0 => format!("{free}; accepted tasks need another {reserved} MiB to end"),
             _ => free,
         }
     };
     let alarm = |kind: AlarmKind, room: Room| {
-        let lacks = lacks(found, room, state.health.alarms.is_raised(kind));
+        let lacks = lacks(counted(kind), room, state.health.alarms.is_raised(kind));
         state.health.alarms.set(kind, lacks.then(|| text(kind, room)), now, &state.events);
         lacks
     };

@@ -22,6 +22,9 @@ const CRITICAL_PERCENT: u64 = 70;
 /// refusal of new tasks lets them catch up. Without that pause, each snapshot could be outdated when it has arrived.
 const SHORT_PERCENT: u64 = 80;
 
+/// Share of the budget above [`CRITICAL_PERCENT`] for the reserves of accepted work, in percent. More counts as used.
+const RESERVE_PERCENT: u64 = 15;
+
 /// An alarm clears this far below its limit, in percent of the budget, so that it does not come and go.
 const MARGIN_PERCENT: u64 = 5;
 
@@ -54,14 +57,21 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
         true => "the other members need far less, so only this node refuses new tasks; restart it",
         false => "new tasks are refused",
     };
+    let reserved = state.health.reserved_memory.load(Ordering::Relaxed);
+    let reserved = reserved.saturating_sub(memory.budget / 100 * RESERVE_PERCENT);
+    let needed = Memory { used: memory.used + reserved, ..memory };
     let mut has_changed = false;
     for (alarm, percent, effect) in [
         (Alarm::MemoryLow, LOW_PERCENT, format!("new tasks are refused above {CRITICAL_PERCENT} %")),
         (Alarm::MemoryCritical, CRITICAL_PERCENT, refusal.into()),
     ] {
         let exceeded = state.health.alarms.is_raised(alarm);
-        let exceeds = memory.exceeds(percent, exceeded);
-        let text = || format!("{} of {} MiB of memory are in use; {effect}", memory.used >> 20, memory.budget >> 20);
+        let exceeds = needed.exceeds(percent, exceeded);
+        let text = || {
+            let more =
+                if reserved > 0 { format!(", and accepted tasks need {} more", reserved >> 20) } else { String::new() };
+            format!("{} of {} MiB of memory are in use{more}; {effect}", memory.used >> 20, memory.budget >> 20)
+        };
         state.health.alarms.set(alarm, exceeds.then(text), now, &state.events);
         has_changed |= exceeds != exceeded;
     }

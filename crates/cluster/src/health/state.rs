@@ -41,6 +41,9 @@ pub(crate) struct HealthState {
     pub(super) memory_used: AtomicU64,
     /// The budget of that measurement, in bytes.
     pub(crate) memory_budget: AtomicU64,
+    /// See [`crate::Handle::reserve`].
+    pub(crate) reserved_memory: AtomicU64,
+    pub(crate) reserved_disk: AtomicU64,
     /// A member may be short of memory. Changes only while `reports` is locked.
     pub(super) may_lack_memory: AtomicBool,
     /// This node must free memory, although the cluster refuses new tasks already.
@@ -67,7 +70,12 @@ impl HealthState {
         self.skews.lock().clone()
     }
 
-    pub(super) fn memory(&self) -> Option<u64> {
+    /// The space of the disk, with what is reserved counted as used.
+    pub(crate) fn unreserved(&self, space: Space) -> Space {
+        Space { free: space.free.saturating_sub(self.reserved_disk.load(Ordering::Relaxed)), ..space }
+    }
+
+    pub(crate) fn memory(&self) -> Option<u64> {
         Some(self.memory_used.load(Ordering::Relaxed)).filter(|used| *used > 0)
     }
 

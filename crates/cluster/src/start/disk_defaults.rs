@@ -27,6 +27,9 @@ pub struct DiskDefaults {
     pub checkpoint_log_bytes: u64,
     /// 1/16 of the disk for all shards together, at most 256 MiB for each.
     pub trailing_log_bytes: u64,
+    /// The disk space that one checkpoint of a shard may need: half of `disk_low` for all shards together, at least
+    /// 2 MiB for each. It is no setting.
+    pub save_bytes: u64,
 }
 
 impl DiskDefaults {
@@ -41,8 +44,10 @@ impl DiskDefaults {
 
     fn of_size(total: u64, shards: u16) -> DiskDefaults {
         let part = (total / 64 / MIB).clamp(1, 64) * MIB;
+        let disk_low = share(10, total, Room::Percent(15).of(total).min(128 * MIB), 10 * GIB);
         DiskDefaults {
-            disk_low: share(10, total, Room::Percent(15).of(total).min(128 * MIB), 10 * GIB),
+            disk_low,
+            save_bytes: (disk_low.of(total) / 2 / u64::from(shards.max(1))).max(2 * MIB),
             disk_critical: share(3, total, Room::Percent(5).of(total).min(32 * MIB), 3 * GIB),
             segment_bytes: part,
             checkpoint_log_bytes: part,

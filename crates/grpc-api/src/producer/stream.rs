@@ -177,7 +177,7 @@ impl Stream {
         let within_rate = limits
             .take(Quota::CreateTask, || self.client)
             .map_err(|wait| Box::new(limits.problem(Quota::CreateTask, wait).error("rate limit exceeded")));
-        let problem = within_rate.and_then(|()| self.grpc.creator.check_open()).err();
+        let problem = within_rate.and_then(|()| self.grpc.creator.check_running()).err();
         arrived.add(&self.grpc, &self.principal, &tasks, problem.as_deref());
         let seqs = tasks.iter().map(|task| task.seq).collect();
         arrived.end_message(message, is_batch, seqs);

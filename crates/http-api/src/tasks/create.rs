@@ -53,7 +53,7 @@ async fn create(creator: &TaskCreator, redirects: &Redirects, call: &Call) -> Ap
     outside_batch(&body, &call.warnings)?;
     let task = NewTask { request_key: key.as_deref(), ..NewTask::of_body(&body, &call.warnings)? };
     let create = creator.check(call.caller(), task, &trace_context(call))?;
-    creator.check_open()?;
+    creator.check_running()?;
     redirects.check(call, [creator.shard_of(&create)])?;
     let (position, result) = creator.create(call.caller(), &create).await?;
     Ok(created(&create, position, &result, &call.warnings))
@@ -75,7 +75,7 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
     Misplaced::Callbacks.check(body.callbacks)?;
     body.unknown.iter().for_each(|name| warnings.unknown(name));
     let tasks = list("tasks", body.tasks.as_deref(), creator.batch_size_max())?;
-    creator.check_open()?;
+    creator.check_running()?;
     // The header's key belongs to the whole request. Each task without a key of its own gets one that is derived from
     // it.
     let derived_key = |(index, task): (usize, &CreateBody<'_>)| {
@@ -104,6 +104,7 @@ async fn create_several(creator: &TaskCreator, redirects: &Redirects, call: &Cal
     }
     redirects.check(call, creations.shards())?;
     let submitted = creator.create_all(creations).await?;
+    submitted.shortage.map_or(Ok(()), Err)?;
     let mut outcomes = Vec::with_capacity(creates.len());
     for (index, (applied, create)) in submitted.items.into_iter().zip(creates).enumerate() {
         let outcome = async {

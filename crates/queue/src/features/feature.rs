@@ -5,10 +5,8 @@ use base::machine::NextDue;
 use base::rows::{Changes, RowSource, Unreadable};
 
 use crate::format::shard_row::ShardRow;
-use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
-use crate::types::rejection::Rejection;
 
 /// A part of the replicated state beside the tasks. A feature must say how it is saved and restored; the other methods
 /// have no effect by default.
@@ -47,11 +45,5 @@ pub(crate) trait Feature {
     /// Returns when the feature needs an entry even if no client sends an operation.
     fn next_due(&self, _now: Stamps) -> NextDue {
         NextDue::default()
-    }
-
-    /// Returns why the leader must not propose an encoded operation of this feature. Called for every operation, so it
-    /// must not decode the others.
-    fn refusal(&self, _operation: &[u8], _capacity: &Capacity<'_>) -> Option<Rejection> {
-        None
     }
 }

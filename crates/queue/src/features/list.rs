@@ -13,13 +13,11 @@ use crate::features::outbox::Outbox;
 use crate::features::schedules::Schedules;
 use crate::features::subscriptions::Subscriptions;
 use crate::format::shard_row::ShardRow;
-use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::{Context, TaskObserver};
 use crate::task::entry::earliest;
 use crate::types::id::TaskKey;
 use crate::types::options::TaskMetadata;
-use crate::types::rejection::Rejection;
 use crate::types::signal::Signal;
 use crate::types::task::TaskView;
 use crate::types::task_state::State;
@@ -102,12 +100,6 @@ impl Feature for Features {
         let mut due = NextDue { overdue, ..NextDue::default() };
         for_each_feature!(self, |feature| due = earliest(due, feature.next_due(now)));
         due
-    }
-
-    fn refusal(&self, operation: &[u8], capacity: &Capacity<'_>) -> Option<Rejection> {
-        let mut refusal = None;
-        for_each_feature!(self, |feature| refusal = refusal.or_else(|| feature.refusal(operation, capacity)));
-        refusal
     }
 }
 

@@ -22,10 +22,8 @@ use base::{ShardId, channel};
 
 use crate::features::feature::Feature;
 use crate::format::codec;
-use crate::format::create::is_creation;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::{CHANNELS, OUTBOX};
-use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::op::Op;
@@ -284,12 +282,5 @@ impl Feature for Outbox {
 
     fn renew(&self, rows: &mut dyn RowSource, changes: &mut Changes) -> Result<(), Unreadable> {
         rows.for_each(CHANNELS, &mut |_, key, row| renew_channel(key, &mut row.reader(), changes))
-    }
-
-    /// Refuses a delivery of new tasks to a shard that is full.
-    fn refusal(&self, operation: &[u8], capacity: &Capacity<'_>) -> Option<Rejection> {
-        let OutboxOp::Deliver(delivery) = codec::decode_outbox_op(operation)? else { return None };
-        let has_creation = delivery.operations.iter().any(|operation| is_creation(operation));
-        (has_creation && capacity.is_full()).then_some(Rejection::TooManyTasks)
     }
 }

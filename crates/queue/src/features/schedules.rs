@@ -20,7 +20,6 @@ use crate::format::fields::put_or_delete;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::SCHEDULES;
 use crate::format::{codec, schedules};
-use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::{Context, TaskObserver};
 use crate::types::create::{Create, ReadyAt};
@@ -57,7 +56,27 @@ pub(crate) struct Schedules {
     copied: Changes,
 }
 
+/// Returns why the task of a schedule would be refused now.
+type RefusalOfRun<'a> = &'a dyn Fn(&Create<'_>) -> Option<Rejection>;
+
 impl Schedules {
+    pub(crate) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Returns whether the schedule exists, and its task would not grow.
+    pub(crate) fn adds_nothing(&self, set: &SetSchedule<'_>) -> bool {
+        let name = ScheduleName { tenant: set.task.tenant, command: set.task.command, name: set.name };
+        self.find(&name).is_ok_and(|row| self.all[&row].request.len() >= set.request.len())
+    }
+
+    /// Returns the task that an encoded step would create. It decodes no other operation.
+    pub(crate) fn task_of_step(&self, operation: &[u8]) -> Option<Create<'_>> {
+        let ScheduleOp::Step(step) = codec::decode_schedule_op(operation)? else { return None };
+        let row = self.find(&step.of).ok().filter(|_| step.run.is_some())?;
+        Some(self.all[&row].task())
+    }
+
     /// Adds a schedule, from a checkpoint or a new one.
     fn insert(&mut self, row: u64, schedule: TaskSchedule) {
         self.rows.insert(schedule.key(), row);
@@ -269,8 +288,8 @@ impl Schedules {
         Ok(outcome)
     }
 
-    pub(crate) fn page(&self, of: &SchedulesOf, now: ScheduleTime, capacity: &Capacity<'_>) -> SchedulePage {
-        page_of(self.select(of), None, now, capacity)
+    pub(crate) fn page(&self, of: &SchedulesOf, now: ScheduleTime, refusal: RefusalOfRun<'_>) -> SchedulePage {
+        page_of(self.select(of), None, now, refusal)
     }
 
     /// Returns up to `limit` schedules that need a leader now, after a place in the order of due times.
@@ -279,13 +298,13 @@ impl Schedules {
         after: Option<DuePlace>,
         limit: usize,
         now: ScheduleTime,
-        capacity: &Capacity<'_>,
+        refusal: RefusalOfRun<'_>,
     ) -> SchedulePage {
         let first = after.map_or(Bound::Unbounded, Bound::Excluded);
         let due = self.due.range((first, Bound::Unbounded)).take_while(|(time, _)| *time <= now).take(limit);
         let due: Vec<DuePlace> = due.copied().collect();
         let found = due.iter().map(|(_, row)| self.all[row].clone()).collect();
-        page_of(found, due.last().copied(), now, capacity)
+        page_of(found, due.last().copied(), now, refusal)
     }
 }
 
@@ -293,11 +312,10 @@ fn page_of(
     found: Vec<TaskSchedule>,
     last: Option<DuePlace>,
     now: ScheduleTime,
-    capacity: &Capacity<'_>,
+    refusal: RefusalOfRun<'_>,
 ) -> SchedulePage {
-    let refusal = |schedule: &TaskSchedule| {
-        capacity.refusal(&plain_creation(&schedule.task).expect("a schedule stores a creation"))
-    };
+    let refusal =
+        |schedule: &TaskSchedule| refusal(&plain_creation(&schedule.task).expect("a schedule stores a creation"));
     SchedulePage { refusals: found.iter().map(refusal).collect(), found, now, last }
 }
 
@@ -339,12 +357,5 @@ impl Feature for Schedules {
 
     fn next_due(&self, now: Stamps) -> NextDue {
         NextDue { schedule: self.next_slot(now.schedule), ..NextDue::default() }
-    }
-
-    /// Refuses a step whose task has no room.
-    fn refusal(&self, operation: &[u8], capacity: &Capacity<'_>) -> Option<Rejection> {
-        let ScheduleOp::Step(step) = codec::decode_schedule_op(operation)? else { return None };
-        let row = self.find(&step.of).ok().filter(|_| step.run.is_some())?;
-        capacity.refusal(&self.all[&row].task())
     }
 }

@@ -57,6 +57,8 @@ const BATCH: u8 = 41;
 const OUTBOX: u8 = 42;
 const POSTPONE_DELETION: u8 = 43;
 const RESET_TIME: u8 = 44;
+const CONSERVE: u8 = 45;
+const SET_STORAGE_QUOTA: u8 = 46;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -235,6 +237,12 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_u8(POSTPONE_DELETION);
             bytes.put_varint(by.0);
         }
+        Op::Conserve(begins) => bytes.extend([CONSERVE, u8::from(*begins)]),
+        Op::SetStorageQuota { tenant, bytes: most } => {
+            bytes.put_u8(SET_STORAGE_QUOTA);
+            bytes.put_bytes(tenant.as_bytes());
+            bytes.put_option(*most);
+        }
         Op::ResetTime => bytes.put_u8(RESET_TIME),
     }
 }
@@ -340,6 +348,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         OUTBOX => Op::Outbox(OutboxOp::decode(r)?),
         CONFIGURE => Op::Configure(Policy::decode(r)?),
         POSTPONE_DELETION => Op::PostponeDeletion(Millis(r.varint()?)),
+        CONSERVE => Op::Conserve(*[false, true].get(usize::from(r.u8()?)).ok_or(Malformed)?),
+        SET_STORAGE_QUOTA => Op::SetStorageQuota { tenant: r.text()?, bytes: r.option()? },
         RESET_TIME => Op::ResetTime,
         _ => return Err(Malformed),
     };
@@ -361,18 +371,6 @@ pub(crate) fn decode_schedule_op(bytes: &[u8]) -> Option<ScheduleOp<'_>> {
     Some(op)
 }
 
-/// Like [`decode_claim`], for an operation on an outbox.
-pub(crate) fn decode_outbox_op(bytes: &[u8]) -> Option<OutboxOp<'_>> {
-    let Op::Outbox(op) = decode_kinds(bytes, &[OUTBOX])? else { return None };
-    Some(op)
-}
-
-/// Like [`decode_claim`], for an operation on a batch.
-pub(crate) fn decode_batch_op(bytes: &[u8]) -> Option<BatchOp<'_>> {
-    let Op::Batch(op) = decode_kinds(bytes, &[BATCH])? else { return None };
-    Some(op)
-}
-
 fn decode_kinds<'a>(bytes: &'a [u8], kinds: &[u8]) -> Option<Op<'a>> {
     if kinds.contains(bytes.first()?) { decode(bytes).ok() } else { None }
 }
@@ -382,7 +380,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {
-        CONFIGURE | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
+        CONFIGURE | CONSERVE | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };
             return Some(resend.tenant);

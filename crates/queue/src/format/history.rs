@@ -184,6 +184,22 @@ impl History {
         self.entries += 1;
     }
 
+    /// Counts a further entry as dropped, together with the last entries that lead to `state` or stay in it.
+    pub(crate) fn only_count(&mut self, since: Creation, state: Option<State>) {
+        let mut reader = Reader::new(&self.bytes);
+        let (mut kept_bytes, mut dropped) = (0, 1);
+        while let Ok(entry) = Entry::read(since, &mut reader) {
+            match entry.what {
+                HistoryKind::Truncated => dropped += entry.count,
+                _ if state.is_some() && entry.to == state => dropped += 1,
+                _ => (kept_bytes, dropped) = (self.bytes.len() - reader.rest().len(), 1),
+            }
+        }
+        let mut bytes = self.bytes[..kept_bytes].to_vec();
+        Entry::truncated(dropped).put(since, &mut bytes);
+        *self = History::read(&bytes, since).expect("it consists of whole entries");
+    }
+
     /// Drops entries to make room for several new ones, so that not every new entry requires a scan of a long history.
     fn leave_out(&mut self, since: Creation, entries_max: u32) {
         let kept = entries_max - 1 - entries_max / 16;
@@ -231,6 +247,7 @@ pub fn entries(task: &TaskView) -> Result<Vec<Entry<'_>>, Malformed> {
     // For a waiting task without a stored history, the state after the creation is the current one.
     let to =
         first.or(Some(task.state).filter(|state| matches!(state, State::Ready | State::Delayed) && task.attempts == 0));
+    let to = to.filter(|_| entries.first().is_none_or(|entry| entry.what != HistoryKind::Truncated));
     let created = Entry { to, ..Entry::new(HistoryKind::Created, since.0, since.1, Actor::Producer) };
     entries.insert(0, created);
     Ok(entries)

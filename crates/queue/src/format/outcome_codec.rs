@@ -75,6 +75,7 @@ const STATE_TOO_LARGE: u8 = 55;
 const SEQUENCE_SETTLED: u8 = 60;
 const TOO_MANY_SESSIONS: u8 = 61;
 const TOO_MANY_UNSETTLED: u8 = 62;
+const STORAGE_QUOTA: u8 = 63;
 
 /// Appends the encoded `outcome` to `bytes`.
 pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
@@ -266,6 +267,10 @@ fn put_rejection(rejection: &Rejection, bytes: &mut Vec<u8>) {
             bytes.put_u8(TASK_QUOTA);
             bytes.put_varint(*most);
         }
+        Rejection::StorageQuota { most } => {
+            bytes.put_u8(STORAGE_QUOTA);
+            bytes.put_varint(*most);
+        }
         Rejection::ByteQuota { most } => {
             bytes.put_u8(BYTE_QUOTA);
             bytes.put_varint(*most);
@@ -313,6 +318,7 @@ fn rejection(r: &mut Reader<'_>) -> Result<Rejection, Malformed> {
         QUEUE_HAS_TASKS => Rejection::QueueHasTasks,
         QUEUE_HAS_SCHEDULES => Rejection::QueueHasSchedules,
         TASK_QUOTA => Rejection::TaskQuota { most: r.varint()? },
+        STORAGE_QUOTA => Rejection::StorageQuota { most: r.varint()? },
         BYTE_QUOTA => Rejection::ByteQuota { most: r.varint()? },
         SEQUENCE_SETTLED => Rejection::SequenceSettled,
         TOO_MANY_SESSIONS => Rejection::TooManySessions,

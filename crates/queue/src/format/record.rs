@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use base::codec::Malformed;
-use base::rows::{Row, RowReader, RowWriter, Value};
+use base::rows::{Row, RowReader, RowWriter, TableId, Value};
 use base::{Index, ScheduleTime};
 
 use crate::format::tables::PAYLOADS;
+use crate::types::admission::TASK_BYTES;
 use crate::types::id::TaskId;
 use crate::types::options::TaskMetadata;
 use crate::types::task::{Payload, TaskView};
@@ -18,6 +19,13 @@ pub(crate) struct Record {
     row: Box<[u8]>,
     /// The payload, if the row only refers to it.
     stored: Option<Payload>,
+}
+
+/// The location of an ended task's record.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordPlace {
+    pub(crate) table: TableId,
+    pub(crate) slice: u32,
 }
 
 impl Record {
@@ -41,6 +49,15 @@ impl Record {
     pub(crate) fn view(&self, id: TaskId) -> TaskView {
         read(&self.row, id, self.stored.clone()).expect("the row was written by this type")
     }
+}
+
+/// Returns what an ended task counts among the stored bytes of its tenant.
+pub(crate) fn stored_bytes(task: &TaskView) -> u32 {
+    let artifacts = task.options.iter().flat_map(|options| &options.artifacts).filter_map(|artifact| artifact.size);
+    let options = task.options.as_deref().map_or(0, TaskMetadata::size);
+    let texts = task.error.len() + task.webhook.len() + task.idempotency_key.len() + task.history.len();
+    let own = task.payload.len() + task.result.as_deref().map_or(0, <[u8]>::len) + options + texts;
+    u32::try_from(artifacts.fold(TASK_BYTES + own as u64, u64::saturating_add)).unwrap_or(u32::MAX)
 }
 
 /// Returns the encoded row of an ended task.

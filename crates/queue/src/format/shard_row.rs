@@ -29,6 +29,8 @@ pub(crate) struct ShardRow {
     pub(crate) records_instances: bool,
     /// Whether callbacks outlive the retention time of their tasks.
     pub(crate) keeps_callbacks: bool,
+    /// See [`crate::Op::Conserve`].
+    pub(crate) is_conserving: bool,
 }
 
 impl ShardRow {
@@ -49,6 +51,7 @@ impl ShardRow {
             row.added_number(self.first_session_task);
             row.added_number(self.records_instances.then_some(1));
             row.added_number(self.keeps_callbacks.then_some(1));
+            row.added_number(self.is_conserving.then_some(1));
         });
     }
 
@@ -72,6 +75,7 @@ impl ShardRow {
                 first_session_task: r.added_number()?,
                 records_instances: r.added_number()?.is_some(),
                 keeps_callbacks: r.added_number()?.is_some(),
+                is_conserving: r.added_number()?.is_some(),
             })
         })
     }

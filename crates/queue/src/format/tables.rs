@@ -38,6 +38,7 @@ pub(crate) const BATCH_RESULTS: TableId = 22;
 pub(crate) const BATCH_REPORTS: TableId = 23;
 pub(crate) const SESSIONS: TableId = 24;
 pub(crate) const BATCH_PAGES: TableId = 25;
+pub(crate) const USAGE: TableId = 27;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -115,7 +116,7 @@ pub(crate) const TABLES: &[Table] = &[
         columns: columns! {
             tenant TEXT, rounds BLOB, in_flight_max INTEGER NULL, rate_per_minute INTEGER NULL, rate_burst INTEGER NULL,
             rate_credit INTEGER NULL, rate_at INTEGER NULL, rate_opens INTEGER NULL, quota_tasks INTEGER NULL,
-            quota_bytes INTEGER NULL, rate_period INTEGER NULL,
+            quota_bytes INTEGER NULL, rate_period INTEGER NULL, quota_stored INTEGER NULL,
         },
         indexes: &[],
     },
@@ -139,6 +140,7 @@ pub(crate) const TABLES: &[Table] = &[
             shard INTEGER, lease_clock INTEGER, schedule_clock INTEGER, next_place INTEGER, next_slice INTEGER,
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
+            conserving INTEGER NULL,
         },
         indexes: &[],
     },
@@ -227,6 +229,12 @@ pub(crate) const TABLES: &[Table] = &[
     },
     // The storage manages this table. With it, a payload stays in `payloads` when its task ends.
     Table { name: "orphaned_payloads", sliced: false, columns: &[], indexes: &[] },
+    Table {
+        name: "usage",
+        sliced: true,
+        columns: columns! { tenant TEXT NULL, tasks INTEGER NULL, bytes INTEGER NULL },
+        indexes: &[],
+    },
 ];
 
 /// SQL expression for the id of a row's task, as clients see it.

@@ -71,7 +71,7 @@ impl Op<'_> {
             | Op::Discard(_)
             | Op::Subscription(_) => ALWAYS,
             Op::Save { .. } | Op::Log { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
-            Op::PostponeDeletion(_) | Op::ResetTime => V0_5,
+            Op::PostponeDeletion(_) | Op::ResetTime | Op::Conserve(_) | Op::SetStorageQuota { .. } => V0_5,
             Op::Create(create) => create.since(),
             Op::EndAttempt { end, .. } => end.since(),
             Op::Claim(claim) => claim.since(),

@@ -4,6 +4,7 @@
 //! `bulk_steps` build on it.
 
 pub mod bulk_steps;
+pub(crate) mod capacity;
 pub(crate) mod checkpoint;
 pub(crate) mod filter;
 pub(crate) mod fingerprint;

@@ -7,8 +7,9 @@ use base::{Index, ScheduleTime};
 
 use crate::features::list::{Features, Observers};
 use crate::features::outbox::confirmation_by;
+use crate::format::codec;
+use crate::read::capacity::Capacity;
 use crate::read::stats::{ages, changed_queues, holdings, page, stats};
-use crate::rules::admission::Capacity;
 use crate::rules::lease::leased_slot;
 use crate::state::task::{Lease, Slot, Task};
 use crate::state::wait_keys::change_of;
@@ -103,9 +104,11 @@ pub(crate) fn answer(
         Query::Subscriptions(tenant) => {
             (Answer::Subscriptions(subscriptions.of(tenant.as_deref()).cloned().collect()), None)
         }
-        Query::Schedules(of) => (Answer::Schedules(schedules.page(of, now, capacity)), None),
+        Query::Schedules(of) => {
+            (Answer::Schedules(schedules.page(of, now, &|task| capacity.refusal_of_run(task))), None)
+        }
         Query::DueSchedules { after, limit } => {
-            (Answer::Schedules(schedules.due_page(*after, *limit, now, capacity)), None)
+            (Answer::Schedules(schedules.due_page(*after, *limit, now, &|task| capacity.refusal_of_run(task))), None)
         }
         Query::Batch(of) => {
             let (located, wait) = batches.locate(of);
@@ -120,7 +123,13 @@ pub(crate) fn answer(
             let count = outbox.undelivered(*mark);
             (Answer::Undelivered(count), (count > 0).then(|| confirmation_by(mark.to)))
         }
-        Query::IsFull => (Answer::IsFull(capacity.is_full()), None),
+        Query::Refusal(tenant) => (Answer::Refusal(capacity.refusal_for(tenant)), None),
+        Query::Repeats(operations) => {
+            let repeats = operations.iter().map(|bytes| codec::decode(bytes).is_ok_and(|op| capacity.is_repeat(&op)));
+            (Answer::Repeats(repeats.collect()), None)
+        }
+        Query::Usage => (Answer::Usage(capacity.usage()), None),
+        Query::Storage(tenant) => (Answer::Storage(capacity.storage(tenant)), None),
         Query::Outbox => (Answer::Outbox(outbox.dispatches(store.ids())), None),
         Query::Policy => (Answer::Policy(*store.policy()), None),
     }

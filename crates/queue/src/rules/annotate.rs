@@ -2,9 +2,8 @@
 
 use base::Index;
 
-use crate::format::record;
+use crate::format::record::{self, RecordPlace};
 use crate::format::tables::COMPLETED;
-use crate::state::ended::RecordPlace;
 use crate::task::events::HistoryNote;
 use crate::task::store::TaskStore;
 use crate::types::history::HistoryKind;

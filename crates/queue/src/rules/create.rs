@@ -3,7 +3,7 @@
 use base::Millis;
 
 use crate::format::history::History;
-use crate::rules::admission::{check_payload, check_room};
+use crate::rules::limits::{check_limits, check_payload};
 use crate::state::dirty::SaveState;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
@@ -41,7 +41,7 @@ pub(crate) fn create(
                 check_payload(store, queue, create.payload)?;
             }
             if part.is_none() {
-                check_room(store, queue)?;
+                check_limits(store, queue)?;
             }
         }
         Duplicate::Replace(slot) => {

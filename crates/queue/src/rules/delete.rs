@@ -75,7 +75,7 @@ pub(crate) fn discard(
     if slices.is_empty() {
         return Err(Rejection::NotLive);
     }
-    store.remove_record(task.0, COMPLETED, &slices);
+    store.forget_completed(tenant, task.0, &slices);
     observer.on_deleted(task);
     store.free_key(task.0, key);
     Ok(Outcome::Done)

@@ -1,10 +1,10 @@
 //! Edits delayed and ready tasks. For a dead task, the payload and the maximum number of attempts can be changed before
 //! a redrive.
 
-use crate::format::record;
+use crate::format::record::{self, RecordPlace};
 use crate::format::tables::DEAD;
-use crate::rules::admission::check_payload;
-use crate::state::ended::{RecordPlace, Redrivable};
+use crate::rules::limits::check_payload;
+use crate::state::ended::Redrivable;
 use crate::state::packed::Field;
 use crate::state::task::{Due, Slot, Stage};
 use crate::task::events::HistoryNote;

@@ -4,8 +4,8 @@ use base::Millis;
 
 use crate::format::history::History;
 use crate::format::record;
-use crate::rules::admission::check_room;
 use crate::rules::create::UNPLACED;
+use crate::rules::limits::check_limits;
 use crate::state::dirty::SaveState;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
@@ -44,7 +44,7 @@ pub(crate) fn redrive(
         return Err(Rejection::RecordChanged);
     }
     let queue = store.open_queue(&record.tenant, &record.command).ok_or(Rejection::TooManyQueues)?;
-    check_room(store, queue)?;
+    check_limits(store, queue)?;
     store.forget_ended(key, &place);
     // The next result has its own artifacts.
     let mut options = TaskMetadata { artifacts: Vec::new(), ..record.options.as_deref().cloned().unwrap_or_default() };

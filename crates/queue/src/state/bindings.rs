@@ -45,6 +45,10 @@ impl Default for KeyBindings {
 }
 
 impl KeyBindings {
+    pub(crate) fn count(&self) -> usize {
+        self.index.iter().map(HashTable::len).sum::<usize>() + self.until_ended.len()
+    }
+
     /// Returns the key if it is bound at `now`.
     pub(crate) fn find(&self, scope: &[u8; 16], now: LeaseTime, window: Millis) -> Option<BoundKey> {
         self.get(scope).filter(|bound| now < bound.since + window)

@@ -1,5 +1,6 @@
 //! What memory contains of ended tasks. `task::retention` defines slices.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::map::IdMap;
@@ -8,6 +9,7 @@ use base::{Index, LeaseTime, Millis, ScheduleTime};
 
 use crate::format::record::Record;
 use crate::format::tables::{COMPLETED, DEAD};
+use crate::state::ledger::Ledger;
 use crate::state::queue::QueueName;
 use crate::types::policy::Retention;
 
@@ -37,6 +39,8 @@ pub(crate) struct Redrivable {
     pub(crate) table: TableId,
     /// The entry that ended the task or last changed its record.
     pub(crate) ended_at: Index,
+    /// What it counts in the ledger.
+    pub(crate) bytes: u32,
     /// The queue of a failed or cancelled task may have been deleted.
     pub(crate) queue: Arc<QueueName>,
 }
@@ -58,13 +62,13 @@ pub(crate) struct UnsavedRecord {
 pub(crate) struct EndedTasks {
     pub(crate) slices: Vec<Slice>,
     pub(crate) next_slice: u32,
-    pub(crate) redrivable: IdMap<Redrivable>,
+    /// A hash table would need three times its size to grow, and would keep its memory after a purge.
+    pub(crate) redrivable: BTreeMap<u64, Redrivable>,
+    pub(crate) ledger: Ledger,
     /// Tasks that ended since the last freeze.
     pub(crate) recent: IdMap<UnsavedRecord>,
     /// The size of the records that those tasks got at their end, in bytes.
     pub(crate) recent_bytes: usize,
-    /// The size of their payloads that the checkpoint contains, in bytes.
-    pub(crate) moved_bytes: usize,
     /// Tasks that ended before the last freeze and are being saved.
     pub(crate) saving: IdMap<UnsavedRecord>,
     /// For encoding records.
@@ -84,11 +88,4 @@ impl Slice {
     pub(crate) fn ends(&self, retention: &Retention) -> ScheduleTime {
         self.drops.unwrap_or_else(|| self.closes + kept_for(self.table, retention))
     }
-}
-
-/// The location of an ended task's record.
-#[derive(Clone, Copy)]
-pub(crate) struct RecordPlace {
-    pub(crate) table: TableId,
-    pub(crate) slice: u32,
 }

@@ -11,6 +11,7 @@ use crate::state::dirty::{DirtyMark, DirtySet};
 use crate::state::extras::Extras;
 use crate::state::lanes::FullCredits;
 use crate::state::limiter::Openings;
+use crate::state::packed::Field;
 use crate::state::pause::Pauses;
 use crate::state::queue::{Queue, Supplier, Tenant};
 use crate::state::queue_table::QueueTable;
@@ -38,6 +39,9 @@ pub(crate) struct LiveTasks {
     pub(crate) limited_tenants: usize,
     /// The number of quotas: those of tenants, and the default.
     pub(crate) quotas: usize,
+    /// The same for stored bytes.
+    pub(crate) storage_quotas: usize,
+    pub(crate) sizes: Sizes,
     /// Queues whose tasks more workers find than before. Claims that wait for them are not woken yet.
     pub(crate) opened: Vec<u32>,
     /// The same for tenants that have room again.
@@ -45,6 +49,16 @@ pub(crate) struct LiveTasks {
     /// Keys of waiting claims that have to wait for other keys now.
     pub(crate) moved: Vec<WaitKey>,
     pub(crate) changed: DirtySet,
+}
+
+/// Sums over all live tasks.
+#[derive(Default)]
+pub(crate) struct Sizes {
+    /// The sizes of their payloads and of their extras, in bytes.
+    pub(crate) payloads: u64,
+    pub(crate) extras: u64,
+    /// The number of tasks that have an error.
+    pub(crate) errors: u64,
 }
 
 impl LiveTasks {
@@ -64,6 +78,8 @@ impl LiveTasks {
             policies: 0,
             limited_tenants: 0,
             quotas: 0,
+            storage_quotas: 0,
+            sizes: Sizes::default(),
             opened: Vec::new(),
             opened_tenants: Vec::new(),
             moved: Vec::new(),
@@ -148,7 +164,34 @@ impl LiveTasks {
 
     /// Changes the extras of a task whose change is announced.
     pub(crate) fn change_extras(&mut self, slot: Slot, change: impl FnOnce(&mut Extras)) {
+        self.remove_usage(slot);
         change(self.slab.get_mut(slot).extras.get_or_insert_default());
+        self.add_usage(slot);
+    }
+
+    /// Adds a task to the usage of its tenant and of the shard.
+    pub(crate) fn add_usage(&mut self, slot: Slot) {
+        self.change_usage(slot, |sum, part| *sum += part);
+    }
+
+    pub(crate) fn remove_usage(&mut self, slot: Slot) {
+        self.change_usage(slot, |sum, part| *sum -= part);
+    }
+
+    fn change_usage(&mut self, slot: Slot, change: impl Fn(&mut u64, u64)) {
+        let task = self.slab.get(slot);
+        let tenant = &mut self.tenants[self.queues[task.queue as usize].owner as usize];
+        let (payload, extras) = (task.payload.len() as u64, task.extra_bytes() as u64);
+        change(&mut tenant.usage.tasks, 1);
+        change(&mut tenant.usage.bytes, payload);
+        change(&mut tenant.extra_bytes, extras);
+        change(&mut self.sizes.payloads, payload);
+        change(&mut self.sizes.extras, extras);
+        change(&mut self.sizes.errors, task.has(Field::LastError).into());
+    }
+
+    pub(crate) fn has_storage_quotas(&self) -> bool {
+        self.storage_quotas > 0
     }
 
     /// Counts a dead task that a checkpoint contains.

@@ -14,6 +14,7 @@ pub(crate) mod holders;
 pub(crate) mod ids;
 pub(crate) mod key_logs;
 pub(crate) mod lanes;
+pub(crate) mod ledger;
 pub(crate) mod limiter;
 pub(crate) mod live;
 pub(crate) mod packed;

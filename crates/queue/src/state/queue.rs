@@ -114,6 +114,9 @@ pub(crate) struct Tenant {
     pub(crate) quota: Quota,
     /// Not saved: it follows from the live tasks.
     pub(crate) usage: Usage,
+    /// The size of the extras of its live tasks, and its quota of stored bytes.
+    pub(crate) extra_bytes: u64,
+    pub(crate) stored_bytes_max: Option<u64>,
 }
 
 /// The source of tasks for claims that wait for a key.

@@ -8,6 +8,7 @@ use base::rows::{Changes, TableId};
 
 use crate::state::bindings::Binding;
 use crate::state::dirty::SaveState;
+use crate::types::admission::TASK_BYTES;
 
 /// The changes since the last freeze, without those of live tasks, queues and tenants, and the part of the frozen state
 /// that is not collected yet.
@@ -29,6 +30,23 @@ pub(crate) struct PendingRows {
     /// The same for the save in progress.
     pub(crate) dropping: Vec<(TableId, u32)>,
     pub(crate) frozen: Option<FrozenRows>,
+    /// The disk space that the next save can need until it has ended, in bytes.
+    pub(crate) disk_bytes: u64,
+}
+
+/// The size of a page of the checkpoint, in bytes.
+const PAGE_BYTES: u64 = 4 << 10;
+
+impl PendingRows {
+    /// Counts a new row with texts of this size. It is written to SQLite's log, and then to the file.
+    pub(crate) fn count_insertion(&mut self, bytes: usize) {
+        self.disk_bytes += 2 * (TASK_BYTES + bytes as u64);
+    }
+
+    /// Counts a change among the stored rows. It can be the only one in its page of a table, and of an index.
+    pub(crate) fn count_update(&mut self) {
+        self.disk_bytes += 2 * PAGE_BYTES;
+    }
 }
 
 /// The part of the frozen state that is still to be collected.

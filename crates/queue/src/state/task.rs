@@ -131,6 +131,10 @@ impl Task {
         self.extras.as_ref()?.packed.text(field)
     }
 
+    pub(crate) fn extra_bytes(&self) -> usize {
+        self.extras.as_deref().map_or(0, Extras::size)
+    }
+
     pub(crate) fn history(&self) -> &[u8] {
         self.extras.as_ref().map_or(&[], |extras| extras.history.bytes())
     }

@@ -8,8 +8,9 @@ use base::{Incarnation, Millis, ScheduleTime};
 
 use crate::format::events::{EventBuffer, PAUSED, POLICY, RESUMED, TASK};
 use crate::format::fields::put_id;
-use crate::format::history::History;
-use crate::state::ended::RecordPlace;
+use crate::format::history::{Creation, History};
+use crate::format::record::RecordPlace;
+use crate::state::extras::Extras;
 use crate::state::queue::QueueName;
 use crate::state::task::Slot;
 use crate::task::store::TaskStore;
@@ -82,11 +83,22 @@ impl TaskStore {
         let (id, queue) = (self.id(key), self.tasks.queue(queue));
         let encoded = put_task_event(&mut self.events, (&queue.tenant, &queue.command), id, created_at, &entry);
         let entries_max = self.policy.history_entries_max;
+        let has_history = !task.history().is_empty();
+        if self.is_conserving
+            && note.from == Some(State::Leased)
+            && matches!(note.to, Some(State::Ready | State::Delayed))
+        {
+            self.tasks.change_extras(slot, |extras| extras.change_reports(|reports| reports.progress = None));
+        }
         // The task itself contains the data of its creation.
-        if what != HistoryKind::Created && (entries_max > 0 || !task.history().is_empty()) {
+        if what != HistoryKind::Created && (entries_max > 0 || has_history) {
             let since = (TaskKey(key).index(), created_at);
             let encoded = &self.events.bytes[encoded];
-            self.tasks.change_extras(slot, |extras| extras.history.push(entry, encoded, since, entries_max));
+            let is_conserving = self.is_conserving && entries_max > 0;
+            self.tasks.change_extras(slot, |extras| match is_conserving {
+                true => conserve(extras, entry, since, entries_max),
+                false => extras.history.push(entry, encoded, since, entries_max),
+            });
         }
     }
 
@@ -190,6 +202,24 @@ impl TaskStore {
         let queue = self.tasks.queue(queue);
         self.events.put(RESUMED, &queue.tenant, &queue.command, |bytes| event.put(bytes));
     }
+}
+
+/// Records an entry within the reserve of its task. What waits again is no larger than before its attempt.
+fn conserve(extras: &mut Extras, mut entry: Entry<'_>, since: Creation, entries_max: u32) {
+    match (entry.from, entry.to) {
+        (Some(State::Leased), Some(State::Ready | State::Delayed)) => {
+            return extras.history.only_count(since, Some(State::Leased));
+        }
+        _ if entry.what == HistoryKind::Ready && !extras.history.is_empty() => {
+            return extras.history.only_count(since, None);
+        }
+        // The record has the error too.
+        (_, Some(State::Dead | State::Failed)) => (entry.reason, entry.details) = Default::default(),
+        _ => {}
+    }
+    let mut encoded = Vec::new();
+    entry.put(since, &mut encoded);
+    extras.history.push(entry, &encoded, since, entries_max);
 }
 
 /// Adds an event for a task of this queue. Returns the position of the encoded history entry.

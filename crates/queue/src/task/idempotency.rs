@@ -46,6 +46,13 @@ impl TaskStore {
         }
     }
 
+    /// Returns whether a creation would be answered without a new task. One that replaces a task is not.
+    pub(crate) fn is_answered(&self, create: &Create<'_>) -> bool {
+        let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
+        let known = self.queue_id(create.tenant, create.command).zip(self.effective_key(create));
+        known.is_some_and(|(queue, key)| matches!(self.find_duplicate(queue, create, &key, mode), Duplicate::Answer(_)))
+    }
+
     /// Returns the effect of its [effective key](TaskStore::effective_key) on a creation.
     pub(crate) fn find_duplicate(
         &self,

@@ -10,6 +10,7 @@
 //!   Delayed, Ready ── cancel, expiry ──▶ Cancelled       Dead, Failed, Cancelled ── redrive ──▶ Ready, Delayed
 //! ```
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base::{LeaseTime, Millis, ScheduleTime};
@@ -22,6 +23,7 @@ use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
 use crate::task::selection::Selection;
 use crate::task::store::TaskStore;
+use crate::types::admission::RESERVED_ERROR_BYTES;
 use crate::types::artifacts::Upload;
 use crate::types::backoff::RetryDelay;
 use crate::types::failure::{ErrorDetails, Failure, STACK_BYTES_MAX, live_stack_bytes_max};
@@ -58,7 +60,7 @@ impl TaskStore {
     pub(crate) fn enter(&mut self, task: Task, due: Option<Due>) -> Slot {
         self.cache.enter(&task.payload);
         let slot = self.tasks.slab.insert(task);
-        self.add_usage(slot);
+        self.tasks.add_usage(slot);
         self.wait(slot, due);
         slot
     }
@@ -250,11 +252,14 @@ impl TaskStore {
         AttemptEnd::Retried { delay, attempts }
     }
 
-    /// Replaces the error of a live task whose change is announced.
+    /// Replaces the error of a live task.
     fn set_last_error(&mut self, slot: Slot, message: &str, details: ErrorDetails<'_>) {
-        let details = details.stored(live_stack_bytes_max(message, self.policy.error_bytes_max));
-        self.tasks.change_extras(slot, |extras| {
-            extras.packed.set_text(Field::LastError, message);
+        let (message, details) = match self.is_conserving {
+            true => (beginning(message), None),
+            false => (message.into(), details.stored(live_stack_bytes_max(message, self.policy.error_bytes_max))),
+        };
+        self.change_extras(slot, |extras| {
+            extras.packed.set_text(Field::LastError, &message);
             extras.change_reports(|reports| reports.error = details);
         });
     }
@@ -338,7 +343,7 @@ impl TaskStore {
 
     /// Removes a task that is in no index from memory, and its rows from the next checkpoint.
     fn leave_memory(&mut self, slot: Slot) -> Task {
-        self.remove_usage(slot);
+        self.tasks.remove_usage(slot);
         let task = self.tasks.slab.remove(slot);
         self.release_key(&task);
         if let Some(name) = task.ordering_key() {
@@ -361,7 +366,9 @@ impl TaskStore {
     /// Changes the texts of a live task, or what its attempts have reported.
     pub(crate) fn change_extras(&mut self, slot: Slot, change: impl FnOnce(&mut Extras)) {
         self.change(slot);
+        let before = self.tasks.get(slot).extra_bytes();
         self.tasks.change_extras(slot, change);
+        self.saves.count_insertion(self.tasks.get(slot).extra_bytes().saturating_sub(before));
     }
 
     /// Announces a change of a live task, for the checkpoint and for requests that wait for the task or its queue.
@@ -387,6 +394,15 @@ pub(crate) enum AttemptEnd {
     Retried { delay: Millis, attempts: u32 },
     Dead { attempts: u32 },
     Cancelled(Box<TaskView>),
+}
+
+/// Shortens an error to what its task has reserved.
+fn beginning(error: &str) -> Cow<'_, str> {
+    const MARK: &str = "...";
+    if error.len() <= RESERVED_ERROR_BYTES {
+        return error.into();
+    }
+    [&error[..error.floor_char_boundary(RESERVED_ERROR_BYTES - MARK.len())], MARK].concat().into()
 }
 
 /// Lists the artifacts of a result in the task that it ends. Returns their contents.

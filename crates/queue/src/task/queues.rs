@@ -104,7 +104,8 @@ impl TaskStore {
     pub(super) fn remove_tenant_if_empty(&mut self, name: &str) {
         let Some(&owner) = self.tasks.tenant_ids.get(name) else { return };
         let tenant = &self.tasks.tenants[owner as usize];
-        let is_empty = tenant.queues.is_empty() && tenant.limiter.is_none() && tenant.quota == Quota::default();
+        let has_quota = tenant.quota != Quota::default() || tenant.stored_bytes_max.is_some();
+        let is_empty = tenant.queues.is_empty() && tenant.limiter.is_none() && !has_quota;
         let last = self.tasks.tenants.len() as u32 - 1;
         if !is_empty || last == 0 {
             return;

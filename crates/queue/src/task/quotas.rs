@@ -1,12 +1,13 @@
-//! The quotas of tenants: how many live tasks a tenant may have in the shard, and how many bytes their payloads.
+//! The quotas of tenants: of live tasks in the shard, of their payloads, and of all stored bytes.
 //!
 //! Usage counts the length of each payload, which a task knows also when the payload is only in the checkpoint. All
 //! replicas therefore decide alike, whatever they keep in memory.
 
 use crate::state::task::Slot;
 use crate::task::store::TaskStore;
+use crate::types::admission::{Storage, TASK_BYTES};
 use crate::types::outcome::Outcome;
-use crate::types::queue_policy::{Quota, QuotaView, Usage};
+use crate::types::queue_policy::{Quota, QuotaView};
 use crate::types::rejection::Rejection;
 
 impl TaskStore {
@@ -52,24 +53,31 @@ impl TaskStore {
         self.quota(&self.tasks.queue(task.queue).tenant).check_bytes()
     }
 
-    /// Adds a live task to the usage of its tenant.
-    pub(super) fn add_usage(&mut self, slot: Slot) {
-        let (usage, bytes) = self.usage_of(slot);
-        usage.tasks += 1;
-        usage.bytes += bytes;
+    /// Returns what a tenant stores outside of batches, with its quota. Apply does not check that quota.
+    pub(crate) fn storage(&self, tenant: &str) -> Storage {
+        let known = self.tasks.tenant(tenant);
+        let own_max = known.and_then(|known| known.stored_bytes_max);
+        Storage {
+            live: known.map_or(0, |known| known.usage.tasks * TASK_BYTES + known.usage.bytes + known.extra_bytes),
+            ended: self.ended.ledger.bytes_of(tenant),
+            own_max,
+            max: own_max.or_else(|| self.tasks.tenant(Quota::DEFAULT_TENANT)?.stored_bytes_max),
+        }
     }
 
-    /// Removes a live task from the usage of its tenant.
-    pub(super) fn remove_usage(&mut self, slot: Slot) {
-        let (usage, bytes) = self.usage_of(slot);
-        usage.tasks -= 1;
-        usage.bytes -= bytes;
+    /// Replaces a tenant's quota of stored bytes.
+    pub(crate) fn set_storage_quota(&mut self, tenant: &str, bytes: Option<u64>) -> Result<Outcome, Rejection> {
+        if self.storage(tenant).own_max != bytes {
+            let owner = self.open_limited_tenant(tenant)?;
+            self.keep_storage_quota(owner, bytes);
+        }
+        self.remove_tenant_if_empty(tenant);
+        Ok(Outcome::Done)
     }
 
-    /// Returns the usage of a task's tenant, and the bytes of the task.
-    fn usage_of(&mut self, slot: Slot) -> (&mut Usage, u64) {
-        let task = self.tasks.slab.get(slot);
-        let owner = self.tasks.queues[task.queue as usize].owner;
-        (&mut self.tasks.tenants[owner as usize].usage, task.payload.len() as u64)
+    pub(super) fn keep_storage_quota(&mut self, owner: u32, bytes: Option<u64>) {
+        let before = std::mem::replace(&mut self.tasks.tenants[owner as usize].stored_bytes_max, bytes);
+        self.tasks.storage_quotas += usize::from(bytes.is_some());
+        self.tasks.storage_quotas -= usize::from(before.is_some());
     }
 }

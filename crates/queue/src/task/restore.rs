@@ -9,9 +9,11 @@ use base::rows::{Changes, RowReader, RowSource, Unreadable, Value};
 use base::{Incarnation, Index, LeaseTime, Millis, ScheduleTime};
 
 use crate::format::history::History;
-use crate::format::record;
+use crate::format::record::{self, RecordPlace};
 use crate::format::shard_row::ShardRow;
-use crate::format::tables::{DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, TABLES, TENANTS};
+use crate::format::tables::{
+    DEAD, EPOCHS, FAILED, KEYS, LIVE, QUEUES, SESSIONS, SHARD, SLICES, TABLES, TENANTS, USAGE,
+};
 use crate::state::bindings::Binding;
 use crate::state::dirty::{DirtyMark, SaveState};
 use crate::state::ended::{Redrivable, Slice};
@@ -46,6 +48,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.terms = row.terms;
         store.first_session_task = row.first_session_task;
         store.records_instances = row.records_instances;
+        store.is_conserving = row.is_conserving;
         store.ids.epochs.clear();
         Ok(())
     })?;
@@ -82,6 +85,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         });
         Ok(())
     })?;
+    rows.for_each(USAGE, &mut |slice, key, row| store.ended.ledger.restore(slice, key as u64, &mut row.reader()))?;
     restore_redrivable(&mut store, rows)?;
     Ok(store)
 }
@@ -132,6 +136,8 @@ fn restore_redrivable(store: &mut TaskStore, rows: &mut dyn RowSource) -> Result
         rows.for_each(table, &mut |slice, key, row| {
             let key = key as u64;
             let view = record::decode(row.0, store.id(key))?;
+            let bytes = record::stored_bytes(&view);
+            store.ended.ledger.add(&view.tenant, RecordPlace { table, slice }, key, bytes);
             let number = store.queue_id(&view.tenant, &view.command);
             let queue = number.map(|number| store.tasks.queue(number).name.clone()).unwrap_or_else(|| {
                 let name = Arc::new(QueueName { tenant: view.tenant, command: view.command });
@@ -141,7 +147,7 @@ fn restore_redrivable(store: &mut TaskStore, rows: &mut dyn RowSource) -> Result
             let home = store.ended.slices.iter_mut().find(|known| known.number == slice && known.table == table);
             home.ok_or(Malformed)?.redrivable.push(key);
             let ended_at = view.ended_at.ok_or(Malformed)?;
-            store.ended.redrivable.insert(key, Redrivable { slice, table, ended_at, queue });
+            store.ended.redrivable.insert(key, Redrivable { slice, table, ended_at, bytes, queue });
             if table == DEAD {
                 store.tasks.restore_dead(number.ok_or(Malformed)?);
             }
@@ -175,6 +181,7 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
         let quota = Quota { tasks: row.added_number()?, bytes: row.added_number()? };
         TenantLimiter::read_period(tenant.limiter.as_deref_mut(), &mut row)?;
         store.keep_quota(owner, quota);
+        store.keep_storage_quota(owner, row.added_number()?);
         Ok(())
     })?;
     rows.for_each(QUEUES, &mut |_, key, row| restore_queue(store, key, &mut row.reader()))?;
@@ -204,7 +211,7 @@ fn restore_live(store: &mut TaskStore, live_tasks: u64, rows: &mut dyn RowSource
                 store.tasks.slab.insert(task)
             }
         };
-        store.add_usage(slot);
+        store.tasks.add_usage(slot);
         if store.tasks.get(slot).lease().is_none() {
             store.watch_expiry(slot);
         }

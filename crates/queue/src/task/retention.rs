@@ -13,7 +13,7 @@ use base::machine::NextDue;
 use base::rows::TableId;
 use base::{Millis, ScheduleTime, Stamps};
 
-use crate::format::record::Record;
+use crate::format::record::{Record, RecordPlace, stored_bytes};
 use crate::format::tables::{COMPLETED, DEAD, table_of};
 use crate::state::ended::{Redrivable, Slice, UnsavedRecord, kept_for};
 use crate::state::task::Task;
@@ -64,16 +64,18 @@ impl TaskStore {
             slice.last_keyed = Some(keyed_at);
             self.saves.slices = true;
         }
+        let bytes = stored_bytes(view);
+        self.ended.ledger.add(&view.tenant, RecordPlace { table, slice: slice.number }, task.key, bytes);
         if table != COMPLETED {
             slice.redrivable.push(task.key);
             let queue = self.tasks.queue(task.queue).name.clone();
-            let place = Redrivable { slice: slice.number, table, ended_at: self.entry.index, queue };
+            let place = Redrivable { slice: slice.number, table, ended_at: self.entry.index, bytes, queue };
             self.ended.redrivable.insert(task.key, place);
         }
         self.saves.ended.push(task.key);
         let record = Record::new(view, task.saving.payload, &mut self.ended.buffer);
         self.ended.recent_bytes += record.size();
-        self.ended.moved_bytes += if task.saving.payload { view.payload.len() } else { 0 };
+        self.saves.count_insertion(record.row().0.len() + contents.as_deref().map_or(0, <[u8]>::len));
         self.ended
             .recent
             .insert(task.key, UnsavedRecord { record, slice: slice.number, table, is_saved: false, contents });
@@ -92,6 +94,13 @@ impl TaskStore {
             }
         };
         let record = Record::new(view, false, &mut self.ended.buffer);
+        self.saves.count_insertion(record.size());
+        self.saves.count_update();
+        if let Some(place) = self.ended.redrivable.get_mut(&key) {
+            self.ended.ledger.remove(&place.queue.tenant, slice, place.bytes);
+            place.bytes = stored_bytes(view);
+            self.ended.ledger.add(&place.queue.tenant, RecordPlace { table, slice }, key, place.bytes);
+        }
         self.ended.recent.insert(key, UnsavedRecord { record, slice, table, is_saved, contents });
     }
 
@@ -143,7 +152,14 @@ impl TaskStore {
     /// Removes an ended task that was redriven.
     pub(crate) fn forget_ended(&mut self, key: u64, place: &Redrivable) {
         self.forget_place(key);
+        self.ended.ledger.remove(&place.queue.tenant, place.slice, place.bytes);
         self.remove_record(key, place.table, &[place.slice]);
+    }
+
+    /// Removes a completed task, which is in one of these slices.
+    pub(crate) fn forget_completed(&mut self, tenant: &str, key: u64, slices: &[u32]) {
+        self.ended.ledger.remove_completed(tenant, slices);
+        self.remove_record(key, COMPLETED, slices);
     }
 
     /// Removes an ended task from those that can be redriven, and from the count of dead letters.
@@ -155,8 +171,9 @@ impl TaskStore {
     }
 
     /// Removes the record of an ended task from memory and from the checkpoint, where it is in one of these slices.
-    pub(crate) fn remove_record(&mut self, key: u64, table: TableId, slices: &[u32]) {
+    fn remove_record(&mut self, key: u64, table: TableId, slices: &[u32]) {
         if self.ended.recent.remove(&key).is_none_or(|recent| recent.is_saved) {
+            self.saves.count_update();
             self.saves.returned.extend(slices.iter().map(|slice| (table, *slice, key)));
             self.saves.outdated.extend(slices.iter().map(|slice| (key, *slice)));
         }
@@ -203,6 +220,7 @@ impl TaskStore {
                     self.forget_place(key);
                 }
             }
+            self.ended.ledger.drop_slice(slice.number);
             observer.on_slice_dropped(slice.number);
             self.ended.recent.retain(|_, recent| recent.slice != slice.number);
             self.saves.dropped.push((slice.table, slice.number));

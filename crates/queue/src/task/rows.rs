@@ -84,21 +84,26 @@ impl TaskStore {
         }
         let task = self.tasks.slab.get_mut(slot);
         task.saving.mark = self.tasks.changed.mark;
+        self.saves.count_insertion(task.extra_bytes() + if task.saving.payload { 0 } else { task.payload.len() });
+        if task.saving.row || task.has(Field::IdempotencyKey) {
+            self.saves.count_update();
+        }
         self.tasks.changed.tasks.push(task.key);
     }
 
     /// Replaces the payload of a live task. The next save deletes the old payload row and writes the new one.
     pub(crate) fn replace_payload(&mut self, slot: Slot, payload: &[u8]) {
         self.save(slot);
+        self.saves.count_insertion(payload.len());
         let payload = Payload::Resident(payload.into());
         self.cache.enter(&payload);
-        self.remove_usage(slot);
+        self.tasks.remove_usage(slot);
         let task = self.tasks.slab.get_mut(slot);
         let old = std::mem::replace(&mut task.payload, payload);
         let key = task.key;
         let had_row = std::mem::take(&mut task.saving.payload);
         self.cache.leave(&old);
-        self.add_usage(slot);
+        self.tasks.add_usage(slot);
         if had_row {
             self.tasks.changed.removed.push((key, SaveState { payload: true, ..SaveState::default() }));
         }
@@ -241,6 +246,7 @@ impl TaskStore {
             row.added_number(tenant.quota.tasks);
             row.added_number(tenant.quota.bytes);
             TenantLimiter::put_period(tenant.limiter.as_deref(), row);
+            row.added_number(tenant.stored_bytes_max);
         });
     }
 }

@@ -6,7 +6,7 @@
 use base::rows::{Changes, Value};
 
 use crate::format::shard_row::ShardRow;
-use crate::format::tables::{ARTIFACTS, EPOCHS, KEYS, LIVE, PAYLOADS, SLICES};
+use crate::format::tables::{ARTIFACTS, EPOCHS, KEYS, LIVE, PAYLOADS, SLICES, USAGE};
 use crate::state::saves::FrozenRows;
 use crate::task::store::TaskStore;
 use crate::types::task::Payload;
@@ -21,11 +21,8 @@ const ENDED_PER_LIVE: usize = 8;
 /// The same for each changed queue, for which every save rewrites pages of the indexes.
 const ENDED_PER_QUEUE: usize = 256;
 
-/// Size of the stored payloads of ended tasks from which a save is worth its syncs in any case, in bytes. A save moves
-/// them to another table, and needs twice their size on the disk meanwhile.
-const MOVED_BYTES_MIN: usize = 8 << 20;
-/// The same size from which no further tasks should end until a save has begun.
-const MOVED_BYTES_MAX: usize = 24 << 20;
+/// The memory of an ended task beside its record, in bytes: its share of a growing hash table and of the lists of keys.
+const UNSAVED_BYTES: usize = 256;
 
 /// Size from which a part of a save takes no further row, in bytes. Several parts can wait for the disk.
 const PART_BYTES_MAX: usize = 256 << 10;
@@ -53,12 +50,18 @@ impl TaskStore {
         let live = changed.tasks.len().saturating_sub(ended) + self.saves.keys.len();
         let frees_much = ended >= EARLY_SAVE_ENDED_MIN || self.ended.recent_bytes >= EARLY_SAVE_BYTES_MIN;
         let writes_little_else = ended >= live * ENDED_PER_LIVE + changed.queues.len() * ENDED_PER_QUEUE;
-        (frees_much && writes_little_else) || self.ended.moved_bytes >= MOVED_BYTES_MIN
+        (frees_much && writes_little_else) || self.has_unsaved_share(2)
     }
 
-    /// Returns whether tasks end faster than saves move their payloads.
+    /// Returns whether the next save needs all the room that it may have.
     pub(crate) fn is_save_overdue(&self) -> bool {
-        self.ended.moved_bytes >= MOVED_BYTES_MAX
+        self.has_unsaved_share(1)
+    }
+
+    /// Returns whether the changes since the last freeze need more than 1/`part` of the room for a save.
+    fn has_unsaved_share(&self, part: u64) -> bool {
+        let memory = self.ended.recent_bytes + self.ended.recent.len() * UNSAVED_BYTES;
+        self.saves.disk_bytes > self.save_max.disk / part || memory as u64 > self.save_max.memory / part
     }
 
     /// Begins a save. `save_features` adds the rows of the features, and their columns of the shard's row.
@@ -85,11 +88,12 @@ impl TaskStore {
         // Under a steady load as many tasks end again, and each growth of the table would move them all.
         self.ended.recent.reserve(self.ended.saving.len().min(2 * EARLY_SAVE_ENDED_MIN));
         self.ended.recent_bytes = 0;
-        self.ended.moved_bytes = 0;
+        self.saves.disk_bytes = 0;
         self.saves.outdating = std::mem::take(&mut self.saves.outdated);
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
         self.put_slices(&mut frozen.ready);
+        self.ended.ledger.save(&mut frozen.ready);
         self.sessions.save(&mut frozen.ready);
         let mut shard_row = self.shard_row();
         save_features(&mut frozen.ready, &mut shard_row);
@@ -199,6 +203,7 @@ impl TaskStore {
         for &(table, slice) in &self.saves.dropping {
             changes.drop_slice(table, slice);
             changes.drop_slice(ARTIFACTS, slice);
+            changes.drop_slice(USAGE, slice);
             changes.delete(SLICES, 0, i64::from(slice));
         }
         if std::mem::take(&mut self.saves.slices) {
@@ -227,6 +232,7 @@ impl TaskStore {
             first_session_task: self.first_session_task,
             records_instances: self.records_instances,
             keeps_callbacks: false,
+            is_conserving: self.is_conserving,
         }
     }
 

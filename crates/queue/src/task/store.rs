@@ -18,6 +18,7 @@ use crate::state::saves::PendingRows;
 use crate::state::sessions::Sessions;
 use crate::state::task::{Due, Slot, Stage, Task, estimate};
 use crate::task::context::EffectBuffer;
+use crate::types::admission::Footprint;
 use crate::types::history::Terms;
 use crate::types::id::{TaskId, TaskKey};
 use crate::types::op::Originator;
@@ -42,6 +43,8 @@ pub(crate) struct TaskStore {
     pub(super) first_session_task: Option<u64>,
     /// Whether histories name the instances of workers.
     pub(super) records_instances: bool,
+    /// See [`crate::Op::Conserve`].
+    pub(super) is_conserving: bool,
     /// Maximum number of delays and leases that end at the start of an entry.
     pub(super) due_per_entry: usize,
 
@@ -55,6 +58,8 @@ pub(crate) struct TaskStore {
 
     // What each replica keeps on its own.
     pub(super) saves: PendingRows,
+    /// What the changes for one save may need.
+    pub(super) save_max: Footprint,
     pub(super) cache: PayloadCache,
     /// The recently changed tasks, by key.
     pub(super) changes: RecentChanges,
@@ -85,6 +90,7 @@ impl TaskStore {
             sessions: Sessions::default(),
             first_session_task: None,
             records_instances: false,
+            is_conserving: false,
             due_per_entry: DUE_PER_ENTRY,
             entry: EntryInfo { term: Term(0), index: Index(0), stamps: Stamps::default(), seed: [0; 16] },
             originator: Originator::SYSTEM,
@@ -92,6 +98,7 @@ impl TaskStore {
             events: EventBuffer::default(),
             effects: EffectBuffer::default(),
             saves: PendingRows::default(),
+            save_max: Footprint { memory: u64::MAX, disk: u64::MAX },
             cache: PayloadCache::default(),
             changes: RecentChanges::default(),
             queue_changes: RecentChanges::default(),
@@ -109,6 +116,26 @@ impl TaskStore {
 
     pub(crate) fn limit_payload_memory(&mut self, bytes_max: u64) {
         self.cache.bytes_max = bytes_max;
+    }
+
+    pub(crate) fn limit_saves(&mut self, save_max: Footprint) {
+        self.save_max = save_max;
+    }
+
+    pub(crate) fn conserve(&mut self, begins: bool) {
+        self.is_conserving = begins;
+    }
+
+    pub(crate) fn is_conserving(&self) -> bool {
+        self.is_conserving
+    }
+
+    pub(crate) fn payload_memory(&self) -> u64 {
+        self.cache.bytes
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.bindings.count()
     }
 
     pub(crate) fn ids(&self) -> &TaskIds {

@@ -139,6 +139,13 @@ pub enum Op<'a> {
         /// The new quota.
         quota: Quota,
     },
+    /// Replaces a tenant's quota of stored bytes.
+    SetStorageQuota {
+        /// The tenant, or [`Quota::DEFAULT_TENANT`].
+        tenant: &'a str,
+        /// The new quota. `None` means the default for all tenants, or no limit.
+        bytes: Option<u64>,
+    },
     /// Deletes a queue that has no live tasks, dead letters or schedules, with its policy, pause and counters.
     DeleteQueue {
         /// The tenant of the queue.
@@ -160,6 +167,9 @@ pub enum Op<'a> {
     Outbox(OutboxOp<'a>),
     /// Replaces the cluster-wide settings with those of the leader.
     Configure(Policy),
+    /// Begins or ends a time in which tasks stay within their [reserve](crate::admission). A task that returns to its
+    /// queue then keeps the beginning of its error and no progress, and its history only counts the attempt's entries.
+    Conserve(bool),
     /// Delays the deletion of what has ended, because the schedule clock is about to make a step of this length that no
     /// other node confirms.
     PostponeDeletion(Millis),
@@ -433,12 +443,15 @@ impl Originator {
             | Op::Resume { .. }
             | Op::SetPolicy(_)
             | Op::SetQuota { .. }
+            | Op::SetStorageQuota { .. }
             | Op::DeleteQueue { .. }
             | Op::ResetTime
             | Op::LimitTenant { .. } => Actor::Admin,
             Op::Schedule(op) => op.actor(),
             Op::Batch(op) => op.actor(),
-            Op::Callback(_) | Op::Outbox(_) | Op::Configure(_) | Op::PostponeDeletion(_) => Actor::System,
+            Op::Callback(_) | Op::Outbox(_) | Op::Configure(_) | Op::Conserve(_) | Op::PostponeDeletion(_) => {
+                Actor::System
+            }
         };
         Originator { actor, operation: None }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::{Index, Millis, ScheduleTime};
 
+use crate::types::admission::{ShardUsage, Storage};
 use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
 use crate::types::bulk::Operation;
 use crate::types::callbacks::{CallbackPage, CallbacksOf};
@@ -176,8 +177,14 @@ pub enum Query {
     Unconfirmed,
     /// Returns how many operations up to this one wait for their confirmation. Can wait for a confirmation.
     Undelivered(Mark),
-    /// Returns whether this node's limit of live tasks refuses new tasks.
-    IsFull,
+    /// Returns why the shard has no room for a task of this tenant.
+    Refusal(Arc<str>),
+    /// Returns for each of these encoded operations whether it is a repeat, which demands no room.
+    Repeats(Arc<[Box<[u8]>]>),
+    /// Returns what the shard holds.
+    Usage,
+    /// Returns what a tenant stores, with its quota.
+    Storage(Arc<str>),
     /// Returns what the leader must propose for the shard's outbox.
     Outbox,
     /// Returns the settings in force.
@@ -272,8 +279,14 @@ pub enum Answer {
     Unconfirmed(Vec<Mark>),
     /// A number of operations.
     Undelivered(u64),
-    /// Whether new tasks are refused.
-    IsFull(bool),
+    /// Why a new task would be refused.
+    Refusal(Option<Rejection>),
+    /// Whether each operation is a repeat.
+    Repeats(Vec<bool>),
+    /// What the shard holds.
+    Usage(ShardUsage),
+    /// What a tenant stores.
+    Storage(Storage),
     /// What the leader must propose.
     Outbox(Vec<Dispatch>),
     /// The settings in force.

@@ -107,6 +107,11 @@ pub enum Rejection {
         /// The shard's part of the quota, in bytes.
         most: u64,
     },
+    /// The tenant's stored bytes have reached its quota in the shard. Only the leader decides this.
+    StorageQuota {
+        /// The shard's part of the quota, in bytes.
+        most: u64,
+    },
     /// The sequence of the session key is below the floor of its session.
     SequenceSettled,
     /// The tenant has reached its limit of producer sessions in the shard (`SESSIONS_MAX`).

@@ -1,6 +1,6 @@
 //! Batches at volume, over time and at their limits. `testdata/batches/` has the rules of single batches.
 
-use base::machine::{Admission, StateMachine};
+use base::machine::StateMachine;
 use base::{Index, Millis};
 use queue::batches::record::Found;
 use queue::batches::{AddTasks, BatchLimit, BatchLimits, BatchOp, NewPart, Report, When};
@@ -234,8 +234,7 @@ fn waiting_tasks_have_a_share_of_the_memory() {
     let is_refused = |shard: &Shard| {
         let mut operation = Vec::new();
         codec::encode(&Op::Batch(BatchOp::Add(request(shard, 2, vec![task("a", &[])]))), &mut operation);
-        let admission = shard.machine.admit(&operation, &mut Vec::new());
-        matches!(admission, Admission::Refuse(Outcome::Rejected(Rejection::TooManyTasks)))
+        shard.machine.refuse(&operation) == Some(Outcome::Rejected(Rejection::TooManyTasks))
     };
     assert!(!is_refused(&shard));
     create(&mut shard, 1, vec![task("gate", &[]), large]);

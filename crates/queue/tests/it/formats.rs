@@ -198,7 +198,7 @@ fn is_the_servers(op: &Op<'_>) -> bool {
         Op::Callback(op) => !matches!(op, CallbackOp::Resend(_)),
         Op::Schedule(op) => matches!(op, ScheduleOp::Step(_)),
         Op::Batch(op) => !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. }),
-        _ => matches!(op, Op::Configure(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
+        _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
 

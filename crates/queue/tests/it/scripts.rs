@@ -140,6 +140,7 @@ impl Script {
             Rejection::QueueHasTasks => "the queue has tasks".into(),
             Rejection::QueueHasSchedules => "the queue has schedules".into(),
             Rejection::TaskQuota { most } => format!("the tenant has its {most} tasks"),
+            Rejection::StorageQuota { most } => format!("the tenant stores its {most} bytes"),
             Rejection::ByteQuota { most } => format!("the tenant has its {most} bytes"),
             Rejection::SequenceSettled => "the sequence is settled".into(),
             Rejection::TooManySessions => "too many sessions".into(),

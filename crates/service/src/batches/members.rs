@@ -7,6 +7,7 @@ use api::v1::limits::{BATCH_DEPENDENCIES_MAX, BATCH_TASKS_MAX, NAME_BYTES_MAX};
 use api::v1::{BatchBody, CallbacksBody, CreateBody, DependencyBody, PartBody};
 use api::{ApiResult, Code, Problem};
 use cluster::Freshness;
+use queue::admission::Demand;
 use queue::batches::{DEPENDENCIES_MAX, DependsOn, Description, IfFailed, NewPart, When};
 use queue::outcome::QueueStats;
 use queue::{Policy, Rejection};
@@ -188,15 +189,16 @@ pub(super) struct Admission<'a> {
 impl Admission<'_> {
     /// Refuses tasks that the cluster or their queues would refuse now. Tasks that start later do not wait for room.
     pub(super) async fn check(&self, shards: &Shards) -> ApiResult<()> {
-        shards.check_room()?;
+        shards.admit(Demand::AddsToBatch)?;
         let mut by_queue: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (index, part) in self.parts.iter().enumerate() {
             by_queue.entry(part.task.command).or_default().push(index);
         }
         for (command, indexes) in by_queue {
             let shard = self.parts[indexes[0]].shard;
-            if let (_, true) = shards.read(shard, queries::is_full(), Freshness::STALE).await? {
-                return Err(refusal(&Rejection::TooManyTasks));
+            let question = queries::refusal(self.caller.tenant().clone());
+            if let (_, Some(rejection)) = shards.read(shard, question, Freshness::STALE).await? {
+                return Err(refusal(&rejection));
             }
             let (_, quota) = shards.read(shard, queries::quota(self.caller.tenant().clone()), Freshness::STALE).await?;
             quota.check_task().map_err(|rejection| refusal(&rejection))?;

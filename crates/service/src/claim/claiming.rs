@@ -13,7 +13,6 @@ use queue::op::{Claim, ClaimOrder};
 use queue::outcome::Grant;
 
 use crate::batch_queues::BatchQueues;
-use crate::brake::Brake;
 use crate::caller::Caller;
 use crate::claim::request::{ClaimRequest, ValidClaim};
 use crate::claim::undelivered::with_payloads;
@@ -41,7 +40,6 @@ pub struct Claiming {
     shards: Shards,
     limits: Limits,
     waiting: Arc<Waiting>,
-    brake: Arc<Brake>,
     rooms: Arc<Rooms>,
     batch_queues: Arc<BatchQueues>,
     workers: Arc<Workers>,
@@ -82,7 +80,6 @@ impl Claiming {
             shards: shards.clone(),
             limits: shared.settings.limits,
             waiting: shared.waiting.clone(),
-            brake: shared.brake.clone(),
             rooms: shared.rooms.clone(),
             batch_queues: shared.batch_queues.clone(),
             workers: shared.workers.clone(),
@@ -129,7 +126,6 @@ impl Claiming {
         let process = Process { tenant, name, instance };
         self.workers.on_claim(process, agent, profile, &claim.commands);
         self.check_not_drained(claimant)?;
-        self.brake.check(&self.shards)?;
         // Only a small budget of memory makes the size of the tasks matter.
         let Limits { payload_bytes_max, pending_body_bytes_max, .. } = self.limits;
         let can_exceed = usize::from(claim.count) * payload_bytes_max > pending_body_bytes_max;
@@ -192,9 +188,6 @@ impl Claiming {
         let mut pause = PAUSE_MIN;
         let mut leader_lost_at = None;
         loop {
-            while self.brake.check(&self.shards).is_err() {
-                tokio::time::sleep(PAUSE_MAX).await;
-            }
             match self.wait_for_stream(&self.plan(claimant, &claim, Some(bytes_max))).await {
                 // The time of the claim is over.
                 Ok((_, grants)) if grants.is_empty() => {

@@ -131,13 +131,12 @@ impl TaskCreator {
         self.shards.of_queue(create.tenant, create.command)
     }
 
-    /// Checks that the cluster accepts new tasks. Call it once for a request, before its tasks are submitted.
+    /// Checks that this node runs. Call it once for a request, before its tasks are submitted.
     ///
     /// # Errors
-    /// This node does not run, or the disk of a member is almost full.
-    pub fn check_open(&self) -> ApiResult<()> {
-        self.shards.check_running()?;
-        self.shards.check_room()
+    /// It does not.
+    pub fn check_running(&self) -> ApiResult<()> {
+        self.shards.check_running()
     }
 
     /// Converts a task to an operation that all members can apply.

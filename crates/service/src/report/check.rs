@@ -9,16 +9,15 @@ use api::v1::limits::PERCENT_MAX;
 use api::{ApiResult, Code, Problem};
 use base::Millis;
 use config::settings::Settings;
-use queue::failure::STACK_BYTES_MAX;
+use queue::admission::Demand;
 use queue::op::{End, LeaseRef, RetryDelay};
 use queue::options::PROGRESS_BYTES_MAX;
 
 use crate::artifacts::{self, OfferedArtifact, Receiver};
-use crate::brake::Brake;
 use crate::caller::Caller;
 use crate::error::LegacyErrorText;
 use crate::operations::{self, AttemptEnd, Extension, Proposal, StoredArtifact};
-use crate::report::details::{KeptDetails, message_of_retry};
+use crate::report::details::KeptDetails;
 use crate::report::refusal::Refusal;
 use crate::report::request::{Heartbeat, Lease, Nack, Report, Subject, TaskResult};
 use crate::shards::Shards;
@@ -29,7 +28,6 @@ use crate::{checks, dialect};
 pub struct ReportChecks {
     pub(super) shards: Shards,
     pub(super) settings: Arc<Settings>,
-    pub(super) brake: Arc<Brake>,
 }
 
 /// A result that is not refused.
@@ -141,10 +139,9 @@ impl ReportChecks {
         Nack { delay, reason, details }: Nack<'a>,
         warnings: &Warnings,
     ) -> ApiResult<Proposal<'a, T>> {
-        let reason = message_of_retry(&self.shards, reason, warnings);
         let delay = self.retry_delay(delay)?;
-        self.brake.on_report(&self.shards, true);
-        let details = KeptDetails::of_retry(&self.shards, details, warnings);
+        let (reason, details) =
+            KeptDetails::of_failure(&self.shards, ("reason", reason), details, |_| Demand::Stores, warnings);
         let end = End::Retry { delay, failure: details.failure(&reason) };
         Ok(operations::end_attempt(lease, self.shards.versions().fit(end, warnings)).into_owned())
     }
@@ -188,10 +185,6 @@ impl ReportChecks {
         }
         let completion = (status != "FAILED").then(|| *result.get_or_insert(dialect::default_result(caller)));
         let artifacts = self.check_artifacts(caller, lease, sent.artifacts)?;
-        let contents = artifacts.iter().filter_map(|(_, content)| content.as_ref()).map(Vec::len).sum::<usize>();
-        let stack = details.stack.len().min(STACK_BYTES_MAX);
-        self.shards.check_disk_for_result(result.map_or(0, <[u8]>::len) + error.len() + stack + contents)?;
-        self.brake.on_report(&self.shards, false);
         // With a directory, the log has only the URLs.
         let is_in_log = self.settings.artifacts.directory.is_none();
         let logged = artifacts.iter().map(|(about, content)| (about.clone(), content.as_deref().filter(|_| is_in_log)));
@@ -206,8 +199,9 @@ impl ReportChecks {
             let details = KeptDetails::of_completion(details, warnings);
             return Ok(ValidResult { proposal, result, artifacts, details });
         }
-        let details = KeptDetails::of_failure(details, warnings);
-        let end = End::Fail { result, failure: details.failure(error), artifacts: logged.collect() };
+        let (error, details) =
+            KeptDetails::of_failure(&self.shards, ("error", error), details, Demand::EndsTask, warnings);
+        let end = End::Fail { result, failure: details.failure(&error), artifacts: logged.collect() };
         let end = self.shards.versions().fit(end, warnings);
         let has_details = end.failure().is_some_and(|failure| failure.details.is_some());
         let proposal = operations::end_attempt(held, end).into_owned();

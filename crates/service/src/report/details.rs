@@ -1,7 +1,8 @@
-//! Decides how much of the type and the stack trace of an error enters the log. No report is refused because of them.
+//! Decides how much of an error enters the log. No report is refused because of its error.
 
 use std::borrow::Cow;
 
+use queue::admission::{Demand, RESERVED_ERROR_BYTES, RESERVED_RESULT_BYTES};
 use queue::failure::{ErrorDetails, Failure, STACK_BYTES_MAX, TYPE_BYTES_MAX, cut_middle};
 use queue::history::REASON_BYTES_MAX;
 
@@ -18,26 +19,31 @@ pub struct KeptDetails<'a> {
 }
 
 impl<'a> KeptDetails<'a> {
-    /// Returns the details of a failure.
-    pub(super) fn of_failure(sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
+    /// Returns the message and the details of a failure. `demand` gives the demand of a size. Without room for it, they
+    /// shrink to what the task has reserved.
+    pub(super) fn of_failure(
+        shards: &Shards,
+        (field, message): (&'static str, &'a str),
+        sent: ErrorDetails<'a>,
+        demand: fn(usize) -> Demand,
+        warnings: &Warnings,
+    ) -> (Cow<'a, str>, KeptDetails<'a>) {
         if sent.kind.len() > TYPE_BYTES_MAX {
             warnings.add("errorType", format!("the task keeps the first {TYPE_BYTES_MAX} bytes of errorType"));
         }
         let kind = &sent.kind[..sent.kind.floor_char_boundary(TYPE_BYTES_MAX)];
-        KeptDetails { kind, stack: cut_middle(sent.stack, STACK_BYTES_MAX) }
-    }
-
-    /// Returns the details of a failure after which the task may stay in memory. While a member lacks room, the stack
-    /// is reduced to the line that says how many bytes are missing.
-    pub(super) fn of_retry(shards: &Shards, sent: ErrorDetails<'a>, warnings: &Warnings) -> KeptDetails<'a> {
-        let kept = KeptDetails::of_failure(sent, warnings);
-        if !kept.stack.is_empty()
-            && let Some(shortage) = shortage(shards)
-        {
-            warnings.add("errorStack", format!("the task does not keep errorStack, because {shortage}"));
-            return KeptDetails { stack: cut_middle(sent.stack, 0), ..kept };
+        let stack = cut_middle(sent.stack, STACK_BYTES_MAX);
+        let Some(refusal) = shards.admission().refusal(demand(message.len() + stack.len())) else {
+            return (message.into(), KeptDetails { kind, stack });
+        };
+        let cause = shards.admission().cause(refusal.shortage);
+        if message.len() > RESERVED_ERROR_BYTES {
+            warnings.add(field, format!("the task may keep only a part of the error, because {cause}"));
         }
-        kept
+        if !stack.is_empty() {
+            warnings.add("errorStack", format!("the task does not keep errorStack, because {cause}"));
+        }
+        (cut_middle(message, RESERVED_RESULT_BYTES), KeptDetails { kind, stack: cut_middle(sent.stack, 0) })
     }
 
     /// Returns no details: a completed task has none.
@@ -56,23 +62,6 @@ impl<'a> KeptDetails<'a> {
         let needs_both_ends = message.len() > REASON_BYTES_MAX;
         Failure { message, details: (needs_both_ends || !details.is_empty()).then_some(details) }
     }
-}
-
-/// Returns the message of a failure after which the task may stay in memory. It is short while a member lacks room.
-pub(super) fn message_of_retry<'a>(shards: &Shards, sent: &'a str, warnings: &Warnings) -> Cow<'a, str> {
-    match (sent.len() > REASON_BYTES_MAX).then(|| shortage(shards)).flatten() {
-        Some(shortage) => {
-            warnings.add("reason", format!("the task keeps {REASON_BYTES_MAX} bytes of the error, because {shortage}"));
-            cut_middle(sent, REASON_BYTES_MAX)
-        }
-        None => sent.into(),
-    }
-}
-
-/// Says which member lacks memory or disk space, if one does.
-fn shortage(shards: &Shards) -> Option<String> {
-    let of_memory = shards.node().lacks_memory().map(|member| format!("{member} lacks memory"));
-    of_memory.or_else(|| shards.node().lacks_room().map(|member| format!("{member} lacks disk space")))
 }
 
 /// Returns the names of the fields that the worker has sent.

@@ -29,8 +29,6 @@ impl ReportChecks {
             text.ok_or_else(|| invalid("text", format!("text is required, with at most {LOG_BYTES_MAX} bytes")))?;
         let offset = body.offset.map(|Int(offset)| u64::try_from(offset)).transpose();
         let offset = offset.map_err(|_| invalid("offset", "offset must not be negative".into()))?;
-        // No task needs its log to end, so logs are the first to give way.
-        self.shards.check_room()?;
         Ok(operations::log(lease.of_tenant(caller.tenant()), offset, text))
     }
 }

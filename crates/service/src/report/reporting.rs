@@ -7,6 +7,7 @@ use auth::{Action, Principal};
 use base::{Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use observe::workers::Workers;
+use queue::admission::Demand;
 use queue::outcome::OwnedCredential;
 use queue::{Rejection, TaskId, TaskView};
 
@@ -127,8 +128,7 @@ fn needs_check<T>(worker: &Principal, subject: &Subject<T>) -> bool {
 impl Reporting {
     /// Returns the service for a thread that uses `shards`.
     pub fn new(shared: &SharedState, shards: &Shards) -> Reporting {
-        let checks =
-            ReportChecks { shards: shards.clone(), settings: shared.settings.clone(), brake: shared.brake.clone() };
+        let checks = ReportChecks { shards: shards.clone(), settings: shared.settings.clone() };
         Reporting { checks, workers: shared.workers.clone() }
     }
 
@@ -242,7 +242,7 @@ impl Reporting {
         pending: Pending<T, impl Future<Output = ApiResult<Submitted<T>>>>,
     ) -> ApiResult<(Vec<Position>, Vec<Reported<T>>)> {
         let Pending { submitted, subjects, with_files } = pending;
-        let Submitted { mut positions, mut items } = submitted.await?;
+        let Submitted { mut positions, mut items, .. } = submitted.await?;
         for ResultWithFiles { index, proposal, artifacts } in with_files {
             let subject = subjects[index].as_ref().expect("a result with files has a subject");
             items[index] = Box::pin(self.submit_with_files(tenant, subject, &proposal, artifacts)).await;
@@ -274,6 +274,9 @@ impl Reporting {
         if let (position, Err(rejection)) = self.read_lease(tenant, subject.id, credential).await? {
             return Ok((position, Err(rejection)));
         }
+        // The files would take their space before the operation is refused.
+        let bytes = files.iter().filter_map(|(_, content)| content.as_ref()).map(Vec::len).sum();
+        self.shards().admit(Demand::EndsTask(bytes))?;
         artifacts::store(&self.checks.settings.artifacts, &subject.id, files).await?;
         self.shards().submit(subject.id.shard, proposal).await
     }

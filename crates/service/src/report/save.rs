@@ -15,9 +15,6 @@ use crate::report::check::ReportChecks;
 use crate::report::request::{Lease, Report};
 use crate::writing::refusal;
 
-/// Size up to which a request saves values although the memory is full, so that tasks with steps can still end.
-const ALWAYS_BYTES_MAX: usize = 1 << 10;
-
 /// Size of a text beyond which its values are not parsed. It leaves room for escapes and white space.
 const TEXT_BYTES_MAX: usize = 8 * SAVED_BYTES_MAX;
 
@@ -47,10 +44,6 @@ impl ReportChecks {
         if bytes > SAVED_BYTES_MAX {
             return Err(refusal(&Rejection::StateTooLarge));
         }
-        if bytes > ALWAYS_BYTES_MAX {
-            self.shards.check_memory()?;
-        }
-        self.shards.check_disk_for_result(bytes)?;
         Ok(operations::save(lease.of_tenant(caller.tenant()), values).into_owned())
     }
 }

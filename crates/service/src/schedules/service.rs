@@ -10,6 +10,7 @@ use base::{Position, ShardId};
 use cluster::Freshness;
 use config::settings::{Names, Settings};
 use queue::Rejection;
+use queue::admission::Demand;
 use queue::op::{Create, ReadyAt};
 use queue::schedules::{ScheduleName, ScheduleOp, SchedulesOf, SetSchedule, TaskSchedule, scheduled};
 
@@ -118,9 +119,6 @@ impl Schedules {
         }
         self.check_policy(caller, of.shard, &set.task).await?;
         let (_, known) = self.find(of, Freshness::Linearizable).await?;
-        if known.as_ref().is_none_or(|(known, _)| known.request.len() < set.request.len()) {
-            self.shards.check_memory()?;
-        }
         // Every version applies the first form, so a cluster with few schedules can still go back to an older one.
         let (position, schedule) = match self.change(of, ScheduleOp::Set(Box::new(set.clone()))).await {
             Err(problem) if problem.code == Code::TooManySchedules => {
@@ -203,7 +201,7 @@ impl Schedules {
 
     /// Reads a schedule in order to run it now.
     pub async fn load(&self, of: ScheduleRef<'_>) -> ApiResult<TaskSchedule> {
-        self.creator.check_open()?;
+        self.creator.check_running()?;
         let (_, found) = self.find(of, Freshness::Linearizable).await?;
         Ok(found.ok_or_else(not_found)?.0)
     }
@@ -236,7 +234,7 @@ impl Schedules {
     }
 
     fn describe(&self, (schedule, rejection): &Found) -> Schedule {
-        to_api(schedule, rejection.as_ref().map(refusal).or_else(|| self.shards.check_room().err()))
+        to_api(schedule, rejection.as_ref().map(refusal).or_else(|| self.shards.admit(Demand::AddsTasks).err()))
     }
 }
 

@@ -64,7 +64,6 @@ impl Tasks {
         let payload = body.payload.map(|payload| checks::payload(payload.get(), limits)).transpose()?;
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
         let priority = body.priority.map(|Int(priority)| checks::nearest_priority(priority, caller.warnings));
-        self.shards.check_memory()?;
         for _ in 0..RECORD_TRIES {
             let (_, task) = self.current(caller, id).await?;
             if !has_ended(task.state) {

@@ -18,14 +18,12 @@ use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, key_of
 use crate::features::batches::resident::Resident;
 use crate::features::batches::usage::Usage;
 use crate::features::feature::Feature;
-use crate::format::codec;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::{BATCH_REPORTS, DORMANT_BATCHES};
-use crate::rules::admission::Capacity;
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::batch_limits::{BatchLimit, BatchLimits};
-use crate::types::batches::{BatchDuties, BatchId, BatchOf, BatchOp, BatchRow, IdlePage, Located};
+use crate::types::batches::{AddTasks, BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
 use crate::types::rejection::Rejection;
 
 /// Maximum number of batches that become dormant at the start of an entry.
@@ -36,10 +34,6 @@ const TO_WAKE_MAX: usize = 100;
 
 /// Number of dormant batches, and of batches in memory, that an [`IdlePage`] examines.
 const IDLE_SCANNED_MAX: usize = 1_000;
-
-/// Size with which a waiting task counts towards the share of batches in the memory, beside its own: about a third of
-/// what it takes in its queue.
-const WAITING_TASK_BYTES: usize = 256;
 
 /// Time between two pages of closed batches that leave memory, so that saves keep up.
 const PAGE_INTERVAL: Millis = Millis(10);
@@ -185,6 +179,23 @@ impl Batches {
         self.resident.row_of(id).is_some_and(|row| self.resident.get(row).request(key).is_some())
     }
 
+    /// Returns whether a request would add no task: it is a repeat, or its batch is not resident.
+    pub(crate) fn adds_nothing(&self, request: &AddTasks<'_>) -> bool {
+        match self.find(request.tenant, &request.id) {
+            Ok(Some(_)) => request.is_new || self.has_request(&request.id, &request.key),
+            Ok(None) => !request.is_new,
+            Err(_) => true,
+        }
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.resident.usage()
+    }
+
+    pub(crate) fn usage_of(&self, tenant: &str) -> Usage {
+        self.resident.usage_of(tenant)
+    }
+
     /// Returns a row if the checkpoint may not contain it yet.
     pub(crate) fn unsaved(&self, row: BatchRow) -> Option<Arc<[u8]>> {
         let (table, key) = row.place();
@@ -286,17 +297,6 @@ impl Feature for Batches {
     fn next_due(&self, now: Stamps) -> NextDue {
         let schedule = self.next_page_at().map(|time| time.max(now.schedule + Millis(1)));
         NextDue { schedule, ..NextDue::default() }
-    }
-
-    /// Refuses new tasks while many wait in memory. They can all start at once, and then exist three times.
-    fn refusal(&self, operation: &[u8], capacity: &Capacity<'_>) -> Option<Rejection> {
-        let bytes_max = capacity.limits.batch_bytes;
-        let Usage { waiting, bytes, .. } = self.resident.usage();
-        if bytes_max == 0 || ((bytes + waiting * WAITING_TASK_BYTES) as u64) < bytes_max {
-            return None;
-        }
-        let BatchOp::Add(added) = codec::decode_batch_op(operation)? else { return None };
-        (!added.tasks.is_empty()).then_some(Rejection::TooManyTasks)
     }
 
     /// Moves idle batches and pages of closed ones out of memory, and deletes closed ones whose time is over.

@@ -4,16 +4,16 @@ use crate::types::batch_limits::{BatchLimit, BatchLimits};
 
 /// What batches occupy in memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     pub(super) batches: usize,
     /// Batches that are open or have a running task.
     pub(super) not_ended: usize,
     /// Tasks and callback tasks.
-    pub(super) tasks: usize,
+    pub(crate) tasks: usize,
     /// Those tasks that have not started.
-    pub(super) waiting: usize,
+    pub(crate) waiting: usize,
     /// The size of the waiting tasks, and of the results in memory.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Usage {

@@ -272,6 +272,20 @@ impl SqliteCheckpoint {
         Ok(())
     }
 
+    /// Ends the transaction without a sync.
+    fn end_transaction(&mut self, meta: &Meta) -> Result<(), StorageError> {
+        let path = self.path.clone();
+        let failed = error(&path, "write");
+        self.begin()?;
+        let values =
+            params![meta.index.0 as i64, meta.term.0 as i64, meta.configuration, i64::from(meta_checksum(meta))];
+        self.connection.execute("INSERT OR REPLACE INTO checkpoint VALUES (0, ?, ?, ?, ?)", values).map_err(&failed)?;
+        self.connection.execute_batch("COMMIT").map_err(&failed)?;
+        self.owned.get_mut().clear();
+        self.in_transaction = false;
+        Ok(())
+    }
+
     /// Rewrites the log of an earlier process, if that is still due.
     fn adopt_log(&mut self) -> Result<(), StorageError> {
         if self.log_is_found {
@@ -406,7 +420,7 @@ impl Checkpoint for SqliteCheckpoint {
     fn commit(&mut self, meta: &Meta) -> Result<(), StorageError> {
         self.begin()?;
         self.delete_orphans()?;
-        self.show(meta)?;
+        self.end_transaction(meta)?;
         let log = self.keep_log()?;
         self.usage.on_commit(log.pages);
         self.note_reader(&log)?;
@@ -427,16 +441,10 @@ impl Checkpoint for SqliteCheckpoint {
     }
 
     fn show(&mut self, meta: &Meta) -> Result<(), StorageError> {
-        let path = self.path.clone();
-        let failed = error(&path, "write");
-        self.begin()?;
-        let values =
-            params![meta.index.0 as i64, meta.term.0 as i64, meta.configuration, i64::from(meta_checksum(meta))];
-        self.connection.execute("INSERT OR REPLACE INTO checkpoint VALUES (0, ?, ?, ?, ?)", values).map_err(&failed)?;
-        self.connection.execute_batch("COMMIT").map_err(&failed)?;
-        self.owned.get_mut().clear();
-        self.in_transaction = false;
-        Ok(())
+        // Only a commit lets SQLite use its log again, so many lists in a row could fill a small disk.
+        let log_bytes = std::fs::metadata(install::log_of(&self.path)).map_or(0, |log| log.len());
+        let is_log_large = space(&self.path).is_ok_and(|space| log_bytes > space.free / 8);
+        if is_log_large { self.commit(meta) } else { self.end_transaction(meta) }
     }
 
     fn reader(&self) -> Result<Box<dyn RowReader>, StorageError> {

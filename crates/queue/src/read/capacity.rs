@@ -1,0 +1,120 @@
+//! What a shard contributes to admission: its pressure, its usage, and whether an operation is a repeat.
+
+use crate::features::list::Features;
+use crate::format::codec;
+use crate::rules::limits::queue_refusal;
+use crate::task::store::TaskStore;
+use crate::types::admission::{
+    Demand, Footprint, Occupant, Pressure, ShardUsage, Shortage, Storage, TASK_BYTES, admit,
+};
+use crate::types::batches::BatchOp;
+use crate::types::create::Create;
+use crate::types::op::Op;
+use crate::types::rejection::Rejection;
+use crate::types::schedules::ScheduleOp;
+
+/// The memory that a waiting task of a batch counts beyond its own size, in bytes. All can start at once, and then take
+/// this much in their queues.
+const WAITING_TASK_BYTES: u64 = 256;
+
+/// Estimates for the description of a shortage, in bytes.
+const KEY_BYTES: u64 = 50;
+const REDRIVABLE_BYTES: u64 = 90;
+const SCHEDULE_BYTES: u64 = 1_000;
+
+/// The limits of this node for one shard. They are not replicated. 0 means no limit.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct NodeLimits {
+    pub(crate) live_tasks: u64,
+    /// The size of the waiting tasks of the batches in memory, in bytes.
+    pub(crate) batch_bytes: u64,
+}
+
+/// The room in a shard, as this node sees it.
+pub(crate) struct Capacity<'a> {
+    pub(crate) store: &'a TaskStore,
+    pub(crate) features: &'a Features,
+    pub(crate) limits: NodeLimits,
+}
+
+impl Capacity<'_> {
+    /// Returns why the shard has no room for an encoded operation. It decodes none while there is no pressure.
+    pub(crate) fn refusal(&self, operation: &[u8]) -> Option<Rejection> {
+        let tenant = self.store.tasks().has_storage_quotas().then(|| codec::tenant(operation)).flatten();
+        let pressure = Some(self.pressure(tenant)).filter(|pressure| *pressure != Pressure::default())?;
+        let op = codec::decode(operation).ok()?;
+        reached_limit(op.demand(), &pressure).filter(|_| !self.is_repeat(&op))
+    }
+
+    /// Returns why the shard has no room for a task of this tenant.
+    pub(crate) fn refusal_for(&self, tenant: &str) -> Option<Rejection> {
+        reached_limit(Demand::AddsTasks, &self.pressure(Some(tenant)))
+    }
+
+    /// Returns why the task of a schedule would be refused now, by the shard or by its queue.
+    pub(crate) fn refusal_of_run(&self, create: &Create<'_>) -> Option<Rejection> {
+        self.refusal_for(create.tenant).or_else(|| queue_refusal(self.store, create))
+    }
+
+    fn pressure(&self, tenant: Option<&str>) -> Pressure {
+        let is_reached = |used: u64, most: u64| most > 0 && used >= most;
+        let batches = self.features.observers.batches.usage();
+        let waiting_bytes = batches.bytes as u64 + batches.waiting as u64 * WAITING_TASK_BYTES;
+        let Storage { live, ended, max, .. } = tenant.map(|tenant| self.storage(tenant)).unwrap_or_default();
+        Pressure {
+            has_most_tasks: is_reached(self.store.tasks().len() as u64, self.limits.live_tasks),
+            has_most_waiting: is_reached(waiting_bytes, self.limits.batch_bytes),
+            reached_quota: max.filter(|most| live + ended >= *most),
+            ..Pressure::default()
+        }
+    }
+
+    /// Returns whether the shard has what an operation would add.
+    pub(crate) fn is_repeat(&self, op: &Op<'_>) -> bool {
+        match op {
+            Op::Create(create) => self.store.is_answered(create),
+            Op::Batch(BatchOp::Add(added)) => self.features.observers.batches.adds_nothing(added),
+            Op::Schedule(ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set)) => {
+                self.features.schedules.adds_nothing(set)
+            }
+            _ => false,
+        }
+    }
+
+    pub(crate) fn storage(&self, tenant: &str) -> Storage {
+        let (storage, batches) = (self.store.storage(tenant), self.features.observers.batches.usage_of(tenant));
+        Storage { live: storage.live + batches.bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..storage }
+    }
+
+    pub(crate) fn usage(&self) -> ShardUsage {
+        let (tasks, batches) = (self.store.tasks(), self.features.observers.batches.usage());
+        let [completed, failed, dead] = self.store.ended().ledger.totals();
+        let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
+        let both = |bytes| Footprint { memory: bytes, disk: bytes };
+        ShardUsage {
+            occupants: vec![
+                (
+                    Occupant::LiveTasks,
+                    Footprint { memory: live + self.store.payload_memory(), disk: live + tasks.sizes.payloads },
+                ),
+                (
+                    Occupant::EndedTasks,
+                    Footprint { memory: failed.tasks * REDRIVABLE_BYTES, disk: completed.bytes + failed.bytes },
+                ),
+                (Occupant::DeadLetters, Footprint { memory: dead.tasks * REDRIVABLE_BYTES, disk: dead.bytes }),
+                (Occupant::Batches, both(batches.bytes as u64 + batches.tasks as u64 * TASK_BYTES)),
+                (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
+                (Occupant::Schedules, both(self.features.schedules.count() as u64 * SCHEDULE_BYTES)),
+            ],
+            live_tasks: tasks.len() as u64,
+            retried_tasks: tasks.sizes.errors,
+            waiting_tasks: batches.waiting as u64,
+            is_conserving: self.store.is_conserving(),
+        }
+    }
+}
+
+fn reached_limit(demand: Demand, pressure: &Pressure) -> Option<Rejection> {
+    let Err(Shortage::Limit(rejection)) = admit(demand, pressure) else { return None };
+    Some(rejection)
+}

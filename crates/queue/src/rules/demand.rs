@@ -1,0 +1,76 @@
+//! The demand of each operation.
+
+use crate::format::codec;
+use crate::format::create::is_creation;
+use crate::types::admission::Demand;
+use crate::types::batches::BatchOp;
+use crate::types::op::{End, Op};
+use crate::types::outbox::OutboxOp;
+use crate::types::schedules::ScheduleOp;
+
+impl Op<'_> {
+    /// Returns whether a shard can recognise the operation as a repeat.
+    pub fn can_repeat(&self) -> bool {
+        match self {
+            Op::Create(create) => create.key.is_some(),
+            op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
+        }
+    }
+
+    /// Returns what the operation demands, unless it is a repeat. An error demands nothing: without room, its sender
+    /// shortens it to what the task has reserved.
+    pub fn demand(&self) -> Demand {
+        match self {
+            Op::Create(_) => Demand::AddsTasks,
+            Op::Schedule(ScheduleOp::Step(step)) if step.run.is_some() => Demand::AddsTasks,
+            Op::Batch(BatchOp::Add(added)) if !added.tasks.is_empty() => Demand::AddsToBatch,
+            Op::Outbox(OutboxOp::Deliver(delivery)) if delivery.operations.iter().any(|op| is_creation(op)) => {
+                Demand::StartsTasks
+            }
+            Op::Redrive(_) => Demand::ReturnsTasks,
+            // All items of a step are of one kind.
+            Op::BulkStep(step) => {
+                step.items.first().and_then(|item| codec::decode(item).ok()).map_or(Demand::Nothing, |op| op.demand())
+            }
+            Op::Log { .. } | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::Stores,
+            Op::Save { values, .. } => {
+                Demand::GrowsTask(values.iter().map(|(name, value)| name.len() + value.len()).sum())
+            }
+            Op::Edit(edit) => edit.payload.map_or(Demand::Nothing, |payload| Demand::GrowsTask(payload.len())),
+            Op::Amend(amend) => Demand::EndsTask(amend.record.len()),
+            Op::EndAttempt { end, .. } => {
+                let (bytes, artifacts) = match end {
+                    End::Release { .. } | End::Retry { .. } => return Demand::Nothing,
+                    End::Complete { result, remark, artifacts } => (result.len() + remark.len(), artifacts),
+                    End::Fail { result, artifacts, .. } => (result.map_or(0, <[u8]>::len), artifacts),
+                };
+                Demand::EndsTask(bytes + artifacts.iter().filter_map(|(about, _)| about.size).sum::<u64>() as usize)
+            }
+            // These free room, serve admitted tasks, or store little and have limits of their own.
+            Op::Claim(_)
+            | Op::Extend { .. }
+            | Op::Progress { .. }
+            | Op::Cancel { .. }
+            | Op::Delete(_)
+            | Op::Discard(_)
+            | Op::BulkStart(_)
+            | Op::BulkSetState { .. }
+            | Op::Pause { .. }
+            | Op::Resume { .. }
+            | Op::SetPolicy(_)
+            | Op::LimitTenant { .. }
+            | Op::SetQuota { .. }
+            | Op::SetStorageQuota { .. }
+            | Op::DeleteQueue { .. }
+            | Op::Callback(_)
+            | Op::Subscription(_)
+            | Op::Schedule(_)
+            | Op::Batch(_)
+            | Op::Outbox(_)
+            | Op::Configure(_)
+            | Op::Conserve(_)
+            | Op::PostponeDeletion(_)
+            | Op::ResetTime => Demand::Nothing,
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The limits of queues and the quotas of live tasks. They are exact, because apply checks them. The leader does so too,
+//! to spare the log.
+
+use crate::task::store::TaskStore;
+use crate::types::create::Create;
+use crate::types::rejection::Rejection;
+
+/// Refuses a task that would exceed the limits of its queue or the quota of its tenant. A task that returns to its
+/// queue after an attempt is never refused.
+pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
+    let most = store.queue_policy(queue).and_then(|own| own.limits.pending);
+    let entry = store.tasks().queue(queue);
+    let is_full = most.is_some_and(|most| entry.ready() as u64 + entry.delayed.len() >= most);
+    if is_full { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
+}
+
+/// Refuses a payload that is too large for its queue.
+pub(crate) fn check_payload(store: &TaskStore, queue: u32, payload: &[u8]) -> Result<(), Rejection> {
+    let most = store.queue_policy(queue).and_then(|own| own.limits.payload_bytes);
+    most.filter(|most| payload.len() as u64 > *most).map_or(Ok(()), |most| Err(Rejection::PayloadTooLarge { most }))
+}
+
+/// Returns why the policy of its queue or the quota of its tenant would refuse a creation now.
+pub(crate) fn queue_refusal(store: &TaskStore, create: &Create<'_>) -> Option<Rejection> {
+    if !store.tasks().has_policies() {
+        return None;
+    }
+    let queue = store.queue_id(create.tenant, create.command)?;
+    let checked = check_payload(store, queue, create.payload).and_then(|()| check_limits(store, queue));
+    checked.err().filter(|_| !store.is_repeat(queue, create))
+}
