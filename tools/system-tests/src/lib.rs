@@ -8,6 +8,7 @@
 
 #![expect(clippy::print_stdout, reason = "the scenarios print their figures")]
 
+mod cap;
 pub mod cluster;
 mod disks;
 pub mod faults;

@@ -7,7 +7,6 @@
 //!
 //! Reading order: `nodes`, `traffic` (the SDKs), `flood`, `curves`.
 
-mod cap;
 mod curves;
 mod flood;
 mod nodes;

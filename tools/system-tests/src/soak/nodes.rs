@@ -6,9 +6,9 @@ use anyhow::Result;
 use harness::Folder;
 use serde_json::json;
 
+use crate::cap::MemoryCap;
 use crate::cluster::{Cluster, NAMES, NODES, wait_until};
 use crate::disks::Disk;
-use crate::soak::cap::MemoryCap;
 
 /// The node that is killed.
 pub(super) const KILLED: usize = 0;

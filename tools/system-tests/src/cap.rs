@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 /// A limit that ends a node which exceeds it.
-pub(super) enum MemoryCap {
+pub(crate) enum MemoryCap {
     /// The folder of a control group.
     Group(PathBuf),
     /// `ulimit -d`, in bytes. It also counts memory that is mapped and unused, which grows in a long run.
@@ -15,7 +15,7 @@ pub(super) enum MemoryCap {
 
 impl MemoryCap {
     /// Creates a control group. If this machine allows none, says so and limits the mappings instead.
-    pub(super) fn new(name: &str, bytes: u64) -> MemoryCap {
+    pub(crate) fn new(name: &str, bytes: u64) -> MemoryCap {
         create_group(name, bytes).unwrap_or_else(|why| {
             println!("{name} runs under ulimit -d, because it cannot have a control group: {why:#}");
             MemoryCap::Mappings(bytes)
@@ -23,7 +23,7 @@ impl MemoryCap {
     }
 
     /// Returns a command that runs `program` within the limit.
-    pub(super) fn command(&self, program: &Path) -> Command {
+    pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command;
         match self {
             MemoryCap::Group(folder) => {
@@ -60,7 +60,7 @@ fn create_group(name: &str, bytes: u64) -> Result<MemoryCap> {
         let group = Path::new(own("0::/").context("this process has no control group")?);
         (mount.join(group.parent().unwrap_or(group)), "memory.max")
     };
-    let folder = parent.join(format!("codeq-soak-{}-{name}", std::process::id()));
+    let folder = parent.join(format!("codeq-test-{}-{name}", std::process::id()));
     std::fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let group = MemoryCap::Group(folder.clone());
     std::fs::write(folder.join(limit), bytes.to_string()).with_context(|| format!("cannot write {limit}"))?;
