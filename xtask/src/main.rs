@@ -13,6 +13,7 @@ mod dist;
 mod docker;
 mod documents;
 mod faults;
+mod full;
 mod fuzz;
 mod image;
 mod interop;
@@ -66,6 +67,8 @@ enum Command {
     ChangedSdks,
     /// Run real nodes under load and inject faults: killed and paused nodes, network partitions, full and lost disks.
     Faults(faults::FaultsArgs),
+    /// Fill servers until they refuse tasks, and check that they restart, drain and accept tasks again.
+    Full(full::FullArgs),
     /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
     Upgrade(upgrade::UpgradeArgs),
     /// Run three nodes with little memory and small disks for an hour, and check that they stay healthy.
@@ -120,6 +123,7 @@ fn main() -> ExitCode {
         Command::Cross => cross::run(),
         Command::ChangedSdks => changed_sdks::run(),
         Command::Faults(args) => faults::run(&args),
+        Command::Full(args) => full::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),

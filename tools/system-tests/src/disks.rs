@@ -57,6 +57,15 @@ impl Disk {
         Ok((space.blocks() - space.blocks_free()) * space.fragment_size())
     }
 
+    /// Returns the space that files can still take.
+    ///
+    /// # Errors
+    /// Fails if the file system does not report it.
+    pub(crate) fn free_bytes(&self) -> Result<u64> {
+        let space = statvfs(&self.mounted_at)?;
+        Ok(space.blocks_available() * space.fragment_size())
+    }
+
     fn ballast(&self) -> PathBuf {
         self.mounted_at.join("ballast")
     }
@@ -67,8 +76,7 @@ impl Disk {
     /// Fails on any error other than a full disk.
     pub(crate) fn fill(&self, left: u64) -> Result<()> {
         let mut ballast = File::options().create(true).append(true).open(self.ballast())?;
-        let free = statvfs(&self.mounted_at)?;
-        let free = free.blocks_available() * free.fragment_size();
+        let free = self.free_bytes()?;
         let taken = if left == 0 { u64::MAX } else { free.saturating_sub(left) };
         let zeros = std::io::repeat(0).take(taken);
         let filled = std::io::copy(&mut std::io::BufReader::with_capacity(PIECE, zeros), &mut ballast);

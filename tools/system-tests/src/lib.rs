@@ -1,4 +1,5 @@
-//! Tests real clusters under load: [`faults`], [`upgrade`] and [`soak`]. `docs/internals/faults.md` describes them.
+//! Tests real clusters under load: [`faults`], [`full`], [`upgrade`] and [`soak`].
+//! `docs/internals/faults.md` describes them.
 //!
 //! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
 //! [`cluster`] and [`load`].
@@ -13,6 +14,7 @@ pub mod cluster;
 mod disks;
 pub mod faults;
 mod features;
+pub mod full;
 pub mod load;
 pub mod soak;
 pub mod upgrade;

@@ -17,6 +17,10 @@ pub const ROUNDS: &str = "CODEQ_TEST_ROUNDS";
 pub const SEED: &str = "CODEQ_TEST_SEED";
 /// Faults: the connections of the load.
 pub const CONNECTIONS: &str = "CODEQ_TEST_CONNECTIONS";
+/// Full servers: the kinds of tasks, and `writes`, separated by commas.
+pub const ONLY: &str = "CODEQ_TEST_ONLY";
+/// Full servers: the number of nodes.
+pub const NODES: &str = "CODEQ_TEST_NODES";
 /// Upgrade: the folder with the released programs, each as `COMMIT/codeq`.
 pub const RELEASED: &str = "CODEQ_TEST_RELEASED";
 /// Soak: the length of the run.
@@ -25,7 +29,7 @@ pub const MINUTES: &str = "CODEQ_TEST_MINUTES";
 pub const CALM_SECONDS: &str = "CODEQ_TEST_CALM_SECONDS";
 /// Soak: the memory of each node.
 pub const MEMORY_MIB: &str = "CODEQ_TEST_MEMORY_MIB";
-/// Soak: the disk of each node.
+/// Soak and full servers: the disk of each node.
 pub const DISK_MIB: &str = "CODEQ_TEST_DISK_MIB";
 /// Soak: a JSON object with the conformance subject of each SDK: its folder, its program and its arguments in one
 /// list. Required.

@@ -1,4 +1,4 @@
-//! One test for each scenario. `cargo xtask faults`, `upgrade` and `soak` run them with cargo-nextest, and
+//! One test for each scenario. `cargo xtask faults`, `full`, `upgrade` and `soak` run them with cargo-nextest, and
 //! `.config/nextest.toml` has their groups and time limits.
 
 use system_tests::upgrade::RELEASES;
@@ -73,4 +73,9 @@ upgrades! {
 #[test]
 fn soak() -> anyhow::Result<()> {
     system_tests::soak::test()
+}
+
+#[test]
+fn full() -> anyhow::Result<()> {
+    system_tests::full::test()
 }

@@ -66,6 +66,7 @@ pub(super) const CI: Tier = Tier {
 /// These mostly wait.
 const CLUSTERS: &[Step] = &[
     ("faults", "cargo xtask faults --quick"),
+    ("full", "cargo xtask full --quick"),
     ("soak", "cargo xtask soak --minutes 0 --calm-seconds 0 --memory-mib 192 --languages python"),
     ("documents", "cargo xtask documents"),
     ("dashboard", "cargo xtask dashboard"),
@@ -124,6 +125,7 @@ pub(super) const NIGHTLY: Tier = Tier {
         Stage::Program { build: "cargo build --release --locked", profile: "release" },
         Stage::Lanes(&[&[
             ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),
+            ("full", "cargo xtask full"),
             ("upgrade", "CODEQ_TEST_TIMED=1 cargo xtask upgrade"),
             ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
             ("sdks", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases"),

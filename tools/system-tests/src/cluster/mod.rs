@@ -183,7 +183,8 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&std::fs::read(self.log(place))?).matches(text).count())
     }
 
-    fn log(&self, place: usize) -> PathBuf {
+    /// The file with the output of a node.
+    pub(crate) fn log(&self, place: usize) -> PathBuf {
         self.logs.join(NAMES[place]).with_extension("log")
     }
 

@@ -1,0 +1,173 @@
+//! One case: fill, kill, fill again, repeat a key, drain, and create tasks again.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::full::client::{Servers, lock, while_progressing};
+use crate::full::kinds::{Kind, QUEUE};
+use crate::full::nodes::{Figures, Nodes};
+use crate::full::producers::{Producers, REFUSED_FOR};
+use crate::full::workers;
+
+/// The command that deletes large tasks if no refusal names one.
+const CLEANUP: &str = "codeq task cleanup --older-than 0s";
+
+/// A kind of tasks on a number of nodes with a size of disks.
+pub(super) struct Case {
+    pub(super) kind: Kind,
+    pub(super) node_count: usize,
+    pub(super) disk_mib: u64,
+}
+
+impl Case {
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}x{}MiB", self.kind.name(), self.node_count, self.disk_mib)
+    }
+
+    /// Runs the case and prints its figures. After a failure, also prints the ends of the logs.
+    pub(super) fn run(&self, codeq: &Path) -> Result<()> {
+        let mut nodes = Nodes::new(codeq, &self.name(), self.node_count, self.disk_mib << 20)?;
+        let producers = Producers::new(self.kind);
+        let mut run = Run { case: self, producers, figures: Figures::default(), notes: Vec::new() };
+        let outcome = run.play(&mut nodes);
+        let verdict = if outcome.is_ok() { "ok" } else { "failed" };
+        let accepted = lock(&run.producers.ledger).task_count();
+        println!("{} {verdict}: {accepted} tasks; {}; {}", self.name(), run.figures, run.notes.join("; "));
+        if outcome.is_err() {
+            nodes.print_logs();
+        }
+        outcome
+    }
+}
+
+/// A case in progress.
+struct Run<'a> {
+    case: &'a Case,
+    producers: Producers,
+    figures: Figures,
+    /// What the phases have found, for the printed line.
+    notes: Vec<String>,
+}
+
+impl Run<'_> {
+    fn play(&mut self, nodes: &mut Nodes) -> Result<()> {
+        let (case, kind, producers) = (self.case, self.case.kind, &self.producers);
+        let (figures, notes) = (&mut self.figures, &mut self.notes);
+        nodes.spawn()?;
+        let first = nodes.phase("start", figures, || {
+            nodes.wait_until_ready()?;
+            if kind == Kind::Retention {
+                nodes.run(&format!("codeq queue policy set {QUEUE} --retention 5s"))?;
+            }
+            producers.create_keyed(&mut nodes.servers.connection(0))
+        })?;
+        lock(&producers.ledger).tasks.push(first.clone());
+
+        producers.begin_waves();
+        let refusal = nodes.phase("fill", figures, || producers.fill(&nodes.servers))?;
+        let accepted = lock(&producers.ledger).task_count();
+        notes.push(format!("full at {accepted} tasks: \"{refusal}\""));
+        ensure!(accepted > kind.create_count(), "the empty servers refuse the first request");
+        if kind == Kind::Delayed {
+            let delayed = nodes.phase("due", figures, || wait_until_due(&nodes.servers, producers))?;
+            notes.push(format!("{delayed} tasks became due afterwards"));
+        }
+
+        nodes.kill()?;
+        nodes.spawn()?;
+        nodes.phase("restart", figures, || nodes.wait_until_ready())?;
+        nodes.phase("refill", figures, || producers.fill(&nodes.servers))?;
+        nodes.phase("repeat", figures, || repeat_key(&nodes.servers, producers, &first))?;
+        nodes.phase("drain", figures, || workers::drain(&nodes.servers, kind, &lock(&producers.ledger)))?;
+        nodes.phase("recover", figures, || recover(nodes, case, producers, notes))?;
+        nodes.kill()
+    }
+}
+
+/// Waits until no task is delayed, and returns how many were.
+fn wait_until_due(servers: &Servers, producers: &Producers) -> Result<u64> {
+    let mut connection = servers.connection(0);
+    let [delayed] = connection.counts(["delayed"])?;
+    let due = Instant::now() + producers.end_waves();
+    while_progressing(|| {
+        let seconds = due.saturating_duration_since(Instant::now()).as_secs();
+        Ok(match connection.counts(["delayed"])? {
+            [0] => ControlFlow::Break(delayed),
+            [left] => ControlFlow::Continue(format!("{left} delayed tasks are due in {seconds} s")),
+        })
+    })
+}
+
+/// Checks that each node answers the repeated key with the task `first`, between two refusals of new tasks.
+fn repeat_key(servers: &Servers, producers: &Producers, first: &str) -> Result<()> {
+    for mut connection in servers.connections() {
+        loop {
+            let was_full = producers.offer_one(&mut connection)?.is_some();
+            let id = producers.create_keyed(&mut connection)?;
+            ensure!(id == first, "the repeated key returned task {id} instead of {first}");
+            if was_full && producers.offer_one(&mut connection)?.is_some() {
+                break;
+            }
+            // A checkpoint can make room after the servers were full.
+            producers.offer_many(&mut connection)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the drained servers accept tasks, after at most one command.
+fn recover(nodes: &Nodes, case: &Case, producers: &Producers, notes: &mut Vec<String>) -> Result<()> {
+    let begun = Instant::now();
+    let named = wait_for_room(nodes, producers, |refusal| {
+        let command = refusal.split('`').skip(1).step_by(2).find(|quoted| quoted.starts_with("codeq "))?;
+        (case.kind != Kind::Retention && begun.elapsed() >= REFUSED_FOR).then(|| command.to_owned())
+    })?;
+    let command = match named {
+        Some(command) if case.kind == Kind::Keyed && !command.contains("--keyed") => command + " --keyed",
+        Some(command) => command,
+        None if case.kind == Kind::Large => CLEANUP.to_owned(),
+        None => {
+            notes.push("needed no command".to_owned());
+            return Ok(());
+        }
+    };
+    notes.push(format!("ran `{command}`"));
+    nodes.run(&command)?;
+    if case.kind == Kind::Large {
+        let used = while_progressing(|| {
+            Ok(match nodes.used_mib()? {
+                used if used <= case.disk_mib / 3 => ControlFlow::Break(used),
+                used => ControlFlow::Continue(format!("{used} MiB of a disk are in use after `{command}`")),
+            })
+        })?;
+        notes.push(format!("the disks emptied to at most {used} MiB"));
+    }
+    wait_for_room(nodes, producers, |_| None).map(drop)
+}
+
+/// Waits until each node accepts a request, or until `remedy` finds a command in a refusal. Returns that command.
+fn wait_for_room(
+    nodes: &Nodes,
+    producers: &Producers,
+    remedy: impl Fn(&str) -> Option<String>,
+) -> Result<Option<String>> {
+    for mut connection in nodes.servers.connections() {
+        let mut last = String::new();
+        let command = while_progressing(|| {
+            let Some(refusal) = producers.offer_many(&mut connection)? else { return Ok(ControlFlow::Break(None)) };
+            last = refusal;
+            Ok(match remedy(&last) {
+                Some(command) => ControlFlow::Break(Some(command)),
+                None => ControlFlow::Continue(format!("{} MiB of a disk are in use", nodes.used_mib()?)),
+            })
+        });
+        let command = command.with_context(|| format!("the drained servers accept no tasks (\"{last}\")"))?;
+        if command.is_some() {
+            return Ok(command);
+        }
+    }
+    Ok(None)
+}

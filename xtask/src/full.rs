@@ -1,0 +1,53 @@
+//! `cargo xtask full`: runs the test of full servers of the crate `system-tests`.
+
+use anyhow::Result;
+use clap::Args;
+use system_tests::full::{WRITES, names};
+use system_tests::variables;
+
+use crate::nextest::{self, Limit};
+use crate::programs::Program;
+
+#[derive(Args)]
+pub(crate) struct FullArgs {
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_parser = parse_name,
+        help = format!("Cases to run, separated by commas. Default: {}", names().join(","))
+    )]
+    only: Vec<String>,
+    /// Number of nodes. Default: both.
+    #[arg(long, value_parser = ["1", "3"])]
+    nodes: Option<String>,
+    /// Disk of each node. Default: both 256 and 1024.
+    #[arg(long)]
+    disk_mib: Option<u64>,
+    #[command(flatten)]
+    program: Program,
+    /// Run only `writes`, and `large` on three nodes with disks of 256 MiB.
+    #[arg(long, conflicts_with_all = ["only", "nodes", "disk_mib"])]
+    quick: bool,
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    names().into_iter().find(|name| name == text).ok_or_else(|| format!("use one of {}", names().join(", ")))
+}
+
+/// Runs the selected cases. Mounting the disks requires root.
+///
+/// # Errors
+/// Fails if a case fails.
+pub(crate) fn run(args: &FullArgs) -> Result<()> {
+    let (only, nodes, disk_mib, limit) = if args.quick {
+        (format!("large,{WRITES}"), Some("3"), Some(256), Limit::Short)
+    } else {
+        (args.only.join(","), args.nodes.as_deref(), args.disk_mib, Limit::Unlimited)
+    };
+    let options = [
+        (variables::ONLY, only),
+        (variables::NODES, nodes.unwrap_or_default().to_owned()),
+        (variables::DISK_MIB, disk_mib.map(|mib| mib.to_string()).unwrap_or_default()),
+    ];
+    nextest::run(&["full".into()], &args.program.path()?, limit, &options)
+}
