@@ -330,6 +330,11 @@ pub fn set_quota(tenant: &str, quota: Quota) -> Proposal<'_, ()> {
     Proposal::new(Op::SetQuota { tenant, quota }, done)
 }
 
+/// Replaces a tenant's quota of stored bytes.
+pub fn set_storage_quota(tenant: &str, bytes: Option<u64>) -> Proposal<'_, ()> {
+    Proposal::new(Op::SetStorageQuota { tenant, bytes }, done)
+}
+
 /// Deletes an empty queue.
 pub fn delete_queue<'a>(tenant: &'a str, command: &'a str, by: &'a str) -> Proposal<'a, ()> {
     Proposal::new(Op::DeleteQueue { tenant, command, by }, done)

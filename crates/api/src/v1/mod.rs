@@ -24,7 +24,7 @@ pub use batch_requests::{
     AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildrenBody, DependencyBody, DependsOn, IfFailed, PartBody,
 };
 pub use misplaced::Misplaced;
-pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardUsage, TenantQuota};
+pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardStorage, ShardUsage, StorageQuota, StorageUsage, TenantQuota};
 pub use requests::{
     ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
     CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, LogBody, MissedRuns,

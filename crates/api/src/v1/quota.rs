@@ -62,3 +62,52 @@ pub struct ShardUsage {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
 }
+
+/// How much a tenant may store, including its ended tasks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default, expecting = "an object")]
+#[schemars(deny_unknown_fields)]
+pub struct StorageQuota {
+    /// Maximum number of stored bytes. If absent, the default for all tenants applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = QUOTA_BYTES_MAX))]
+    pub max_bytes: Option<i64>,
+}
+
+/// What a tenant stores, and its quota of stored bytes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct StorageUsage {
+    /// All stored bytes.
+    pub bytes: u64,
+    /// The bytes of live tasks, and of those that wait in batches.
+    pub live_bytes: u64,
+    /// The bytes of ended tasks and dead letters, with their results and artifacts.
+    pub ended_bytes: u64,
+    /// The quota in force: that of the tenant, or the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+    /// The quota that was set for this tenant.
+    pub own: StorageQuota,
+    /// The same figures for each shard. A shard refuses tasks when it has reached its part of the quota.
+    pub shards: Vec<ShardStorage>,
+}
+
+/// What a tenant stores in one shard, and the shard's part of the quota.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct ShardStorage {
+    /// The number of the shard.
+    pub shard: u16,
+    /// All stored bytes.
+    pub bytes: u64,
+    /// The bytes of live tasks, and of those that wait in batches.
+    pub live_bytes: u64,
+    /// The bytes of ended tasks and dead letters, with their results and artifacts.
+    pub ended_bytes: u64,
+    /// The part of the quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+}

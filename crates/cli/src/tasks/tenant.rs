@@ -1,9 +1,9 @@
-//! `codeq tenant`: the limits and the quota of all queues of a tenant together.
+//! `codeq tenant`: the limits and the quotas of all queues of a tenant together.
 
 use std::process::ExitCode;
 
 use api::json::to_vec;
-use api::v1::QuotaUsage;
+use api::v1::{QuotaUsage, StorageQuota, StorageUsage};
 use clap::{Args, Subcommand};
 use client::{AnyRequest, Client, TenantPolicy, path_segment};
 
@@ -31,6 +31,11 @@ pub(crate) enum TenantCommand {
         codeq tenant quota acme --max-tasks 100000 --max-bytes 1000000000\n  \
         codeq tenant quota '*' --max-tasks 10000")]
     Quota(QuotaArgs),
+    /// Show or limit the bytes that a tenant stores, including its ended tasks. The tenant `*` stands for the default.
+    #[command(after_help = "Examples:\n  \
+        codeq tenant storage acme\n  \
+        codeq tenant storage '*' --max-bytes 10000000000")]
+    Storage(StorageArgs),
 }
 
 #[derive(Args)]
@@ -71,6 +76,15 @@ pub(crate) struct QuotaArgs {
     target: TenantArgs,
 }
 
+#[derive(Args)]
+pub(crate) struct StorageArgs {
+    /// Maximum size of all live and ended tasks together, in bytes. `none` removes the value.
+    #[arg(long, value_name = "N|none", value_parser = limit)]
+    max_bytes: Option<Limit>,
+    #[command(flatten)]
+    target: TenantArgs,
+}
+
 pub(crate) fn run(command: &TenantCommand) -> ExitCode {
     match command {
         TenantCommand::Set(SetArgs { max_in_flight, claims_per_minute, claim_interval, claim_burst, target }) => {
@@ -87,6 +101,7 @@ pub(crate) fn run(command: &TenantCommand) -> ExitCode {
             print(&client.tenant_policy(&target.tenant).await?, target.call.format())
         }),
         TenantCommand::Quota(args) => call(&args.target.call.endpoint, |client| quota(client, args)),
+        TenantCommand::Storage(args) => call(&args.target.call.endpoint, |client| storage(client, args)),
     }
 }
 
@@ -110,6 +125,25 @@ fn usage_rows(usage: &QuotaUsage) -> Vec<Vec<String>> {
     ];
     let shards = usage.shards.iter().filter(|_| usage.shards.len() > 1);
     rows.extend(shards.map(|usage| cells![usage.shard, usage.tasks, usage.max_tasks, usage.bytes, usage.max_bytes]));
+    rows
+}
+
+async fn storage(client: Client, args: &StorageArgs) -> Result<(), CommandError> {
+    let path = format!("/v1/codeq/tenants/{}/storage", path_segment(&args.target.tenant));
+    if let Some(max_bytes) = args.max_bytes {
+        client.send(AnyRequest::put(&path).body(to_vec(&StorageQuota { max_bytes }))).await?;
+    }
+    let answer = client.send(AnyRequest::get(&path)).await?;
+    args.target.call.print_as(&answer, |usage| columns(&storage_rows(usage)).join("\n"))
+}
+
+fn storage_rows(usage: &StorageUsage) -> Vec<Vec<String>> {
+    let mut rows = vec![
+        cells!["SHARD", "LIVE", "ENDED", "BYTES", "MAX BYTES"],
+        cells!["all", usage.live_bytes, usage.ended_bytes, usage.bytes, usage.max_bytes],
+    ];
+    let shards = usage.shards.iter().filter(|_| usage.shards.len() > 1);
+    rows.extend(shards.map(|part| cells![part.shard, part.live_bytes, part.ended_bytes, part.bytes, part.max_bytes]));
     rows
 }
 

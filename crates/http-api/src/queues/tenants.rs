@@ -1,7 +1,7 @@
-//! Routes of the limits and the quota of a tenant.
+//! Routes of the limits and the quotas of a tenant.
 
 use api::ApiResult;
-use api::v1::{QuotaUsage, TenantLimits, TenantQuota};
+use api::v1::{QuotaUsage, StorageQuota, StorageUsage, TenantLimits, TenantQuota};
 use auth::Action;
 use hyper::Method;
 use service::queues::{Quotas, Tenants};
@@ -40,6 +40,19 @@ pub(crate) fn routes() -> Vec<Route> {
         .audited("tenant")
         .takes::<TenantQuota>()
         .returns::<TenantQuota>(200),
+        Route::new(Method::GET, "/v1/codeq/tenants/{tenant}/storage", Action::ViewCluster, |ctx, call, tenant| {
+            Box::pin(get_storage(&ctx.service.queues.quotas, call, tenant))
+        })
+        .named("getTenantStorage", "Read the stored bytes of a tenant and their quota")
+        .query(&["read"])
+        .returns::<StorageUsage>(200),
+        Route::new(Method::PUT, "/v1/codeq/tenants/{tenant}/storage", Action::Operate, |ctx, call, tenant| {
+            Box::pin(put_storage(&ctx.service.queues.quotas, &ctx.redirects, call, tenant))
+        })
+        .named("putTenantStorage", "Set a tenant's quota of stored bytes, or with the name * the default for all")
+        .audited("tenant")
+        .takes::<StorageQuota>()
+        .returns::<StorageQuota>(200),
     ]
 }
 
@@ -64,5 +77,17 @@ async fn put_quota(quotas: &Quotas, redirects: &Redirects, call: &Call, tenant: 
     let change = quotas.check(tenant, &call.body)?;
     redirects.check(call, change.shards.iter().copied())?;
     let (positions, quota) = quotas.set(change).await?;
+    Ok(Reply::of(200, &quota).at_all(positions))
+}
+
+async fn get_storage(quotas: &Quotas, call: &Call, tenant: &str) -> ApiResult<Reply> {
+    Ok(reply(&quotas.read_storage(tenant, &only_read_options(call)?).await?))
+}
+
+async fn put_storage(quotas: &Quotas, redirects: &Redirects, call: &Call, tenant: &str) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    let change = quotas.check_storage(tenant, &call.body)?;
+    redirects.check(call, change.shards.iter().copied())?;
+    let (positions, quota) = quotas.set_storage(change).await?;
     Ok(Reply::of(200, &quota).at_all(positions))
 }

@@ -146,6 +146,8 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Operator, "PUT /v1/codeq/tenants/{tenant}"),
     (Viewer, "GET /v1/codeq/tenants/{tenant}/quota"),
     (Operator, "PUT /v1/codeq/tenants/{tenant}/quota"),
+    (Viewer, "GET /v1/codeq/tenants/{tenant}/storage"),
+    (Operator, "PUT /v1/codeq/tenants/{tenant}/storage"),
     (Operator, "GET /cluster/monitor"),
     (Operator, "GET /cluster/snapshot"),
     (Operator, "POST /cluster/snapshot/trigger"),
