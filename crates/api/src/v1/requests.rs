@@ -459,6 +459,15 @@ json_object! {
         limit: Int = "limit",
         /// The retention time of the tasks ends at this time or earlier.
         before: Text<'a> = "before",
+        /// Instead of `before`: the tasks ended at least this long ago, whatever their retention time. Kept tasks then
+        /// count for `limit` too.
+        older_than: Seconds = "olderThanSeconds",
+        /// With `olderThanSeconds`: also delete dead letters.
+        dead: bool = "dead",
+        /// With `olderThanSeconds`: also delete tasks whose idempotency keys are still bound, which frees the keys.
+        keyed: bool = "keyed",
+        /// With `olderThanSeconds`: `nextCursor` of the previous response. The age counts from the first request.
+        cursor: Text<'a> = "cursor",
         ..unknown
     }
 }

@@ -1,27 +1,35 @@
 //! Servers of other versions: their responses lack members, or have further members and names.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener};
 
 use serde_json::{Value, json};
 
-use crate::process::run;
+use crate::process::{End, run};
 
 const ID: &str = "7b06e441-4628-8000-8000-000000030000";
 const AT: &str = "2026-11-21T09:00:00.000Z";
 
-/// Runs a command whose request gets the response `body`, and returns its last line with single spaces.
-fn last_line(command: &str, body: &Value) -> String {
+/// Runs a command whose request gets this response.
+fn run_against(command: &str, status: &'static str, body: &Value) -> End {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it listens"));
     let body = body.to_string();
     std::thread::spawn(move || {
         let (mut stream, _) = listener.accept()?;
         BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+        write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
+        stream.shutdown(Shutdown::Write)?;
+        // Closing with an unread body would reset the connection.
+        std::io::copy(&mut stream, &mut std::io::sink())
     });
     let args: Vec<&str> = command.split(' ').chain(["--timeout", "5m"]).collect();
-    let end = run(&args, &[("CODEQ_ENDPOINTS", &url)]);
+    run(&args, &[("CODEQ_ENDPOINTS", &url)])
+}
+
+/// Runs a command whose request gets the response `body`, and returns its last line with single spaces.
+fn last_line(command: &str, body: &Value) -> String {
+    let end = run_against(command, "200 OK", body);
     assert_eq!(end.status, Some(0), "{command}: {end:?}");
     end.output.lines().last().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -52,4 +60,15 @@ fn lists_show_items_of_any_version() {
 
     let workers = json!({"workers": [{"workerId": "w", "instances": [{"later": 1}]}]});
     assert_eq!(last_line("worker list -o json", &workers), r#"{"later":1,"workerId":"w"}"#);
+}
+
+#[test]
+fn a_cleanup_fails_if_the_server_ignores_or_refuses_its_age() {
+    let ignored = json!({"deleted": 0, "before": AT, "limit": 10_000});
+    let refused = json!({"status": 400, "code": "invalid_field", "error": "invalid field", "detail": "no such field",
+        "definite": true, "field": "olderThanSeconds"});
+    for (status, body) in [("200 OK", ignored), ("400 Bad Request", refused)] {
+        let end = run_against("task cleanup --older-than 0s", status, &body);
+        assert!(end.status == Some(1) && end.output.contains("upgrade it to 0.5"), "{end:?}");
+    }
 }

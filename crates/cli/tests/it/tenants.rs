@@ -72,3 +72,30 @@ fn an_observer_cannot_export() {
     assert!(end.status == Some(1) && end.output.contains("role observer") && !file.exists(), "{end:?}");
     server.stop(Signal::SIGTERM);
 }
+
+/// Goal: a cleanup frees the stored bytes of the named tenant. It deletes keyed tasks and dead letters only on request.
+#[test]
+fn a_cleanup_frees_the_stored_bytes_of_a_tenant() {
+    let server = MemoryServer::start(&[]);
+    let dead = server.create("mail", "1", &["--max-attempts", "1", "--idempotency-key", "dead"]);
+    server.line("task claim mail");
+    server.line(&format!("task nack {dead}"));
+    let cancelled = server.create("mail", "1", &["--idempotency-key", "cancelled"]);
+    server.line(&format!("task cancel {cancelled}"));
+    server.line("tenant storage * --max-bytes 100");
+    let usage = server.json(&["tenant", "storage", "default"]);
+    assert!(usage["maxBytes"] == 100 && usage["endedBytes"].as_u64() > Some(100), "{usage}");
+
+    for other in ["--older-than 1h", "--older-than 0s --tenant acme"] {
+        assert_eq!(server.line(&format!("task cleanup --dead --keyed {other}")), "tasks deleted: 0\n");
+    }
+    let kept = server.line("task cleanup --older-than 0s");
+    assert!(kept.starts_with("tasks deleted: 0\ntasks kept: 1,") && kept.contains("--keyed"), "{kept}");
+    assert_eq!(server.line("task cleanup --older-than 0s --keyed"), "tasks deleted: 1\n");
+    assert_eq!(server.state(&dead), "DEAD");
+    assert_eq!(server.line("task cleanup --older-than 0s --keyed --dead --field deleted"), "1\n");
+    let table = server.line("tenant storage default");
+    assert!(words(&table).ends_with(&["all", "0", "0", "0", "100"]), "{table}");
+    assert_eq!(server.json(&["tenant", "storage", "*", "--max-bytes", "none"]).get("maxBytes"), None);
+    server.stop();
+}

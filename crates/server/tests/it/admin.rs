@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::client::text;
-use crate::server::{Running, settings};
+use crate::server::{Running, settings, settings_with_clock};
 
 /// Goal: the depths of all queues have codeQ's names. Empty ones are left out, and queues that differ only in case are
 /// added up.
@@ -72,5 +72,41 @@ async fn ended_tasks_are_deleted_early() {
 
     let refused = client.post(path, json!({"before": "tomorrow"})).await.expect(400);
     assert_eq!(refused["error"], "invalid 'before' (use RFC3339)");
+    server.stop().await;
+}
+
+/// Goal: the requests of a cleanup by age count each task once, and leave the tasks that end after the first request.
+#[tokio::test]
+async fn a_cleanup_by_age_continues_at_its_cursor() {
+    const PATH: &str = "/admin/tasks/cleanup";
+    let (mut two, clock) = settings_with_clock();
+    two.node.shards = 2;
+    let server = Running::start(two).await;
+    let client = server.client();
+    let end = async |command: &str, key: Option<&str>| {
+        let id = client.create(json!({"command": command, "payload": 1, "idempotencyKey": key})).await;
+        client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
+    };
+    for command in ["mail", "print", "sms"] {
+        end(command, Some("once")).await;
+        end(command, None).await;
+    }
+    for body in [json!({"olderThanSeconds": -1}), json!({"dead": false}), json!({"olderThanSeconds": 0, "before": ""})]
+    {
+        client.post(PATH, body).await.problem(400, "invalid_field");
+    }
+    client.post(PATH, json!({"olderThanSeconds": 0, "cursor": "00"})).await.problem(400, "invalid_cursor");
+
+    let first = client.post(PATH, json!({"olderThanSeconds": 0, "limit": 4})).await.expect(200);
+    clock.advance(base::Millis(1_000));
+    end("mail", None).await;
+    let rest =
+        client.post(PATH, json!({"olderThanSeconds": 0, "cursor": text(&first, "nextCursor")})).await.expect(200);
+    let sum = |name: &str| first[name].as_u64().unwrap() + rest[name].as_u64().unwrap();
+    assert_eq!((sum("deleted"), sum("kept"), rest.get("nextCursor")), (3, 3, None));
+    for deleted in [4, 0] {
+        let all = client.post(PATH, json!({"olderThanSeconds": 0, "keyed": true})).await.expect(200);
+        assert!(all["deleted"] == deleted && all["kept"] == 0, "{all}");
+    }
     server.stop().await;
 }

@@ -1,19 +1,21 @@
-//! Deletes ended tasks during the request, as operators of codeQ do in scripts.
+//! Deletes ended tasks during the request: by their retention times, as codeQ does, or by their age.
 
 use std::collections::BTreeMap;
 
+use api::json::Seconds;
 use api::v1::CleanupBody;
 use api::v1::resources::CleanedUp;
 use api::{ApiResult, Code, Problem};
+use base::codec::{Malformed, Reader, Write};
 use base::{Millis, ScheduleTime, ShardId};
 use cluster::Freshness;
-use queue::listing::{Listing, Order, Reached, Search};
+use queue::listing::{Listing, Order, Place, Reached, Search, decode_places, encode_places};
 use queue::op::{Delete, Discard};
 use queue::search::Filter;
-use queue::{State, TaskView, idempotency};
+use queue::{Policy, State, TaskView, idempotency};
 
 use crate::caller::Caller;
-use crate::cursor::LIMIT_MAX;
+use crate::cursor::{LIMIT_MAX, ListId, PageRequest};
 use crate::multi_submit::MultiSubmit;
 use crate::operations::{self, Proposal};
 use crate::reading::{Consistency, ReadOptions, Reading};
@@ -23,6 +25,14 @@ use crate::{lists, queries};
 /// Number of tasks that a cleanup deletes: by default, and at most.
 const CLEANED_DEFAULT: usize = 1_000;
 const CLEANED_MAX: usize = 10_000;
+
+/// Number of tasks that one search returns. Each search opens all slices again.
+const SEARCHED_MAX: usize = 2_500;
+
+/// How long a cleanup waits for a current checkpoint by default. That includes the deletions of the previous request.
+const WAIT_DEFAULT: Millis = Millis(30_000);
+
+type Places = BTreeMap<ShardId, Place>;
 
 pub(super) async fn run(
     shards: &Shards,
@@ -36,71 +46,152 @@ pub(super) async fn run(
         caller.warnings.changed("limit", limit, most as i64, "one request deletes no more; repeat it");
     }
     let given = body.before.as_deref().filter(|text| !text.is_empty());
-    let before = match given {
-        None => shards.now(),
-        Some(text) => api::time::parse(text).map(ScheduleTime).ok_or_else(|| {
+    let parse = |text: &str| {
+        api::time::parse(text).map(ScheduleTime).ok_or_else(|| {
             let problem = Problem::new(Code::InvalidField, "before must be an RFC 3339 time");
             Box::new(problem.error("invalid 'before' (use RFC3339)").field("before"))
-        })?,
+        })
     };
-    shards.check_running()?;
+    let (before, age) = (given.map(parse).transpose()?, check_age(body)?);
+    let options = ReadOptions { wait: options.wait.or(Some(WAIT_DEFAULT)), ..options.clone() };
+    let reading = options.reading(shards, Consistency::Linearizable)?;
+    let all = Filter::of(caller.tenant());
+    let selected = lists::make_visible(shards, &reading, &all).await?;
     let (_, policy) = shards.read(ShardId(0), queries::policy(), Freshness::STALE).await?;
-    let reading = options.reading(shards, Consistency::Stale)?;
-    let cleanup = Cleanup { shards, reading, before, idempotency_window: policy.idempotency_window };
-    let mut deleted = 0;
-    for (states, retention) in [
-        (&[State::Completed][..], policy.retention.completed),
-        (&[State::Failed, State::Cancelled], policy.retention.failed),
-        (&[State::Dead], policy.retention.dead),
-    ] {
-        let Some(latest) = before.0.checked_sub(retention.0) else { continue };
-        let states = states.iter().copied().collect();
-        let filter = Filter { states, finished: Some(0..=latest), ..Filter::of(caller.tenant()) };
-        deleted += cleanup.delete(&filter, most - deleted).await?;
-    }
+    let before = before.unwrap_or_else(|| shards.now());
+    let mut cleanup = Cleanup { shards, reading, selected, all, policy: &policy, before, most, deleted: 0, kept: 0 };
+    let next_cursor = match age {
+        Some(age) => cleanup.by_age(age, body).await?,
+        None => {
+            cleanup.by_retention().await?;
+            None
+        }
+    };
     let before = given.map_or_else(|| String::from_utf8_lossy(&api::time::format(before.0)).into(), str::to_owned);
-    Ok(CleanedUp { deleted, before, limit })
+    Ok(CleanedUp { deleted: cleanup.deleted, before, limit, kept: age.and(Some(cleanup.kept)), next_cursor })
 }
 
+/// Returns the age that replaces the retention times, if the request has one.
+fn check_age(body: &CleanupBody<'_>) -> ApiResult<Option<Millis>> {
+    let detail = match body.older_than {
+        None if body.dead.or(body.keyed).is_none() && body.cursor.is_none() => return Ok(None),
+        None => "dead, keyed and cursor require olderThanSeconds",
+        Some(_) if body.before.is_some() => "send either olderThanSeconds or before",
+        Some(Seconds(ms @ 0..)) => return Ok(Some(Millis(ms.cast_unsigned()))),
+        Some(_) => "olderThanSeconds must not be negative",
+    };
+    Err(Box::new(Problem::new(Code::InvalidField, detail).field("olderThanSeconds")))
+}
+
+/// One request in progress.
 struct Cleanup<'a> {
     shards: &'a Shards,
     reading: Reading<'a>,
+    selected: Vec<ShardId>,
+    /// Matches all tasks of the tenant.
+    all: Filter,
+    policy: &'a Policy,
     before: ScheduleTime,
-    idempotency_window: Millis,
+    most: usize,
+    deleted: usize,
+    kept: usize,
 }
 
 impl Cleanup<'_> {
-    /// Deletes up to `most` ended tasks, the oldest first. Keeps those whose idempotency keys are still bound.
-    async fn delete(&self, filter: &Filter, most: usize) -> ApiResult<usize> {
-        let (mut deleted, mut places) = (0, BTreeMap::new());
-        while deleted < most {
-            let search = Search {
-                filter: filter.clone(),
-                order: Order::Finished { descending: false },
-                limit: LIMIT_MAX.min(most - deleted),
-                with_payload: false,
-                with_result: false,
-            };
-            let found =
-                lists::search(self.shards, &self.reading, filter, Listing::new(search, places), None).await?.value;
-            places = found.places;
+    /// Deletes up to `most` tasks whose retention time and idempotency window are over at `before`.
+    async fn by_retention(&mut self) -> ApiResult<()> {
+        let (policy, before) = (self.policy, self.before);
+        let keeps = |task: &TaskView| has_recent_key(task, policy, before);
+        for (states, retention) in [
+            (&[State::Completed][..], policy.retention.completed),
+            (&[State::Failed, State::Cancelled], policy.retention.failed),
+            (&[State::Dead], policy.retention.dead),
+        ] {
+            let Some(latest) = before.0.checked_sub(retention.0) else { continue };
+            let filter = self.ended_by(states, latest);
+            let mut next = Some(Places::new());
+            while let Some(places) = next.filter(|_| self.deleted < self.most) {
+                next = self.delete_page(&filter, places, self.most - self.deleted, keeps).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes or keeps up to `most` tasks. Returns a cursor if more may follow, so that no request reads a kept task
+    /// again.
+    async fn by_age(&mut self, age: Millis, body: &CleanupBody<'_>) -> ApiResult<Option<String>> {
+        let (policy, now) = (self.policy, self.before);
+        let (dead, keyed) = (body.dead == Some(true), body.keyed == Some(true));
+        let mut list = ListId::new("cleanup", &self.all.tenant);
+        list.parameter("selection", &format!("{} {dead} {keyed}", age.0));
+        let page = PageRequest { list, limit: LIMIT_MAX, cursor: body.cursor.as_deref().map(str::to_owned) };
+        let (latest, mut places) = page.start(decode_cursor)?.unwrap_or((now.0.saturating_sub(age.0), Places::new()));
+        let mut states = vec![State::Completed, State::Failed, State::Cancelled];
+        states.extend(dead.then_some(State::Dead));
+        let filter = self.ended_by(&states, latest);
+        // A key with a mode is free when its task has ended.
+        let keeps = |task: &TaskView| {
+            let has_mode = task.options.as_deref().is_some_and(|options| options.idempotency_mode.is_some());
+            !keyed && !has_mode && has_recent_key(task, policy, now)
+        };
+        while self.deleted + self.kept < self.most {
+            let left = self.most - self.deleted - self.kept;
+            let Some(next) = self.delete_page(&filter, places, left, keeps).await? else { return Ok(None) };
+            places = next;
+        }
+        let mut cursor: Vec<u8> = Vec::new();
+        cursor.put_u64(latest);
+        cursor.extend(encode_places(&places));
+        Ok(Some(page.cursor_at(&cursor)))
+    }
+
+    fn ended_by(&self, states: &[State], latest: u64) -> Filter {
+        Filter { states: states.iter().copied().collect(), finished: Some(0..=latest), ..self.all.clone() }
+    }
+
+    /// Deletes or keeps up to `limit` tasks after `places`, the oldest first. Returns where the next page begins.
+    async fn delete_page(
+        &mut self,
+        filter: &Filter,
+        places: Places,
+        limit: usize,
+        keeps: impl Fn(&TaskView) -> bool,
+    ) -> ApiResult<Option<Places>> {
+        self.shards.check_running()?;
+        let search = Search {
+            filter: filter.clone(),
+            order: Order::Finished { descending: false },
+            limit: limit.min(SEARCHED_MAX),
+            with_payload: false,
+            with_result: false,
+        };
+        let listing = Listing::new(search, places);
+        let mut found = lists::search_visible(self.shards, &self.reading, &self.selected, listing, None).await?.value;
+        self.kept += found.tasks.extract_if(.., |task| keeps(task)).count();
+        for tasks in found.tasks.chunks(LIMIT_MAX) {
             let mut deletions = MultiSubmit::default();
-            for task in &found.tasks {
-                if task.idempotency_key.is_empty() || task.created_at + self.idempotency_window <= self.before {
-                    deletions.push(task.id.shard, &deletion(task));
-                }
+            for task in tasks {
+                deletions.push(task.id.shard, &deletion(task));
             }
             for item in deletions.submit(self.shards).await?.items {
                 // A rejection means that another request has redriven or deleted the task.
                 let (_, outcome) = item?;
-                deleted += usize::from(outcome.is_ok());
-            }
-            if found.reached == Reached::End {
-                break;
+                self.deleted += usize::from(outcome.is_ok());
             }
         }
-        Ok(deleted)
+        Ok((found.reached != Reached::End).then_some(found.places))
     }
+}
+
+/// Returns whether a task has an idempotency key whose window is not over at `time`.
+fn has_recent_key(task: &TaskView, policy: &Policy, time: ScheduleTime) -> bool {
+    !task.idempotency_key.is_empty() && time < task.created_at + policy.idempotency_window
+}
+
+/// Returns the latest end of the tasks to delete, and where the search continues.
+fn decode_cursor(bytes: &[u8]) -> Result<(u64, Places), Malformed> {
+    let mut reader = Reader::new(bytes);
+    Ok((reader.u64()?, decode_places(reader.rest())?))
 }
 
 fn deletion(task: &TaskView) -> Proposal<'_, ()> {

@@ -235,7 +235,7 @@ impl Bulk {
         Ok(())
     }
 
-    /// Deletes ended tasks whose retention is over at a given time. The server deletes them by itself a little later.
+    /// Deletes ended tasks of a given age, or those whose retention is over at a given time.
     pub async fn clean_up(
         &self,
         caller: Caller<'_>,

@@ -45,8 +45,19 @@ pub(crate) async fn search(
     room: Option<&Room>,
 ) -> ApiResult<Observed<Matches>> {
     let selected = make_visible(shards, reading, filter).await?;
+    search_visible(shards, reading, &selected, listing, room).await
+}
+
+/// Like [`search`], in the shards that [`make_visible`] has returned.
+pub(crate) async fn search_visible(
+    shards: &Shards,
+    reading: &Reading<'_>,
+    selected: &[ShardId],
+    listing: Listing,
+    room: Option<&Room>,
+) -> ApiResult<Observed<Matches>> {
     let read = |mut listing: Listing| {
-        look(shards, reading, selected.clone(), move |rows: Rows<'_>, time: &Time| {
+        look(shards, reading, selected.to_vec(), move |rows: Rows<'_>, time: &Time| {
             let reached = listing.read(rows, &|| time.is_left())?;
             if reached == Reached::OutOfTime && !time.is_last() {
                 return Ok(None);
@@ -104,7 +115,7 @@ async fn look<T: Send + 'static>(
 }
 
 /// Lets the readers see the state that a request requires. Returns the shards that can have tasks that match `filter`.
-async fn make_visible(shards: &Shards, reading: &Reading<'_>, filter: &Filter) -> ApiResult<Vec<ShardId>> {
+pub(crate) async fn make_visible(shards: &Shards, reading: &Reading<'_>, filter: &Filter) -> ApiResult<Vec<ShardId>> {
     shards.check_running()?;
     let selected = shards_with(shards, filter);
     if reading.takes_any() || selected.is_empty() {

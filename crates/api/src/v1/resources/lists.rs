@@ -84,4 +84,10 @@ pub struct CleanedUp {
     pub before: String,
     /// `limit` of the request, or 0.
     pub limit: i64,
+    /// With `olderThanSeconds`: the number of tasks that were kept because their idempotency keys are still bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept: Option<usize>,
+    /// With `olderThanSeconds`: the `cursor` of the next request. The last response has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_cursor: Option<String>,
 }

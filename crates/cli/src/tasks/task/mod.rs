@@ -2,6 +2,7 @@
 
 mod attempts;
 mod change;
+mod cleanup;
 mod create;
 mod get;
 mod lease;
@@ -24,6 +25,7 @@ use crate::headings::Headings;
 use crate::remote::tokens::Side;
 use crate::tasks::call::{call, call_as};
 use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, cancel_many, edit};
+use crate::tasks::task::cleanup::{CleanupArgs, clean_up};
 use crate::tasks::task::create::{CreateArgs, create};
 use crate::tasks::task::get::get;
 use crate::tasks::task::lease::{
@@ -38,7 +40,7 @@ use crate::tasks::task::watch::{WatchArgs, fail_unless, watch};
 
 pub(crate) const HEADINGS: Headings = &[
     ("Create and inspect", &["create", "list", "get", "logs", "history", "watch"]),
-    ("Change", &["edit", "cancel", "cancel-many", "redrive"]),
+    ("Change", &["edit", "cancel", "cancel-many", "redrive", "cleanup"]),
     ("Act as a worker", &["claim", "heartbeat", "complete", "fail", "nack", "abandon", "save", "step", "spawn"]),
 ];
 
@@ -89,6 +91,13 @@ pub(crate) enum TaskCommand {
     /// Run a failed, dead or cancelled task again.
     #[command(alias = "retry", after_help = "Example:\n  codeq task redrive 0198c4a2-…")]
     Redrive(TaskArgs),
+    /// Delete the completed, failed and cancelled tasks of a tenant before their retention time is over.
+    ///
+    /// The command asks for no confirmation. It can send many requests, and --timeout limits each of them.
+    #[command(after_help = "Examples:\n  \
+        codeq task cleanup --older-than 1h\n  \
+        codeq task cleanup --older-than 0s --dead --keyed")]
+    Cleanup(CleanupArgs),
     /// Explains how to delete tasks. Without it, clap would suggest `complete`.
     #[command(hide = true)]
     Delete(TaskArgs),
@@ -147,6 +156,7 @@ pub(crate) fn run(command: TaskCommand) -> ExitCode {
         TaskCommand::Redrive(task) => {
             post(Side::Producer, &task, "/redrive", &RedriveBody::default(), Repeat::IfDefinite)
         }
+        TaskCommand::Cleanup(args) => call(&args.call.endpoint, |client| clean_up(client, &args)),
         TaskCommand::Delete(_) => usage_error(
             "to stop a task, run codeq task cancel ID; to delete it permanently, run codeq queue purge QUEUE --id ID \
              --yes, or for a dead letter codeq dlq purge --id ID --yes",
