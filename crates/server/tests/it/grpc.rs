@@ -1060,7 +1060,7 @@ async fn a_full_node_refuses_the_tasks_of_a_stream() {
         Err(ack.code.to_owned())
     };
     assert_eq!(create(1).await, Ok(()));
-    server.node().set_memory(75, 100);
+    server.node().set_memory(75 << 20, 100 << 20);
     assert_eq!(create(2).await, Err("no_space".into()));
 
     let mut worker = Call::worker(server.addr(), Hello::default()).await;
@@ -1069,7 +1069,7 @@ async fn a_full_node_refuses_the_tasks_of_a_stream() {
     let message = worker.next().await;
     assert!(matches!(event(&message), ServerEvent::ResultAck(ack) if ack.ok), "{:?}", event(&message));
 
-    server.node().set_memory(50, 100);
+    server.node().set_memory(50 << 20, 100 << 20);
     assert_eq!(create(3).await, Ok(()));
     assert_eq!(Client::of(server.addr()).depths("mail").await, [1, 0, 0, 0]);
     for mut stream in [worker, maker] {

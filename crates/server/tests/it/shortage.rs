@@ -1,16 +1,43 @@
-//! Requests other than creations that could fill the memory or the disk.
+//! What could fill the memory or the disk, and what continues while they are full.
 
 use cluster::Room;
 use harness::until;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::client::{Client, text};
+use crate::client::{Client, Response, text};
 use crate::server::{Running, settings, settings_in};
 
 async fn create_tasks(client: &Client, count: usize, payload_bytes: usize) {
     for _ in 0..count {
         client.create(json!({"command": "mail", "payload": "x".repeat(payload_bytes)})).await;
     }
+}
+
+async fn put(client: &Client, path: &str, body: Value) -> Response {
+    client.send("PUT", path, Some(body.to_string().as_bytes())).await
+}
+
+/// Claims a task of the queue `mail`, and returns its id.
+async fn claim(client: &Client) -> String {
+    let claim = json!({"commands": ["mail"], "leaseSeconds": 600, "waitSeconds": 30});
+    text(&client.post("/tasks/claim", claim).await.expect(200), "id").to_owned()
+}
+
+async fn complete_next(client: &Client) {
+    let path = format!("/tasks/{}/result", claim(client).await);
+    client.post(&path, json!({"status": "COMPLETED", "result": {}})).await.expect(200);
+}
+
+/// Fails an attempt of the next task with a long error. Returns the response and the task.
+async fn fail_next(client: &Client) -> (Value, Value) {
+    let id = claim(client).await;
+    let nack = json!({"reason": format!("first{}last", "x".repeat(9_000)), "delaySeconds": 600});
+    (client.post(&format!("/tasks/{id}/nack"), nack).await.expect(200), client.task(&id).await)
+}
+
+/// Reports the use of a budget that is large beside the reserves of the tasks.
+fn use_memory(server: &Running, percent: u64) {
+    server.node().set_memory(percent << 20, 100 << 20);
 }
 
 #[tokio::test]
@@ -31,7 +58,7 @@ async fn lists_and_labels_are_limited_while_they_are_read() {
     let claim = json!({"commands": vec!["mail"; 40_000]});
     let problem = client.post("/tasks/claim", claim).await.problem(413, "body_too_large");
     assert_eq!(problem["detail"], "a body has at most 262144 bytes (the limit of routes without payloads)");
-    let patch = async |policy: serde_json::Value| {
+    let patch = async |policy: Value| {
         client.send("PATCH", "/v1/codeq/admin/topics/mail", Some(policy.to_string().as_bytes())).await
     };
     let weights: serde_json::Map<_, _> = (0..1_000).map(|key| (format!("{key:0128}"), json!(100))).collect();
@@ -69,47 +96,178 @@ async fn small_responses_do_not_wait_for_large_ones() {
     server.stop().await;
 }
 
-/// Goal: while memory is full, retries keep a short error, and many of them slow the claims. Completions end that.
+/// Goal: while memory is full, retries keep a short error, and no claim of any tenant is refused.
 #[tokio::test]
-async fn failing_workers_are_slowed_while_memory_is_full() {
+async fn failing_workers_continue_while_memory_is_full() {
+    let server = Running::open().await;
+    let (client, other) = (server.client(), server.client().header("Codeq-Tenant", "acme"));
+    create_tasks(&client, 40, 1).await;
+    create_tasks(&other, 40, 1).await;
+    use_memory(&server, 75);
+    for _ in 0..40 {
+        let (answer, task) = fail_next(&client).await;
+        assert_eq!(answer["warnings"][0]["field"], "reason");
+        let error = text(&task, "lastError");
+        assert!(error.len() <= 256 && error.starts_with("first") && error.ends_with("last"), "{error}");
+        claim(&other).await;
+    }
+    server.stop().await;
+}
+
+/// Goal: the retries of many tasks stay within their reserves while memory is full, and only then.
+#[tokio::test]
+async fn retries_of_many_tasks_keep_little_while_memory_is_full() {
     let server = Running::open().await;
     let client = server.client();
-    create_tasks(&client, 40, 1).await;
-    let mut held = Vec::new();
     for _ in 0..30 {
-        held.push(text(&client.post("/tasks/claim", json!({})).await.expect(200), "id").to_owned());
+        let tasks = vec![json!({"command": "mail", "payload": 1}); 100];
+        client.post("/tasks/batch", json!({"tasks": tasks})).await.expect(200);
     }
-    server.node().set_memory(75, 100);
-    let fail = async |id: &str| {
-        let nack = json!({"reason": format!("first{}last", "x".repeat(9_000)), "delaySeconds": 600});
-        let answer = client.post(&format!("/tasks/{id}/nack"), nack).await.expect(200);
-        assert_eq!(answer["warnings"][0]["field"], "reason");
+    let retry = async || {
+        let (_, task) = fail_next(&client).await;
+        let history = client.get(&format!("/v1/codeq/tasks/{}/history", text(&task, "id"))).await.expect(200);
+        let kinds: Vec<&str> = history["entries"].as_array().unwrap().iter().map(|entry| text(entry, "type")).collect();
+        (text(&task, "lastError").to_owned(), kinds.join(" "))
     };
-    let until_slowed = async || loop {
-        let answer = client.post("/tasks/claim", json!({})).await;
-        if answer.status != 200 {
-            break assert!(text(&answer.problem(507, "no_space"), "detail").starts_with("claims are slowed"));
+    use_memory(&server, 75);
+    let (error, history) = until("errors shrink", &retry, |(error, _)| error.len() == 46).await;
+    assert!(error.starts_with("first") && error.ends_with("..."), "{error}");
+    assert_eq!(history, "created truncated");
+
+    use_memory(&server, 50);
+    let (_, history) = until("errors are long again", &retry, |(error, _)| error.len() > 256).await;
+    assert_eq!(history, "created claimed retry");
+    server.stop().await;
+}
+
+/// Goal: a full server answers the repeat of what it has, also in a request whose new tasks it refuses.
+#[tokio::test]
+async fn repeats_need_no_room() {
+    const SCHEDULE: &str = "/v1/codeq/schedules/report/nightly";
+    let task = |key: &str| json!({"command": "mail", "payload": 1, "idempotencyKey": key});
+    let schedule = json!({"intervalSeconds": 86_400, "task": {"payload": 1}});
+    for (live_tasks_max, percent) in [(0, 75), (2, 10)] {
+        let mut limited = settings();
+        limited.limits.live_tasks_max = live_tasks_max;
+        let server = Running::start(limited).await;
+        let client = server.client();
+        let mut known = Vec::new();
+        for key in ["a", "codeq-session:019b5c3a7e10f3a94c0d22b17e65a8c1:1:1"] {
+            known.push((key, client.create(task(key)).await));
         }
+        put(&client, SCHEDULE, schedule.clone()).await.expect(201);
+        use_memory(&server, percent);
+
+        client.post("/tasks", task("new")).await.problem(507, "no_space");
+        for (key, id) in known {
+            assert_eq!(client.create(task(key)).await, id);
+            let mixed = json!({"tasks": [{"command": "mail", "payload": 2}, task("new"), task(key), task("last")]});
+            let answer = client.post("/tasks/batch", mixed).await.expect(200);
+            assert_eq!(answer["results"][2]["task"]["id"], id, "{answer}");
+            assert_eq!([0_usize, 1, 3].map(|index| text(&answer["results"][index], "code")), ["no_space"; 3]);
+        }
+        put(&client, SCHEDULE, schedule.clone()).await.expect(200);
+        assert_eq!(client.depths("mail").await, [2, 0, 0, 0]);
+        server.stop().await;
+    }
+}
+
+/// Goal: a refusal names what uses the memory, and a command that frees it. Method: the budget is so small that a few
+/// tasks explain its use.
+#[tokio::test]
+async fn a_refusal_names_the_cause_and_a_command() {
+    let server = Running::open().await;
+    let client = server.client();
+    let task = json!({"command": "mail", "payload": 1});
+    let id = client.create(task.clone()).await;
+    server.node().set_memory(75, 100);
+    let refusal =
+        async || text(&client.post("/tasks", task.clone()).await.problem(507, "no_space"), "detail").to_owned();
+    let detail = until("live tasks are named", &refusal, |detail| detail.contains("waiting tasks")).await;
+    assert!(detail.contains("memory.budget") && detail.contains("`codeq queue purge"), "{detail}");
+    client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
+    let detail = until("ended tasks are named", &refusal, |detail| detail.contains("ended tasks")).await;
+    assert!(detail.contains("`codeq task cleanup --older-than 0s`"), "{detail}");
+    server.stop().await;
+}
+
+/// Goal: ended tasks stop a tenant that is within its quota of live tasks, also after a restart, until a cleanup.
+/// Repeats and other tenants continue.
+#[tokio::test]
+async fn ended_tasks_count_for_the_quota_of_stored_bytes() {
+    const STORAGE: &str = "/v1/codeq/tenants/default/storage";
+    let directory = tempfile::tempdir().expect("a directory");
+    let start = async || {
+        let mut two = settings_in(directory.path());
+        two.node.shards = 2;
+        Running::start(two).await
     };
-    for id in &held[..8] {
-        fail(id).await;
+    let server = start().await;
+    let client = server.client();
+    for most in [-1, 0, 1] {
+        put(&client, STORAGE, json!({"maxBytes": most})).await.problem(422, "policy_invalid");
     }
-    let task = client.task(&held[0]).await;
-    let error = text(&task, "lastError");
-    assert!(error.len() <= 256 && error.starts_with("first") && error.ends_with("last"), "{error}");
-    until_slowed().await;
+    put(&client, STORAGE, json!({"maxTasks": 4})).await.problem(400, "invalid_body");
+    put(&client, "/v1/codeq/tenants/default/quota", json!({"maxBytes": 10_000})).await.expect(200);
+    put(&client, "/v1/codeq/tenants/*/storage", json!({"maxBytes": 2_000})).await.expect(200);
+    let own = json!({"maxBytes": 20_000});
+    assert_eq!(put(&client, STORAGE, own.clone()).await.expect(200), own);
+    let keyed = json!({"command": "mail", "payload": 1, "idempotencyKey": "a"});
+    let first = client.create(keyed.clone()).await;
+    complete_next(&client).await;
+    for _ in 0..3 {
+        create_tasks(&client, 1, 4_000).await;
+        complete_next(&client).await;
+    }
+    let usage = client.get(STORAGE).await.expect(200);
+    assert!(usage["bytes"].as_u64() > Some(12_000) && usage["endedBytes"] == usage["bytes"], "{usage}");
+    assert!(usage["liveBytes"] == 0 && usage["own"] == own && usage["shards"][1]["maxBytes"] == 10_000, "{usage}");
+    let task = json!({"command": "mail", "payload": 1});
+    let refused = client.post("/tasks", task.clone()).await.problem(429, "quota_exceeded");
+    assert!(refused["definite"] == true && text(&refused, "detail").contains("codeq task cleanup"), "{refused}");
+    assert_eq!(client.create(keyed).await, first);
+    client.header("Codeq-Tenant", "acme").create(task.clone()).await;
+    let other = client.get("/v1/codeq/tenants/acme/storage").await.expect(200);
+    assert!(
+        other["liveBytes"].as_u64() > Some(0) && other["maxBytes"] == 2_000 && other["own"] == json!({}),
+        "{other}"
+    );
+    server.stop().await;
 
-    for id in &held[8..16] {
-        client.post(&format!("/tasks/{id}/result"), json!({"status": "COMPLETED", "result": {}})).await.expect(200);
-    }
-    client.post("/tasks/claim", json!({})).await.expect(200);
+    let server = start().await;
+    let client = server.client();
+    assert_eq!(client.get(STORAGE).await.expect(200), usage);
+    client.post("/tasks", task.clone()).await.problem(429, "quota_exceeded");
+    let all = json!({"olderThanSeconds": 0, "keyed": true});
+    assert_eq!(client.post("/admin/tasks/cleanup", all).await.expect(200)["deleted"], 4);
+    assert_eq!(client.get(STORAGE).await.expect(200)["bytes"], 0);
+    client.create(task).await;
+    server.stop().await;
+}
 
-    for id in &held[16..] {
-        fail(id).await;
+#[tokio::test]
+async fn an_accepted_batch_ends_on_a_full_disk() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let server = Running::start(settings_in(directory.path())).await;
+    let tasks = json!({"tasks": [
+        {"command": "mail", "payload": 1, "name": "a"},
+        {"command": "mail", "payload": 2, "name": "b", "dependsOn": ["a"]},
+        {"command": "mail", "payload": 3, "dependsOn": ["a", "b"]},
+    ]});
+    let batch = server.client().post("/batches", tasks.clone()).await.expect(201);
+    server.stop().await;
+    let mut full = settings_in(directory.path());
+    full.node.disk_low = Room::Percent(100);
+    let server = Running::start(full).await;
+    let client = server.client();
+    until("the disk is full", async || server.node().lacks_room(), Option::is_some).await;
+    let refused = client.post("/batches", tasks).await.problem(507, "no_space");
+    assert!(text(&refused, "detail").contains("storage.diskLow"), "{refused}");
+    for _ in 0..3 {
+        complete_next(&client).await;
     }
-    until_slowed().await;
-    server.node().set_memory(50, 100);
-    client.post("/tasks/claim", json!({})).await.expect(200);
+    let path = format!("/v1/codeq/batches/{}", text(&batch, "batchId"));
+    until("the batch ends", async || client.get(&path).await.expect(200), |batch| batch["state"] == "SUCCEEDED").await;
     server.stop().await;
 }
 
