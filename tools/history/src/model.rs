@@ -137,6 +137,11 @@ impl Model {
             }
             Call::PostponeDeletion(by) => Ok(self.postpone_deletion(*by)),
             Call::ResetTime => Ok(self.reset_time()),
+            Call::Conserve(begins) => {
+                self.is_conserving = *begins;
+                Ok(Answer::Done)
+            }
+            Call::SetStorageQuota => Ok(Answer::Done),
             Call::Read { tenant, task, .. } => Ok(match self.view(*task).filter(|view| view.tenant == *tenant) {
                 Some(view) => Answer::Found(Box::new(view)),
                 None => Answer::Missing,
@@ -433,6 +438,15 @@ impl Model {
             let time = self.lease.saturating_add(delay);
             self.become_delayed(key, Stage::DelayedByLease(time));
         }
+    }
+
+    /// Lets a task wait again after an attempt.
+    fn return_to_queue(&mut self, key: u64, delay: u64) {
+        if self.is_conserving {
+            let item = self.item(key);
+            item.options = Options::of(OptionValues { progress: None, ..item.options.values() });
+        }
+        self.become_ready_after(key, delay);
     }
 
     /// Ends a task and adds it to the slice of tasks that ended in the same way at about the same time.
@@ -764,7 +778,7 @@ impl Model {
         }
         self.leave(key);
         self.item(key).attempts -= 1;
-        self.become_ready_after(key, delay);
+        self.return_to_queue(key, delay);
         Ok(Answer::Released)
     }
 
@@ -795,7 +809,7 @@ impl Model {
         let delay = delay.unwrap_or_else(|| self.backoff(key, attempts).min(most));
         self.leave(key);
         self.item(key).error = error;
-        self.become_ready_after(key, delay);
+        self.return_to_queue(key, delay);
         AfterFailure::Retried(delay)
     }
 

@@ -244,6 +244,8 @@ fn is_the_servers(call: &[u8]) -> bool {
         Call::Configure(_)
             | Call::PostponeDeletion(_)
             | Call::ResetTime
+            | Call::Conserve(_)
+            | Call::SetStorageQuota
             | Call::BulkStep(_)
             | Call::Callback(_)
             | Call::Schedule(_)

@@ -362,6 +362,10 @@ pub enum Call {
     PostponeDeletion(u64),
     /// Set the schedule clock to that of the entry. There is no `op` line.
     ResetTime,
+    /// Begin or end a time in which a task that returns to its queue loses its progress. There is no `op` line.
+    Conserve(bool),
+    /// Change a quota of stored bytes, which refuses operations only before the log. There is no `op` line.
+    SetStorageQuota,
     /// Read a task.
     Read {
         /// The tenant.

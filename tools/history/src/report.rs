@@ -128,6 +128,8 @@ fn task_of(call: &Call) -> Option<Task> {
         | Call::Configure(_)
         | Call::PostponeDeletion(_)
         | Call::ResetTime
+        | Call::Conserve(_)
+        | Call::SetStorageQuota
         | Call::Stats { .. }
         | Call::Pause { .. }
         | Call::Resume { .. }

@@ -110,6 +110,7 @@ impl World {
         let (query, freshness) = match request.body.clone() {
             RequestBody::Operations(operations, wait) => {
                 let wait = wait.map(|wait| Wait { id: number, up_to: Millis(wait) });
+                let operations = self.screen(number, operations)?;
                 return self.pass_to_leader(n, shard, operations, wait, client);
             }
             RequestBody::List(.., Freshness::STALE) => {
@@ -196,7 +197,9 @@ impl World {
         };
         let (position, content) = match reply {
             Reply::Unavailable(why) => return self.on_unavailable(number, why),
-            Reply::Applied { position, outcomes } => (position, ResponseBody::Applied(outcomes)),
+            Reply::Applied { position, outcomes } => {
+                (position, ResponseBody::Applied(self.with_refused(number, outcomes)))
+            }
             Reply::Answered { answer: Answer::Policy(_), .. } => {
                 return self.show(n, move |world| world.read_list(n, number));
             }

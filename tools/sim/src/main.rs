@@ -65,9 +65,11 @@ const MARKS: &str = "K01 K02 K03 K04 K05 K06-write K06-rows K06-commit K06-insta
     batch-repeated-late batch-expired-resident batch-expired-dormant batch-limit-Tasks batch-limit-Bytes \
     batch-limit-TenantBatches batch-limit-TenantTasks batch-limit-TenantBytes batch-limit-AfterAll \
     batch-limit-Depth batch-grown batch-child batch-parent-ended batch-page batch-behind \
-    elected-early schedule-ended reported-hung reported-slow incomplete-log rebuilt";
+    elected-early schedule-ended reported-hung reported-slow incomplete-log rebuilt \
+    refused-memory refused-disk refused-quota left-out pressure-repeat pressure-drained conserving overdue-leader \
+    overdue-follower overdue-waits";
 
-/// The seeds that once failed.
+/// The seeds that once failed. They have pressure only if that word follows their number.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
 
 /// The results of all seeds.
@@ -103,8 +105,8 @@ fn main() -> ExitCode {
         count => count,
     };
     let count = arguments.seeds.unwrap_or(if end.is_some() { u64::MAX / 2 } else { u64::from(!arguments.regress) });
-    let regressions = REGRESSIONS.lines().filter_map(|line| line.parse().ok()).filter(|_| arguments.regress);
-    let seeds = regressions.chain((arguments.seed..).take(count as usize));
+    let regressions = REGRESSIONS.lines().filter_map(|line| line.trim_end_matches(" pressure").parse().ok());
+    let seeds = regressions.filter(|_| arguments.regress).chain((arguments.seed..).take(count as usize));
     let seeds = Mutex::new(seeds);
     let totals = Mutex::new(Totals::default());
     let begun = Instant::now();
@@ -134,6 +136,9 @@ fn main() -> ExitCode {
 
 fn options(seed: u64, arguments: &Arguments) -> Options {
     let drawn = Options::draw(seed, &arguments.focus).and_then(|mut options| {
+        if REGRESSIONS.lines().any(|line| line.parse::<u64>() == Ok(seed)) {
+            options.pressure = 0;
+        }
         arguments.sets.iter().try_for_each(|set| options.set(set))?;
         Ok(options)
     });

@@ -186,6 +186,8 @@ options! {
     restores: calm 0, drawn u64::from(rng.one_in(4));
     /// 1: tasks belong to batches.
     batches: calm 0, drawn u64::from(storm_ms.is_multiple_of(3));
+    /// 1: saves are small, and room is scarce at times. [`Options::draw`] draws it with a generator of its own.
+    pressure: calm 0, drawn 0;
 }
 
 /// A recurring fault.
@@ -263,6 +265,8 @@ impl Options {
                 options.disable(class);
             }
         }
+        let has_pressure = SplitMix::new(mix_all(&[seed, 4])).one_in(6);
+        options.pressure = u64::from(has_pressure && classes.is_empty());
         Ok(options)
     }
 

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use base::machine::StateMachine;
 use base::rng::SplitMix;
 use base::{Mono, ShardId};
+use queue::admission::Pressure;
 use queue::bulk::BulkId;
 use queue::{Answer, Query, QueueMachine};
 use replica::forming::{ClusterId, Forming};
@@ -194,6 +195,10 @@ pub(crate) struct Node {
     pub slow_disk: Slowdown,
     /// Its disk does not respond until then.
     pub hung_until: u64,
+    /// What it lacks, and until when.
+    pub pressure: (Pressure, u64),
+    /// The quota of stored bytes that it gives all tenants as a leader, and until when.
+    pub quota: (u64, u64),
     /// The process is to be killed in its next such step.
     pub dies_at: String,
     /// The power is to fail soon after the next process has made its first checkpoint durable, but not all.

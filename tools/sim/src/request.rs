@@ -43,6 +43,8 @@ pub(crate) struct Request {
     pub calls: Vec<Call>,
     pub body: RequestBody,
     pub begun: u64,
+    /// The indexes of the operations for which its node has no room, ascending.
+    pub refused: Vec<usize>,
     /// A loop has received it, or it was sent to another node.
     pub is_submitted: bool,
     /// The client has its response, or does not wait any more.
@@ -61,6 +63,7 @@ impl Request {
             calls,
             body,
             begun: 0,
+            refused: Vec::new(),
             is_submitted: false,
             gone: Rc::default(),
             then: None,

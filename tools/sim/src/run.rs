@@ -53,6 +53,7 @@ fn guarded(world: &mut World, act: impl FnOnce(&mut World)) {
 fn play(world: &mut World) {
     found(world);
     (0..FAULTS.len()).for_each(|kind| world.plan_fault(kind));
+    world.plan_pressure();
     world.run_until(world.time + world.options.storm_ms * 1_000);
     // No new faults begin until enough requests are answered.
     world.quiet = true;

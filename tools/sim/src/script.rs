@@ -36,6 +36,9 @@
 //! move a · misplace a            stops it, and changes its address, or lets it announce a wrong one
 //! join n4 · remove a             changes the members;    transfer a: it transfers the groups that it leads
 //! save a · overload a 3s         it makes its checkpoints durable; clients send more requests
+//! back-up a 1s                   it writes checkpoints that fit together, and keeps them until this time has passed
+//! pressure a 3s short            its memory is short, or exhausted;    disk: its disk is almost full
+//! quota a 3s 1000                as a leader, it limits the stored bytes of each tenant; both need `set pressure=1`
 //! ```
 //!
 //! A node is `leader`, `follower` (the first running node that does not lead), `n1` and so on, or a name. `all` and
@@ -52,6 +55,7 @@ use crate::clock::EPOCH_MS;
 use crate::disk::Survival;
 use crate::observed::Committed;
 use crate::options::Options;
+use crate::pressure::pressure_named;
 use crate::process::{Control, ReplicaEvent, Slowdown, State};
 use crate::run;
 use crate::world::World;
@@ -335,6 +339,14 @@ impl World {
                 }
             }
             "save" => self.control(n, Control::Save(Box::new(drop))),
+            "back-up" => {
+                // The hold on the checkpoints lasts as long as its channel.
+                let (sender, receiver) = std::sync::mpsc::channel();
+                self.control(n, Control::Cut(Box::new(move |hold| drop(sender.send(hold)))));
+                self.after(length()?, move |_| drop(receiver));
+            }
+            "pressure" => node.pressure = (pressure_named(word(words, 3)?)?, time + length()?),
+            "quota" => node.quota = (number(words, 3)?, time + length()?),
             "overload" => self.clients.overload_until = time + length()?,
             other => return Err(format!("unknown line {other}")),
         }

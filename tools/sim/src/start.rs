@@ -7,6 +7,7 @@ use std::fmt::Display;
 use base::machine::ShardInfo;
 use base::rng::SplitMix;
 use base::{Incarnation, Millis, ShardId};
+use queue::admission::Footprint;
 use queue::policy::{LeaseBounds, Retention};
 use queue::{Backoff, BackoffPolicy, Policy, QueueMachine};
 use replica::forming::{Forming, Greeting, Plan, Proposal};
@@ -30,6 +31,13 @@ use crate::world::World;
 /// Minimum length of a lease, ms.
 pub(crate) const LEASE_MIN: u64 = 50;
 
+/// What a save may need in a run with pressure, by node. A few changes reach each limit.
+const SAVES_MAX: [Footprint; 3] = [
+    Footprint { memory: 16 << 10, disk: 16 << 10 },
+    Footprint { memory: 2 << 10, disk: 256 << 10 },
+    Footprint { memory: 8 << 10, disk: 64 << 10 },
+];
+
 /// The queue settings of a run.
 pub(crate) fn policy(options: &Options) -> Policy {
     let kept = Millis(options.retention_ms);
@@ -48,13 +56,16 @@ pub(crate) fn policy(options: &Options) -> Policy {
     }
 }
 
-/// Configures a new or restored state machine.
-pub(crate) fn prepare(options: &Options, machine: &mut QueueMachine) {
+/// Configures a new or restored state machine of the node `n`.
+pub(crate) fn prepare(options: &Options, n: usize, machine: &mut QueueMachine) {
     machine.set_own_policy(policy(options));
     machine.limit_live_tasks(options.live_tasks_max);
     machine.limit_payload_memory(options.payload_memory);
     machine.limit_due(options.due_per_entry as usize);
     machine.limit_batches(crate::batches::LIMITS);
+    if options.pressure > 0 {
+        machine.limit_saves(SAVES_MAX[n % SAVES_MAX.len()]);
+    }
 }
 
 fn node_config(id: u64, seed: u64, options: &Options) -> NodeConfig {
@@ -180,7 +191,7 @@ impl World {
             let info = ShardInfo { shard, incarnation };
             let found = |checkpoint: &mut dyn Checkpoint| checkpoint.commit(&first).map(|()| first.clone());
             let mut restored = replica::restore::<QueueMachine>(info, checkpoint, "its checkpoint", log, found)?;
-            prepare(options, &mut restored.machine);
+            prepare(options, n, &mut restored.machine);
             let durable = checkpoint.durable().1.0;
             let written = directory.written.entry(shard).or_default();
             if let Some(problem) = written.recover(&restored, durable, entries, directory.damaged.is_some()) {

@@ -141,7 +141,7 @@ impl World {
         let options = &self.options;
         let State::Running(process) = &mut self.nodes[n].state else { return Ok(()) };
         while let Some(control) = process.inbox.controls.pop_front() {
-            process.node.take(now, control, |machine| prepare(options, machine), &mut process.jobs);
+            process.node.take(now, control, |machine| prepare(options, n, machine), &mut process.jobs);
         }
         if let Some(condition) = &condition {
             process.node.tick(now, condition);
@@ -203,6 +203,7 @@ impl World {
             }
         }
         self.check_process(n);
+        self.note_overdue(n);
         if condition.is_some() {
             self.check_hung(n);
             self.report_if_due(n);

@@ -34,6 +34,8 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         Op::Configure(settings) => Call::Configure(Box::new(settings.translate(names))),
         Op::PostponeDeletion(by) => Call::PostponeDeletion(by.0),
         Op::ResetTime => Call::ResetTime,
+        Op::Conserve(begins) => Call::Conserve(*begins),
+        Op::SetStorageQuota { .. } => Call::SetStorageQuota,
         Op::Callback(callback) => Call::Callback(callback.translate(names)),
         Op::Schedule(schedule) => Call::Schedule(Box::new(schedule.translate(names))),
         Op::Batch(batch) => Call::Batch(Box::new(batch.translate(names))),

@@ -84,7 +84,9 @@ pub(crate) fn outcomes(names: &mut Names, of: &Request, response: &Response) -> 
     let outcomes = match response {
         Ok((at, ResponseBody::Applied(outcomes))) => {
             let outcome = |outcome: &Outcome| match outcome {
-                Outcome::Rejected(Rejection::TooManyTasks) => judged::Outcome::Refused(judged::Refusal::Overloaded),
+                Outcome::Rejected(Rejection::TooManyTasks | Rejection::StorageQuota { .. }) => {
+                    judged::Outcome::Refused(judged::Refusal::Overloaded)
+                }
                 outcome => answered(at, outcome.translate(names)),
             };
             outcomes.iter().map(outcome).collect()

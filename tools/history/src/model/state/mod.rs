@@ -20,6 +20,8 @@ pub struct Model {
     pub(crate) incarnation: u64,
     pub(crate) due_per_entry: u32,
     pub(crate) policy: Policy,
+    /// See [`Call::Conserve`].
+    pub(crate) is_conserving: bool,
     /// Index of the current entry, and the number of tasks that it has created.
     pub(crate) index: u64,
     pub(crate) created: u64,
@@ -212,6 +214,7 @@ impl Model {
             incarnation: run.incarnation,
             due_per_entry: run.due_per_entry,
             policy: run.policy,
+            is_conserving: false,
             index: 0,
             created: 0,
             expired: 0,
