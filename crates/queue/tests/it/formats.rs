@@ -431,6 +431,10 @@ fn operations() {
         Op::Log { lease: lease(Credential::Token(token)), offset: Some(300), text: "a line\n" },
         Op::PostponeDeletion(Millis(864_000_000)),
         Op::ResetTime,
+        Op::Conserve(true),
+        Op::Conserve(false),
+        Op::SetStorageQuota { tenant: "acme", bytes: Some(300) },
+        Op::SetStorageQuota { tenant: "acme", bytes: None },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -568,6 +572,7 @@ fn outcomes() -> Vec<Outcome> {
         .chain(BatchLimit::ALL[..5].iter().map(of_limit))
         .chain([Rejection::BatchDormant, Rejection::ParentEnded, Rejection::StateTooLarge].map(Outcome::Rejected))
         .chain(BatchLimit::ALL[5..].iter().map(of_limit))
+        .chain([Outcome::Rejected(Rejection::StorageQuota { most: 300 })])
         .collect()
 }
 

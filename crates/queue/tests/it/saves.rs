@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::Millis;
 use base::machine::StateMachine;
 use base::rows::Changes;
+use queue::admission::Footprint;
 use queue::idempotency::scope_digest;
 use queue::op::{Create, CreationKey, End, IdempotencyKey, ReadyAt, Redrive, SetPolicy};
 use queue::outcome::{Outcome, State};
@@ -245,19 +246,40 @@ fn large_tasks_are_saved_in_small_parts_and_early() {
     assert_eq!(restored(&shard), (0, 600));
 }
 
-/// Goal: ending tasks whose payloads are in the checkpoint first starts a save, and then holds further ends back.
+/// Goal: ended tasks in memory first start a save, and then hold further ends back. Their stored payloads need no
+/// room on the disk.
 #[test]
-fn a_save_moves_a_limited_size_of_payloads() {
+fn a_save_has_a_limited_size_of_ended_tasks() {
     let mut shard = Shard::new(0);
+    shard.machine.limit_payload_memory(1 << 30);
     let payload = vec![b'1'; 1 << 20];
     let Op::Create(create) = create("mail") else { panic!("it is a creation") };
     let large = Op::Create(Create { payload: &payload, ..create });
     (0..24).for_each(|_| drop(shard.apply(&large)));
     save(&mut shard, |_| ());
+    shard.machine.limit_saves(Footprint { memory: 24 << 20, disk: 1 << 20 });
     for ended in 1..=24 {
         work(&mut shard);
         assert_eq!((shard.machine.wants_save(), shard.machine.is_save_overdue()), (ended >= 8, ended == 24));
     }
     shard.machine.freeze();
     assert!(!shard.machine.wants_save() && !shard.machine.is_save_overdue());
+}
+
+/// Goal: stored tasks that become due together make a save overdue, although no operation changes them.
+#[test]
+fn many_due_tasks_make_a_save_overdue() {
+    let mut shard = Shard::new(0);
+    let delayed = Op::Create(Create { schedule: ReadyAt::After(Millis(1_000)), ..Create::new("acme", "mail", b"1") });
+    (0..200).for_each(|_| drop(shard.apply(&delayed)));
+    shard.restart();
+    shard.machine.limit_saves(Footprint { memory: u64::MAX, disk: 1 << 20 });
+    shard.machine.limit_due(50);
+    shard.advance(Millis(1_000));
+    for expected in [(false, false), (true, false), (true, true)] {
+        shard.tick();
+        assert_eq!((shard.machine.wants_save(), shard.machine.is_save_overdue()), expected);
+    }
+    shard.machine.freeze();
+    assert!(!shard.machine.is_save_overdue());
 }
