@@ -86,6 +86,8 @@ fn first_red(sim: &Path, seeds: u64) -> Result<Option<(u64, String)>> {
         let count = SEEDS_PER_PROCESS.min(seeds - done);
         let mut command = Command::new("bash");
         command.args(["-c", &format!("ulimit -S -c 0 -t {PROCESSOR_SECONDS_MAX}; exec \"$0\" \"$@\"")]).arg(sim);
+        // Pressure refuses requests, so these seeds would take longer to reach a bug.
+        command.args(["--set", "pressure=0"]);
         let ended = command.args(["--seed", &(FROM + done).to_string(), "--seeds", &count.to_string()]).output()?;
         let printed = String::from_utf8_lossy(&ended.stdout);
         let red = printed.lines().find_map(|line| {
