@@ -157,7 +157,7 @@ impl<S: StateMachine> Handle<S> {
         check_memory(&self.state, Memory { used, budget });
     }
 
-    /// Tells the node how many bytes of memory and of disk space the work that it has accepted will still need. The disk
+    /// Sets how many bytes of memory and of disk space the work that the node has accepted will still need. The disk
     /// space counts as used for `space-low`. So does the memory for its alarms, beyond 15 % of the budget.
     pub fn reserve(&self, memory: u64, disk: u64) {
         self.state.health.reserved_memory.store(memory, Ordering::Relaxed);

@@ -151,7 +151,7 @@ impl Shards {
         self.admission.refusal(demand).map_or(Ok(()), |refusal| Err(self.admission.problem(refusal)))
     }
 
-    /// Returns `None` if there is room for all operations. Otherwise the future returns for each whether it is admitted,
+    /// Returns `None` if there is room for all operations. Otherwise the future says for each whether it is admitted,
     /// after the shard has said which are repeats.
     pub(crate) fn screen(
         &self,

@@ -60,7 +60,7 @@ impl Capacity<'_> {
         let is_reached = |used: u64, most: u64| most > 0 && used >= most;
         let batches = self.features.observers.batches.usage();
         let waiting_bytes = batches.bytes as u64 + batches.waiting as u64 * WAITING_TASK_BYTES;
-        let Storage { live, ended, max, .. } = tenant.map(|tenant| self.storage(tenant)).unwrap_or_default();
+        let Storage { live, ended, max, .. } = tenant.map(|tenant| self.stored(tenant)).unwrap_or_default();
         Pressure {
             has_most_tasks: is_reached(self.store.tasks().len() as u64, self.limits.live_tasks),
             has_most_waiting: is_reached(waiting_bytes, self.limits.batch_bytes),
@@ -81,9 +81,9 @@ impl Capacity<'_> {
         }
     }
 
-    pub(crate) fn storage(&self, tenant: &str) -> Storage {
-        let (storage, batches) = (self.store.storage(tenant), self.features.observers.batches.usage_of(tenant));
-        Storage { live: storage.live + batches.bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..storage }
+    pub(crate) fn stored(&self, tenant: &str) -> Storage {
+        let (stored, batches) = (self.store.stored(tenant), self.features.observers.batches.usage_of(tenant));
+        Storage { live: stored.live + batches.bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..stored }
     }
 
     pub(crate) fn usage(&self) -> ShardUsage {

@@ -129,7 +129,7 @@ pub(crate) fn answer(
             (Answer::Repeats(repeats.collect()), None)
         }
         Query::Usage => (Answer::Usage(capacity.usage()), None),
-        Query::Storage(tenant) => (Answer::Storage(capacity.storage(tenant)), None),
+        Query::Storage(tenant) => (Answer::Storage(capacity.stored(tenant)), None),
         Query::Outbox => (Answer::Outbox(outbox.dispatches(store.ids())), None),
         Query::Policy => (Answer::Policy(*store.policy()), None),
     }

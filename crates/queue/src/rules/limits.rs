@@ -1,4 +1,4 @@
-//! The limits of queues and the quotas of live tasks. They are exact, because apply checks them. The leader does so too,
+//! The limits of queues and the quotas of live tasks. Apply checks them, so they are exact. The leader does so too,
 //! to spare the log.
 
 use crate::task::store::TaskStore;

@@ -23,12 +23,29 @@ pub(crate) struct Ledger {
 }
 
 /// The tasks of one tenant in one slice.
+#[derive(Clone, Copy)]
 struct Share {
     place: RecordPlace,
     /// The key of its row, which is that of its first task.
     row: u64,
     usage: Usage,
     is_changed: bool,
+}
+
+/// A share as a save has frozen it.
+pub(crate) struct UsageRow {
+    tenant: Arc<str>,
+    share: Share,
+}
+
+impl UsageRow {
+    pub(crate) fn put(&self, changes: &mut Changes) {
+        changes.put(USAGE, self.share.place.slice, self.share.row as i64, |row| {
+            row.text(&self.tenant);
+            row.number(self.share.usage.tasks);
+            row.number(self.share.usage.bytes);
+        });
+    }
 }
 
 impl Ledger {
@@ -73,17 +90,16 @@ impl Ledger {
         });
     }
 
-    pub(crate) fn save(&mut self, changes: &mut Changes) {
+    /// Returns the rows that have changed since the last call.
+    pub(crate) fn freeze(&mut self) -> Vec<UsageRow> {
+        let mut rows = Vec::new();
         for tenant in self.changed.drain(..) {
             for share in self.tenants.get_mut(&tenant).into_iter().flatten().filter(|share| share.is_changed) {
                 share.is_changed = false;
-                changes.put(USAGE, share.place.slice, share.row as i64, |row| {
-                    row.text(&tenant);
-                    row.number(share.usage.tasks);
-                    row.number(share.usage.bytes);
-                });
+                rows.push(UsageRow { tenant: tenant.clone(), share: *share });
             }
         }
+        rows
     }
 
     pub(crate) fn restore(&mut self, slice: u32, key: u64, row: &mut RowReader<'_>) -> Result<(), Malformed> {

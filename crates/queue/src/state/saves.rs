@@ -8,6 +8,7 @@ use base::rows::{Changes, TableId};
 
 use crate::state::bindings::Binding;
 use crate::state::dirty::SaveState;
+use crate::state::ledger::UsageRow;
 use crate::types::admission::TASK_BYTES;
 
 /// The changes since the last freeze, without those of live tasks, queues and tenants, and the part of the frozen state
@@ -59,6 +60,7 @@ pub(crate) struct FrozenRows {
     pub(crate) freed_keys: IntoIter<u64>,
     pub(crate) queues: IntoIter<u32>,
     pub(crate) tenants: IntoIter<u32>,
+    pub(crate) usage: IntoIter<UsageRow>,
     /// Rows that were written early, because the tasks, queues or clocks that they describe changed. They are listed
     /// after the rows of ended tasks.
     pub(crate) ready: Changes,

@@ -54,7 +54,7 @@ impl TaskStore {
     }
 
     /// Returns what a tenant stores outside of batches, with its quota. Apply does not check that quota.
-    pub(crate) fn storage(&self, tenant: &str) -> Storage {
+    pub(crate) fn stored(&self, tenant: &str) -> Storage {
         let known = self.tasks.tenant(tenant);
         let own_max = known.and_then(|known| known.stored_bytes_max);
         Storage {
@@ -67,7 +67,7 @@ impl TaskStore {
 
     /// Replaces a tenant's quota of stored bytes.
     pub(crate) fn set_storage_quota(&mut self, tenant: &str, bytes: Option<u64>) -> Result<Outcome, Rejection> {
-        if self.storage(tenant).own_max != bytes {
+        if self.stored(tenant).own_max != bytes {
             let owner = self.open_limited_tenant(tenant)?;
             self.keep_storage_quota(owner, bytes);
         }

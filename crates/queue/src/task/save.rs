@@ -80,6 +80,7 @@ impl TaskStore {
             freed_keys: std::mem::take(&mut saves.freed_keys).into_iter(),
             queues: changed.queues.into_iter(),
             tenants: changed.tenants.into_iter(),
+            usage: self.ended.ledger.freeze().into_iter(),
             ready: Changes::default(),
             payload_rows: Changes::default(),
             payloads: Vec::new(),
@@ -93,7 +94,6 @@ impl TaskStore {
         self.delete_queue_rows(frozen.queues.as_slice(), &mut frozen.ready);
         self.delete_tenant_rows(frozen.tenants.as_slice(), &mut frozen.ready);
         self.put_slices(&mut frozen.ready);
-        self.ended.ledger.save(&mut frozen.ready);
         self.sessions.save(&mut frozen.ready);
         let mut shard_row = self.shard_row();
         save_features(&mut frozen.ready, &mut shard_row);
@@ -171,6 +171,11 @@ impl TaskStore {
         {
             self.collect_tenant(owner, changes);
         }
+        while part.has_room(&[changes])
+            && let Some(row) = frozen.usage.next()
+        {
+            row.put(changes);
+        }
         while part.has_room(&[changes, &frozen.ready, &frozen.payload_rows])
             && let Some(key) = frozen.dirty.next()
         {
@@ -182,7 +187,7 @@ impl TaskStore {
             changes.append(std::mem::take(&mut frozen.ready));
         }
         let others = frozen.keys.len() + frozen.freed_keys.len() + frozen.queues.len() + frozen.tenants.len();
-        let done = live_ones_follow && others + frozen.dirty.len() == 0;
+        let done = live_ones_follow && others + frozen.usage.len() + frozen.dirty.len() == 0;
         self.saves.frozen = Some(frozen);
         done
     }

@@ -1,7 +1,7 @@
 //! Whether there is room for an operation. Each operation has a [`Demand`], and [`admit`] alone compares it with the
 //! [`Pressure`]. Apply knows nothing of either.
 //!
-//! A task is admitted once, with all that it will need: [`ShardUsage::reserve`] counts as used until the task has ended.
+//! A task is admitted once, with all that it will need: [`ShardUsage::reserve`] counts as used until the task ends.
 //! So claims, retries, small results, deletions and the next tasks of a batch demand no further room.
 
 use crate::types::rejection::Rejection;

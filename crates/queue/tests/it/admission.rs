@@ -36,17 +36,17 @@ fn usage(shard: &Shard) -> ShardUsage {
     usage
 }
 
-fn storage(machine: &QueueMachine) -> Storage {
-    let (Answer::Storage(storage), _) = machine.query(&Query::Storage("acme".into())) else { panic!("it is answered") };
-    storage
+fn stored(machine: &QueueMachine) -> Storage {
+    let (Answer::Storage(stored), _) = machine.query(&Query::Storage("acme".into())) else { panic!("it is answered") };
+    stored
 }
 
 /// Returns the stored bytes of live and of ended tasks. A restored state must have the same.
 fn stored(shard: &mut Shard) -> (u64, u64) {
-    let before = storage(&shard.machine);
+    let before = stored(&shard.machine);
     shard.save(usize::MAX, |_| ());
     let restored = QueueMachine::restore(INFO, &mut shard.store).expect("the checkpoint reads back");
-    assert_eq!(storage(&restored), before);
+    assert_eq!(stored(&restored), before);
     (before.live, before.ended)
 }
 

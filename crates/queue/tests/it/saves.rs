@@ -260,7 +260,7 @@ fn a_save_has_a_limited_size_of_ended_tasks() {
     shard.machine.limit_saves(Footprint { memory: 24 << 20, disk: 1 << 20 });
     for ended in 1..=24 {
         work(&mut shard);
-        assert_eq!((shard.machine.wants_save(), shard.machine.is_save_overdue()), (ended >= 8, ended == 24));
+        assert_eq!((shard.machine.wants_save(), shard.machine.is_save_overdue()), (ended >= 12, ended == 24));
     }
     shard.machine.freeze();
     assert!(!shard.machine.wants_save() && !shard.machine.is_save_overdue());

@@ -8,7 +8,7 @@
 //! - It never uses the keys of a dropped slice again, and writes no null into the column.
 //!
 //! The new row then has null in the column, and *owns* the row of the source, whose deletion waits for that of the
-//! owner. Readers get the owner with the value filled in. A slice can own more rows than one transaction may delete on a
+//! owner. Readers get it with the value filled in. A slice can own more rows than one transaction may delete on a
 //! full disk, so dropping it lists them as *orphans*, which are deleted in steps.
 
 use std::collections::BTreeSet;
