@@ -184,10 +184,11 @@ fn damage_on_all_members_leaves_the_other_tasks_available() {
     assert!(refused.status == Some(1) && refused.output.contains("--drop-damaged"), "{refused:?}");
     let recovered = succeed(&["recover", "apply", &data, "--drop-damaged"]);
     assert!(recovered.contains(&format!("task {} has lost its payload and is cancelled", victims[0])), "{recovered}");
-    assert!(recovered.contains(&format!("task {} is lost", victims[1])), "{recovered}");
+    assert!(recovered.contains(&format!("task {} has lost its payload\n", victims[1])), "{recovered}");
     let (server, addr) = Codeq::serve(&data, &["--shards", "2"]);
     assert_eq!(task(&addr, &victims[0])["error"], "the payload was damaged");
-    assert_eq!(task(&addr, &victims[1])["code"], "task_not_found");
+    let ended = task(&addr, &victims[1]);
+    assert_eq!((&ended["state"], ended.get("payload")), (&json!("CANCELLED"), Some(&json!(null))));
     QUEUES[1..].iter().for_each(|queue| assert_eq!(claim(&addr, queue)["payload"], "second"));
     succeed(&["snapshot", "save", &shown(&three.folder.path().join("backup.tar")), "--endpoints", &addr]);
     stop(server);

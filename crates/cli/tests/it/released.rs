@@ -15,6 +15,9 @@
 //!
 //! `testdata/format-3-first.tar.gz` is from the first commit that wrote format 3, 802e01b. It has resident, dormant and
 //! closed batches, stored results, and delays above the maximum of the backoff.
+//!
+//! `testdata/format-4.tar.gz` is from commit 95eac17. It has ended tasks whose payloads have stayed in their table, and
+//! stored bytes with their quotas.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -43,7 +46,7 @@ const KEPT: [&str; 10] = [
 ];
 
 /// The archives, by the part of their name that follows `format-`.
-const FORMATS: [&str; 4] = ["1", "2", "3-first", "3"];
+const FORMATS: [&str; 5] = ["1", "2", "3-first", "3", "4"];
 
 const DONE: &str = r#"{"status":"COMPLETED","result":{}}"#;
 

@@ -188,7 +188,9 @@ impl<'a> Nodes<'a> {
         let dump = |place: usize| {
             let mut command = Command::new(self.program(place));
             let dump = printed(command.args(["debug", "db", "dump", "--data-dir"]).arg(self.cluster.data(place)));
-            dump.map(|dump| dump.lines().map(replicated_part).collect::<Vec<_>>().join("\n"))
+            // A member counts the stored bytes of completed tasks only from its upgrade on.
+            let is_compared = |line: &&str| !line.starts_with("INSERT INTO usage_");
+            dump.map(|dump| dump.lines().filter(is_compared).map(replicated_part).collect::<Vec<_>>().join("\n"))
         };
         let positions = |dump: &str| -> Vec<String> {
             dump.lines().filter(|line| line.starts_with("-- applied index")).map(str::to_owned).collect()

@@ -30,7 +30,7 @@ pub const RELEASES: [Release; 3] = [
 ];
 
 /// The data format that the program under test writes.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 
 impl Release {
     /// Whether the release reads the data directories and snapshots of the program under test.
