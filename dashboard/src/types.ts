@@ -549,8 +549,12 @@ export interface components {
       before: string;
       /** @description The number of deleted tasks. */
       deleted: number;
+      /** @description With `olderThanSeconds`: the number of tasks that were kept because their idempotency keys are still bound. */
+      kept?: number;
       /** @description `limit` of the request, or 0. */
       limit: number;
+      /** @description With `olderThanSeconds`: the `cursor` of the next request. The last response has none. */
+      nextCursor?: string;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -558,8 +562,16 @@ export interface components {
     Cleanup: {
       /** @description The retention time of the tasks ends at this time or earlier. */
       before?: string | null;
+      /** @description With `olderThanSeconds`: `nextCursor` of the previous response. The age counts from the first request. */
+      cursor?: string | null;
+      /** @description With `olderThanSeconds`: also delete dead letters. */
+      dead?: boolean | null;
+      /** @description With `olderThanSeconds`: also delete tasks whose idempotency keys are still bound, which frees the keys. */
+      keyed?: boolean | null;
       /** @description Maximum number of tasks. */
       limit?: number | null;
+      /** @description Instead of `before`: the tasks ended at least this long ago, whatever their retention time. Kept tasks then count for `limit` too. */
+      olderThanSeconds?: number | null;
     };
     /** @description An event of the cluster. Further members depend on its name. */
     ClusterEvent: {
@@ -2572,6 +2584,19 @@ export interface components {
       /** @description The shard. */
       group: number;
     };
+    /** @description What a tenant stores in one shard, and the shard's part of the quota. */
+    ShardStorage: {
+      /** @description All stored bytes. */
+      bytes: number;
+      /** @description The bytes of ended tasks and dead letters, with their results and artifacts. */
+      endedBytes: number;
+      /** @description The bytes of live tasks, and of those that wait in batches. */
+      liveBytes: number;
+      /** @description The part of the quota. */
+      maxBytes?: number;
+      /** @description The number of the shard. */
+      shard: number;
+    };
     /** @description What the live tasks of a tenant occupy in one shard, and the shard's part of the quota. */
     ShardUsage: {
       /** @description The size of their payloads together, in bytes. */
@@ -2638,6 +2663,30 @@ export interface components {
     StepDownRequest: {
       /** @description How long the node does not become leader again. */
       holdMs?: number | null;
+    };
+    /** @description How much a tenant may store, including its ended tasks. */
+    StorageQuota: {
+      /** @description Maximum number of stored bytes. If absent, the default for all tenants applies. */
+      maxBytes?: number | null;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description What a tenant stores, and its quota of stored bytes. */
+    StorageUsage: {
+      /** @description All stored bytes. */
+      bytes: number;
+      /** @description The bytes of ended tasks and dead letters, with their results and artifacts. */
+      endedBytes: number;
+      /** @description The bytes of live tasks, and of those that wait in batches. */
+      liveBytes: number;
+      /** @description The quota in force: that of the tenant, or the default. */
+      maxBytes?: number;
+      /** @description The quota that was set for this tenant. */
+      own: components["schemas"]["StorageQuota"];
+      /** @description The same figures for each shard. A shard refuses tasks when it has reached its part of the quota. */
+      shards: components["schemas"]["ShardStorage"][];
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
     };
     /** @description The last event of a node that shuts down. */
     StreamBye: {
@@ -3604,6 +3653,7 @@ export type ScheduledTask = components["schemas"]["ScheduledTask"];
 export type Setting = components["schemas"]["Setting"];
 export type Settings = components["schemas"]["Settings"];
 export type ShardCheckpoint = components["schemas"]["ShardCheckpoint"];
+export type ShardStorage = components["schemas"]["ShardStorage"];
 export type ShardUsage = components["schemas"]["ShardUsage"];
 export type SignIn = components["schemas"]["SignIn"];
 export type SkippedRuns = components["schemas"]["SkippedRuns"];
@@ -3614,6 +3664,8 @@ export type SsoSession = components["schemas"]["SsoSession"];
 export type SsoStart = components["schemas"]["SsoStart"];
 export type StatusOfAll = components["schemas"]["StatusOfAll"];
 export type StepDownRequest = components["schemas"]["StepDownRequest"];
+export type StorageQuota = components["schemas"]["StorageQuota"];
+export type StorageUsage = components["schemas"]["StorageUsage"];
 export type StreamBye = components["schemas"]["StreamBye"];
 export type StreamColumns = components["schemas"]["StreamColumns"];
 export type StreamHello = components["schemas"]["StreamHello"];
