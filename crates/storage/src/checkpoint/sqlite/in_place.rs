@@ -107,6 +107,14 @@ pub(super) fn with_value(row: Row<'_>, place: usize, value: Value<'_>) -> Vec<u8
 }
 
 impl SqliteCheckpoint {
+    /// Gives a row of the source an owner. Returns false if the row is missing, which the new row must then record.
+    pub(super) fn own(&self, in_place: &InPlace, key: i64) -> rusqlite::Result<bool> {
+        let sql = format!("SELECT 1 FROM {} WHERE key = ?", in_place.name(in_place.source));
+        let exists = self.connection.prepare_cached(&sql)?.exists([key])?;
+        self.owned.borrow_mut().extend(exists.then_some(key));
+        Ok(exists)
+    }
+
     /// Lists the rows that a slice owns as orphans, before the slice is dropped.
     pub(super) fn list_orphans(&self, table: TableId, slice: u32) -> Result<(), StorageError> {
         let owner = InPlace::of_owner(&self.schema, table).filter(|_| self.tables.contains(&(table, slice)));

@@ -38,11 +38,10 @@ impl SqliteCheckpoint {
                 for (offset, &(key, row)) in (0..).step_by(width).zip(rows) {
                     if !bind(&mut statement, offset, (key, row), columns).map_err(&failed)? {
                         let (resolved, condition) = match owner {
-                            Some((_, place)) => {
-                                self.owned.borrow_mut().insert(key);
+                            Some((in_place, place)) if self.own(&in_place, key).map_err(&failed)? => {
                                 (with_value(row, place, Value::Null), Condition::Intact)
                             }
-                            None => self.resolve(key, row)?,
+                            _ => self.resolve(key, row)?,
                         };
                         bind(&mut statement, offset, (key, Row(&resolved)), columns).map_err(&failed)?;
                         if condition == Condition::ValueLost {
