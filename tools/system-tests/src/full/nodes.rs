@@ -64,6 +64,8 @@ impl Nodes {
     pub(super) fn spawn(&mut self) -> Result<()> {
         for (place, cap) in self.caps.iter().enumerate() {
             let mut command = cap.command(self.cluster.program());
+            // The checks switch these limits off for other tests.
+            command.env_remove("CODEQ_DISK_LOW").env_remove("CODEQ_DISK_CRITICAL");
             if self.caps.len() == 1 {
                 command.args(["serve", "--http-addr", &self.cluster.addr(place).to_string()]);
                 command.arg("--data-dir").arg(self.cluster.data(place));
