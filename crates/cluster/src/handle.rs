@@ -157,8 +157,8 @@ impl<S: StateMachine> Handle<S> {
         check_memory(&self.state, Memory { used, budget });
     }
 
-    /// Sets how many bytes of memory and of disk space the work that the node has accepted will still need. The disk
-    /// space counts as used for `space-low`. So does the memory for its alarms, beyond 15 % of the budget.
+    /// Sets how many bytes of memory and of disk space the work that the node has accepted will still need. They
+    /// count as used for `space-low` and for the alarms of memory.
     pub fn reserve(&self, memory: u64, disk: u64) {
         self.state.health.reserved_memory.store(memory, Ordering::Relaxed);
         self.state.health.reserved_disk.store(disk, Ordering::Relaxed);

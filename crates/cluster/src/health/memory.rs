@@ -22,9 +22,6 @@ const CRITICAL_PERCENT: u64 = 70;
 /// refusal of new tasks lets them catch up. Without that pause, each snapshot could be outdated when it has arrived.
 const SHORT_PERCENT: u64 = 80;
 
-/// Share of the budget above [`CRITICAL_PERCENT`] for the reserves of accepted work, in percent. More counts as used.
-const RESERVE_PERCENT: u64 = 15;
-
 /// An alarm clears this far below its limit, in percent of the budget, so that it does not come and go.
 const MARGIN_PERCENT: u64 = 5;
 
@@ -58,7 +55,6 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
         false => "new tasks are refused",
     };
     let reserved = state.health.reserved_memory.load(Ordering::Relaxed);
-    let reserved = reserved.saturating_sub(memory.budget / 100 * RESERVE_PERCENT);
     let needed = Memory { used: memory.used + reserved, ..memory };
     let mut has_changed = false;
     for (alarm, percent, effect) in [
@@ -68,8 +64,11 @@ pub(crate) fn check_memory<S: StateMachine>(state: &State<S>, memory: Memory) {
         let exceeded = state.health.alarms.is_raised(alarm);
         let exceeds = needed.exceeds(percent, exceeded);
         let text = || {
-            let more =
-                if reserved > 0 { format!(", and accepted tasks need {} more", reserved >> 20) } else { String::new() };
+            let more = if reserved >> 20 > 0 {
+                format!(", and accepted tasks need {} more", reserved >> 20)
+            } else {
+                String::new()
+            };
             format!("{} of {} MiB of memory are in use{more}; {effect}", memory.used >> 20, memory.budget >> 20)
         };
         state.health.alarms.set(alarm, exceeds.then(text), now, &state.events);

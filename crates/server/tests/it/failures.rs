@@ -117,13 +117,13 @@ async fn what_a_task_does_not_keep_is_named() {
     assert_eq!((&*warned, task.get("errorType")), ("errorType errorStack", None));
 
     let [id, _] = leased(&client, 2).await;
-    server.node().set_memory(99, 100);
+    server.node().set_memory(99 << 20, 100 << 20);
     let body = with_details(json!({"delaySeconds": 600}));
     let answer = client.post(&format!("/tasks/{id}/nack"), body).await.expect(200);
     assert_eq!(answer["warnings"][0]["field"], "errorStack");
     let (task, missing) = (client.task(&id).await, format!("\n... {} bytes are missing ...\n", STACK.len()));
     assert_eq!((text(&task, "errorType"), text(&task, "errorStack")), ("KeyError", &*missing));
-    server.node().set_memory(0, 100);
+    server.node().set_memory(0, 100 << 20);
     server.stop().await;
 }
 
