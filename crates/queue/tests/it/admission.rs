@@ -36,17 +36,17 @@ fn usage(shard: &Shard) -> ShardUsage {
     usage
 }
 
-fn stored(machine: &QueueMachine) -> Storage {
-    let (Answer::Storage(stored), _) = machine.query(&Query::Storage("acme".into())) else { panic!("it is answered") };
-    stored
+fn figures(machine: &QueueMachine) -> Storage {
+    let (Answer::Storage(figures), _) = machine.query(&Query::Storage("acme".into())) else { panic!("it is answered") };
+    figures
 }
 
 /// Returns the stored bytes of live and of ended tasks. A restored state must have the same.
 fn stored(shard: &mut Shard) -> (u64, u64) {
-    let before = stored(&shard.machine);
+    let before = figures(&shard.machine);
     shard.save(usize::MAX, |_| ());
     let restored = QueueMachine::restore(INFO, &mut shard.store).expect("the checkpoint reads back");
-    assert_eq!(stored(&restored), before);
+    assert_eq!(figures(&restored), before);
     (before.live, before.ended)
 }
 
