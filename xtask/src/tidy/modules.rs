@@ -34,6 +34,7 @@ const KNOWN_CYCLES: &[KnownCycle] = &[
             "checkpoint::snapshot",
             "checkpoint::sqlite",
             "checkpoint::sqlite::image",
+            "checkpoint::sqlite::in_place",
             "checkpoint::sqlite::look",
             "checkpoint::sqlite::pin",
             "checkpoint::sqlite::reclaim",
