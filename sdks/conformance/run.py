@@ -3,7 +3,7 @@
 The runner starts the servers itself, on free ports and in temporary folders, and ends only the processes that it started. It needs
 Python 3.10 and no packages. It prints one line per scenario and exits with 1 if a scenario failed.
 
-Reading order: `scenarios/` (what is tested), `harness.py` (servers, subjects and the proxy).
+Reading order: `scenarios/` (what is tested), `harness/` (servers, subjects and proxies).
 """
 
 from __future__ import annotations

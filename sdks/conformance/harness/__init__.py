@@ -1,0 +1,34 @@
+"""Servers, subjects and proxies for the conformance scenarios. `Run` starts and ends them."""
+
+from .expectations import IS_TIMED, LONGEST, Failure, Json, expect, expect_equal, expect_timely, until
+from .proxy import PASS, Answer, Call, Proxy, Treatment, problem
+from .runs import STOPS, Run
+from .servers import LOOPBACK, Cluster, Server, free_ports, request, tail
+from .subject import Event, Subject
+
+__all__ = [
+    "IS_TIMED",
+    "LONGEST",
+    "LOOPBACK",
+    "PASS",
+    "STOPS",
+    "Answer",
+    "Call",
+    "Cluster",
+    "Event",
+    "Failure",
+    "Json",
+    "Proxy",
+    "Run",
+    "Server",
+    "Subject",
+    "Treatment",
+    "expect",
+    "expect_equal",
+    "expect_timely",
+    "free_ports",
+    "problem",
+    "request",
+    "tail",
+    "until",
+]
