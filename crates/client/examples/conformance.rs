@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::time::{Duration, UNIX_EPOCH};
 
-use codeq_client::{Client, Error, Failure, Job, NewSchedule, NewTask, Stop, Task};
-use serde::Deserialize;
+use codeq_client::{Builder, Client, Error, Failure, Job, NewSchedule, NewTask, Stop, Task};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::sync::oneshot::{Sender, channel};
@@ -39,6 +39,16 @@ enum Request {
         attempt_timeout_ms: Option<u64>,
         trace_parent: Option<String>,
         timeout_ms: Option<u64>,
+        #[serde(default)]
+        fresh: bool,
+    },
+    CreateTyped {
+        queue: String,
+        version: u8,
+        dry: bool,
+        days: i64,
+        #[serde(default)]
+        notify: bool,
     },
     CreateMany {
         queue: String,
@@ -52,19 +62,51 @@ enum Request {
     Cancel {
         task: String,
     },
-    Schedule {
-        queue: String,
-        name: String,
-        interval_ms: u64,
-        payload: Value,
-    },
+    Schedule(Schedule),
     Work {
         queues: Vec<String>,
         slots: usize,
         lease_ms: u64,
         many: Option<usize>,
+        version: Option<u8>,
+        owner: Option<String>,
+        #[serde(default)]
+        schedules: Vec<Schedule>,
     },
     Stop,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Schedule {
+    queue: String,
+    name: String,
+    interval_ms: u64,
+    payload: Value,
+}
+
+impl Schedule {
+    fn build(&self) -> Result<NewSchedule, Error> {
+        let task = NewTask::new(&self.queue, &self.payload)?;
+        Ok(NewSchedule::every(&self.name, Duration::from_millis(self.interval_ms), task))
+    }
+}
+
+/// The payload of the typed handler in version 1 of the application.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct OptionsV1 {
+    dry: bool,
+    days: i64,
+}
+
+/// The same in version 2.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct OptionsV2 {
+    dry: bool,
+    days: i64,
+    notify: bool,
 }
 
 /// The payload of a task.
@@ -152,6 +194,7 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             attempt_timeout_ms,
             trace_parent,
             timeout_ms,
+            fresh,
         } => {
             let mut task = NewTask::new(&queue, &payload)?;
             if let Some(priority) = priority {
@@ -172,7 +215,15 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             if let Some(context) = &trace_parent {
                 task = task.trace_parent(context);
             }
-            Ok(json!({"task": within(client, timeout_ms).await?.create(task).await?.task.id}))
+            let client = if fresh { new_client(timeout_ms)? } else { within(client, timeout_ms).await? };
+            Ok(json!({"task": client.create(task).await?.task.id}))
+        }
+        Request::CreateTyped { queue, version, dry, days, notify } => {
+            let task = match version {
+                1 => NewTask::new(&queue, &OptionsV1 { dry, days })?,
+                _ => NewTask::new(&queue, &OptionsV2 { dry, days, notify })?,
+            };
+            Ok(json!({"task": client.create(task).await?.task.id}))
         }
         Request::CreateMany { queue, payloads, timeout_ms } => {
             let tasks = payloads.iter().map(|payload| NewTask::new(&queue, payload)).collect::<Result<Vec<_>, _>>()?;
@@ -200,19 +251,23 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
             let task = client.cancel(&task, "", false).await?;
             Ok(json!({"state": format!("{:?}", task.state).to_uppercase()}))
         }
-        Request::Schedule { queue, name, interval_ms, payload } => {
-            let task = NewTask::new(&queue, &payload)?;
-            client.set_schedule(&NewSchedule::every(&name, Duration::from_millis(interval_ms), task)).await?;
+        Request::Schedule(schedule) => {
+            client.set_schedule(&schedule.build()?).await?;
             Ok(json!({"ok": true}))
         }
-        Request::Work { queues, slots, lease_ms, many } => {
+        Request::Work { queues, slots, lease_ms, many, version, owner, schedules } => {
             let mut worker = client.worker().slots(slots).lease(Duration::from_millis(lease_ms));
             worker = worker.drain(DRAIN).stop(Duration::from_secs(2));
             for queue in &queues {
-                worker = match many {
-                    Some(size) => worker.handle_many(queue, size, Duration::from_secs(1), handle_many),
-                    None => worker.handle(queue, handle),
+                worker = match (version, many) {
+                    (Some(1), _) => worker.handle(queue, echo::<OptionsV1>),
+                    (Some(_), _) => worker.handle(queue, echo::<OptionsV2>),
+                    (None, Some(size)) => worker.handle_many(queue, size, Duration::from_secs(1), handle_many),
+                    (None, None) => worker.handle(queue, handle),
                 };
+            }
+            if let Some(owner) = &owner {
+                worker = worker.schedules(owner, schedules.iter().map(Schedule::build).collect::<Result<Vec<_>, _>>()?);
             }
             let (stop, stopped) = channel();
             let ended = tokio::spawn(async move {
@@ -245,8 +300,17 @@ async fn run(client: &Client, request: Request) -> Result<Value, Error> {
 /// Returns the client for a command.
 async fn within(client: &Client, timeout_ms: Option<u64>) -> Result<Client, Error> {
     let Some(timeout) = timeout_ms else { return Ok(client.clone()) };
-    let new = Client::from_env().patience(Duration::from_millis(timeout)).build()?;
+    let new = new_client(timeout_ms)?;
     Ok(HASTY.lock().await.entry(timeout).or_insert(new).clone())
+}
+
+fn new_client(timeout_ms: Option<u64>) -> Result<Client, Error> {
+    timeout_ms.map(Duration::from_millis).into_iter().fold(Client::from_env(), Builder::patience).build()
+}
+
+/// The typed handler.
+async fn echo<T>(options: T, _: Job) -> Result<T, Failure> {
+    Ok(options)
 }
 
 /// Processes many tasks as their payloads say.

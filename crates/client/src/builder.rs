@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use hyper::header::HeaderValue;
@@ -14,8 +13,8 @@ use crate::connection::Endpoint;
 use crate::credentials::{Credentials, TokenSource};
 use crate::error::Error;
 use crate::hooks::Hooks;
+use crate::known::Known;
 use crate::servers::Servers;
-use crate::session::ProducerSession;
 use crate::streams::{Identity, Stream};
 use crate::task::{Created, NewTask};
 use crate::warning::{OnWarning, Warning};
@@ -30,6 +29,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 #[derive(Clone, Debug)]
 pub struct Builder {
     endpoints: Vec<String>,
+    is_in_order: bool,
     token: Option<TokenSource>,
     user: Option<String>,
     tenant: Option<String>,
@@ -90,6 +90,14 @@ impl Builder {
     #[must_use]
     pub fn tls(mut self, tls: ClientTls) -> Builder {
         self.tls = Some(tls);
+        self
+    }
+
+    /// Makes the client begin with the first endpoint, whichever one other clients prefer, and leave an endpoint only
+    /// after a failed request. It sends no probes. Use it for endpoints that are not interchangeable.
+    #[must_use]
+    pub fn in_order(mut self) -> Builder {
+        self.is_in_order = true;
         self
     }
 
@@ -166,9 +174,11 @@ impl Builder {
         }
         let credentials = self.token.map(|token| Credentials::new(token, self.user)).transpose()?;
         let tenant = self.tenant.map(HeaderValue::try_from).transpose();
+        let Known { preferred, session } = Known::of(endpoints.iter().map(|endpoint| endpoint.url.clone()).collect());
         let servers = Arc::new(Servers {
+            are_probed: endpoints.len() > 1 && !self.is_in_order,
             endpoints,
-            preferred: AtomicUsize::new(0),
+            preferred: if self.is_in_order { Arc::default() } else { preferred },
             credentials,
             tenant: tenant.map_err(|why| Error::unusable("invalid tenant", why))?,
             connect_timeout: self.connect_timeout,
@@ -181,7 +191,7 @@ impl Builder {
             hooks: self.hooks,
             on_warning: self.on_warning,
             stream: Stream::new(servers.clone(), Identity::default()),
-            session: ProducerSession::new(),
+            session,
             servers,
         };
         Ok(Client { shared: Arc::new(shared) })
@@ -214,9 +224,11 @@ impl Client {
     /// Configures a client for the nodes of one cluster. An endpoint is `http://host:port`, `https://host:port`
     /// (requires [`Builder::tls`]) or `unix:` followed by the path of a socket. The client sends a call to the server
     /// that answered last, and to the next one if that server does not answer or cannot accept the call.
+    /// The clients of a process with the same endpoints share this choice and their producer session.
     pub fn builder<U: Into<String>>(endpoints: impl IntoIterator<Item = U>) -> Builder {
         Builder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
+            is_in_order: false,
             token: None,
             user: None,
             tenant: None,

@@ -1,7 +1,6 @@
 //! The client: one call with its retries.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// answer, and a definite error would become an unknown outcome.
 pub(crate) const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(500);
 
-/// A client of a codeq cluster. Clones share their connections.
+/// A client of a codeq cluster. Clones share their connections, which close when the last clone is dropped.
 ///
 /// ```
 /// # async fn example(url: &str) -> Result<(), codeq_client::Error> {
@@ -66,7 +65,7 @@ pub(crate) struct Shared {
     pub(crate) on_warning: OnWarning,
     /// Creates tasks in batches.
     pub(crate) stream: Stream<ProducerService>,
-    pub(crate) session: ProducerSession,
+    pub(crate) session: Arc<ProducerSession>,
 }
 
 impl Client {
@@ -140,15 +139,20 @@ impl Client {
     ) -> Result<T, Error> {
         let shared = &*self.shared;
         let _permit = shared.calls.acquire().await.expect("the semaphore is never closed");
-        let begin = shared.servers.preferred.load(Ordering::Relaxed);
-        let mut failures = Vec::new();
-        for index in (0..shared.servers.endpoints.len()).map(|index| (begin + index) % shared.servers.endpoints.len()) {
-            match attempt(&shared.servers.endpoints[index]).await {
-                Ok(answer) => {
-                    shared.servers.preferred.store(index, Ordering::Relaxed);
-                    return Ok(answer);
-                }
+        let (mut tried, mut failures) = (Vec::new(), Vec::new());
+        while tried.len() < shared.servers.endpoints.len() {
+            let index = match shared.servers.choose(&tried, self.timeout()).await {
+                Ok(index) => index,
                 Err(failure) => {
+                    failures.push(failure.text());
+                    break;
+                }
+            };
+            match attempt(&shared.servers.endpoints[index]).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => {
+                    shared.servers.pass_over(index);
+                    tried.push(index);
                     failures.push(failure.text());
                     if repeat == Repeat::IfDefinite && !failure.is_definite() {
                         return Err(Error::Unknown(failures.join("; ")));
@@ -200,15 +204,28 @@ impl Client {
         let shared = &*self.shared;
         let (begun, patience) = (call.begun, call.patience.unwrap_or(shared.patience));
         let servers = shared.servers.endpoints.len() as u32;
-        let (mut maybe_done, mut tries) = (false, 0);
+        let (mut maybe_done, mut tries) = (false, 0_u32);
         // The latest error response of a server that could not accept the call.
         let mut last_problem = None;
+        // The servers that must not win the next probe.
+        let mut skipped = Vec::new();
+        // Short at first, so that a silent server does not hide one that has started meanwhile.
+        let mut probe_timeout = if patience.is_zero() { self.timeout() } else { shared.servers.connect_timeout };
         loop {
             tries += 1;
-            let index = shared.servers.preferred.load(Ordering::Relaxed);
-            let failure = match self.attempt(&shared.servers.endpoints[index], call).await {
-                Ok(answer) => return CallResult { outcome: Ok(answer), maybe_done },
-                Err(failure) => failure,
+            let chosen = shared.servers.choose(&skipped, probe_timeout.min(self.timeout_of(call))).await;
+            let (index, failure) = match chosen {
+                Ok(index) => match self.attempt(&shared.servers.endpoints[index], call).await {
+                    Ok(answer) => return CallResult { outcome: Ok(answer), maybe_done },
+                    Err(failure) => (Some(index), failure),
+                },
+                Err(failure) => {
+                    // The probes have tried all remaining servers.
+                    tries = tries.max(servers);
+                    skipped.clear();
+                    probe_timeout = probe_timeout.saturating_mul(2);
+                    (None, failure)
+                }
             };
             let next = failure.next(call.repeat);
             let definite = failure.is_definite();
@@ -224,11 +241,11 @@ impl Client {
             if let AttemptError::Problem(problem) = &failure {
                 last_problem = Some(problem.clone());
             }
-            if !is_cluster_wide(&failure) {
-                let following = (index + 1) % shared.servers.endpoints.len();
-                // Another call may have switched to the next server already.
-                let _ =
-                    shared.servers.preferred.compare_exchange(index, following, Ordering::Relaxed, Ordering::Relaxed);
+            if let Some(index) = index.filter(|_| !is_cluster_wide(&failure)) {
+                shared.servers.pass_over(index);
+                if next == RetryDecision::Elsewhere || patience.is_zero() {
+                    skipped.push(index);
+                }
             }
             let wait = match next {
                 RetryDecision::End => None,
@@ -272,6 +289,11 @@ impl Client {
         if self.has_time_limit() { left.clamp(LAST_ATTEMPT_MIN, TIMEOUT) } else { self.timeout() }
     }
 
+    /// The response timeout for the next attempt of `call`.
+    fn timeout_of(&self, call: &Call) -> Duration {
+        if call.patience.is_some() { self.timeout() } else { self.timeout_since(call.begun) }
+    }
+
     /// Whether the patience also ends an attempt.
     fn has_time_limit(&self) -> bool {
         self.shared.timeout.is_none() && !self.shared.patience.is_zero()
@@ -303,7 +325,7 @@ impl Client {
 
     async fn attempt(&self, endpoint: &Endpoint, call: &Call) -> Result<Answer, AttemptError> {
         let shared = &*self.shared;
-        let response_timeout = if call.patience.is_some() { self.timeout() } else { self.timeout_since(call.begun) };
+        let response_timeout = self.timeout_of(call);
         let (connect_timeout, longest) =
             (shared.servers.connect_timeout.min(response_timeout), response_timeout + call.wait);
         let mut answer = endpoint.exchange(&call.request, connect_timeout, longest).await?;

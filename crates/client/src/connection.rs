@@ -18,17 +18,20 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use serde::de::DeserializeOwned;
 use tls::ClientTls;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::error::Error;
 use crate::lock::lock;
+use crate::race::first_success;
 use crate::repeat::AttemptError;
 use crate::warning::Warning;
 
 /// Servers close connections that are idle for two minutes. The client discards them earlier, so that no request is
 /// sent on a connection that is being closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+/// Time after an answer for which a server gets requests without a probe.
+const TRUST_MAX: Duration = Duration::from_secs(5);
 /// Size limit of a response body, in bytes. Fits a batch of claimed tasks with the largest payloads that a server can
 /// be configured to accept.
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -50,6 +53,8 @@ pub(crate) struct Endpoint {
     host: HeaderValue,
     prefix: String,
     idle: Mutex<Vec<Idle>>,
+    /// The time of the last answer, unless an attempt has had none since.
+    answered: Mutex<Option<Instant>>,
 }
 
 /// The transport to the server.
@@ -156,7 +161,14 @@ impl Endpoint {
                 return Err(bad("the path of the socket is missing"));
             }
             let (transport, host) = (Transport::Socket(path.into()), HeaderValue::from_static("localhost"));
-            return Ok(Endpoint { url: url.into(), transport, host, prefix: String::new(), idle: Mutex::default() });
+            return Ok(Endpoint {
+                url: url.into(),
+                transport,
+                host,
+                prefix: String::new(),
+                idle: Mutex::default(),
+                answered: Mutex::default(),
+            });
         }
         let whole = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let uri: hyper::Uri = whole.parse().map_err(|_| bad("not a URL"))?;
@@ -181,12 +193,37 @@ impl Endpoint {
         let host = HeaderValue::from_str(authority.as_str()).map_err(|_| bad("not a URL"))?;
         let prefix = uri.path().trim_end_matches('/').to_owned();
         let url = format!("{scheme}://{authority}{prefix}");
-        Ok(Endpoint { url, transport, host, prefix, idle: Mutex::default() })
+        Ok(Endpoint { url, transport, host, prefix, idle: Mutex::default(), answered: Mutex::default() })
+    }
+
+    /// Whether the server has answered recently.
+    pub(crate) fn is_trusted(&self) -> bool {
+        lock(&self.answered).is_some_and(|time| time.elapsed() < TRUST_MAX)
+    }
+
+    pub(crate) fn on_answer(&self) {
+        *lock(&self.answered) = Some(Instant::now());
+    }
+
+    /// Records an attempt without an answer. Closes the idle connections, which may be silent too.
+    pub(crate) fn on_silence(&self) {
+        *lock(&self.answered) = None;
+        lock(&self.idle).clear();
     }
 
     /// Sends a request and reads the whole response. `connect_timeout` limits opening the connection, `longest` limits
     /// the rest.
     pub(crate) async fn exchange(
+        &self,
+        request: &Request<Bytes>,
+        connect_timeout: Duration,
+        longest: Duration,
+    ) -> Result<Answer, AttemptError> {
+        let result = self.round_trip(request, connect_timeout, longest).await;
+        result.inspect(|_| self.on_answer()).inspect_err(|_| self.on_silence())
+    }
+
+    async fn round_trip(
         &self,
         request: &Request<Bytes>,
         connect_timeout: Duration,
@@ -231,7 +268,8 @@ impl Endpoint {
         longest: Duration,
     ) -> Result<Pieces, AttemptError> {
         let until = Instant::now() + longest;
-        let response = self.hand_over(&mut sender, self.addressed(request, body), until).await?;
+        let response = self.hand_over(&mut sender, self.addressed(request, body), until).await;
+        let response = response.inspect(|_| self.on_answer()).inspect_err(|_| self.on_silence())?;
         Ok(Pieces { status: response.status().as_u16(), url: self.url.clone(), response, until })
     }
 
@@ -328,8 +366,13 @@ impl Endpoint {
     }
 }
 
+/// Connects to the first address of a name that accepts the connection.
 async fn dial(address: &str) -> std::io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
+    let attempts: Vec<_> = lookup_host(address).await?.map(TcpStream::connect).collect();
+    let stream = match first_success(attempts).await {
+        Ok(stream) => stream,
+        Err(mut failures) => return Err(failures.pop().unwrap_or_else(|| ErrorKind::AddrNotAvailable.into())),
+    };
     stream.set_nodelay(true).map(|()| stream)
 }
 

@@ -155,7 +155,9 @@ impl Problem {
 
     /// Whether the same request would be refused again, regardless of the server's current state.
     pub(crate) fn is_final(&self) -> bool {
-        self.definite && !matches!(self.status, 408 | 429 | 503 | 507)
+        // A proxy answers 404 while it has no route to the server.
+        let lacks_route = self.status == 404 && self.code == UNEXPECTED_RESPONSE;
+        self.definite && !lacks_route && !matches!(self.status, 408 | 429 | 503 | 507)
     }
 }
 

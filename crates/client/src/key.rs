@@ -21,8 +21,11 @@ pub(crate) fn ascending() -> String {
 
 /// Returns a random number from 0 to 1.
 pub(crate) fn jitter() -> f64 {
-    let bits = getrandom::u32().expect("the operating system provides random numbers");
-    f64::from(bits) / f64::from(u32::MAX)
+    f64::from(random_bits()) / f64::from(u32::MAX)
+}
+
+pub(crate) fn random_bits() -> u32 {
+    getrandom::u32().expect("the operating system provides random numbers")
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 //! | find tasks and dead letters, and change many | [`Client::tasks`], [`Client::dead_letters`], [`Bulk`] |
 //! | log in a handler, and read the logs of a task | [`Job::log`], [`Client::logs`] |
 //! | limit a queue, or change its retries | [`Client::set_queue_policy`] |
-//! | create tasks at certain times | [`Client::set_schedule`] |
+//! | create tasks at certain times | [`WorkerBuilder::schedules`], [`Client::set_schedule`] |
 //! | create tasks that belong together, or depend on each other | [`Client::create_batch`] |
 //! | test producers and workers | the crate `codeq-testserver` |
 //!
@@ -21,8 +21,9 @@
 //! none. The client does not retry a claim after a lost answer. Tasks of such a claim become ready again when their
 //! leases expire.
 //!
-//! **Multiple servers.** Pass the URLs of all nodes. The client sends a call to the server that answered last. If that
-//! server is unreachable or cannot accept the call, the client tries the next one immediately.
+//! **Multiple servers.** Pass the URLs of all nodes. The client sends a call to the server that answered last, and
+//! probes it first unless that answer is recent. If that server is silent, unreachable or cannot accept the call, the
+//! client tries the next one.
 //!
 //! **Other routes.** [`Client::send`] calls a route that has no method here. [`Client::first_answer`] returns the
 //! answer of the first reachable server, whatever its status. [`Client::stream`] reads a response body in pieces, and
@@ -55,6 +56,7 @@ mod filter;
 mod hooks;
 mod json;
 mod key;
+mod known;
 mod lists;
 mod lock;
 mod logs;
@@ -65,6 +67,7 @@ mod processes;
 mod producer;
 mod profile;
 mod queues;
+mod race;
 mod repeat;
 mod request;
 mod routes;
@@ -107,7 +110,7 @@ pub use repeat::Repeat;
 pub use request::{AnyRequest, path_segment};
 pub use routes::leases::Claim;
 pub use routes::tasks::TaskEdit;
-pub use schedules::{Missed, NewSchedule, Run, Schedule};
+pub use schedules::{Declared, Missed, NewSchedule, Run, Schedule};
 pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRecord, State, Task};
 /// The certificate authorities that a client trusts and the client certificate, both in PEM.
 pub use tls::ClientTls;

@@ -5,7 +5,8 @@
 //! | not sent, no connection | retry: at the other servers, once more, then with pauses | same |
 //! | server cannot accept it (429, 503, 507) | retry after the time that the server named | same |
 //! | sent, but no usable answer; 504 | retry | fail with `Unknown` |
-//! | a proxy's refusal, a redirect, an untrusted certificate | try each other server once | same |
+//! | a proxy's 404, 408 or 429 | retry | same |
+//! | another refusal of a proxy, a redirect, an untrusted certificate | try each other server once | same |
 //! | refused | fail with `Refused` | same |
 
 use std::time::Duration;
@@ -54,6 +55,13 @@ impl AttemptError {
             ..500 => AttemptError::Problem(Box::new(Problem::foreign(status, text))),
             500.. => AttemptError::Lost(text),
         }
+    }
+
+    /// All probes have failed, so the request was not sent.
+    pub(crate) fn of_probes(failures: &[AttemptError]) -> AttemptError {
+        let text = failures.iter().map(AttemptError::text).collect::<Vec<_>>().join("; ");
+        let is_untrusted = failures.iter().all(|failure| matches!(failure, AttemptError::Untrusted(_)));
+        if is_untrusted { AttemptError::Untrusted(text) } else { AttemptError::NotSent(text) }
     }
 
     pub(crate) fn is_definite(&self) -> bool {
@@ -132,6 +140,8 @@ mod tests {
             (problem(500, false), named, RetryDecision::End),
             (AttemptError::foreign("a", 308), RetryDecision::Elsewhere, RetryDecision::Elsewhere),
             (AttemptError::foreign("a", 413), RetryDecision::End, RetryDecision::End),
+            (AttemptError::foreign("a", 404), again, again),
+            (problem(404, true), RetryDecision::End, RetryDecision::End),
             (AttemptError::foreign("a", 429), again, again),
             (AttemptError::foreign("a", 502), again, RetryDecision::End),
             (AttemptError::Untrusted("unknown issuer".into()), RetryDecision::Elsewhere, RetryDecision::Elsewhere),

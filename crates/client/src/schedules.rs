@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::Client;
 use crate::error::Error;
 use crate::repeat::Repeat;
-use crate::request::{body, path_segment};
+use crate::request::{Call, body, path_segment};
 use crate::routes::optional;
 use crate::task::{NewTask, Task, rfc3339, seconds, time};
 
@@ -34,7 +34,7 @@ pub enum Missed {
 #[serde(rename_all = "camelCase")]
 pub struct NewSchedule {
     #[serde(skip)]
-    name: String,
+    pub(crate) name: String,
     task: NewTask,
     #[serde(skip_serializing_if = "Option::is_none")]
     cron: Option<String>,
@@ -155,6 +155,40 @@ pub struct Run {
     pub task_id: String,
 }
 
+/// The result of [`Client::declare_schedules`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Declared {
+    /// Whether these are the owner's schedules now. If not, a later list has superseded this one.
+    pub is_in_effect: bool,
+    /// The time after which a running program repeats the declaration.
+    pub renew_after: Duration,
+}
+
+#[derive(Serialize)]
+struct Declaration<'a> {
+    schedules: Vec<NamedSchedule<'a>>,
+}
+
+#[derive(Serialize)]
+struct NamedSchedule<'a> {
+    command: &'a str,
+    name: &'a str,
+    #[serde(flatten)]
+    schedule: &'a NewSchedule,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DeclarationAnswer {
+    in_effect: bool,
+    renew_after_seconds: f64,
+}
+
+fn named(schedule: &NewSchedule) -> NamedSchedule<'_> {
+    NamedSchedule { command: &schedule.task.command, name: &schedule.name, schedule }
+}
+
 fn path(command: &str, name: &str, rest: &str) -> String {
     format!("{SCHEDULES}/{}/{}{rest}", path_segment(command), path_segment(name))
 }
@@ -187,6 +221,31 @@ impl Client {
     pub async fn set_schedule(&self, schedule: &NewSchedule) -> Result<Schedule, Error> {
         let path = path(&schedule.task.command, &schedule.name, "");
         self.ask(&self.prepare(Method::PUT, &path, body(schedule), Repeat::Always)?).await
+    }
+
+    /// Sets `schedules`, and deletes the other schedules of `owner`. A list that a later one has superseded changes
+    /// nothing while the later one is being repeated. [`WorkerBuilder::schedules`](crate::WorkerBuilder::schedules)
+    /// declares and repeats a list.
+    ///
+    /// # Errors
+    /// See [`Error`]. `route_not_found` or `upgrade_in_progress` if a server is older than 0.5.0.
+    pub async fn declare_schedules(&self, owner: &str, schedules: &[NewSchedule]) -> Result<Declared, Error> {
+        self.declare_within(owner, schedules, None).await
+    }
+
+    pub(crate) async fn declare_within(
+        &self,
+        owner: &str,
+        schedules: &[NewSchedule],
+        patience: Option<Duration>,
+    ) -> Result<Declared, Error> {
+        let path = format!("/v1/codeq/schedule-owners/{}", path_segment(owner));
+        let declaration = body(&Declaration { schedules: schedules.iter().map(named).collect() });
+        let call = Call { patience, ..self.prepare(Method::PUT, &path, declaration, Repeat::Always)? };
+        let answer: DeclarationAnswer = self.ask(&call).await?;
+        let renew_after =
+            Duration::try_from_secs_f64(answer.renew_after_seconds).map_err(|why| Error::unexpected(200, why))?;
+        Ok(Declared { is_in_effect: answer.in_effect, renew_after })
     }
 
     /// Returns a schedule, or `None` if it does not exist.

@@ -1,21 +1,27 @@
-//! The servers of a client, and what a connection to one of them needs. HTTP calls and streams share them.
+//! The servers of a client, the choice among them, and what a connection needs. HTTP calls and streams share them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
-use tokio::time::timeout;
+use bytes::Bytes;
+use hyper::Request;
+use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
 
-use crate::connection::{Endpoint, Upload};
+use crate::connection::Endpoint;
 use crate::credentials::Credentials;
+use crate::race::first_success;
+use crate::repeat::AttemptError;
+use crate::request::USER_AGENT_NAME;
 
 /// The nodes of one cluster.
 pub(crate) struct Servers {
     /// Never empty.
     pub(crate) endpoints: Vec<Endpoint>,
-    /// The index of the server that answered last.
-    pub(crate) preferred: AtomicUsize,
+    /// The index of the server that is asked first.
+    pub(crate) preferred: Arc<AtomicUsize>,
+    /// Whether a server must have answered recently before it gets a request.
+    pub(crate) are_probed: bool,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tenant: Option<HeaderValue>,
     /// Time limit for opening a connection.
@@ -38,16 +44,37 @@ impl Servers {
         }
     }
 
-    /// Calls a gRPC method of the server that answered last. Returns the body of the response, or `None` if the server
-    /// does not offer the method.
-    pub(crate) async fn open_grpc<B: Upload + Unpin>(
-        &self,
-        path: &str,
-        mut metadata: HeaderMap,
-        body: B,
-    ) -> Option<Incoming> {
-        self.identify(&mut metadata);
-        let opened = self.current().open_grpc(path, metadata, body);
-        timeout(self.connect_timeout, opened).await.ok()?
+    /// Returns the index of the server for the next attempt, which is none of `skipped`. `longest` limits each probe.
+    ///
+    /// # Errors
+    /// No server answers its probe. The error is definite.
+    pub(crate) async fn choose(&self, skipped: &[usize], longest: Duration) -> Result<usize, AttemptError> {
+        let first = self.candidates(skipped).next();
+        if let Some(index) = first.filter(|index| !self.are_probed || self.endpoints[*index].is_trusted()) {
+            return Ok(index);
+        }
+        let probes: Vec<_> = self.candidates(skipped).map(|index| self.probe(index, longest)).collect();
+        let index = first_success(probes).await.map_err(|failures| AttemptError::of_probes(&failures))?;
+        self.preferred.store(index, Ordering::Relaxed);
+        Ok(index)
+    }
+
+    /// Prefers the server after `index`.
+    pub(crate) fn pass_over(&self, index: usize) {
+        let following = (index + 1) % self.endpoints.len();
+        // Another call may have switched to the next server already.
+        let _ = self.preferred.compare_exchange(index, following, Ordering::Relaxed, Ordering::Relaxed);
+    }
+
+    fn candidates(&self, skipped: &[usize]) -> impl Iterator<Item = usize> {
+        let preferred = self.preferred.load(Ordering::Relaxed);
+        (preferred..self.endpoints.len()).chain(0..preferred).filter(move |index| !skipped.contains(index))
+    }
+
+    /// Returns `index` if that server answers, with any status.
+    async fn probe(&self, index: usize, longest: Duration) -> Result<usize, AttemptError> {
+        let request = Request::get("/healthz").header(USER_AGENT, USER_AGENT_NAME).body(Bytes::new());
+        let request = request.expect("the path and the header are valid");
+        self.endpoints[index].exchange(&request, self.connect_timeout.min(longest), longest).await.map(|_| index)
     }
 }

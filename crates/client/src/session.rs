@@ -3,25 +3,37 @@
 //! A task without an idempotency key gets the key `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest
 //! sequence that the client may still send, so the server forgets all below it. An older server takes the text for an
 //! ordinary key.
+//!
+//! A copy of the process, such as one from a memory snapshot, has the same session. So a sequence consists of the count
+//! of its task and 32 random bits.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
+use api::Code;
+
+use crate::error::Error;
+use crate::key::random_bits;
 use crate::lock::lock;
-use crate::task::NewTask;
+use crate::task::{Created, NewTask};
 
 /// The beginning of each key of a session.
 pub(crate) const KEY_PREFIX: &str = "codeq-session:";
 
-/// Numbers the tasks of one client.
+/// Counts are below this number, so that sequences are below 2⁵³.
+const COUNT_END: u64 = 1 << 21;
+
+/// Numbers the tasks that a process sends to one cluster.
+#[derive(Default)]
 pub(crate) struct ProducerSession {
-    sequences: Mutex<Sequences>,
+    /// `None` until a task needs the session, so that copies of the process draw different ids.
+    sequences: Mutex<Option<Sequences>>,
 }
 
 struct Sequences {
     id: Arc<str>,
     next: u64,
-    /// The first sequence of each call that has not ended.
+    /// The first count of each call that has not ended.
     unsettled: BTreeSet<u64>,
 }
 
@@ -36,15 +48,13 @@ pub(crate) struct Unsettled<'a> {
 }
 
 impl ProducerSession {
-    pub(crate) fn new() -> ProducerSession {
-        ProducerSession { sequences: Mutex::new(Sequences::new()) }
-    }
-
     /// Gives a key to each task of one call that has none.
     pub(crate) fn add_keys(&self, tasks: &mut [NewTask]) -> Unsettled<'_> {
         let (id, first, floor) = self.reserve(tasks.len().max(1) as u64);
-        let (start, end) = (format!("{KEY_PREFIX}{id}:"), format!(":{floor}"));
-        for (task, sequence) in tasks.iter_mut().zip(first..) {
+        let (start, end) = (format!("{KEY_PREFIX}{id}:"), format!(":{}", floor << u32::BITS));
+        let random = u64::from(random_bits());
+        for (task, count) in tasks.iter_mut().zip(first..) {
+            let sequence = (count << u32::BITS) + random;
             task.idempotency_key.get_or_insert_with(|| match task.extra.idempotency_mode {
                 // A mode applies to ordinary keys only.
                 Some(_) => crate::key::ascending(),
@@ -54,9 +64,11 @@ impl ProducerSession {
         Unsettled { session: self, id, first, is_settled: false }
     }
 
-    /// Returns the session, the first of `count` new sequences, and the floor.
+    /// Returns the session, the first of `count` new counts, and the lowest unsettled one.
     fn reserve(&self, count: u64) -> (Arc<str>, u64, u64) {
-        let mut sequences = lock(&self.sequences);
+        let mut current = lock(&self.sequences);
+        let with_room = current.take().filter(|sequences| sequences.next + count <= COUNT_END);
+        let sequences = current.insert(with_room.unwrap_or_else(Sequences::new));
         let first = sequences.next;
         let floor = sequences.unsettled.first().copied().unwrap_or(first);
         sequences.next += count;
@@ -72,22 +84,49 @@ impl Sequences {
 }
 
 impl Unsettled<'_> {
-    /// Ends the call. `is_definite` says whether all its tasks have a definite answer.
-    pub(crate) fn settle(mut self, is_definite: bool) {
-        self.is_settled = is_definite;
+    /// Ends the call with the results of its tasks. Returns the indexes of those that need a new key, because a copy of
+    /// the process uses the session. If such a task is `maybe_done`, its result becomes an unknown outcome instead.
+    pub(crate) fn conclude(
+        self,
+        tasks: &[NewTask],
+        results: &mut [Result<Created, Error>],
+        maybe_done: &[bool],
+    ) -> Vec<usize> {
+        let (mut again, mut is_definite) = (Vec::new(), true);
+        for (index, result) in results.iter_mut().enumerate() {
+            let Err(error) = result else { continue };
+            if self.shows_copy(&tasks[index], error) {
+                if maybe_done[index] {
+                    *error = Error::Unknown(format!("a copy of this process has used its producer session: {error}"));
+                } else {
+                    again.push(index);
+                }
+            }
+            is_definite &= error.is_definite();
+        }
+        self.settle(is_definite && again.is_empty());
+        again
+    }
+
+    fn shows_copy(&self, task: &NewTask, error: &Error) -> bool {
+        let rest = task.idempotency_key.as_deref().and_then(|key| key.strip_prefix(KEY_PREFIX));
+        rest.is_some_and(|rest| rest.starts_with(&*self.id))
+            && (error.is(Code::SequenceSettled) || error.is(Code::IdempotencyConflict))
+    }
+
+    fn settle(mut self, keeps_session: bool) {
+        self.is_settled = keeps_session;
     }
 }
 
 impl Drop for Unsettled<'_> {
     fn drop(&mut self) {
-        let mut sequences = lock(&self.session.sequences);
-        if sequences.id != self.id {
-            return;
-        }
+        let mut current = lock(&self.session.sequences);
+        let Some(sequences) = current.as_mut().filter(|sequences| sequences.id == self.id) else { return };
         if self.is_settled {
             sequences.unsettled.remove(&self.first);
         } else {
-            *sequences = Sequences::new();
+            *current = None;
         }
     }
 }
@@ -101,12 +140,18 @@ mod tests {
         NewTask::new("mail", &1).expect("it is JSON")
     }
 
-    /// Begins a call with two tasks. Returns their keys as `SEQUENCE:FLOOR`.
+    /// Begins a call with two tasks. Returns the counts in their keys as `SEQUENCE:FLOOR`.
     fn call(session: &ProducerSession) -> ([String; 2], Unsettled<'_>) {
         let mut tasks = [task(), task()];
         let unsettled = session.add_keys(&mut tasks);
         let start = format!("{KEY_PREFIX}{}:", unsettled.id);
-        (tasks.map(|task| task.idempotency_key.expect("it has a key").replace(&start, "")), unsettled)
+        let counts = |task: NewTask| {
+            let numbers = task.idempotency_key.expect("it has a key").replace(&start, "");
+            let numbers: Vec<u64> = numbers.split(':').map(|number| number.parse().expect("a number")).collect();
+            assert_eq!(numbers[1] as u32, 0, "the floor has no random part");
+            format!("{}:{}", numbers[0] >> 32, numbers[1] >> 32)
+        };
+        (tasks.map(counts), unsettled)
     }
 
     fn settled_call(session: &ProducerSession) -> [String; 2] {
@@ -117,7 +162,7 @@ mod tests {
 
     #[test]
     fn an_unknown_outcome_begins_a_new_session() {
-        let session = ProducerSession::new();
+        let session = ProducerSession::default();
         let [(_, earlier), (_, unknown)] = [call(&session), call(&session)];
         drop(unknown);
         let (keys, later) = call(&session);
@@ -129,7 +174,7 @@ mod tests {
 
     #[test]
     fn the_floor_waits_for_the_oldest_call() {
-        let session = ProducerSession::new();
+        let session = ProducerSession::default();
         let (keys, oldest) = call(&session);
         assert_eq!(keys, ["1:1", "2:1"]);
         assert_eq!(settled_call(&session), ["3:1", "4:1"]);
@@ -141,10 +186,31 @@ mod tests {
         assert_eq!(settled_call(&session), ["9:9", "10:9"]);
     }
 
+    fn session_at(next: u64) -> ProducerSession {
+        ProducerSession {
+            sequences: Mutex::new(Some(Sequences { id: "same".into(), next, unsettled: BTreeSet::new() })),
+        }
+    }
+
+    #[test]
+    fn copies_of_a_session_make_different_keys() {
+        let [mut one, mut other] = [[task()], [task()]];
+        drop(session_at(7).add_keys(&mut one));
+        drop(session_at(7).add_keys(&mut other));
+        assert_ne!(one[0].idempotency_key, other[0].idempotency_key);
+    }
+
+    #[test]
+    fn a_new_session_begins_after_the_last_count() {
+        let session = session_at(COUNT_END - 2);
+        assert_eq!(settled_call(&session), ["2097150:2097150", "2097151:2097150"]);
+        assert_eq!(settled_call(&session), ["1:1", "2:1"]);
+    }
+
     #[test]
     fn own_keys_and_modes_are_outside_the_session() {
         let mut tasks = [task().idempotency_key("own"), task().idempotency_mode(IdempotencyMode::Replace)];
-        drop(ProducerSession::new().add_keys(&mut tasks));
+        drop(ProducerSession::default().add_keys(&mut tasks));
         let [own, generated] = tasks.map(|task| task.idempotency_key.expect("it has a key"));
         assert_eq!((own.as_str(), generated.len()), ("own", 32));
     }

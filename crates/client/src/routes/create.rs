@@ -1,5 +1,7 @@
 //! Creates tasks, alone and in batches.
 
+use std::slice::{from_mut, from_ref};
+
 use hyper::header::{HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -43,16 +45,23 @@ impl Client {
     /// See [`Error`]. `idempotency_conflict` if another task was created with the same key.
     pub async fn create(&self, task: NewTask) -> Result<Created, Error> {
         let mut task = self.shared.hooks.before_create(task);
-        let unsettled = self.session().add_keys(std::slice::from_mut(&mut task));
-        let mut call = self.post("/v1/codeq/tasks", body(&task), Repeat::Always)?;
-        add_trace(&mut call, &task);
-        let CallResult { outcome, maybe_done } = self.call(&call).await;
-        let created =
-            |answer| Ok(Created { task: self.read(&answer)?, is_replayed: answer.is_replayed && !maybe_done });
-        let result = outcome.and_then(created);
-        unsettled.settle(is_definite(&result));
-        self.shared.hooks.after_create(&task, &result);
-        result
+        let (begun, mut is_first_key) = (Instant::now(), true);
+        loop {
+            let unsettled = self.session().add_keys(from_mut(&mut task));
+            let mut call = Call { begun, ..self.post("/v1/codeq/tasks", body(&task), Repeat::Always)? };
+            add_trace(&mut call, &task);
+            let CallResult { outcome, maybe_done } = self.call(&call).await;
+            let created =
+                |answer| Ok(Created { task: self.read(&answer)?, is_replayed: answer.is_replayed && !maybe_done });
+            let mut result = outcome.and_then(created);
+            let again = unsettled.conclude(from_ref(&task), from_mut(&mut result), &[maybe_done]);
+            if again.is_empty() || !is_first_key {
+                self.shared.hooks.after_create(&task, &result);
+                return result;
+            }
+            task.idempotency_key = None;
+            is_first_key = false;
+        }
     }
 
     /// Creates many tasks, up to 100 in a call. Returns one result per task, in the given order. Retries tasks that no
@@ -73,13 +82,36 @@ impl Client {
 
     /// Creates tasks that fit into one message of a stream.
     pub(crate) async fn create_some(&self, tasks: &mut [NewTask]) -> Vec<Result<Created, Error>> {
-        let unsettled = self.session().add_keys(tasks);
         let begun = Instant::now();
+        let (mut results, again) = self.create_in_session(tasks, begun).await;
+        if !again.is_empty() {
+            let mut repeated: Vec<NewTask> =
+                again.iter().map(|index| NewTask { idempotency_key: None, ..tasks[*index].clone() }).collect();
+            let (later, _) = self.create_in_session(&mut repeated, begun).await;
+            for ((index, task), result) in again.into_iter().zip(repeated).zip(later) {
+                (tasks[index], results[index]) = (task, result);
+            }
+        }
+        results
+    }
+
+    /// Returns the results, and the indexes of the tasks that need the key of a new session.
+    async fn create_in_session(
+        &self,
+        tasks: &mut [NewTask],
+        begun: Instant,
+    ) -> (Vec<Result<Created, Error>>, Vec<usize>) {
+        let unsettled = self.session().add_keys(tasks);
         let mut maybe_done = vec![false; tasks.len()];
         let mut results: Vec<Option<Result<Created, Error>>> = Vec::new();
-        if let Some(open_stream) = self.producer_stream().get() {
+        if let Some(open_stream) = self.producer_stream().probed(self.timeout_since(begun)).await {
             match open_stream.create(tasks, self.timeout_since(begun), &self.shared.on_warning).await {
-                Ok(created) => results.extend(created.into_iter().map(|created| created.map(Ok))),
+                Ok(acks) => {
+                    for (ack, maybe_done) in acks.into_iter().zip(&mut maybe_done) {
+                        *maybe_done = ack.as_ref().is_err_and(|unanswered| unanswered.maybe_done);
+                        results.push(ack.ok().map(Ok));
+                    }
+                }
                 Err(unanswered) => maybe_done.fill(unanswered.maybe_done),
             }
         }
@@ -106,8 +138,10 @@ impl Client {
                 break;
             }
         }
-        unsettled.settle(results.iter().flatten().all(is_definite));
-        results.into_iter().map(|result| result.expect("the first attempt sets every result")).collect()
+        let mut results: Vec<_> =
+            results.into_iter().map(|result| result.expect("the first attempt sets every result")).collect();
+        let again = unsettled.conclude(tasks, &mut results, &maybe_done);
+        (results, again)
     }
 
     /// Sends tasks over HTTP, where a request has only one trace context.
@@ -154,7 +188,12 @@ impl Client {
             Ok(batch) => {
                 let item = |item: CreatedItem| match item.task {
                     Some(task) => Ok(Created { task, is_replayed: item.replayed && !maybe_done }),
-                    None => Err(Error::Refused(Box::new(item.problem))),
+                    None => {
+                        // The refusal says nothing about an earlier attempt whose answer was lost.
+                        let mut problem = item.problem;
+                        problem.definite &= !maybe_done;
+                        Err(Error::Refused(Box::new(problem)))
+                    }
                 };
                 batch.results.into_iter().map(item).collect()
             }
@@ -173,10 +212,6 @@ fn concluded(result: Result<Created, Error>, maybe_done: bool) -> Result<Created
         Err(Error::Refused(problem)) => Err(Error::unavailable(&problem)),
         Err(error) => Err(error),
     }
-}
-
-fn is_definite(result: &Result<Created, Error>) -> bool {
-    result.as_ref().err().is_none_or(Error::is_definite)
 }
 
 /// Whether the time of a call has passed without a usable answer.

@@ -52,7 +52,8 @@ impl Client {
         if wait.is_zero() {
             return optional(self.ask(&self.get(&path)?).await, Code::ResultNotFound);
         }
-        timeout(wait.saturating_add(LAST_ATTEMPT_MIN), self.await_result(&path, wait)).await.unwrap_or(Ok(None))
+        let answered = timeout(wait.saturating_add(LAST_ATTEMPT_MIN), self.await_result(&path, wait)).await;
+        answered.inspect_err(|_| self.shared.servers.current().on_silence()).unwrap_or(Ok(None))
     }
 
     async fn await_result<T: DeserializeOwned>(&self, path: &str, wait: Duration) -> Result<Option<T>, Error> {

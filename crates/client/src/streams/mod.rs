@@ -58,7 +58,7 @@ impl<S: Service> Stream<S> {
     /// Opens the stream if the server offers it.
     pub(crate) async fn open(&self) {
         *lock(&self.slot) = Slot::Closed { until: Some(Instant::now() + REOPEN_DELAY) };
-        if let Some(open_stream) = OpenStream::open(&self.servers, &self.identity).await {
+        if let Some(open_stream) = OpenStream::open(self.servers.clone(), &self.identity).await {
             *lock(&self.slot) = Slot::Open(Arc::new(open_stream));
         }
     }
@@ -74,6 +74,18 @@ impl<S: Service> Stream<S> {
         *slot = Slot::Closed { until: Some(Instant::now() + REOPEN_DELAY) };
         let stream = self.clone();
         tokio::spawn(async move { stream.open().await });
+        None
+    }
+
+    /// Like [`Stream::get`], but gives up a stream to another server than an HTTP call would use. `longest` limits each
+    /// probe.
+    pub(crate) async fn probed(&self, longest: Duration) -> Option<Arc<OpenStream<S>>> {
+        let open_stream = self.get()?;
+        let server = self.servers.choose(&[], longest.min(self.servers.connect_timeout)).await.ok()?;
+        if server == open_stream.server {
+            return Some(open_stream);
+        }
+        *lock(&self.slot) = Slot::Closed { until: None };
         None
     }
 

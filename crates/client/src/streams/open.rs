@@ -75,6 +75,9 @@ pub(crate) struct NoReply {
 
 /// An open stream.
 pub(crate) struct OpenStream<S: Service> {
+    servers: Arc<Servers>,
+    /// The index of its server.
+    pub(super) server: usize,
     state: Arc<Mutex<State<S>>>,
     pub(crate) hello: S::Hello,
     /// Maximum size of a message.
@@ -141,8 +144,9 @@ impl<S: Service> State<S> {
 }
 
 impl<S: Service> OpenStream<S> {
-    /// Opens a stream to the server that answered last. Returns `None` if that server offers none.
-    pub(super) async fn open(servers: &Servers, identity: &Identity) -> Option<OpenStream<S>> {
+    /// Opens a stream to the preferred server. Returns `None` if that server offers none.
+    pub(super) async fn open(servers: Arc<Servers>, identity: &Identity) -> Option<OpenStream<S>> {
+        let server = servers.choose(&[], servers.connect_timeout).await.ok()?;
         let mut out = Vec::new();
         S::write_hello(identity, &mut out);
         let state = State { out, sending: None, waiting: BTreeMap::new(), phase: Phase::Open };
@@ -151,17 +155,27 @@ impl<S: Service> OpenStream<S> {
         if identity.slots > 0 {
             describe_worker(identity.slots, &mut metadata);
         }
-        let mut replies = servers.open_grpc(S::PATH, metadata, Outgoing(state.clone())).await?;
+        servers.identify(&mut metadata);
+        // Also ends the request if the stream does not open.
+        let reading = Reading(state.clone());
+        let opening = servers.endpoints[server].open_grpc(S::PATH, metadata, Outgoing(state.clone()));
+        let mut replies = timeout(servers.connect_timeout, opening).await.ok()??;
         let mut frames = Frames::default();
         let first = timeout(servers.connect_timeout, next(&mut replies, &mut frames)).await.ok()??;
         let (hello, bytes_max) = S::read_hello(&first)?;
-        let reading = Reading(state.clone());
         tokio::spawn(async move {
             while let Some(message) = next(&mut replies, &mut frames).await {
                 lock(&reading.0).take(&message);
             }
         });
-        Some(OpenStream { state, hello, bytes_max: bytes_max as usize, last_number: AtomicU64::new(0) })
+        Some(OpenStream {
+            servers,
+            server,
+            state,
+            hello,
+            bytes_max: bytes_max as usize,
+            last_number: AtomicU64::new(0),
+        })
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -200,11 +214,13 @@ impl<S: Service> OpenStream<S> {
             state.send(&message);
         }
         let mut waiting = Waiting { open_stream: self, reply };
+        let endpoint = &self.servers.endpoints[self.server];
         match timeout(longest, &mut waiting.reply).await {
-            Ok(reply) => reply.map_err(|_| NoReply { maybe_done: true }),
+            Ok(reply) => reply.inspect(|_| endpoint.on_answer()).map_err(|_| NoReply { maybe_done: true }),
             Err(_) => {
                 // The server hangs, or the connection is interrupted. HTTP calls may reach another server.
                 lock(&self.state).end(Phase::Ended);
+                endpoint.on_silence();
                 Err(NoReply { maybe_done: true })
             }
         }
@@ -287,7 +303,15 @@ mod tests {
     async fn a_key_has_one_request_at_a_time() {
         let state = State { out: Vec::new(), sending: None, waiting: BTreeMap::new(), phase: Phase::Open };
         let state = Arc::new(Mutex::new(state));
-        let stream = OpenStream::<WorkerService> { state, hello: (), bytes_max: 100, last_number: AtomicU64::new(0) };
+        let servers = crate::Client::new("http://127.0.0.1:1").unwrap().servers();
+        let stream = OpenStream::<WorkerService> {
+            servers,
+            server: 0,
+            state,
+            hello: (),
+            bytes_max: 100,
+            last_number: AtomicU64::new(0),
+        };
         let key = || Key::Reports("task".into());
         let ask = || stream.ask(key(), Duration::from_secs(5), |out| out.push(1));
         let second = async {

@@ -36,8 +36,8 @@ impl Service for ProducerService {
     const PATH: &'static str = wire::STREAM;
     /// Number of the first task of a batch.
     type Key = u64;
-    /// `None` for tasks that this batch did not create.
-    type Reply = Vec<Option<CreateAck>>;
+    /// An error for tasks that this batch did not create.
+    type Reply = Vec<Result<CreateAck, NoReply>>;
     type Hello = ProducerHello;
 
     fn write_hello(_: &Identity, out: &mut Vec<u8>) {
@@ -61,13 +61,15 @@ impl Service for ProducerService {
             Ok(Some(ServerEvent::CreateAckBatch(batch))) => {
                 let Some(first) = batch.acks.first() else { return Event::Other };
                 let receipt = |ack: &wire::CreateAck<'_>| {
-                    (ack.ok && !ack.replayed).then(|| CreateAck {
-                        id: ack.task_id.into(),
-                        created_at_ms: ack.created_at_ms,
-                        run_at_ms: ack.run_at_ms,
-                        max_attempts: ack.max_attempts,
-                        warnings: ack.warnings.iter().copied().map(Warning::of_text).collect(),
-                    })
+                    (ack.ok && !ack.replayed)
+                        .then(|| CreateAck {
+                            id: ack.task_id.into(),
+                            created_at_ms: ack.created_at_ms,
+                            run_at_ms: ack.run_at_ms,
+                            max_attempts: ack.max_attempts,
+                            warnings: ack.warnings.iter().copied().map(Warning::of_text).collect(),
+                        })
+                        .ok_or(NoReply { maybe_done: !ack.ok && !ack.definite })
                 };
                 Event::Reply(first.seq, batch.acks.iter().map(receipt).collect())
             }
@@ -80,17 +82,17 @@ impl Service for ProducerService {
         true
     }
 
-    fn on_unclaimed_reply(_: Vec<Option<CreateAck>>, _: &mut Vec<u8>) {}
+    fn on_unclaimed_reply(_: Vec<Result<CreateAck, NoReply>>, _: &mut Vec<u8>) {}
 }
 
 impl OpenStream<ProducerService> {
-    /// Creates tasks. Returns `None` for each task that was refused or existed before.
+    /// Creates tasks. Returns an error for each task that was refused or existed before.
     pub(crate) async fn create(
         &self,
         tasks: &[NewTask],
         longest: Duration,
         on_warning: &OnWarning,
-    ) -> Result<Vec<Option<Created>>, NoReply> {
+    ) -> Result<Vec<Result<Created, NoReply>>, NoReply> {
         let first = self.numbers(tasks.len());
         let ProducerHello { tenant, has_options } = &self.hello;
         let sent = tasks.iter().zip(first..).map(|(task, seq)| task.message(seq, *has_options));
@@ -100,8 +102,8 @@ impl OpenStream<ProducerService> {
         receipts.iter().flatten().flat_map(|receipt| &receipt.warnings).for_each(&*on_warning.0);
         let mut receipts = receipts.into_iter();
         let created = |task: &NewTask| {
-            let task = task.created(receipts.next()??, tenant);
-            Some(Created { task, is_replayed: false })
+            let receipt = receipts.next().unwrap_or(Err(NoReply { maybe_done: true }));
+            receipt.map(|receipt| Created { task: task.created(receipt, tenant), is_replayed: false })
         };
         Ok(tasks.iter().map(created).collect())
     }

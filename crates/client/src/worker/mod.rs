@@ -18,6 +18,7 @@
 //! | `heartbeats` | extends the leases |
 //! | `log_buffer` | the bounded log of an attempt |
 //! | `logs` | sends the logs to the server |
+//! | `schedules` | declares the schedules of the program |
 //! | `stop` | asks a handler to stop |
 //! | `event` | events for the log and the program |
 //! | `instance` | the default name of the process |
@@ -46,6 +47,7 @@ mod logs;
 mod middleware;
 mod panics;
 mod reports;
+mod schedules;
 mod settle;
 mod state;
 mod steps;
@@ -66,6 +68,7 @@ use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::schedules::NewSchedule;
 use crate::streams::{Identity, Stream};
 use crate::worker::gatherer::Gatherer;
 use crate::worker::handler::{Handler, ManyHandler};
@@ -133,6 +136,8 @@ pub struct WorkerBuilder {
     drain: Duration,
     stop: Duration,
     on_event: OnEvent,
+    /// The schedules by their owner.
+    schedules: BTreeMap<String, Vec<NewSchedule>>,
 }
 
 /// A handler as the program has added it.
@@ -162,6 +167,7 @@ impl Client {
             drain: Duration::from_secs(25),
             stop: Duration::from_secs(5),
             on_event: Box::new(|_| {}),
+            schedules: BTreeMap::new(),
         }
     }
 }
@@ -209,6 +215,15 @@ impl WorkerBuilder {
     #[must_use]
     pub fn on_event(mut self, report: impl Fn(&WorkerEvent) + Send + Sync + 'static) -> WorkerBuilder {
         self.on_event = Box::new(report);
+        self
+    }
+
+    /// Adds schedules of `owner`, such as the name of the application. The worker [declares](Client::declare_schedules)
+    /// them at its start and while it runs, which deletes the owner's other schedules. It logs failures and retries.
+    /// At a server before 0.5.0, it sets each schedule once and deletes none.
+    #[must_use]
+    pub fn schedules(mut self, owner: &str, schedules: impl IntoIterator<Item = NewSchedule>) -> WorkerBuilder {
+        self.schedules.entry(owner.into()).or_default().extend(schedules);
         self
     }
 
@@ -309,6 +324,9 @@ impl WorkerBuilder {
         parts.spawn(heartbeats::run(state.clone()));
         parts.spawn(reports::run(state.client.clone(), stream, pending));
         parts.spawn(logs::run(state.clone(), logs_to_send));
+        for (owner, list) in self.schedules {
+            parts.spawn(schedules::run(state.client.clone(), owner, list));
+        }
         let mut claimers = JoinSet::new();
         for _ in 0..claim::claimers(all as usize) {
             claimers.spawn(claim::claim(state.clone()));

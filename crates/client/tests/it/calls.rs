@@ -11,6 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::between::Between;
+use crate::scripted::Scripted;
 
 fn done() -> Outcome {
     Outcome::completed(&serde_json::json!({"n": 1})).expect("it is JSON")
@@ -173,23 +174,18 @@ async fn another_server_is_asked_where_one_is_not_there() {
 /// If one server refuses a call as unavailable and another does not answer, the error names the refusal.
 #[tokio::test]
 async fn a_server_that_answers_is_quoted() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let busy = format!("http://{}", listener.local_addr().unwrap());
+    let busy = Scripted::start(|_, _| {
+        (503, serde_json::json!({"code": "no_leader", "detail": "group 0 has no leader", "definite": true}))
+    })
+    .await;
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nobody = format!("http://{}", taken.local_addr().unwrap());
     drop(taken);
-    let server = tokio::spawn(async move {
-        let (mut stream, _) = listener.accept().await.unwrap();
-        let _ = stream.read(&mut [0; 4096]).await.unwrap();
-        let body = r#"{"code":"no_leader","detail":"group 0 has no leader","definite":true}"#;
-        let head = format!("HTTP/1.1 503 Service Unavailable\r\nContent-Length: {}\r\n\r\n", body.len());
-        stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
-    });
-    let client = Client::builder([busy, nobody]).patience(Duration::ZERO).build().unwrap();
+    let client = Client::builder([&busy.url, &nobody]).patience(Duration::ZERO).build().unwrap();
     let error = client.create(NewTask::new("mail", &1).unwrap()).await.expect_err("nobody leads");
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
     assert_eq!((error.to_string().as_str(), error.code()), ("group 0 has no leader (no_leader)", "no_leader"));
-    server.await.unwrap();
+    assert_eq!(busy.seen("POST").len(), 1);
 }
 
 /// The client draws no conclusions from the failure of another kind of server, and does not retry a claim.
@@ -255,7 +251,8 @@ async fn the_first_answer_counts_whatever_it_says() {
         }
         seen
     });
-    let both = Client::builder([format!("unix:{}", path.display()), server.url()]).token("secret").build().unwrap();
+    let both = Client::builder([format!("unix:{}", path.display()), server.url()]);
+    let both = both.in_order().token("secret").build().unwrap();
     let said = both.first_answer(AnyRequest::get("/readyz").header("x-of", "mine")).await.unwrap();
     assert_eq!((said.status, &*said.body), (503, b"no".as_slice()));
     // The server closes the connection after this request without answering.

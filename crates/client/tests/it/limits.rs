@@ -7,10 +7,10 @@ use codeq_client::{Client, Error, Failure, Job, NewTask};
 use codeq_testserver::TestServer;
 use harness::{PATIENCE, check_duration};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::scripted::listen;
 use crate::worker::{create, finished};
 
 /// Longer than a test.
@@ -18,12 +18,6 @@ const NEVER: Duration = Duration::from_secs(3_600);
 
 fn task() -> NewTask {
     NewTask::new("mail", &1).expect("it is JSON")
-}
-
-async fn listen() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-    (listener, url)
 }
 
 /// The server accepts connections and never answers.
@@ -84,7 +78,10 @@ async fn the_refusal_of_a_proxy_is_definite() {
         let patient = Client::builder([&url]).patience(NEVER).build().unwrap();
         let error = timeout(PATIENCE, patient.create(task())).await.unwrap().expect_err("it is refused");
         assert_eq!((error.code(), error.is_definite()), ("unexpected_response", true), "{error}");
-        let elsewhere = Client::builder([url, server.url()]).build().unwrap().create(task()).await;
+        let both = Client::builder([url, server.url()]);
+        // On a slow machine, the server could answer its probe before the proxy.
+        let both = if status == 413 { both.in_order() } else { both };
+        let elsewhere = both.build().unwrap().create(task()).await;
         assert_eq!(elsewhere.is_ok(), status != 413, "{elsewhere:?}");
         proxy.abort();
     }

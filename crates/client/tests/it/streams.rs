@@ -21,7 +21,7 @@ fn tasks(count: usize) -> impl Iterator<Item = NewTask> {
 }
 
 /// Creates tasks until the client uses a stream. Returns their number.
-async fn until_streamed(client: &Client, direct: &Client) -> u64 {
+pub(crate) async fn until_streamed(client: &Client, direct: &Client) -> u64 {
     let mut created = 0;
     let attempt = async || {
         assert!(client.create_all(tasks(1)).await.iter().all(Result::is_ok));

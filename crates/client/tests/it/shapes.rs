@@ -1,0 +1,98 @@
+//! Compares the wire names of the client's own types for answers with the server's OpenAPI document.
+
+use codeq_client as sdk;
+use codeq_testserver::TestServer;
+use serde::de::value::Error;
+use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
+use serde_json::Value;
+
+/// Records the names that a struct asks for.
+struct Recorder<'a>(&'a mut &'static [&'static str]);
+
+impl<'de> Deserializer<'de> for Recorder<'_> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
+        Err(Error::custom("there is no input"))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        *self.0 = fields;
+        self.deserialize_any(visitor)
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+fn fields<T: DeserializeOwned>() -> &'static [&'static str] {
+    let mut fields: &'static [&'static str] = &[];
+    assert!(T::deserialize(Recorder(&mut fields)).is_err());
+    fields
+}
+
+/// Each member of a schema is a field or is listed as omitted. The client reads `warnings` apart from the types.
+#[tokio::test]
+async fn answers_have_the_names_of_the_openapi_document() {
+    let server = TestServer::start().await;
+    let document: Value = server.client().send(sdk::AnyRequest::get("/openapi.json")).await.unwrap().json().unwrap();
+    server.stop().await;
+    let check = |fields: &[&str], schema: &str, omitted: &str| {
+        let members = document["components"]["schemas"][schema]["properties"].as_object().expect(schema);
+        let mut members: Vec<&str> = members.keys().map(String::as_str).filter(|name| *name != "warnings").collect();
+        let mut known: Vec<&str> = omitted.split_whitespace().collect();
+        known.extend_from_slice(fields);
+        members.sort_unstable();
+        known.sort_unstable();
+        assert_eq!(known, members, "{schema}");
+    };
+    check(fields::<sdk::Artifact>(), "Artifact", "");
+    check(fields::<sdk::AttemptLog>(), "AttemptLog", "position");
+    check(fields::<sdk::Batch>(), "Batch", "called createdAt labels name parentId state updatedAt");
+    check(fields::<sdk::BatchCounts>(), "BatchCounts", "");
+    check(fields::<sdk::BatchDetails>(), "Batch", "called cancelled sealed");
+    check(fields::<sdk::BatchMember>(), "BatchMember", "");
+    check(fields::<sdk::BatchResult>(), "BatchResult", "resultOmitted");
+    check(fields::<sdk::DeadLetterGroup>(), "DeadGroup", "errorSummary tenantId");
+    check(fields::<sdk::Dependency>(), "Dependency", "resultOmitted state");
+    check(
+        fields::<sdk::Event>(),
+        "TaskEvent",
+        "actor count delayMs errorStack errorType from leaseMs position tenantId to type",
+    );
+    check(fields::<sdk::Extended>(), "Extended", "leaseUntil ok");
+    check(fields::<sdk::Finished>(), "TaskAndResult", "");
+    check(fields::<sdk::HistoryEntry>(), "HistoryEntry", "delayMs leaseMs position");
+    check(fields::<sdk::Operation>(), "Operation", "estimatedTotal finishedAt request startedAt startedBy updatedAt");
+    check(fields::<sdk::PendingWebhook>(), "Callback", "endedAt webhookId");
+    check(fields::<sdk::Problem>(), "Problem", "leader leaderId numbers operation retryAfterSeconds scope title type");
+    check(fields::<sdk::QueueCounts>(), "Depths", "");
+    check(fields::<sdk::ResultRecord>(), "ResultRecord", "artifacts completedAt errorStack errorType taskId");
+    check(fields::<sdk::Run>(), "LastRun", "");
+    check(
+        fields::<sdk::Schedule>(),
+        "Schedule",
+        "blocked createdAt endAt lastSkipped overlap owner startAt task updatedAt",
+    );
+    check(
+        fields::<sdk::Task>(),
+        "Task",
+        "attemptTimeoutSeconds deadLetterTopic errorStack errorSummary errorType fairnessKey hasLogs \
+         idempotencyMode instance lastKnownLocation leaseUntil orderingKey payloadBytes payloadEncoding \
+         payloadPreview redacted result resultKey retry savedState savedStateOmitted status traceState updatedAt \
+         webhook",
+    );
+    check(fields::<sdk::TaskLogs>(), "TaskLogs", "");
+    check(fields::<sdk::TenantLimits>(), "TenantLimits", "claimIntervalSeconds");
+    check(fields::<sdk::TopicLimits>(), "TopicLimits", "claimIntervalSeconds claimIntervalSecondsPerKey");
+    check(fields::<sdk::Warning>(), "Warning", "");
+    check(fields::<sdk::WorkerInfo>(), "Worker", "lastExtendAt nodes");
+    check(fields::<sdk::WorkerProcess>(), "WorkerInstance", "lastClaimAt");
+}
