@@ -32,7 +32,8 @@ pub(crate) fn health(args: &HealthArgs) -> ExitCode {
         (_, true) => "/cluster/health",
         _ => "/readyz?verbose",
     };
-    let response = match args.endpoint.get(path) {
+    let endpoint = if args.cluster { &args.endpoint } else { &args.endpoint.in_order() };
+    let response = match endpoint.get(path) {
         Ok(response) => response,
         Err(error) => return report_failure(&error),
     };

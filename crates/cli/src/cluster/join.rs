@@ -26,7 +26,7 @@ pub(crate) struct JoinArgs {
 pub(crate) fn join(args: &JoinArgs) -> ExitCode {
     let addresses: Vec<String> = args.addresses.iter().map(|address| with_default_port(address)).collect();
     let request = post("/cluster/join", &JoinRequest { addresses: addresses.clone() });
-    let response = match args.endpoint.act(request, ACTION_TIMEOUT) {
+    let response = match args.endpoint.in_order().act(request, ACTION_TIMEOUT) {
         Ok(response) if response.status == 200 => response,
         // 503 `not_joined`: no address responded.
         Ok(response) => return report_refusal(&response),

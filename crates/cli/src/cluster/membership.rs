@@ -118,5 +118,5 @@ pub(crate) fn leave(args: &LeaveArgs) -> ExitCode {
     let describe = |done: &ActionDone| {
         format!("the server has left the cluster and stops; {} is the leader of the remaining members", done.leader)
     };
-    act(&args.endpoint, post("/cluster/leave", &body), ACTION_TIMEOUT, describe)
+    act(&args.endpoint.in_order(), post("/cluster/leave", &body), ACTION_TIMEOUT, describe)
 }

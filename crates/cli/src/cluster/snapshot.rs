@@ -110,7 +110,8 @@ fn save(args: &SaveArgs) -> ExitCode {
         Ok(file) => file,
         Err(error) => return failed(&error.to_string()),
     };
-    match args.endpoint.download(path, &mut file) {
+    let endpoint = if args.local { &args.endpoint.in_order() } else { &args.endpoint };
+    match endpoint.download(path, &mut file) {
         Ok(response) if response.status == 200 => {}
         Ok(response) => return report_refusal(&response),
         Err(error) => return report_failure(&error),

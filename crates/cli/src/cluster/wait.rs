@@ -64,7 +64,7 @@ fn lacks_leader(endpoint: &EndpointArgs) -> UnmetCondition {
 }
 
 fn is_not_ready(endpoint: &EndpointArgs) -> UnmetCondition {
-    match endpoint.get("/readyz") {
+    match endpoint.in_order().get("/readyz") {
         Ok(response) if response.status == 200 => None,
         Ok(response) => Some((CHECK_FAILED, response.body.trim().replace('\n', ", "))),
         Err(error) => Some((1, format!("{error:#}"))),

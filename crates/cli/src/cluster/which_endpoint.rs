@@ -2,11 +2,15 @@
 
 use std::process::ExitCode;
 
+use anyhow::Result;
 use clap::Args;
+use client::AnyRequest;
 
 use crate::cluster::leader::Leader;
 use crate::output;
 use crate::remote::endpoint::EndpointArgs;
+use crate::remote::response::Response;
+use crate::runtime::block_on;
 
 #[derive(Args)]
 pub(crate) struct WhichEndpointArgs {
@@ -16,20 +20,27 @@ pub(crate) struct WhichEndpointArgs {
 
 /// Prints the server to which the other commands connect.
 pub(crate) fn which_endpoint(args: &WhichEndpointArgs) -> ExitCode {
-    let count = args.endpoint.endpoints().len();
-    let responses = args.endpoint.each("/cluster/leader");
-    for (endpoint, response) in &responses {
-        match response {
-            Ok(response) => {
-                let leader = serde_json::from_str::<Leader>(&response.body).map(|leader| leader.name);
-                let leader = leader.map_or_else(|_| response.reason(), |name| format!("{name} is the leader"));
-                output::data(endpoint);
-                output::note(&format!("the first of {count} endpoints that responds; {leader}"));
-                return ExitCode::SUCCESS;
-            }
-            Err(error) => output::note(&format!("{endpoint}: {error:#}")),
+    let (url, response) = match ask(&args.endpoint) {
+        Ok(answered) => answered,
+        Err(error) => {
+            output::note(&format!("{error:#}"));
+            output::note("error: no server responds");
+            return ExitCode::FAILURE;
         }
-    }
-    output::note("error: no server responds");
-    ExitCode::FAILURE
+    };
+    let endpoints = args.endpoint.endpoints();
+    let spellings = [url.as_str(), url.trim_start_matches("http://")];
+    let given = endpoints.iter().find(|given| spellings.contains(&given.trim_end_matches('/')));
+    output::data(given.unwrap_or(&url));
+    let leader = serde_json::from_str::<Leader>(&response.body).map(|leader| leader.name);
+    let leader = leader.map_or_else(|_| response.reason(), |name| format!("{name} is the leader"));
+    output::note(&format!("the first of {} endpoints that responds; {leader}", endpoints.len()));
+    ExitCode::SUCCESS
+}
+
+/// Asks for the leader. Returns the URL of the server that responds, and its response.
+fn ask(endpoint: &EndpointArgs) -> Result<(String, Response)> {
+    let client = endpoint.operator()?;
+    let answer = block_on(client.first_answer(AnyRequest::get("/cluster/leader")))??;
+    Ok((client.endpoint().into(), answer.into()))
 }

@@ -8,6 +8,7 @@ use tls::ClientTls;
 
 use crate::compat::options::GlobalArgs;
 use crate::remote::codeq_profile::profile;
+use crate::remote::endpoint::read_token;
 use crate::remote::tokens::{Side, Tokens, non_blank, variable};
 
 /// The server that codeQ's commands use by default.
@@ -21,34 +22,40 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The server and the tokens of a command.
 pub(super) struct Session {
-    base_url: String,
+    endpoints: Vec<String>,
     tokens: Tokens,
     is_admin: bool,
 }
 
 impl Session {
     /// Chooses each value from the options, the environment, the profile and codeQ's defaults, in this order.
+    /// Without CODEQ_BASE_URL, CODEQ_ENDPOINTS names the servers, and this program's variables for a token apply too.
     ///
     /// # Errors
-    /// The file of profiles is not valid.
+    /// The file of profiles is not valid, or the token file cannot be read.
     pub(super) fn new(global: &GlobalArgs) -> Result<Session> {
         let profile = profile(global.profile.as_deref())?.unwrap_or_default();
-        let of_profile = profile.tokens();
+        let mut known = profile.tokens();
         let choose = |option: &Option<String>, name: &str, known: Option<String>| {
             option.as_deref().and_then(non_blank).or_else(|| variable(name)).or(known)
         };
-        let base_url = choose(&global.base_url, "CODEQ_BASE_URL", non_blank(&profile.base_url));
-        let base_url = base_url.unwrap_or_else(|| BASE_URL.into());
-        let producer = choose(&global.producer_token, "CODEQ_PRODUCER_TOKEN", of_profile.producer);
+        let endpoints = match (choose(&global.base_url, "CODEQ_BASE_URL", None), variable("CODEQ_ENDPOINTS")) {
+            (Some(url), _) => vec![url],
+            (None, Some(urls)) => {
+                if let Some(token) = own_token()? {
+                    known = Tokens { producer: Some(token), worker: None };
+                }
+                urls.split(',').filter_map(non_blank).collect()
+            }
+            (None, None) => vec![non_blank(&profile.base_url).unwrap_or_else(|| BASE_URL.into())],
+        };
+        let producer = choose(&global.producer_token, "CODEQ_PRODUCER_TOKEN", known.producer);
         let producer = Some(producer.unwrap_or_else(|| PRODUCER_TOKEN.into()));
-        let worker = choose(&global.worker_token, "CODEQ_WORKER_TOKEN", of_profile.worker);
+        let worker = choose(&global.worker_token, "CODEQ_WORKER_TOKEN", known.worker);
         let from_variable = variable("CODEQ_ADMIN").map(|text| ["1", "true", "yes"].contains(&&*text.to_lowercase()));
-        let is_local = ["//localhost", "//127.0.0.1"].iter().any(|host| {
-            let after = base_url.split_once(host).map(|(_, after)| after);
-            after.is_some_and(|after| after.is_empty() || after.starts_with([':', '/']))
-        });
-        let is_admin = global.admin.or(from_variable).unwrap_or(profile.admin || is_local);
-        Ok(Session { base_url, tokens: Tokens { producer, worker }, is_admin })
+        let are_local = endpoints.iter().map(String::as_str).all(is_local);
+        let is_admin = global.admin.or(from_variable).unwrap_or(profile.admin || are_local);
+        Ok(Session { endpoints, tokens: Tokens { producer, worker }, is_admin })
     }
 
     /// Which token a side uses, as codeQ calls it.
@@ -59,7 +66,7 @@ impl Session {
     /// # Errors
     /// The URL or the token is invalid.
     pub(super) fn client(&self, side: Side) -> Result<Client> {
-        let builder = builder(&self.base_url)?.timeout(TIMEOUT);
+        let builder = builder(&self.endpoints)?.timeout(TIMEOUT);
         Ok(self.tokens.of(side).into_iter().fold(builder, Builder::token).build()?)
     }
 
@@ -70,14 +77,25 @@ impl Session {
     }
 }
 
-/// Configures a client of the server at `url`. With HTTPS, it trusts the certificate authorities in the file that
+/// The token in CODEQ_TOKEN, or else in the file that CODEQ_TOKEN_FILE names.
+fn own_token() -> Result<Option<String>> {
+    let of_file = || variable("CODEQ_TOKEN_FILE").map(|path| read_token(path.as_ref()));
+    variable("CODEQ_TOKEN").map(Ok).or_else(of_file).transpose()
+}
+
+fn is_local(url: &str) -> bool {
+    let address = url.split_once("//").map_or(url, |(_, address)| address);
+    matches!(address.split([':', '/']).next(), Some("localhost" | "127.0.0.1"))
+}
+
+/// Configures a client of the servers at `urls`. With HTTPS, it trusts the certificate authorities in the file that
 /// CODEQ_CA names, or else those of the system.
 ///
 /// # Errors
 /// There are no valid certificates.
-fn builder(url: &str) -> Result<Builder> {
-    let builder = Client::builder([url]);
-    if !url.starts_with("https://") {
+fn builder(urls: &[String]) -> Result<Builder> {
+    let builder = Client::builder(urls);
+    if !urls.iter().any(|url| url.starts_with("https://")) {
         return Ok(builder);
     }
     let Some(path) = variable("CODEQ_CA") else { return Ok(builder.tls(ClientTls::to_others()?)) };

@@ -1,7 +1,7 @@
 //! `codeq worker start`: claims tasks and acknowledges them without doing work, to test queues and to empty them.
 
-use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -9,7 +9,7 @@ use clap::Args;
 use client::{AnyRequest, Client, Repeat, Task, path_segment};
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, LocalSet};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::compat::options::GlobalArgs;
 use crate::compat::session::Session;
@@ -30,6 +30,12 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum number of concurrent claims.
 const CONCURRENCY_MAX: i64 = 1024;
 
+/// Maximum time that a claim waits at the server, because a stopping worker waits for its answer.
+const WAIT_SECONDS_MAX: i64 = 2;
+
+/// Time limit for the last answers, and for releasing their tasks.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+
 #[derive(Args)]
 pub(super) struct StartArgs {
     /// Queues, separated by commas.
@@ -41,8 +47,8 @@ pub(super) struct StartArgs {
     /// Lease duration.
     #[arg(long, default_value_t = 60, allow_negative_numbers = true)]
     lease_seconds: i64,
-    /// Time to wait for a task, at most 30.
-    #[arg(long, default_value_t = 10, allow_negative_numbers = true)]
+    /// Time that each claim waits for a task. Larger numbers than 2 count as 2.
+    #[arg(long, default_value_t = WAIT_SECONDS_MAX, allow_negative_numbers = true)]
     wait_seconds: i64,
     /// What to do with a claimed task.
     #[arg(long, default_value = "abandon", value_parser = ["complete", "abandon", "nack", "none"])]
@@ -64,12 +70,13 @@ pub(super) fn start(global: &GlobalArgs, args: &StartArgs) -> Result<()> {
         ));
     }
     let session = Session::new(global)?;
-    let wait = args.wait_seconds.clamp(0, 30) as u64;
+    let wait = args.wait_seconds.clamp(0, WAIT_SECONDS_MAX) as u64;
     let worker = Arc::new(Worker {
         client: session.client(Side::Worker)?,
         claim: json!({"commands": events, "leaseSeconds": args.lease_seconds, "waitSeconds": wait}).to_string(),
         wait: Duration::from_secs(wait),
         finish: finish(&args.ack, args.nack_delay),
+        is_stopping: AtomicBool::new(false),
     });
     let work = async {
         let mut signals = Signals::listen()?;
@@ -81,8 +88,12 @@ pub(super) fn start(global: &GlobalArgs, args: &StartArgs) -> Result<()> {
         }
         signals.next().await;
         output::data("[WARN] Stopping...");
-        // This ends the waiting claims. The server returns tasks that it could not deliver to their queues.
-        loops.shutdown().await;
+        // Closing the connections would not end the claims behind a proxy.
+        worker.is_stopping.store(true, Ordering::Relaxed);
+        tokio::select! {
+            _ = timeout(STOP_TIMEOUT, loops.join_all()) => {}
+            _ = signals.next() => {}
+        }
         Ok(())
     };
     block_on(LocalSet::new().run_until(work))?
@@ -103,12 +114,13 @@ struct Worker {
     claim: String,
     wait: Duration,
     finish: Option<(&'static str, Value)>,
+    is_stopping: AtomicBool,
 }
 
 impl Worker {
-    async fn run(&self) -> Infallible {
+    async fn run(&self) {
         let mut warned_at: Option<Instant> = None;
-        loop {
+        while !self.is_stopping.load(Ordering::Relaxed) {
             let request = AnyRequest::post("/v1/codeq/tasks/claim", self.claim.clone(), Repeat::IfDefinite);
             let problem = match self.client.first_answer(request.waiting(self.wait)).await {
                 Ok(answer) if answer.status == 204 => {
@@ -141,8 +153,8 @@ impl Worker {
     }
 
     async fn acknowledge(&self, task: &Task) -> Result<(), String> {
-        let Some((what, body)) = &self.finish else { return Ok(()) };
-        let mut body = body.clone();
+        let request = if self.is_stopping.load(Ordering::Relaxed) { finish("abandon", 0) } else { self.finish.clone() };
+        let Some((what, mut body)) = request else { return Ok(()) };
         if !task.lease_token.is_empty() {
             body["leaseToken"] = task.lease_token.as_str().into();
         }

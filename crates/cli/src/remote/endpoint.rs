@@ -19,7 +19,7 @@ use crate::remote::tokens::{Side, Tokens, variable};
 pub(crate) const HEADING: &str = "Server options";
 
 /// Options that select a server and authenticate the client.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct EndpointArgs {
     /// Server URLs, separated by commas; the command uses the first server that responds. Default: the endpoints of the
     /// profile, or else the server on this machine, through the socket in its data directory (unix:PATH) or its HTTP
@@ -56,6 +56,8 @@ pub(crate) struct EndpointArgs {
     acting_tenant: Option<String>,
     #[command(flatten)]
     trust: TrustArgs,
+    #[arg(skip)]
+    is_in_order: bool,
 }
 
 /// The flags of [`EndpointArgs`]; each takes a value.
@@ -158,16 +160,17 @@ impl EndpointArgs {
         self.acting_tenant.as_deref().filter(|tenant| !tenant.is_empty())
     }
 
-    /// The client for operator requests. It tries each server once, in order.
+    /// The options for a request about the node that receives it. A faster node must not take the first one's place.
+    pub(crate) fn in_order(&self) -> EndpointArgs {
+        EndpointArgs { is_in_order: true, ..self.clone() }
+    }
+
+    /// The client for operator requests.
     ///
     /// # Errors
     /// An address or the token is invalid.
     pub(crate) fn operator(&self) -> Result<Client> {
-        self.operator_at(self.endpoints())
-    }
-
-    pub(super) fn operator_at(&self, mut endpoints: Vec<String>) -> Result<Client> {
-        let tls = self.trust.read()?;
+        let (mut endpoints, tls) = (self.endpoints(), self.trust.read()?);
         if tls.is_none() {
             // Another endpoint may work, for example the socket of a server with HTTPS.
             endpoints.retain(|endpoint| !endpoint.starts_with("https://"));
@@ -179,7 +182,10 @@ impl EndpointArgs {
     }
 
     fn builder(&self, endpoints: Vec<String>, tls: Option<ClientTls>, side: Side) -> Result<Builder> {
+        // A socket grants rights that the port of the same server does not.
+        let is_in_order = self.is_in_order || endpoints.iter().any(|endpoint| endpoint.starts_with(SOCKET_PREFIX));
         let builder = Client::builder(endpoints).timeout(self.timeout).connect_timeout(self.timeout);
+        let builder = if is_in_order { builder.in_order() } else { builder };
         let builder = match self.token_source(side)? {
             None => builder,
             Some(Token::Text(token)) => builder.token(&token),

@@ -1,11 +1,11 @@
-//! Requests to the cluster API. Each tries the servers once, in order, and returns a response with any status.
+//! Requests to the cluster API. Each tries the servers once, and returns a response with any status.
 
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
-use client::{AnyRequest, Error};
+use anyhow::Result;
+use client::AnyRequest;
 
 use crate::remote::endpoint::EndpointArgs;
 use crate::remote::file_body::FileBody;
@@ -62,29 +62,5 @@ impl EndpointArgs {
     pub(crate) fn upload(&self, path: &str, file: &Path, extra: Duration) -> Result<Response> {
         let (client, body) = (self.operator()?, FileBody::open(file)?);
         Ok(block_on(client.upload(AnyRequest::put(path).waiting(extra), body))??.into())
-    }
-
-    /// Queries the servers in order until one responds. Returns all results.
-    pub(crate) fn each(&self, path: &str) -> Vec<(String, Result<Response>)> {
-        let mut responses = Vec::new();
-        for endpoint in self.endpoints() {
-            let response = self.operator_at(vec![endpoint.clone()]).and_then(|client| {
-                match block_on(client.first_answer(AnyRequest::get(path)))? {
-                    Ok(response) => Ok(response.into()),
-                    // The caller prints the name of the endpoint, so remove it from the message.
-                    Err(Error::Unavailable(why)) => {
-                        let named = format!("{}: ", client.endpoint());
-                        bail!("{}", why.split_once(&named).map_or(&*why, |(_, why)| why))
-                    }
-                    Err(error) => Err(error.into()),
-                }
-            });
-            let is_last = response.is_ok();
-            responses.push((endpoint, response));
-            if is_last {
-                break;
-            }
-        }
-        responses
     }
 }

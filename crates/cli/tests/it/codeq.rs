@@ -75,6 +75,20 @@ fn profiles_of_codeq_are_used() {
     server.stop();
 }
 
+/// Goal: the commands of both programs use CODEQ_ENDPOINTS, and pass over a frozen node.
+#[test]
+fn commands_pass_over_a_frozen_node() {
+    let server = MemoryServer::start(&[]);
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let endpoints = format!("http://{},{}", frozen.local_addr().expect("it listens"), server.url());
+    let environment = [("CODEQ_ENDPOINTS", &*endpoints)];
+    said(&["task", "create", "--event", "mail", "--payload", "{}"], &environment);
+    said(&["task", "create", "mail", "{}"], &environment);
+    assert!(said(&["queue", "inspect", "mail"], &environment).starts_with("READY: 2 |"));
+    assert_eq!(said(&["which-endpoint"], &environment).trim(), server.url());
+    server.stop();
+}
+
 /// Goal: each failure of a command of codeQ has exit status 1 and says why.
 #[test]
 fn failures_are_reported_as_codeq_does() {
