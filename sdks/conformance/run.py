@@ -1,7 +1,7 @@
 """Runs the conformance scenarios of README.md against the subject of an SDK.
 
 The runner starts the servers itself, on free ports and in temporary folders, and ends only the processes that it started. It needs
-Python 3.10 and no packages. It prints one line per scenario and exits with 1 if a scenario failed.
+Python 3.10, HAProxy and nginx. It prints one line per scenario and exits with 1 if a scenario failed.
 
 Reading order: `scenarios/` (what is tested), `harness/` (servers, subjects and proxies).
 """
@@ -43,7 +43,7 @@ def main() -> int:
     options = parser.parse_args()
     if options.list:
         for name, scenario in SCENARIOS.items():
-            print(f"{name:18} {summary(scenario.__doc__)}")
+            print(f"{name:21} {summary(scenario.__doc__)}")
         return 0
     if not options.subject:
         parser.error("the option --subject is required")
@@ -116,7 +116,7 @@ def play(run: Run, name: str) -> bool:
         if why is not None:
             why += run.diagnostics()
     seconds = time.monotonic() - begun
-    line = f"{'ok' if why is None else 'FAILED':6} {name:18} {seconds:5.1f} s  {why or summary(scenario.__doc__)}\n"
+    line = f"{'ok' if why is None else 'FAILED':6} {name:21} {seconds:5.1f} s  {why or summary(scenario.__doc__)}\n"
     # One write, so that the lines of scenarios that run side by side do not mix.
     print(line, end="", flush=True)
     return why is None

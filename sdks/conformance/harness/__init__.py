@@ -1,5 +1,6 @@
 """Servers, subjects and proxies for the conformance scenarios. `Run` starts and ends them."""
 
+from .balancers import Balancer, HAProxy, Nginx
 from .expectations import IS_TIMED, LONGEST, Failure, Json, expect, expect_equal, expect_timely, until
 from .proxy import PASS, Answer, Call, Proxy, Treatment, problem
 from .runs import STOPS, Run
@@ -13,11 +14,14 @@ __all__ = [
     "PASS",
     "STOPS",
     "Answer",
+    "Balancer",
     "Call",
     "Cluster",
     "Event",
     "Failure",
+    "HAProxy",
     "Json",
+    "Nginx",
     "Proxy",
     "Run",
     "Server",

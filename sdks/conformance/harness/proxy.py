@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from .expectations import LONGEST
-from .servers import LOOPBACK, Server
+from .servers import LOOPBACK
 
 
 @dataclass
@@ -23,6 +23,8 @@ class Call:
     path: str
     body: bytes
     authorization: str = ""
+    connection: object = None
+    """Equal for the requests of one connection."""
     at: float = field(default_factory=time.monotonic)
 
     def is_create(self) -> bool:
@@ -50,12 +52,13 @@ class Answer:
 
 @dataclass(frozen=True)
 class Treatment:
-    """What the proxy does with a request: waits, forwards it, and returns the answer unless it is lost.
+    """What the proxy does with a request: waits, forwards it, and returns the answer. A loss closes the connection.
 
     With `answer`, the proxy does not forward the request. `before_answer` gets the body of the server's answer, and can delay it.
     """
 
     delay: float = 0
+    is_request_lost: bool = False
     is_answer_lost: bool = False
     answer: Answer | None = None
     before_answer: Callable[[bytes], None] | None = None
@@ -80,11 +83,11 @@ class Proxy(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, server: Server, treat: Callable[[Call], Treatment]) -> None:
-        """Listens on a free port."""
+    def __init__(self, target: str, treat: Callable[[Call], Treatment]) -> None:
+        """Listens on a free port, in front of the URL `target`."""
         super().__init__((LOOPBACK, 0), ProxyHandler)
         self.url = f"http://{LOOPBACK}:{self.server_address[1]}"
-        self.target = server.url.removeprefix("http://")
+        self.target = target.removeprefix("http://")
         self.calls: list[Call] = []
         self._treat = treat
         self._lock = threading.Lock()
@@ -109,6 +112,7 @@ class ProxyHandler(BaseHTTPRequestHandler):
     """Forwards the requests of one connection."""
 
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     server: Proxy
 
     def log_message(self, format: str, *args: object) -> None:
@@ -116,9 +120,12 @@ class ProxyHandler(BaseHTTPRequestHandler):
 
     def _forward(self) -> None:
         body = self._body()
-        call = Call(self.command, self.path, body, self.headers.get("Authorization", ""))
+        call = Call(self.command, self.path, body, self.headers.get("Authorization", ""), self.connection)
         treatment = self.server.treatment(call)
         time.sleep(treatment.delay)
+        if treatment.is_request_lost:
+            self.close_connection = True
+            return None
         if treatment.answer:
             return self._answer(treatment.answer.status, treatment.answer.headers, treatment.answer.body)
         connection = http.client.HTTPConnection(self.server.target, timeout=LONGEST)

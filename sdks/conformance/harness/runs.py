@@ -14,9 +14,10 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from .balancers import Balancer
 from .expectations import IS_TIMED, Json
 from .proxy import Call, Proxy, Treatment
-from .servers import LOOPBACK, Cluster, Server, free_ports, tail
+from .servers import LOOPBACK, Cluster, Server, ServerWithClock, free_ports, tail
 from .subject import Subject
 
 STOPS = 200 if IS_TIMED else 20
@@ -75,6 +76,15 @@ class Run:
         self._logs.append(server.log)
         return server
 
+    def test_server(self) -> ServerWithClock:
+        """Starts a server whose clock this scenario can advance."""
+        server = ServerWithClock(self._program, self._folder / f"server-{self._name}.log")
+        self._scene.callback(server.kill)
+        self._logs.append(server.log)
+        server.start()
+        server.wait_ready()
+        return server
+
     def _new_server(self, stack: ExitStack, *settings: str) -> Server:
         server = Server(self._program, self._folder, free_ports(1)[0], ["--raft=false", *settings])
         stack.callback(server.kill)
@@ -106,11 +116,19 @@ class Run:
             self._logs.append(nodes[-1].log)
         return Cluster(nodes)
 
-    def proxy(self, server: Server, treat: Callable[[Call], Treatment]) -> Proxy:
+    def proxy(self, server: Server | Balancer, treat: Callable[[Call], Treatment]) -> Proxy:
         """Starts a proxy in front of `server`."""
-        proxy = Proxy(server, treat)
+        proxy = Proxy(server.url, treat)
         self._scene.callback(proxy.end)
         return proxy
+
+    def balancer(self, kind: type[Balancer], server: Server | Proxy) -> Balancer:
+        """Starts HAProxy or nginx in front of `server`."""
+        balancer = kind(Path(tempfile.mkdtemp(dir=self._folder)), server.url)
+        self._scene.callback(balancer.kill)
+        self._logs.append(balancer.log)
+        balancer.wait_ready()
+        return balancer
 
     def subject(self, endpoints: str = "", token: str = "", token_file: str = "") -> Subject:
         """Starts a subject for these endpoints; without any, for the shared server."""

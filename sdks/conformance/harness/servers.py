@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import json
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -13,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from .expectations import LONGEST, Json, expect, until
+from .expectations import LONGEST, Json, expect, expect_equal, until
 
 LOOPBACK = "127.0.0.1"
 
@@ -129,6 +130,37 @@ class Server:
             cursor = "&cursor=" + urllib.parse.quote(page["nextCursor"], safe="")
 
 
+class ServerWithClock(Server):
+    """One `codeq test-server` process."""
+
+    def __init__(self, program: str, log: Path) -> None:
+        """Prepares a server; `start` starts it, and `wait_ready` learns its URL."""
+        self.url, self.log, self.token = "", log, ""
+        self._arguments = [program, "test-server"]
+        self._process = None
+
+    def start(self) -> None:
+        """Starts the process."""
+        with self.log.open("ab") as log:
+            self._process = subprocess.Popen(self._arguments, bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+
+    def wait_ready(self) -> None:
+        """Waits until the server prints its URL."""
+        self.url = self._line()
+        expect(self.url, "the test server ended")
+
+    def advance(self, milliseconds: int) -> None:
+        """Advances the clock, and waits until the server has applied all that became due."""
+        assert self._process and self._process.stdin
+        self._process.stdin.write(f"advance {milliseconds}\n".encode())
+        expect_equal(self._line(), "ok", "answer to `advance`")
+
+    def _line(self) -> str:
+        assert self._process and self._process.stdout
+        expect(select.select([self._process.stdout], [], [], LONGEST)[0], "the test server does not answer")
+        return self._process.stdout.readline().decode().strip()
+
+
 class Cluster:
     """Three servers that form a cluster."""
 
@@ -145,13 +177,13 @@ class Cluster:
         """The endpoints, separated by commas."""
         return ",".join(node.url for node in self.nodes)
 
-    def leader(self) -> Server:
-        """Returns the node that leads the cluster."""
+    def leader(self, without: Server | None = None) -> Server:
+        """Waits until a node other than `without` leads the cluster, and returns it."""
 
         def look() -> Server | None:
             for node in self.nodes:
                 try:
-                    if request(node.url, "GET", "/cluster/leader-check")[0] == 200:
+                    if node is not without and request(node.url, "GET", "/cluster/leader-check")[0] == 200:
                         return node
                 except OSError:
                     pass

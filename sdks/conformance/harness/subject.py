@@ -85,11 +85,15 @@ class Subject:
             expect(number in self._replies, f"no reply to {self._sent[number - 1]} within {LONGEST:.0f} s")
             return self._replies[number]
 
+    def success(self, number: int) -> Json:
+        """Waits for the reply to a command. Fails the scenario if the command failed."""
+        reply = self.reply(number)
+        expect("code" not in reply, f"{self._sent[number - 1]} failed: {reply}")
+        return reply
+
     def ask(self, command: str, **members: object) -> Json:
         """Sends a command and returns its reply. Fails the scenario if the command failed."""
-        reply = self.reply(self.send(command, **members))
-        expect("code" not in reply, f"{command} failed: {reply}")
-        return reply
+        return self.success(self.send(command, **members))
 
     def create(self, queue: str, payload: object, **members: object) -> str:
         """Creates a task and returns its id."""
@@ -103,9 +107,7 @@ class Subject:
 
     def result(self, task: str) -> Json:
         """Waits for the end of a task."""
-        reply = self.reply(self.wait(task))
-        expect("code" not in reply, f"await failed: {reply}")
-        return reply
+        return self.success(self.wait(task))
 
     def events(self, name: str = "", task: str = "") -> list[Event]:
         """Returns the events so far, filtered by name and task."""
@@ -116,6 +118,10 @@ class Subject:
         """Waits for an event, or for its repetition number `count`, and returns it."""
         until(lambda: len(self.events(name, task)) >= count, f"{count} × event {name} of task {task}")
         return self.events(name, task)[count - 1]
+
+    def resources(self) -> int:
+        """Returns the number of descriptors and threads of the process. It needs Linux."""
+        return sum(len(list(Path(f"/proc/{self._process.pid}/{kind}").iterdir())) for kind in ("fd", "task"))
 
     def kill(self) -> None:
         """Ends the process group of the subject with SIGKILL. The subject may have started a process of its own."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from harness import Run
+from harness import Balancer, HAProxy, Nginx, Run
 
 Scenario = Callable[[Run], None]
 
@@ -16,3 +16,17 @@ def scenario(function: Scenario) -> Scenario:
     """Adds a scenario under the name of its function. It must pass on a busy machine."""
     SCENARIOS[function.__name__] = function
     return function
+
+
+def balanced_scenario(function: Callable[[Run, type[Balancer]], None]) -> None:
+    """Adds the scenarios `NAME_haproxy` and `NAME_nginx`."""
+
+    def add(kind: type[Balancer]) -> None:
+        def play(run: Run) -> None:
+            function(run, kind)
+
+        play.__doc__ = function.__doc__
+        SCENARIOS[f"{function.__name__}_{kind.program}"] = play
+
+    add(HAProxy)
+    add(Nginx)

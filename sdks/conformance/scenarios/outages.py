@@ -12,10 +12,7 @@ from harness import (
     PASS,
     Answer,
     Call,
-    Event,
-    Failure,
     Run,
-    Server,
     Treatment,
     expect,
     expect_equal,
@@ -24,7 +21,7 @@ from harness import (
 )
 
 from .catalog import scenario
-from .steps import ENDLESS_MS, MANY_ATTEMPTS, completed, returns, sleeps, tight, work
+from .steps import ENDLESS_MS, MANY_ATTEMPTS, completed, repeated_only_after_expiry, returns, sleeps, tight, work
 
 
 @scenario
@@ -251,14 +248,3 @@ def leader_killed(run: Run) -> None:
     other = next(node for node in cluster.nodes if node is not leader)
     expect_equal({task["id"] for task in other.tasks(run.queue)}, set(tasks), "tasks of the queue")
     repeated_only_after_expiry(other, worker.events("started"))
-
-
-def repeated_only_after_expiry(server: Server, started: list[Event]) -> None:
-    """Expects that each attempt started once, and that another one followed only after the lease had expired."""
-    attempts = Counter((event.task, event.members.get("attempt")) for event in started)
-    expect_equal([attempt for attempt, count in attempts.items() if count > 1], [], "attempts that started twice")
-    for task, count in Counter(task for task, _ in attempts).items():
-        if count > 1:
-            kinds = [entry["type"] for entry in server.history(task)]
-            if kinds.count("expired") + kinds.count("retry") < count - 1:
-                raise Failure(f"task {task} started {count} times without an expired lease: {kinds}")

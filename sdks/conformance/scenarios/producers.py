@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from harness import (
     IS_TIMED,
     PASS,
@@ -17,10 +15,7 @@ from harness import (
 )
 
 from .catalog import scenario
-from .steps import ENDLESS_MS, returns, times_out, work
-
-SESSION_KEY = re.compile(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)")
-"""The session, the sequence and the floor in a key that an SDK has made."""
+from .steps import COUNT_UNIT, ENDLESS_MS, SESSION_KEY, returns, times_out, work
 
 
 @scenario
@@ -47,9 +42,10 @@ def session(run: Run) -> None:
     subject.create(run.queue, {})
     keys = [key for call in proxy.calls for key in SESSION_KEY.findall(call.body)]
     expect_equal(len({name for name, _, _ in keys}), 1, "number of sessions")
-    expect_equal(
-        [(int(sequence), int(floor)) for _, sequence, floor in keys], [(1, 1), (2, 2), (3, 2), (4, 4)], "sequences and floors"
-    )
+    counts, random_parts = zip(*(divmod(int(sequence), COUNT_UNIT) for _, sequence, _ in keys), strict=True)
+    expect_equal(counts, (1, 2, 3, 4), "counts of the sequences")
+    expect_equal([int(floor) for _, _, floor in keys], [count * COUNT_UNIT for count in (1, 2, 2, 4)], "floors")
+    expect(len(set(random_parts)) >= 3, f"three requests have the random parts {random_parts}")
 
 
 @scenario

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import time
+from collections import Counter
+from collections.abc import Iterable
 
-from harness import IS_TIMED, Json, Subject, expect, expect_equal, expect_timely, until
+from harness import IS_TIMED, Event, Failure, Json, Server, Subject, expect, expect_equal, expect_timely, until
 
 LEASE_MS = 600_000
 """Length of the leases in scenarios that are not about leases. None of them ends while a step waits for its outcome."""
@@ -14,6 +17,10 @@ MANY_ATTEMPTS = 100
 """Number of attempts of a task whose leases a stall can end."""
 ENDLESS_MS = 3_600_000
 """A time that no scenario outlasts."""
+SESSION_KEY = re.compile(rb"codeq-session:([0-9a-f]{32}):(\d+):(\d+)")
+"""The session, the sequence and the floor in a key that an SDK has made."""
+COUNT_UNIT = 2**32
+"""A sequence is the count of its creation times this number, plus a random part."""
 
 
 def tight(milliseconds: int) -> int:
@@ -55,3 +62,29 @@ def completed(subject: Subject, task: str) -> Json:
     reply = subject.result(task)
     expect(reply.get("state") == "COMPLETED", f"task {task} has not completed: {reply}")
     return reply.get("result") or {}
+
+
+def completed_once(server: Server, queue: str, tasks: Iterable[str]) -> None:
+    """Expects that a queue has exactly these tasks, and that each completes in its first attempt."""
+    expected = Counter(tasks)
+
+    def have_ended() -> bool:
+        listed = server.tasks(queue)
+        found = Counter(task["id"] for task in listed)
+        expect(found == expected, f"lost tasks: {list(expected - found)}; surplus tasks: {list(found - expected)}")
+        states = {(task["state"], task.get("attempts", 0)) for task in listed}
+        expect(states <= {("READY", 0), ("LEASED", 1), ("COMPLETED", 1)}, f"an attempt is wasted; states and attempts: {states}")
+        return states == {("COMPLETED", 1)}
+
+    until(have_ended, f"all tasks of {queue} complete")
+
+
+def repeated_only_after_expiry(server: Server, started: list[Event]) -> None:
+    """Expects that each attempt started once, and that another one followed only after the lease had expired."""
+    attempts = Counter((event.task, event.members.get("attempt")) for event in started)
+    expect_equal([attempt for attempt, count in attempts.items() if count > 1], [], "attempts that started twice")
+    for task, count in Counter(task for task, _ in attempts).items():
+        if count > 1:
+            kinds = [entry["type"] for entry in server.history(task)]
+            if kinds.count("expired") + kinds.count("retry") < count - 1:
+                raise Failure(f"task {task} started {count} times without an expired lease: {kinds}")
