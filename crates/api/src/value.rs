@@ -15,6 +15,12 @@ pub fn is_same(one: &str, other: &str) -> bool {
     read(one) && read(other) && Value::read(one).is_some_and(|one| Value::read(other) == Some(one))
 }
 
+/// Returns a text that is equal for two JSON texts exactly if they are [the same](is_same), or `None` for invalid JSON.
+/// It is no JSON itself. Digests of it are stored, so it must not change.
+pub fn canonical(json: &str) -> Option<String> {
+    if is_too_deep(json.as_bytes()) { None } else { Value::read(json).map(|value| value.canonical()) }
+}
+
 #[derive(PartialEq)]
 enum Value<'a> {
     /// `true`, `false` or `null`.
@@ -38,6 +44,22 @@ impl<'a> Value<'a> {
         let mut rest = text;
         let value = Value::next(&mut rest)?;
         rest.trim_start().is_empty().then_some(value)
+    }
+
+    fn canonical(&self) -> String {
+        let counted = |text: &str| format!("{}:{text}", text.len());
+        match self {
+            Value::Word(word) => format!("{word},"),
+            Value::Number(Decimal { is_negative, digits, exponent }) => {
+                format!("{}{digits}e{exponent},", if *is_negative { '-' } else { '+' })
+            }
+            Value::Text(text) => counted(text),
+            Value::List(items) => format!("[{}]", items.iter().map(Value::canonical).collect::<String>()),
+            Value::Object(members) => {
+                let parts = members.iter().flat_map(|(name, value)| [counted(name), value.canonical()]);
+                format!("({})", parts.collect::<String>())
+            }
+        }
     }
 
     /// Parses a value at the start of `rest`, and advances `rest`.
@@ -130,6 +152,13 @@ impl Decimal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_canonical_form_is_that_on_record() {
+        let form = canonical(r#"{"b": [1.50, -200, null], "a": "\u0078y"}"#);
+        assert_eq!(form.as_deref(), Some("(1:a2:xy1:b[+15e-1,-2e2,null,])"));
+        assert_eq!(canonical("[1"), None);
+    }
 
     #[test]
     fn equal_values_are_the_same_however_they_are_written() {

@@ -84,6 +84,14 @@ impl Duty for ScheduleSteps {
     }
 }
 
+/// Takes one step of each due schedule, beside the duty. Returns whether further steps may be due.
+pub(super) async fn step_now(shards: &Shards, shard: ShardId) -> bool {
+    let mut refused = Refused::new();
+    let has_changed = advance(shards, shard, &Refused::new(), &mut refused).await;
+    // The duty may have taken a step first.
+    has_changed || refused.values().any(|refusal| refusal.cause.is_none())
+}
+
 /// Takes one step of each due schedule, and adds those that took none to `refused`. `before` has them from the previous
 /// round. Returns whether a schedule has changed.
 async fn advance(shards: &Shards, shard: ShardId, before: &Refused, refused: &mut Refused) -> bool {

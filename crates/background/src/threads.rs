@@ -22,6 +22,7 @@ use crate::outbox::Outbox;
 use crate::pressure::PressureWatch;
 use crate::runner::{Failures, Runner, Running};
 use crate::schedules::ScheduleSteps;
+use crate::sessions::SessionWatch;
 use crate::signals::Signals;
 use crate::webhooks::{Courier, Dispatcher, Keeper};
 
@@ -75,6 +76,7 @@ impl Background {
             .with(Outbox::new(shards.clone(), signals.outbox.clone()))
             .with(BatchWaking::new(shards.clone(), signals.batches.clone(), metrics.clone()))
             .with(PressureWatch::new(shards.clone()))
+            .with(SessionWatch::new(shards.clone(), settings.limits.memory_budget, metrics.clone()))
             .with(BatchReview::new(shards.clone()));
         let courier = Arc::new(Courier {
             shards: shards.clone(),

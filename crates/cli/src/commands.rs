@@ -10,7 +10,7 @@ use crate::cluster::{
 };
 use crate::headings::{Headings, with_headings};
 use crate::local::flags::SettingFlags;
-use crate::local::{certificates, config, credentials, dev, recover, serve, shell};
+use crate::local::{certificates, config, credentials, dev, recover, serve, shell, test_server};
 use crate::tasks::{
     batch, dlq, events, moving, operation, policy, queue, schedule, task, tenant, top, webhook, worker,
 };
@@ -22,7 +22,7 @@ const EXAMPLES: &str = "Examples:
   codeq --endpoints node-a:8080,node-b:8080 status     query a cluster";
 
 const HEADINGS: Headings = &[
-    ("Run a server", &["dev", "serve", "config", "credentials", "tls"]),
+    ("Run a server", &["dev", "serve", "test-server", "config", "credentials", "tls"]),
     ("Tasks and queues", &["task", "queue", "worker", "dlq", "schedule", "batch", "webhook", "operation", "tenant"]),
     ("Observe", &["status", "top", "events", "health", "cluster", "monitor"]),
     ("Operate a cluster", &["member", "leader", "join", "leave", "token", "check", "wait"]),
@@ -70,6 +70,15 @@ pub(crate) enum Command {
     /// A cluster reports each new leader, and keeps its process ID in the file leader.pid in the data directory.
     #[command(after_help = "Examples:\n  codeq dev --http-addr 127.0.0.1:9090\n  codeq dev --nodes 3")]
     Dev(dev::options::DevArgs),
+    /// Run a server for automated tests, with a clock that the test advances.
+    ///
+    /// The server needs no token, keeps its data in memory and reads no environment variables. It accepts the flags of
+    /// `codeq serve`. When it is ready, it prints its URL, which has a free port. It stops when standard input ends.
+    ///
+    /// The input line `advance MILLISECONDS` moves its clock forward. The answer is the line `ok` when the due delays
+    /// and leases have ended and the due schedules have run, or else `error: TEXT`.
+    #[command(after_help = "Example:\n  echo 'advance 60000' | codeq test-server")]
+    TestServer(SettingFlags),
     /// Create, inspect, claim and complete tasks.
     #[command(subcommand, after_help = "Example:\n  codeq task create greet '{\"name\":\"Ada\"}'")]
     Task(task::TaskCommand),
@@ -215,6 +224,7 @@ pub(crate) fn run(command: Command) -> ExitCode {
     match command {
         Command::Serve(flags) => serve::serve(flags),
         Command::Dev(args) => dev::dev(&args),
+        Command::TestServer(flags) => test_server::run(flags),
         Command::Task(command) => task::run(command),
         Command::Queue(command) => queue::run(&command),
         Command::Topic(command) => policy::run(&command),

@@ -68,6 +68,9 @@ families! {
         "Time since the creation of the oldest batch that is open or running, in the shards that this node leads.";
     SCHEDULES_BLOCKED Gauge "codeq_schedules_blocked" []
         "Schedules that cannot create a due task, in the shards that this node leads.";
+    SESSIONS Gauge "codeq_producer_sessions" [] "Producer sessions. Each counts once for each shard that it has used.";
+    SESSIONS_FORGOTTEN Counter "codeq_producer_sessions_forgotten_total" []
+        "Idle producer sessions that the cluster has forgotten before the end of the idempotency window.";
     HTTP_REQUESTS Counter "codeq_http_requests_total" ["route", "method", "status"]
         "HTTP requests. The route is other if no route has the path and method.";
     HTTP_TIME Histogram "codeq_http_request_seconds" ["route", "method"]

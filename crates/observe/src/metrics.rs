@@ -39,6 +39,10 @@ pub struct Metrics {
     pub batch_oldest_age_ms: AtomicU64,
     /// Number of schedules that cannot create a due task, in the shards that this node leads.
     pub schedules_blocked: AtomicU64,
+    /// Number of producer sessions in all shards.
+    pub sessions: AtomicU64,
+    /// Number of producer sessions that the shards have forgotten early.
+    pub sessions_forgotten: AtomicU64,
     /// Number of this node's settings for which a leader has other values.
     pub(crate) settings_overridden: AtomicU64,
     /// The calls of webhooks, and the subscriptions.
@@ -89,6 +93,8 @@ impl Metrics {
             batches_open: AtomicU64::new(0),
             batch_oldest_age_ms: AtomicU64::new(0),
             schedules_blocked: AtomicU64::new(0),
+            sessions: AtomicU64::new(0),
+            sessions_forgotten: AtomicU64::new(0),
             settings_overridden: AtomicU64::new(0),
             calls: CallCounts::default(),
             last_backup: LastBackup::default(),
@@ -134,6 +140,8 @@ impl Metrics {
         one(&mut out, &families::BATCHES_OPEN, self.batches_open.load(Relaxed) as f64);
         one(&mut out, &families::BATCH_OLDEST_AGE, self.batch_oldest_age_ms.load(Relaxed) as f64 / 1000.0);
         one(&mut out, &families::SCHEDULES_BLOCKED, self.schedules_blocked.load(Relaxed) as f64);
+        one(&mut out, &families::SESSIONS, self.sessions.load(Relaxed) as f64);
+        one(&mut out, &families::SESSIONS_FORGOTTEN, self.sessions_forgotten.load(Relaxed) as f64);
         one(&mut out, &families::SETTINGS_OVERRIDDEN, self.settings_overridden.load(Relaxed) as f64);
         render_node(&mut out, node, waiting);
         one(&mut out, &families::EVENT_STREAMS, event_streams as f64);

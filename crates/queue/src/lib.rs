@@ -153,6 +153,7 @@ pub mod subscriptions {
 
 /// Tasks that the server creates at fixed times.
 pub mod schedules {
+    pub use crate::types::owners::*;
     pub use crate::types::schedules::*;
 }
 

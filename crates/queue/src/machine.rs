@@ -117,7 +117,7 @@ impl QueueMachine {
     /// Passes an operation to its rule or to its feature.
     fn apply_op(&mut self, op: &Op<'_>) -> Result<Outcome, Rejection> {
         let store = &mut self.store;
-        let Features { bulk, subscriptions, schedules, observers } = &mut self.features;
+        let Features { bulk, subscriptions, schedules, owners, observers } = &mut self.features;
         match op {
             Op::Create(op) => create::create(store, op, observers),
             Op::Claim(op) => Ok(Outcome::Claimed(claim::grants(store, op, observers))),
@@ -155,6 +155,10 @@ impl QueueMachine {
                 store.conserve(*begins);
                 Ok(Outcome::Done)
             }
+            Op::ForgetSessions { idle_since, keep } => {
+                store.forget_sessions(*idle_since, *keep);
+                Ok(Outcome::Done)
+            }
             Op::PostponeDeletion(by) => {
                 store.postpone_deletion(*by);
                 observers.batches.postpone_deletion(*by);
@@ -175,6 +179,8 @@ impl QueueMachine {
             Op::Callback(op) => observers.callbacks.apply(op, &mut TaskRecords::new(store)),
             Op::Subscription(op) => subscriptions.apply(op, &mut store.context()),
             Op::Schedule(op) => schedules.apply(op, &mut TaskControl::new(store, observers)),
+            Op::Declare(op) => owners.declare(op, store.entry().term, store.clocks().lease),
+            Op::SetOwned(op) => schedules.set_owned(op, &mut store.context()),
             Op::Batch(op) => observers.update_batches(&store.context()).apply(op),
             Op::Outbox(op) => {
                 let delivered = observers.outbox.apply(op, &mut store.context())?;

@@ -9,6 +9,7 @@ mod serve;
 mod descriptors;
 mod exit;
 mod handlers;
+mod test_settings;
 mod unjoined;
 
 pub mod offline;
@@ -18,6 +19,7 @@ mod reference;
 
 pub use exit::Exit;
 pub use serve::Server;
+pub use test_settings::test_inputs;
 
 /// Types in the settings and errors of a server, so that its callers do not depend on the crate `cluster`.
 pub use cluster::{Clock, Data, Durability, NodeError, Retired, Stage, StartError, StorageError, socket};

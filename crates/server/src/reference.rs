@@ -66,7 +66,7 @@ const CHAPTERS: &[(&str, &[&str])] = &[
     ("Tasks", &["tasks"]),
     ("Events", &["events"]),
     ("Queues", &["queues", "admin", "tenants"]),
-    ("Schedules", &["schedules"]),
+    ("Schedules", &["schedules", "schedule-owners"]),
     ("Batches", &["batches"]),
     ("Dead letters", &["dlq"]),
     ("Webhooks", &["webhooks"]),

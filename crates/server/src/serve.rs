@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::ApiResult;
 use auth::Authenticator;
 use auth::rate_limits::RateLimits;
 use background::{Background, Signals};
+use base::Millis;
 use cluster::{Data, DiskDefaults, Handle, Hooks, LocalSocket, Node, NodeError, Reply};
 use config::reload::Reload;
 use config::settings::Settings;
@@ -194,6 +196,16 @@ impl Server {
     /// The cluster node.
     pub fn node(&self) -> &Handle<QueueMachine> {
         self.node.handle()
+    }
+
+    /// Advances the clock of a single node, for tests. Returns when the due delays and leases have ended, and the due
+    /// schedules have run.
+    ///
+    /// # Errors
+    /// The node does not accept writes.
+    pub async fn advance(&self, by: Millis) -> ApiResult<()> {
+        self.shared.settings.node.clock.advance(by);
+        background::catch_up(&self.shared.shards).await
     }
 
     /// Waits until the node stops unexpectedly.

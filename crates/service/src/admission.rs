@@ -120,6 +120,7 @@ impl Admission {
             Occupant::Keys => {
                 ("idempotency keys", "wait for their window, or run `codeq task cleanup --older-than 0s --keyed`")
             }
+            Occupant::Sessions => ("producer sessions", "reuse clients; the server forgets idle sessions"),
             Occupant::Schedules => ("schedules", "remove some with `codeq schedule delete`"),
         };
         (total > used / EXPLAINING_PART)

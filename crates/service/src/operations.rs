@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use base::{Millis, ScheduleTime};
+use base::{Index, Millis, ScheduleTime};
 use cluster::Unavailable;
 use queue::artifacts::Artifact;
 use queue::batches::BatchOp;
@@ -13,7 +13,7 @@ use queue::bulk::{BulkId, BulkState};
 use queue::op::{Amend, BulkStart, Claim, Create, Delete, Discard, Edit, End, LeaseRef, Redrive, SetPolicy};
 use queue::outcome::{Created, Grant};
 use queue::queue_policy::{PolicyView, Quota, TenantLimits};
-use queue::schedules::ScheduleOp;
+use queue::schedules::{Declare, ScheduleOp, SetOwned};
 use queue::subscriptions::SubscriptionOp;
 use queue::version::Version;
 use queue::webhooks::CallbackOp;
@@ -361,6 +361,21 @@ pub fn schedule(op: ScheduleOp<'_>) -> Proposal<'_, Option<Created>> {
         Outcome::Done => Some(None),
         _ => None,
     })
+}
+
+/// Puts a list of schedules into effect for its owner, unless it is superseded.
+pub fn declare(declare: Declare<'_>) -> Proposal<'_, ()> {
+    Proposal::new(Op::Declare(declare), done)
+}
+
+/// Replaces the schedules of an owner in a shard.
+pub fn set_owned(owned: SetOwned<'_>) -> Proposal<'_, ()> {
+    Proposal::new(Op::SetOwned(owned), done)
+}
+
+/// Forgets producer sessions that have created no task after the entry `idle_since`, until `keep` sessions are left.
+pub fn forget_sessions(idle_since: Index, keep: u64) -> Proposal<'static, ()> {
+    Proposal::new(Op::ForgetSessions { idle_since, keep }, done)
 }
 
 /// Changes a batch.

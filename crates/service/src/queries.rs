@@ -277,6 +277,22 @@ pub fn repeats(operations: Vec<Box<[u8]>>) -> Question<Vec<bool>> {
     })
 }
 
+/// Compares an encoded part of a declaration of schedules with the state.
+pub fn differs(operation: Arc<[u8]>) -> Question<Result<bool, Rejection>> {
+    Question::new(Query::Differs(operation), |answer| match answer {
+        Answer::Differs(answer) => Some(answer),
+        _ => None,
+    })
+}
+
+/// Reads whether the last entry has left due tasks for the next one.
+pub fn overdue() -> Question<bool> {
+    Question::new(Query::Overdue, |answer| match answer {
+        Answer::Overdue(answer) => Some(answer),
+        _ => None,
+    })
+}
+
 /// Reads what the shard holds.
 pub fn usage() -> Question<ShardUsage> {
     Question::new(Query::Usage, |answer| match answer {

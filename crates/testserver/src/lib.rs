@@ -28,14 +28,12 @@ use std::time::Duration;
 
 use base::Millis;
 use codeq_client::Client;
-use config::Inputs;
 use config::table::setting;
-use server::{Clock, Server};
+use server::{Server, test_inputs};
 
 /// A server that runs in this process. Clients need no token.
 pub struct TestServer {
     server: Server,
-    clock: Clock,
 }
 
 impl TestServer {
@@ -53,26 +51,15 @@ impl TestServer {
     /// # Panics
     /// A setting is unknown or invalid, or no port or thread is available.
     pub async fn with(settings: &[(&str, &str)]) -> TestServer {
-        // A memory budget would count the memory of the test too.
-        let own = [
-            ("storage.provider", "memory"),
-            ("http.addr", "127.0.0.1:0"),
-            ("http.threads", "1"),
-            ("memory.budget", "0"),
-        ];
-        let is_given = |name: &str| settings.iter().any(|(given, _)| *given == name);
-        let own = own.into_iter().filter(|(name, _)| !is_given(name));
-        let flags = own.chain(settings.iter().copied()).map(|(name, value)| {
+        let flags = settings.iter().copied().map(|(name, value)| {
             let setting = setting(name).unwrap_or_else(|| panic!("unknown setting {name}"));
             (setting.flag(), value.to_owned())
         });
-        let inputs = Inputs { flags: flags.collect(), environment: Vec::new() };
-        let configuration = inputs.read().configuration();
+        let configuration = test_inputs(flags.collect()).read().configuration();
         let settings = configuration.unwrap_or_else(|refused| panic!("invalid settings: {refused}")).settings;
-        let clock = settings.node.clock.clone();
         let server = Server::start(settings).unwrap_or_else(|exit| panic!("the server failed to start: {exit}"));
         server.node().ready().await;
-        TestServer { server, clock }
+        TestServer { server }
     }
 
     /// Returns the server's URL, `http://127.0.0.1:port`.
@@ -85,18 +72,14 @@ impl TestServer {
         Client::new(&self.url()).expect("the server's URL is valid")
     }
 
-    /// Advances the server's clock. When this returns, the server has applied all delays and leases that ended.
+    /// Advances the server's clock. When this returns, the due delays and leases have ended, and the due schedules
+    /// have run.
     ///
     /// # Panics
     /// The server does not answer.
     pub async fn advance(&self, by: Duration) {
-        self.clock.advance(Millis(by.as_millis() as u64));
-        let client = self.client();
-        // The first answer may come from a turn of the server's loop that began before the clock changed. The next turn
-        // writes the due operations to the log, and the one after it applies them.
-        for _ in 0..4 {
-            client.queue("none").await.expect("the server answers");
-        }
+        let advanced = self.server.advance(Millis(by.as_millis() as u64)).await;
+        advanced.unwrap_or_else(|problem| panic!("the server failed: {}", problem.detail));
     }
 
     /// Stops the server. Otherwise its threads run until the process ends.

@@ -50,6 +50,9 @@ pub const PAUSE_SECONDS_MAX: u64 = 30 * DAY_SECONDS;
 /// Maximum time between two runs of a schedule.
 pub const INTERVAL_SECONDS_MAX: u64 = 366 * DAY_SECONDS;
 
+/// Maximum number of schedules that an owner declares.
+pub const DECLARED_SCHEDULES_MAX: usize = 1_000;
+
 /// Maximum time between two starts under a rate.
 pub const CLAIM_INTERVAL_SECONDS_MAX: u64 = 31 * DAY_SECONDS;
 

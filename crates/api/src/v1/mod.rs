@@ -11,6 +11,7 @@
 mod batch_requests;
 pub mod cluster;
 pub mod dashboard;
+mod declaration;
 pub mod limits;
 mod misplaced;
 mod quota;
@@ -23,6 +24,7 @@ mod topic;
 pub use batch_requests::{
     AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildrenBody, DependencyBody, DependsOn, IfFailed, PartBody,
 };
+pub use declaration::{DeclarationBody, DeclaredSchedule, ScheduleDeclaration};
 pub use misplaced::Misplaced;
 pub use quota::{QUOTA_BYTES_MAX, QuotaUsage, ShardStorage, ShardUsage, StorageQuota, StorageUsage, TenantQuota};
 pub use requests::{

@@ -26,7 +26,7 @@ pub(crate) fn accept_single_dashes(mut args: Vec<OsString>) -> Vec<OsString> {
 
 /// The flags of settings on the command line.
 #[derive(Clone, Debug)]
-pub(crate) struct SettingFlags(Vec<(String, String)>);
+pub(crate) struct SettingFlags(pub(super) Vec<(String, String)>);
 
 impl SettingFlags {
     /// These flags together with the environment of this process.

@@ -2,7 +2,7 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | servers | `serve`, `dev`, and their log: `logs` |
+//! | servers | `serve`, `dev`, `test_server`, and their log: `logs` |
 //! | settings | `config`, `flags`, `environment` |
 //! | data directories | `db`, `recover`, `new_cluster` |
 //! | generated files | `certificates`, `credentials`, `shell`, and `new_file`, which writes them |
@@ -20,3 +20,4 @@ mod new_file;
 pub(crate) mod recover;
 pub(crate) mod serve;
 pub(crate) mod shell;
+pub(crate) mod test_server;

@@ -212,6 +212,7 @@ fn rows(schedule: &Schedule<String>) -> Vec<Vec<String>> {
         cells!["task", schedule.task],
         cells!["runs", schedule.runs],
     ];
+    rows.extend(schedule.owner.iter().map(|owner| cells!["owner", owner]));
     rows.extend(schedule.overlap.iter().map(|overlap| cells!["overlap", overlap]));
     rows.extend(schedule.start_at.map(|start| cells!["start", start]));
     rows.extend(schedule.end_at.map(|end| cells!["end", end]));

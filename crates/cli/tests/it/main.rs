@@ -35,6 +35,7 @@ mod streams;
 mod task;
 mod tenants;
 mod terminal;
+mod test_server;
 mod tls;
 mod tokens;
 mod top;

@@ -3,7 +3,7 @@
 use api::ApiResult;
 use api::v1::resources::{Schedule, SchedulePage};
 use api::v1::task::Task;
-use api::v1::{NoBody, ScheduleBody};
+use api::v1::{DeclarationBody, NoBody, ScheduleBody, ScheduleDeclaration};
 use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
@@ -74,6 +74,13 @@ pub(crate) fn routes() -> Vec<Route> {
         .quota(Quota::CreateTask)
         .may_take::<NoBody<'_>>()
         .returns::<Task<'_>>(202),
+        Route::new(Method::PUT, "/v1/codeq/schedule-owners/{owner}", Action::Manage, |ctx, call, owner| {
+            Box::pin(declare(&ctx.service.schedules, call, owner))
+        })
+        .named("declareSchedules", "Declare all schedules of an owner")
+        .audited("schedule owner")
+        .takes::<DeclarationBody<'_>>()
+        .returns::<ScheduleDeclaration>(200),
     ]
 }
 
@@ -113,6 +120,14 @@ async fn put(schedules: &Schedules, redirects: &Redirects, call: &Call, path: &s
     redirects.check(call, [of.shard])?;
     let (position, StoredSchedule { schedule, is_new }) = schedules.set(call.caller(), of, new).await?;
     Ok(Reply::of(if is_new { 201 } else { 200 }, &schedule).at(position))
+}
+
+/// A declaration can write to every shard, so it is never redirected.
+async fn declare(schedules: &Schedules, call: &Call, owner: &str) -> ApiResult<Reply> {
+    check_parameters(call)?;
+    let body: DeclarationBody<'_> = call.required_json()?;
+    let declared = schedules.declare(call.caller(), owner, &body).await?;
+    Ok(Reply::of(200, &declared))
 }
 
 async fn delete(schedules: &Schedules, redirects: &Redirects, call: &Call, path: &str) -> ApiResult<Reply> {

@@ -31,7 +31,7 @@ pub(super) fn of(route: &Route) -> Vec<Value> {
 fn of_path(path: &str, name: &str) -> Value {
     let subject = path.strip_prefix("/v1/codeq/").and_then(|rest| rest.split('/').next());
     match (subject, name) {
-        (_, "command") | (Some("schedules"), "name") => pattern(QUEUE_NAME_PATTERN),
+        (_, "command" | "owner") | (Some("schedules"), "name") => pattern(QUEUE_NAME_PATTERN),
         (_, "tenant") => pattern(TENANT),
         (Some("tasks"), "id") => pattern(TASK_ID),
         (Some("batches"), "id") => pattern(BATCH_ID),

@@ -10,6 +10,7 @@ use crate::features::bulk::BulkOperations;
 use crate::features::callbacks::Callbacks;
 use crate::features::feature::Feature;
 use crate::features::outbox::Outbox;
+use crate::features::owners::Owners;
 use crate::features::schedules::Schedules;
 use crate::features::subscriptions::Subscriptions;
 use crate::format::shard_row::ShardRow;
@@ -28,6 +29,7 @@ pub(crate) struct Features {
     pub(crate) bulk: BulkOperations,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) schedules: Schedules,
+    pub(crate) owners: Owners,
     pub(crate) observers: Observers,
 }
 
@@ -44,9 +46,9 @@ pub(crate) struct Observers {
 /// dynamic dispatch. The pattern names every field, so a new feature does not compile until it is listed here.
 macro_rules! for_each_feature {
     ($features:expr, |$feature:ident| $body:expr) => {
-        let Features { bulk, subscriptions, schedules, observers: Observers { callbacks, batches, outbox } } =
+        let Features { bulk, subscriptions, schedules, owners, observers: Observers { callbacks, batches, outbox } } =
             $features;
-        for_each_feature!([bulk, callbacks, subscriptions, schedules, batches, outbox] $feature $body);
+        for_each_feature!([bulk, callbacks, subscriptions, schedules, batches, outbox, owners] $feature $body);
     };
     ([$($each:ident),*] $feature:ident $body:expr) => {
         $(let $feature = $each; $body;)*

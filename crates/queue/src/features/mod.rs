@@ -6,6 +6,7 @@
 //!
 //! | feature | receives |
 //! |---|---|
+//! | `owners` | the term and the lease clock |
 //! | `subscriptions`, `outbox` | the `Context` of the entry |
 //! | `batches` | the `Context` and the outbox |
 //! | `callbacks` | [`access::TaskRecords`], to add to the history of an ended task |
@@ -18,5 +19,6 @@ pub(crate) mod callbacks;
 pub(crate) mod feature;
 pub(crate) mod list;
 pub(crate) mod outbox;
+pub(crate) mod owners;
 pub(crate) mod schedules;
 pub(crate) mod subscriptions;

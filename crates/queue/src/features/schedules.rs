@@ -25,10 +25,11 @@ use crate::task::context::{Context, TaskObserver};
 use crate::types::create::{Create, ReadyAt};
 use crate::types::id::TaskKey;
 use crate::types::outcome::Outcome;
+use crate::types::owners::SetOwned;
 use crate::types::rejection::Rejection;
 use crate::types::schedules::{
-    DuePlace, FEW_MAX, Next, OF_TENANT_MAX, SCHEDULES_MAX, ScheduleKey, ScheduleName, ScheduleOp, SchedulePage,
-    ScheduleStep, SchedulesOf, SetSchedule, TaskSchedule, scheduled,
+    ContentDigest, DuePlace, FEW_MAX, Next, OF_TENANT_MAX, SCHEDULES_MAX, ScheduleKey, ScheduleName, ScheduleOp,
+    SchedulePage, ScheduleStep, SchedulesOf, SetSchedule, TaskSchedule, scheduled,
 };
 use crate::types::signal::Signal;
 
@@ -46,6 +47,8 @@ pub(crate) struct Schedules {
     rows: BTreeMap<ScheduleKey, u64>,
     /// Schedules that are neither paused nor ended, by the time at which they need a leader.
     due: BTreeSet<DuePlace>,
+    /// Schedules that have an owner, as (tenant, owner, row).
+    owned: BTreeSet<(Arc<str>, Arc<str>, u64)>,
     /// The number of schedules of each tenant that has one.
     counts: BTreeMap<Arc<str>, usize>,
     /// Rows that have changed since the last freeze.
@@ -54,6 +57,14 @@ pub(crate) struct Schedules {
     frozen: BTreeSet<u64>,
     /// Rows of that save that were copied before a change.
     copied: Changes,
+}
+
+/// What a [`SetOwned`] changes.
+struct Difference {
+    /// The places in the operation of the schedules to set.
+    to_set: Vec<usize>,
+    /// The rows of the schedules to delete.
+    to_delete: BTreeSet<u64>,
 }
 
 /// Returns why the task of a schedule would be refused now.
@@ -66,8 +77,7 @@ impl Schedules {
 
     /// Returns whether the schedule exists, and its task would not grow.
     pub(crate) fn adds_nothing(&self, set: &SetSchedule<'_>) -> bool {
-        let name = ScheduleName { tenant: set.task.tenant, command: set.task.command, name: set.name };
-        self.find(&name).is_ok_and(|row| self.all[&row].request.len() >= set.request.len())
+        self.find(&set.id()).is_ok_and(|row| self.all[&row].request.len() >= set.request.len())
     }
 
     /// Returns the task that an encoded step would create. It decodes no other operation.
@@ -80,6 +90,7 @@ impl Schedules {
     /// Adds a schedule, from a checkpoint or a new one.
     fn insert(&mut self, row: u64, schedule: TaskSchedule) {
         self.rows.insert(schedule.key(), row);
+        self.owned.extend(schedule.owner.clone().map(|owner| (schedule.tenant.clone(), owner, row)));
         *self.counts.entry(schedule.tenant.clone()).or_default() += 1;
         if !schedule.is_paused {
             self.due.extend(schedule.next.due().map(|time| (time, row)));
@@ -110,6 +121,9 @@ impl Schedules {
         self.note_change(row);
         let schedule = self.all.remove(&row).expect("it was found");
         self.rows.remove(&schedule.key());
+        if let Some(owner) = &schedule.owner {
+            self.owned.remove(&(schedule.tenant.clone(), owner.clone(), row));
+        }
         if let Some(time) = schedule.next.due() {
             self.due.remove(&(time, row));
         }
@@ -153,8 +167,8 @@ impl Schedules {
         let ctx = &mut tasks.context();
         let now = ctx.clocks.schedule;
         match op {
-            ScheduleOp::Set(set) => self.set_schedule(set, FEW_MAX, ctx)?,
-            ScheduleOp::SetAmongMany(set) => self.set_schedule(set, (SCHEDULES_MAX, OF_TENANT_MAX), ctx)?,
+            ScheduleOp::Set(set) => self.set_schedule(set, None, FEW_MAX, ctx)?,
+            ScheduleOp::SetAmongMany(set) => self.set_schedule(set, None, (SCHEDULES_MAX, OF_TENANT_MAX), ctx)?,
             ScheduleOp::Pause { of, is_paused } => {
                 let row = self.find(of)?;
                 if self.all[&row].is_paused != *is_paused {
@@ -177,6 +191,51 @@ impl Schedules {
         Ok(Outcome::Done)
     }
 
+    /// Replaces the schedules of an owner. A rejection changes none.
+    pub(crate) fn set_owned(&mut self, owned: &SetOwned<'_>, ctx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Difference { to_set, to_delete } = self.difference(owned)?;
+        for row in to_delete {
+            self.take(row);
+        }
+        for place in to_set {
+            let (digest, set) = &owned.schedules[place];
+            self.set_schedule(set, Some((owned.owner, *digest)), (SCHEDULES_MAX, OF_TENANT_MAX), ctx)?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Returns whether [`Schedules::set_owned`] would change a schedule.
+    pub(crate) fn differs(&self, owned: &SetOwned<'_>) -> Result<bool, Rejection> {
+        self.difference(owned).map(|Difference { to_set, to_delete }| !to_set.is_empty() || !to_delete.is_empty())
+    }
+
+    fn difference(&self, owned: &SetOwned<'_>) -> Result<Difference, Rejection> {
+        let key = |row: u64| (Arc::<str>::from(owned.tenant), Arc::<str>::from(owned.owner), row);
+        let mut to_delete: BTreeSet<u64> = self.owned.range(key(0)..=key(u64::MAX)).map(|(.., row)| *row).collect();
+        let (mut to_set, mut added) = (Vec::new(), 0);
+        for (place, (digest, set)) in owned.schedules.iter().enumerate() {
+            let Ok(row) = self.find(&set.id()) else {
+                to_set.push(place);
+                added += 1;
+                continue;
+            };
+            to_delete.remove(&row);
+            let known = &self.all[&row];
+            let changes = match known.owner.as_deref() {
+                None => true,
+                Some(owner) if owner == owned.owner => known.declared != Some(*digest),
+                Some(_) => owned.takes_over,
+            };
+            to_set.extend(changes.then_some(place));
+        }
+        let of_tenant = self.counts.get(owned.tenant).copied().unwrap_or_default();
+        let growth = usize::saturating_sub(added, to_delete.len());
+        if of_tenant + growth > OF_TENANT_MAX || self.all.len() + growth > SCHEDULES_MAX {
+            return Err(Rejection::TooManySchedules);
+        }
+        Ok(Difference { to_set, to_delete })
+    }
+
     /// Lets the schedules that a clock has moved into the future, or past their end, continue from now. A leader finds
     /// their next slots.
     pub(crate) fn on_time_reset(&mut self, ctx: &mut Context<'_>) {
@@ -197,15 +256,16 @@ impl Schedules {
         self.insert(row, TaskSchedule { version, ..schedule });
     }
 
+    /// Without a `declaration`, which is an owner and a digest, an existing schedule keeps its owner.
     fn set_schedule(
         &mut self,
         set: &SetSchedule<'_>,
+        declaration: Option<(&str, ContentDigest)>,
         (all_max, of_tenant_max): (usize, usize),
         ctx: &mut Context<'_>,
     ) -> Result<(), Rejection> {
         let SetSchedule { name, rule, missed, request, task } = set;
         let now = ctx.clocks.schedule;
-        let of = ScheduleName { tenant: task.tenant, command: task.command, name };
         let new = TaskSchedule {
             tenant: task.tenant.into(),
             command: task.command.into(),
@@ -222,15 +282,18 @@ impl Schedules {
             skipped: None,
             created_at: now,
             updated_at: now,
+            owner: declaration.map(|(owner, _)| owner.into()),
+            declared: declaration.map(|(_, digest)| digest),
         };
-        match self.find(&of) {
+        match self.find(&set.id()) {
             Ok(row) => {
                 let TaskSchedule { is_paused, version, runs, last, skipped, created_at, .. } = self.all[&row];
                 // A slot that is due already is not lost, unless the slots themselves change.
                 let next = if self.all[&row].rule == new.rule { self.all[&row].next } else { new.next };
-                let new = TaskSchedule { is_paused, next, version, runs, last, skipped, created_at, ..new };
-                let updated_at = self.all[&row].updated_at;
-                if self.all[&row] != (TaskSchedule { updated_at, ..new.clone() }) {
+                let owner = new.owner.clone().or_else(|| self.all[&row].owner.clone());
+                let new = TaskSchedule { is_paused, next, version, runs, last, skipped, created_at, owner, ..new };
+                let (updated_at, declared) = (self.all[&row].updated_at, new.declared.or(self.all[&row].declared));
+                if self.all[&row] != (TaskSchedule { updated_at, declared, ..new.clone() }) {
                     self.take(row);
                     self.put_schedule(row, new, ctx.index);
                 }

@@ -17,6 +17,7 @@ use crate::types::callbacks::CallbackOp;
 use crate::types::id::TaskKey;
 use crate::types::op::{Amend, Claim, ClaimOrder, Delete, Discard, Edit, Op, Redrive, SetPolicy};
 use crate::types::outbox::OutboxOp;
+use crate::types::owners::{Declare, SetOwned};
 use crate::types::policy::Policy;
 use crate::types::queue_policy::{QueuePolicy, Quota, Rate, TenantLimits};
 use crate::types::schedules::ScheduleOp;
@@ -59,6 +60,9 @@ const POSTPONE_DELETION: u8 = 43;
 const RESET_TIME: u8 = 44;
 const CONSERVE: u8 = 45;
 const SET_STORAGE_QUOTA: u8 = 46;
+const DECLARE: u8 = 47;
+const SET_OWNED: u8 = 48;
+const FORGET_SESSIONS: u8 = 49;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -244,6 +248,19 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_option(*most);
         }
         Op::ResetTime => bytes.put_u8(RESET_TIME),
+        Op::Declare(declare) => {
+            bytes.put_u8(DECLARE);
+            declare.encode(bytes);
+        }
+        Op::SetOwned(owned) => {
+            bytes.put_u8(SET_OWNED);
+            owned.encode(bytes);
+        }
+        Op::ForgetSessions { idle_since, keep } => {
+            bytes.put_u8(FORGET_SESSIONS);
+            bytes.put_varint(idle_since.0);
+            bytes.put_varint(*keep);
+        }
     }
 }
 
@@ -351,6 +368,9 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         CONSERVE => Op::Conserve(*[false, true].get(usize::from(r.u8()?)).ok_or(Malformed)?),
         SET_STORAGE_QUOTA => Op::SetStorageQuota { tenant: r.text()?, bytes: r.option()? },
         RESET_TIME => Op::ResetTime,
+        DECLARE => Op::Declare(Declare::decode(r)?),
+        SET_OWNED => Op::SetOwned(SetOwned::decode(r)?),
+        FORGET_SESSIONS => Op::ForgetSessions { idle_since: Index(r.varint()?), keep: r.varint()? },
         _ => return Err(Malformed),
     };
     reader.finish()?;
@@ -380,7 +400,7 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
     let mut reader = Reader::new(bytes);
     let r = &mut reader;
     match r.u8().ok()? {
-        CONFIGURE | CONSERVE | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
+        CONFIGURE | CONSERVE | FORGET_SESSIONS | OUTBOX | POSTPONE_DELETION | RESET_TIME => return None,
         CALLBACK => {
             let CallbackOp::Resend(resend) = CallbackOp::decode(r).ok()? else { return None };
             return Some(resend.tenant);

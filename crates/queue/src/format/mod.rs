@@ -20,6 +20,7 @@ pub mod fit;
 pub(crate) mod history;
 pub(crate) mod outbox;
 pub(crate) mod outcome_codec;
+pub(crate) mod owners;
 pub(crate) mod policy;
 pub mod record;
 pub(crate) mod schedules;

@@ -42,6 +42,8 @@ pub(crate) fn put(schedule: &TaskSchedule, row: &mut RowWriter<'_>) {
     row.maybe_number(schedule.skipped.map(|(_, last)| last.0));
     row.number(schedule.created_at.0);
     row.number(schedule.updated_at.0);
+    row.added_text(schedule.owner.as_deref().unwrap_or_default());
+    row.added(schedule.declared.as_ref().map_or(Value::Null, |digest| Value::Blob(digest)));
 }
 
 /// Reads the columns written by [`put`]. `id` returns the id of a task.
@@ -80,6 +82,8 @@ pub(crate) fn read(r: &mut RowReader<'_>, id: impl Fn(u64) -> TaskId) -> Result<
         skipped,
         created_at,
         updated_at,
+        owner: Some(r.added_text()?).filter(|owner| !owner.is_empty()).map(Arc::from),
+        declared: if r.is_empty() { None } else { r.maybe_array()? },
     })
 }
 
@@ -99,6 +103,25 @@ fn name<'a>(r: &mut Reader<'a>) -> Result<ScheduleName<'a>, Malformed> {
     Ok(ScheduleName { tenant: r.text()?, command: r.text()?, name: r.text()? })
 }
 
+impl<'a> SetSchedule<'a> {
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        [self.name, self.rule].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
+        bytes.put_u8(self.missed as u8);
+        bytes.put_bytes(self.request.as_bytes());
+        bytes.put_bytes(&encoded_creation(&self.task));
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'a>) -> Result<SetSchedule<'a>, Malformed> {
+        Ok(SetSchedule {
+            name: r.text()?,
+            rule: r.text()?,
+            missed: Missed::NAMES.get(usize::from(r.u8()?)).ok_or(Malformed)?.0,
+            request: r.text()?,
+            task: decode_creation(r.bytes()?)?,
+        })
+    }
+}
+
 impl ScheduleStep<'_> {
     /// Returns the next slot if the step has the form of version 0.3.
     pub(crate) fn plain_next(&self) -> Option<ScheduleTime> {
@@ -111,10 +134,7 @@ impl<'a> ScheduleOp<'a> {
         match self {
             ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set) => {
                 bytes.put_u8(if matches!(self, ScheduleOp::Set(_)) { SET } else { SET_AMONG_MANY });
-                [set.name, set.rule].into_iter().for_each(|text| bytes.put_bytes(text.as_bytes()));
-                bytes.put_u8(set.missed as u8);
-                bytes.put_bytes(set.request.as_bytes());
-                bytes.put_bytes(&encoded_creation(&set.task));
+                set.encode(bytes);
             }
             ScheduleOp::Pause { of, is_paused } => {
                 bytes.put_u8(if *is_paused { PAUSE } else { RESUME });
@@ -144,13 +164,7 @@ impl<'a> ScheduleOp<'a> {
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<ScheduleOp<'a>, Malformed> {
         Ok(match r.u8()? {
             kind @ (SET | SET_AMONG_MANY) => {
-                let set = Box::new(SetSchedule {
-                    name: r.text()?,
-                    rule: r.text()?,
-                    missed: Missed::NAMES.get(usize::from(r.u8()?)).ok_or(Malformed)?.0,
-                    request: r.text()?,
-                    task: decode_creation(r.bytes()?)?,
-                });
+                let set = Box::new(SetSchedule::decode(r)?);
                 if kind == SET { ScheduleOp::Set(set) } else { ScheduleOp::SetAmongMany(set) }
             }
             kind @ (PAUSE | RESUME) => ScheduleOp::Pause { of: name(r)?, is_paused: kind == PAUSE },

@@ -31,6 +31,8 @@ pub(crate) struct ShardRow {
     pub(crate) keeps_callbacks: bool,
     /// See [`crate::Op::Conserve`].
     pub(crate) is_conserving: bool,
+    /// The number of sessions that [`crate::Op::ForgetSessions`] has removed. `None` before the first such operation.
+    pub(crate) forgotten_sessions: Option<u64>,
 }
 
 impl ShardRow {
@@ -52,6 +54,7 @@ impl ShardRow {
             row.added_number(self.records_instances.then_some(1));
             row.added_number(self.keeps_callbacks.then_some(1));
             row.added_number(self.is_conserving.then_some(1));
+            row.added_number(self.forgotten_sessions);
         });
     }
 
@@ -76,6 +79,7 @@ impl ShardRow {
                 records_instances: r.added_number()?.is_some(),
                 keeps_callbacks: r.added_number()?.is_some(),
                 is_conserving: r.added_number()?.is_some(),
+                forgotten_sessions: r.added_number()?,
             })
         })
     }

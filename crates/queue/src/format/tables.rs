@@ -39,6 +39,7 @@ pub(crate) const BATCH_REPORTS: TableId = 23;
 pub(crate) const SESSIONS: TableId = 24;
 pub(crate) const BATCH_PAGES: TableId = 25;
 pub(crate) const USAGE: TableId = 27;
+pub(crate) const SCHEDULE_OWNERS: TableId = 28;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -140,7 +141,7 @@ pub(crate) const TABLES: &[Table] = &[
             shard INTEGER, lease_clock INTEGER, schedule_clock INTEGER, next_place INTEGER, next_slice INTEGER,
             live_tasks INTEGER, policy BLOB, terms BLOB, next_callback INTEGER NULL, batches BLOB NULL,
             first_session_task INTEGER NULL, records_instances INTEGER NULL, keeps_callbacks INTEGER NULL,
-            conserving INTEGER NULL,
+            conserving INTEGER NULL, forgotten_sessions INTEGER NULL,
         },
         indexes: &[],
     },
@@ -182,7 +183,8 @@ pub(crate) const TABLES: &[Table] = &[
             tenant TEXT NULL, command TEXT NULL, name TEXT NULL, rule TEXT NULL, missed TEXT NULL, request TEXT NULL,
             task BLOB NULL, paused INTEGER NULL, next INTEGER NULL, found INTEGER NULL, version INTEGER NULL,
             runs INTEGER NULL, last_slot INTEGER NULL, last_task INTEGER NULL, skipped_from INTEGER NULL,
-            skipped_to INTEGER NULL, created_at INTEGER NULL, updated_at INTEGER NULL,
+            skipped_to INTEGER NULL, created_at INTEGER NULL, updated_at INTEGER NULL, owner TEXT NULL,
+            declared BLOB NULL,
         },
         indexes: &[],
     },
@@ -233,6 +235,14 @@ pub(crate) const TABLES: &[Table] = &[
         name: "usage",
         sliced: true,
         columns: columns! { tenant TEXT NULL, tasks INTEGER NULL, bytes INTEGER NULL },
+        indexes: &[],
+    },
+    Table {
+        name: "schedule_owners",
+        sliced: false,
+        columns: columns! {
+            tenant TEXT NULL, owner TEXT NULL, term INTEGER NULL, renewed INTEGER NULL, lists BLOB NULL,
+        },
         indexes: &[],
     },
 ];

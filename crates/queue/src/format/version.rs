@@ -71,7 +71,13 @@ impl Op<'_> {
             | Op::Discard(_)
             | Op::Subscription(_) => ALWAYS,
             Op::Save { .. } | Op::Log { .. } | Op::SetQuota { .. } | Op::DeleteQueue { .. } => V0_4,
-            Op::PostponeDeletion(_) | Op::ResetTime | Op::Conserve(_) | Op::SetStorageQuota { .. } => V0_5,
+            Op::PostponeDeletion(_)
+            | Op::ResetTime
+            | Op::Conserve(_)
+            | Op::SetStorageQuota { .. }
+            | Op::Declare(_)
+            | Op::ForgetSessions { .. } => V0_5,
+            Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
             Op::Create(create) => create.since(),
             Op::EndAttempt { end, .. } => end.since(),
             Op::Claim(claim) => claim.since(),

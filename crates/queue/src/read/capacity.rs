@@ -12,6 +12,7 @@ use crate::types::create::Create;
 use crate::types::op::Op;
 use crate::types::rejection::Rejection;
 use crate::types::schedules::ScheduleOp;
+use crate::types::session::SESSION_BYTES;
 
 /// The memory that a waiting task of a batch counts beyond its own size, in bytes. All can start at once, and then take
 /// this much in their queues.
@@ -77,6 +78,7 @@ impl Capacity<'_> {
             Op::Schedule(ScheduleOp::Set(set) | ScheduleOp::SetAmongMany(set)) => {
                 self.features.schedules.adds_nothing(set)
             }
+            Op::SetOwned(owned) => owned.schedules.iter().all(|(_, set)| self.features.schedules.adds_nothing(set)),
             _ => false,
         }
     }
@@ -90,6 +92,7 @@ impl Capacity<'_> {
         let (tasks, batches) = (self.store.tasks(), self.features.observers.batches.usage());
         let [completed, failed, dead] = self.store.ended().ledger.totals();
         let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
+        let sessions = self.store.session_usage();
         let both = |bytes| Footprint { memory: bytes, disk: bytes };
         ShardUsage {
             occupants: vec![
@@ -105,11 +108,13 @@ impl Capacity<'_> {
                 (Occupant::Batches, both(batches.bytes as u64 + batches.tasks as u64 * TASK_BYTES)),
                 (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
                 (Occupant::Schedules, both(self.features.schedules.count() as u64 * SCHEDULE_BYTES)),
+                (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
             ],
             live_tasks: tasks.len() as u64,
             retried_tasks: tasks.sizes.errors,
             waiting_tasks: batches.waiting as u64,
             is_conserving: self.store.is_conserving(),
+            sessions,
         }
     }
 }

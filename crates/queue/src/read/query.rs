@@ -16,7 +16,7 @@ use crate::state::wait_keys::change_of;
 use crate::task::store::TaskStore;
 use crate::types::bulk::BulkState;
 use crate::types::id::TaskId;
-use crate::types::op::{Credential, LeaseRef};
+use crate::types::op::{Credential, LeaseRef, Op};
 use crate::types::query::{Answer, OwnedCredential, Query};
 use crate::types::stats::{Depth, QueueStats, Totals};
 use crate::types::task::TaskView;
@@ -28,7 +28,8 @@ pub(crate) fn answer(
     capacity: &Capacity<'_>,
     query: &Query,
 ) -> (Answer, Option<WaitKey>) {
-    let Features { bulk, subscriptions, schedules, observers: Observers { callbacks, batches, outbox } } = features;
+    let Features { bulk, subscriptions, schedules, owners, observers: Observers { callbacks, batches, outbox } } =
+        features;
     let now = store.clocks().schedule;
     match query {
         Query::Task { tenant, id, until_ended } => {
@@ -128,6 +129,15 @@ pub(crate) fn answer(
             let repeats = operations.iter().map(|bytes| codec::decode(bytes).is_ok_and(|op| capacity.is_repeat(&op)));
             (Answer::Repeats(repeats.collect()), None)
         }
+        Query::Differs(operation) => {
+            let differs = match codec::decode(operation) {
+                Ok(Op::Declare(declare)) => Ok(!owners.is_in_effect(&declare)),
+                Ok(Op::SetOwned(owned)) => schedules.differs(&owned),
+                _ => Ok(true),
+            };
+            (Answer::Differs(differs), None)
+        }
+        Query::Overdue => (Answer::Overdue(store.is_overdue()), None),
         Query::Usage => (Answer::Usage(capacity.usage()), None),
         Query::Storage(tenant) => (Answer::Storage(capacity.stored(tenant)), None),
         Query::Outbox => (Answer::Outbox(outbox.dispatches(store.ids())), None),

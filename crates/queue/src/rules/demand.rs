@@ -13,6 +13,7 @@ impl Op<'_> {
     pub fn can_repeat(&self) -> bool {
         match self {
             Op::Create(create) => create.key.is_some(),
+            Op::SetOwned(_) => true,
             op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
         }
     }
@@ -33,6 +34,7 @@ impl Op<'_> {
                 step.items.first().and_then(|item| codec::decode(item).ok()).map_or(Demand::Nothing, |op| op.demand())
             }
             Op::Log { .. } | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::Stores,
+            Op::SetOwned(owned) if !owned.schedules.is_empty() => Demand::Stores,
             Op::Save { values, .. } => {
                 Demand::GrowsTask(values.iter().map(|(name, value)| name.len() + value.len()).sum())
             }
@@ -65,6 +67,9 @@ impl Op<'_> {
             | Op::Callback(_)
             | Op::Subscription(_)
             | Op::Schedule(_)
+            | Op::Declare(_)
+            | Op::SetOwned(_)
+            | Op::ForgetSessions { .. }
             | Op::Batch(_)
             | Op::Outbox(_)
             | Op::Configure(_)

@@ -6,16 +6,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use base::LeaseTime;
 use base::codec::{Malformed, Reader, Write};
 use base::rows::{Changes, RowReader, Value};
+use base::{Index, LeaseTime};
 
 use crate::format::tables::SESSIONS;
+use crate::types::id::TaskKey;
 use crate::types::rejection::Rejection;
-use crate::types::session::{SESSIONS_MAX, SessionId, SessionKey, UNSETTLED_MAX};
+use crate::types::session::{SESSIONS_MAX, SessionId, SessionKey, SessionUsage, UNSETTLED_MAX};
 
 /// Maximum number of expired sessions that an entry removes.
 const TIDIED_PER_ENTRY: usize = 4_096;
+
+/// Maximum number of idle sessions that an operation removes.
+const FORGOTTEN_PER_OPERATION: u64 = 4_096;
 
 /// The sessions of all tenants. A lookup checks whether a session has expired; [`Sessions::tidy`] only frees memory.
 #[derive(Default)]
@@ -23,6 +27,10 @@ pub(crate) struct Sessions {
     of_tenants: BTreeMap<Arc<str>, BTreeMap<SessionId, Session>>,
     /// The sessions by (time of expiry, row).
     ends: BTreeMap<(LeaseTime, u64), Name>,
+    /// The sessions by (entry of their last task, row). `ends` has another order if the windows of queues differ.
+    uses: BTreeMap<(Index, u64), Name>,
+    /// See [`SessionUsage::forgotten`].
+    pub(crate) forgotten: Option<u64>,
     /// The sessions that changed since the last freeze.
     changed: Vec<Name>,
     /// The rows of the sessions that were removed since then.
@@ -38,6 +46,8 @@ struct Session {
     /// The highest floor of its keys.
     floor: u64,
     ends: LeaseTime,
+    /// The entry of its last task. That task is always in `unsettled`, so the row needs no column for it.
+    used: Index,
     /// The tasks from `floor` on, by ascending sequence.
     unsettled: VecDeque<Unsettled>,
     is_changed: bool,
@@ -61,7 +71,7 @@ impl Sessions {
         let Some(sessions) = self.of_tenants.get(tenant) else { return Ok(None) };
         match sessions.get(&key.session) {
             Some(session) if now < session.ends => session.find(key),
-            None if sessions.len() >= SESSIONS_MAX => Err(Rejection::TooManySessions),
+            None if self.forgotten.is_none() && sessions.len() >= SESSIONS_MAX => Err(Rejection::TooManySessions),
             _ => Ok(None),
         }
     }
@@ -81,6 +91,7 @@ impl Sessions {
         if session.ends <= now {
             // It has expired, and begins again as if it had been removed.
             self.ends.remove(&(session.ends, session.row));
+            self.uses.remove(&(session.used, session.row));
             self.removed.push(session.row);
             self.ends.insert((ends, new.task), name());
             *session = Session::new(new.task, ends);
@@ -88,6 +99,12 @@ impl Sessions {
             self.ends.remove(&(session.ends, session.row));
             self.ends.insert((ends, session.row), name());
             session.ends = ends;
+        }
+        let used = TaskKey(new.task).index();
+        if session.used != used || session.unsettled.is_empty() {
+            self.uses.remove(&(session.used, session.row));
+            self.uses.insert((used, session.row), name());
+            session.used = used;
         }
         session.add(key.floor, new);
         if !std::mem::replace(&mut session.is_changed, true) {
@@ -104,13 +121,37 @@ impl Sessions {
     pub(crate) fn tidy(&mut self, now: LeaseTime) {
         for _ in 0..TIDIED_PER_ENTRY {
             let Some(first) = self.ends.first_entry().filter(|first| first.key().0 <= now) else { return };
-            let ((_, row), (tenant, id)) = first.remove_entry();
-            let sessions = self.of_tenants.get_mut(&tenant).expect("a session belongs to its tenant");
-            sessions.remove(&id);
-            if sessions.is_empty() {
-                self.of_tenants.remove(&tenant);
-            }
-            self.removed.push(row);
+            let name = first.remove();
+            self.remove(&name);
+        }
+    }
+
+    /// See [`crate::Op::ForgetSessions`].
+    pub(crate) fn forget(&mut self, idle_since: Index, keep: u64) {
+        let excess = (self.uses.len() as u64).saturating_sub(keep).min(FORGOTTEN_PER_OPERATION);
+        let idle = self.uses.range(..=(idle_since, u64::MAX)).take(excess as usize);
+        let names: Vec<Name> = idle.map(|(_, name)| name.clone()).collect();
+        names.iter().for_each(|name| self.remove(name));
+        self.forgotten = Some(self.forgotten.unwrap_or(0) + names.len() as u64);
+    }
+
+    fn remove(&mut self, (tenant, id): &Name) {
+        let sessions = self.of_tenants.get_mut(tenant).expect("a session belongs to its tenant");
+        let session = sessions.remove(id).expect("the indexes name only existing sessions");
+        if sessions.is_empty() {
+            self.of_tenants.remove(tenant);
+        }
+        self.ends.remove(&(session.ends, session.row));
+        self.uses.remove(&(session.used, session.row));
+        self.removed.push(session.row);
+    }
+
+    pub(crate) fn usage(&self) -> SessionUsage {
+        SessionUsage {
+            count: self.uses.len() as u64,
+            forgotten: self.forgotten,
+            oldest_use: self.uses.first_key_value().map_or(Index(0), |((used, _), _)| *used),
+            newest_use: self.uses.last_key_value().map_or(Index(0), |((used, _), _)| *used),
         }
     }
 
@@ -141,7 +182,9 @@ impl Sessions {
         let ends = LeaseTime(row.number()?);
         let unsettled = decode_unsettled(floor, row.maybe_bytes()?.unwrap_or_default())?;
         self.ends.insert((ends, key), (tenant.clone(), id));
-        let session = Session { row: key, floor, ends, unsettled, is_changed: false };
+        let used = TaskKey(unsettled.iter().map(|unsettled| unsettled.task).max().unwrap_or(key)).index();
+        self.uses.insert((used, key), (tenant.clone(), id));
+        let session = Session { row: key, floor, ends, used, unsettled, is_changed: false };
         self.of_tenants.entry(tenant).or_default().insert(id, session).map_or(Ok(()), |_| Err(Malformed))
     }
 }
@@ -149,7 +192,7 @@ impl Sessions {
 impl Session {
     fn new(row: u64, ends: LeaseTime) -> Session {
         // Many sessions belong to short processes and create a single task.
-        Session { row, floor: 1, ends, unsettled: VecDeque::with_capacity(1), is_changed: false }
+        Session { row, floor: 1, ends, used: Index(0), unsettled: VecDeque::with_capacity(1), is_changed: false }
     }
 
     /// Returns the number of unsettled tasks below `sequence`.
@@ -244,6 +287,9 @@ mod tests {
         assert_eq!(sessions.find("acme", &new, NOW), Err(Rejection::TooManySessions));
         assert_eq!(sessions.find("acme", &key(5, 2, 2), NOW), Ok(None));
         assert_eq!(sessions.find("other", &new, NOW), Ok(None));
+
+        sessions.forget(Index(0), 0);
+        assert_eq!(sessions.find("acme", &new, NOW), Ok(None), "the limit ends even if no session is idle");
     }
 
     #[test]

@@ -49,6 +49,7 @@ pub(crate) fn restore(info: ShardInfo, rows: &mut dyn RowSource) -> Result<TaskS
         store.first_session_task = row.first_session_task;
         store.records_instances = row.records_instances;
         store.is_conserving = row.is_conserving;
+        store.sessions.forgotten = row.forgotten_sessions;
         store.ids.epochs.clear();
         Ok(())
     })?;

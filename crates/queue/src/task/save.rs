@@ -238,6 +238,7 @@ impl TaskStore {
             records_instances: self.records_instances,
             keeps_callbacks: false,
             is_conserving: self.is_conserving,
+            forgotten_sessions: self.sessions.forgotten,
         }
     }
 

@@ -5,13 +5,15 @@
 //! Before it, an ordinary key is bound as in every release. After it, such a text counts as a session key in both
 //! forms, and a session key also finds the task to which its text was bound before.
 
+use base::Index;
+
 use crate::state::sessions::Unsettled;
 use crate::task::idempotency::Duplicate;
 use crate::task::store::TaskStore;
 use crate::types::create::{Create, CreationKey};
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
-use crate::types::session::SessionKey;
+use crate::types::session::{SessionKey, SessionUsage};
 
 impl TaskStore {
     /// Returns the key of a creation in the form in which this shard treats it.
@@ -55,6 +57,15 @@ impl TaskStore {
             Some(bound) if bound.task < first_session_task => self.find_bound(queue, &ordinary, None),
             _ => Duplicate::None,
         }
+    }
+
+    /// See [`crate::Op::ForgetSessions`].
+    pub(crate) fn forget_sessions(&mut self, idle_since: Index, keep: u64) {
+        self.sessions.forget(idle_since, keep);
+    }
+
+    pub(crate) fn session_usage(&self) -> SessionUsage {
+        self.sessions.usage()
     }
 
     /// Records the new task of a session key.

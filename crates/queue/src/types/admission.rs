@@ -5,6 +5,7 @@
 //! So claims, retries, small results, deletions and the next tasks of a batch demand no further room.
 
 use crate::types::rejection::Rejection;
+use crate::types::session::SessionUsage;
 
 /// The size of a result, or of an error, that a task has reserved on the disk, in bytes.
 pub const RESERVED_RESULT_BYTES: usize = 256;
@@ -149,6 +150,8 @@ pub enum Occupant {
     Keys,
     /// Schedules.
     Schedules,
+    /// Producer sessions.
+    Sessions,
 }
 
 /// What a shard holds.
@@ -164,6 +167,8 @@ pub struct ShardUsage {
     pub waiting_tasks: u64,
     /// See [`crate::Op::Conserve`].
     pub is_conserving: bool,
+    /// The producer sessions.
+    pub sessions: SessionUsage,
 }
 
 impl ShardUsage {

@@ -21,6 +21,7 @@ pub(crate) mod op;
 pub mod options;
 pub(crate) mod outbox;
 pub(crate) mod outcome;
+pub(crate) mod owners;
 pub mod policy;
 pub(crate) mod query;
 pub mod queue_policy;

@@ -14,6 +14,7 @@ use crate::types::failure::Failure;
 use crate::types::history::Actor;
 use crate::types::id::{LeaseToken, TaskKey};
 use crate::types::outbox::OutboxOp;
+use crate::types::owners::{Declare, SetOwned};
 use crate::types::policy::Policy;
 use crate::types::queue_policy::{QueuePolicy, Quota, TenantLimits};
 use crate::types::schedules::ScheduleOp;
@@ -161,6 +162,10 @@ pub enum Op<'a> {
     Subscription(SubscriptionOp<'a>),
     /// Changes or runs a schedule.
     Schedule(ScheduleOp<'a>),
+    /// Puts a list of schedules into effect for its owner, or renews it. Rejects a superseded one with `RecordChanged`.
+    Declare(Declare<'a>),
+    /// Sets schedules for an owner, and deletes its other ones.
+    SetOwned(SetOwned<'a>),
     /// Changes a batch.
     Batch(BatchOp<'a>),
     /// Passes operations from one shard to another.
@@ -175,6 +180,14 @@ pub enum Op<'a> {
     PostponeDeletion(Millis),
     /// Sets the schedule clock to that of the entry, even if that is earlier.
     ResetTime,
+    /// Forgets up to 4,096 producer sessions, beginning with the one that was idle longest. From the first such
+    /// operation on, the shard refuses no session.
+    ForgetSessions {
+        /// Sessions that have created a task after this entry stay.
+        idle_since: base::Index,
+        /// At least this number of sessions stay.
+        keep: u64,
+    },
 }
 
 /// How a worker ends its attempt.
@@ -425,7 +438,9 @@ impl Originator {
     /// Returns the actor that can request this operation.
     pub(crate) fn of(op: &Op<'_>) -> Originator {
         let actor = match op {
-            Op::Create(_) | Op::Cancel { .. } | Op::Edit(_) | Op::Amend(_) => Actor::Producer,
+            Op::Create(_) | Op::Cancel { .. } | Op::Edit(_) | Op::Amend(_) | Op::Declare(_) | Op::SetOwned(_) => {
+                Actor::Producer
+            }
             Op::Claim(_)
             | Op::Extend { .. }
             | Op::Progress { .. }
@@ -449,9 +464,12 @@ impl Originator {
             | Op::LimitTenant { .. } => Actor::Admin,
             Op::Schedule(op) => op.actor(),
             Op::Batch(op) => op.actor(),
-            Op::Callback(_) | Op::Outbox(_) | Op::Configure(_) | Op::Conserve(_) | Op::PostponeDeletion(_) => {
-                Actor::System
-            }
+            Op::Callback(_)
+            | Op::Outbox(_)
+            | Op::Configure(_)
+            | Op::Conserve(_)
+            | Op::ForgetSessions { .. }
+            | Op::PostponeDeletion(_) => Actor::System,
         };
         Originator { actor, operation: None }
     }

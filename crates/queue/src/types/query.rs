@@ -181,6 +181,11 @@ pub enum Query {
     Refusal(Arc<str>),
     /// Returns for each of these encoded operations whether it is a repeat, which demands no room.
     Repeats(Arc<[Box<[u8]>]>),
+    /// Returns whether an encoded `Op::Declare` names another list than the one in effect, or whether an encoded
+    /// `Op::SetOwned` would change a schedule.
+    Differs(Arc<[u8]>),
+    /// Returns whether the last entry has left due tasks for the next one.
+    Overdue,
     /// Returns what the shard holds.
     Usage,
     /// Returns what a tenant stores, with its quota.
@@ -283,6 +288,10 @@ pub enum Answer {
     Refusal(Option<Rejection>),
     /// Whether each operation is a repeat.
     Repeats(Vec<bool>),
+    /// Whether a declaration differs from the state, or why it would be rejected.
+    Differs(Result<bool, Rejection>),
+    /// Whether due tasks wait for the next entry.
+    Overdue(bool),
     /// What the shard holds.
     Usage(ShardUsage),
     /// What a tenant stores.

@@ -109,7 +109,15 @@ pub struct TaskSchedule {
     pub created_at: ScheduleTime,
     /// The time of the last change by a client.
     pub updated_at: ScheduleTime,
+    /// The owner that has declared it.
+    pub owner: Option<Arc<str>>,
+    /// What the owner has declared. `None` after a client has set other content.
+    pub(crate) declared: Option<ContentDigest>,
 }
+
+/// Identifies the content of a schedule or of a list of schedules, whatever its spelling. The proposing node computes
+/// it.
+pub type ContentDigest = [u8; 16];
 
 /// The name of a schedule in a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,6 +166,13 @@ pub struct SetSchedule<'a> {
     pub request: &'a str,
     /// The task. Names the tenant and the queue of the schedule.
     pub task: Create<'a>,
+}
+
+impl<'a> SetSchedule<'a> {
+    /// Returns what identifies the schedule in its shard.
+    pub(crate) fn id(&self) -> ScheduleName<'a> {
+        ScheduleName { tenant: self.task.tenant, command: self.task.command, name: self.name }
+    }
 }
 
 /// A step of a schedule.
@@ -345,6 +360,8 @@ mod tests {
             skipped: None,
             created_at: ScheduleTime(0),
             updated_at: ScheduleTime(0),
+            owner: None,
+            declared: None,
         }
     }
 

@@ -5,8 +5,13 @@
 
 use std::fmt;
 
-/// Maximum number of sessions of a tenant in a shard.
+use base::Index;
+
+/// Maximum number of sessions of a tenant in a shard, until the first [`crate::Op::ForgetSessions`].
 pub const SESSIONS_MAX: usize = 1 << 20;
+
+/// An estimate of the memory for a session with one task, in bytes.
+pub const SESSION_BYTES: u64 = 400;
 
 /// Maximum number of tasks that a shard remembers for a session: those from its floor on.
 pub const UNSETTLED_MAX: usize = 1 << 20;
@@ -18,6 +23,19 @@ const PREFIX: &str = "codeq-session:";
 
 /// The name of a session, unique in its tenant.
 pub type SessionId = [u8; 16];
+
+/// The sessions of a shard.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionUsage {
+    /// Their number.
+    pub count: u64,
+    /// The number that [`crate::Op::ForgetSessions`] has removed. `None` before the first such operation.
+    pub forgotten: Option<u64>,
+    /// The entry with the last task of the session that was idle longest. 0 without sessions.
+    pub oldest_use: Index,
+    /// The last entry in which one of them has created a task. 0 without sessions.
+    pub newest_use: Index,
+}
 
 /// The idempotency key of a creation in a producer session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,7 +26,7 @@ use queue::outcome::{Created, Grant};
 use queue::queue_policy::{
     OwnBackoff, OwnLease, OwnRetention, PolicyView, QueueLimits, QueuePolicy, Quota, Rate, TenantLimits,
 };
-use queue::schedules::{Missed, ScheduleName, ScheduleOp, ScheduleStep, SetSchedule};
+use queue::schedules::{Declare, Missed, ScheduleName, ScheduleOp, ScheduleStep, SetOwned, SetSchedule};
 use queue::subscriptions::{Mode, Subscribe, SubscriptionOp};
 use queue::webhooks::{CallbackEnd, CallbackId, CallbackOp, Resend};
 use queue::{
@@ -192,12 +192,20 @@ fn queue_policy() -> QueuePolicy {
     }
 }
 
+const DECLARE: Declare<'static> = Declare { tenant: "acme", owner: "shop", list: [7; 16] };
+
+fn owned() -> SetOwned<'static> {
+    let set = SetSchedule { name: "hourly", rule: "{}", missed: Missed::Once, request: "{}", task: mail() };
+    SetOwned { tenant: "acme", owner: "shop", takes_over: true, schedules: vec![([8; 16], set)] }
+}
+
 /// Returns whether the server requests an operation for itself.
 fn is_the_servers(op: &Op<'_>) -> bool {
     match op {
         Op::Callback(op) => !matches!(op, CallbackOp::Resend(_)),
         Op::Schedule(op) => matches!(op, ScheduleOp::Step(_)),
         Op::Batch(op) => !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. }),
+        Op::ForgetSessions { .. } => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
 }
@@ -435,6 +443,10 @@ fn operations() {
         Op::Conserve(false),
         Op::SetStorageQuota { tenant: "acme", bytes: Some(300) },
         Op::SetStorageQuota { tenant: "acme", bytes: None },
+        Op::Declare(DECLARE),
+        Op::SetOwned(owned()),
+        Op::SetOwned(SetOwned { takes_over: false, schedules: Vec::new(), ..owned() }),
+        Op::ForgetSessions { idle_since: Index(300), keep: 7 },
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -686,6 +698,8 @@ fn checkpoint() {
     let set = SetSchedule { name: "nightly", rule: "{}", missed: Missed::Once, request: "{}", task: mail() };
     shard.apply(&Op::Schedule(ScheduleOp::Set(Box::new(set))));
     shard.apply(&Op::Batch(BatchOp::Add(add_tasks())));
+    shard.apply_here(&Op::Declare(DECLARE));
+    shard.apply_here(&Op::SetOwned(owned()));
     shard.save(usize::MAX, |_| ());
     let mut found = printed(&shard, |_| true);
     for view in QueueMachine::schema().views {

@@ -8,6 +8,7 @@ mod failures;
 mod figures;
 mod formats;
 mod listing;
+mod owners;
 mod quotas;
 mod saves;
 mod schedules;

@@ -10,8 +10,8 @@ use queue::idempotency::SessionKey;
 use queue::op::{Create, End, SetPolicy};
 use queue::options::{IdempotencyMode, TaskMetadata};
 use queue::queue_policy::{QueueLimits, QueuePolicy};
-use queue::version::{ALWAYS, V0_4};
-use queue::{Op, Outcome, Rejection, TaskId, codec};
+use queue::version::{ALWAYS, V0_4, V0_5};
+use queue::{Answer, Op, Outcome, Query, Rejection, TaskId, codec};
 
 use crate::support::{Shard, claim, lease};
 
@@ -119,6 +119,46 @@ fn a_session_has_one_row_and_its_tasks_outlast_no_retention() {
     shard.restart();
     assert_eq!(["sessions", "idempotency", "completed"].map(|table| rows(&shard, table)), [1, 0, 0]);
     assert_eq!(Some(send(&mut shard, mail(), key(100, 100))), last.map(Outcome::Replayed));
+}
+
+/// Goal: the order of the last tasks decides, whatever the windows of their queues, and also after a restart.
+#[test]
+fn the_sessions_that_were_idle_longest_are_forgotten() {
+    for restarts in [false, true] {
+        let mut shard = Shard::new(START);
+        set_policy(&mut shard, "print", QueuePolicy { idempotency_window: Some(Millis(1)), ..QueuePolicy::default() });
+        let of = |session: u8, sequence| SessionKey { session: [session; 16], sequence, floor: 1 };
+        let tasks = [0, 1, 2].map(|session| new(&send(&mut shard, mail(), of(session, 2))));
+        let idle_since = shard.entry();
+        new(&send(&mut shard, Create { command: "print", ..mail() }, of(0, 1)));
+        if restarts {
+            shard.restart();
+        }
+        let forget = |keep| Op::ForgetSessions { idle_since, keep };
+        assert_eq!(forget(0).since(), V0_5);
+        shard.apply(&forget(2));
+        assert_eq!(send(&mut shard, mail(), of(2, 2)), Outcome::Replayed(tasks[2]));
+        shard.apply(&forget(0));
+        shard.restart();
+        assert_eq!(send(&mut shard, mail(), of(0, 2)), Outcome::Replayed(tasks[0]));
+        let (Answer::Usage(usage), _) = shard.query(&Query::Usage) else { panic!("asked for the usage") };
+        assert_eq!((usage.sessions.count, usage.sessions.forgotten, rows(&shard, "sessions")), (1, Some(2), 1));
+        new(&send(&mut shard, mail(), of(1, 3)));
+    }
+}
+
+/// Goal: copies of a process, whose sequences differ only in their random part, each get their task.
+#[test]
+fn sequences_can_be_sparse() {
+    let mut shard = Shard::new(START);
+    let sparse = |count: u64, random: u32| key((count << 32) + u64::from(random), count << 32);
+    for count in [1, (1 << 21) - 1] {
+        let keys = [u32::MAX, 0, 77].map(|random| sparse(count, random));
+        let tasks = keys.map(|key| new(&send(&mut shard, mail(), key)));
+        shard.restart();
+        assert_eq!(keys.map(|key| send(&mut shard, mail(), key)), tasks.map(Outcome::Replayed));
+    }
+    assert_eq!(send(&mut shard, mail(), sparse(2, 5)), SETTLED);
 }
 
 /// Goal: memory is freed although no client writes.

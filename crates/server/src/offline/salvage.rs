@@ -74,6 +74,7 @@ fn harmless_loss(table: &str) -> Option<&'static str> {
         "batch_pages" => Some("a batch that has ended has lost a part of its list of tasks"),
         "batch_results" => Some("a batch has lost its copy of a result, and uses that of the task while it is kept"),
         "orphaned_payloads" => Some("the payload of a deleted task remains in the file"),
+        "schedule_owners" => Some("the next list of schedules that an owner declares counts as new"),
         "usage" => Some("some completed tasks do not count among the stored bytes of their tenant"),
         _ => None,
     }

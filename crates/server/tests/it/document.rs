@@ -14,6 +14,7 @@ fn filled(path: &str, ids: &[(&str, &str)]) -> String {
         ("command", "mail"),
         ("tenant", "acme"),
         ("name", "nightly"),
+        ("owner", "shop"),
         ("node", "n1"),
         ("check", "leader"),
         ("code", "503"),

@@ -46,6 +46,7 @@ mod retention;
 mod rights;
 mod roles;
 mod routes;
+mod schedule_owners;
 mod schedules;
 mod server;
 mod sessions;

@@ -56,6 +56,7 @@ pub(crate) const ROUTES: &[(Group, &str)] = &[
     (Producer, "POST /v1/codeq/schedules/{command}/{name}/pause"),
     (Producer, "POST /v1/codeq/schedules/{command}/{name}/resume"),
     (Producer, "POST /v1/codeq/schedules/{command}/{name}/run"),
+    (Producer, "PUT /v1/codeq/schedule-owners/{owner}"),
     (Producer, "POST /v1/codeq/batches"),
     (Producer, "POST /v1/codeq/batches/{id}/tasks"),
     (Producer, "POST /v1/codeq/batches/{id}/cancel"),
@@ -258,6 +259,7 @@ async fn call(client: &Client, route: &str, id: &str) -> Response {
     let path = path.replace("{id}", id).replace("{command}", "mail").replace("{node}", "n1");
     let path = path
         .replace("{name}", "a")
+        .replace("{owner}", "shop")
         .replace("{instance}", "web:7")
         .replace("{tenant}", "acme")
         .replace("{code}", "503")

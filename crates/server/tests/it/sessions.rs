@@ -39,7 +39,10 @@ async fn a_session_key_holds_until_it_is_settled() {
 
     let list = client.post("/tasks/batch", json!({"tasks": [task(2, 2), task(3, 2)]})).await.expect(200);
     assert_eq!(list["results"].as_array().map(Vec::len), Some(2));
-    client.post("/tasks", task(1, 1)).await.problem(409, "sequence_settled");
+    assert_eq!(client.post("/tasks", task(1, 1)).await.problem(409, "sequence_settled")["definite"], true);
+    let list = client.post("/tasks/batch", json!({"tasks": [task(1, 1)]})).await.expect(200);
+    let settled = &list["results"][0];
+    assert_eq!((text(settled, "code"), &settled["definite"]), ("sequence_settled", &json!(true)));
     assert_eq!(client.depths("mail").await, [3, 0, 0, 0]);
     server.stop().await;
 }

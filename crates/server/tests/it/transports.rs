@@ -33,6 +33,7 @@ fn creations() -> Vec<(Value, &'static str)> {
         fields["command"] = json!("mail");
         fields
     };
+    let in_session = |count: u64| format!("codeq-session:{:032x}:{}:{}", 7, (count << 32) + 77, count << 32);
     vec![
         (mail(json!({})), OK),
         (json!({"command": " mail "}), OK),
@@ -59,6 +60,8 @@ fn creations() -> Vec<(Value, &'static str)> {
         (mail(json!({"idempotencyKey": "k", "payload": {"a": 1.0}})), OK),
         (mail(json!({"idempotencyKey": "k", "payload": {"a": 1}})), OK),
         (mail(json!({"idempotencyKey": "k", "payload": {"a": 2}})), "idempotency_conflict"),
+        (mail(json!({"idempotencyKey": in_session(2)})), OK),
+        (mail(json!({"idempotencyKey": in_session(1)})), "sequence_settled"),
         (mail(json!({"idempotencyKey": "l", "idempotencyMode": "untilEnded"})), OK),
         (mail(json!({"idempotencyMode": "replace"})), "invalid_field"),
         (mail(json!({"idempotencyKey": "m", "idempotencyMode": "never"})), "invalid_field"),

@@ -1,6 +1,7 @@
 //! Schedules: tasks that the server creates at the times of a cron expression or at an interval.
 
 mod cron;
+mod declaration;
 mod problem;
 mod request;
 pub mod rule;

@@ -30,9 +30,9 @@ use crate::{operations, queries};
 
 /// Administers schedules.
 pub struct Schedules {
-    shards: Shards,
+    pub(super) shards: Shards,
     settings: Arc<Settings>,
-    creator: TaskCreator,
+    pub(super) creator: TaskCreator,
     rooms: Arc<Rooms>,
 }
 
@@ -45,7 +45,7 @@ pub struct ScheduleRef<'a> {
 }
 
 /// A valid schedule, ready to be set.
-pub struct NewSchedule<'a>(SetSchedule<'a>);
+pub struct NewSchedule<'a>(pub(super) SetSchedule<'a>);
 
 /// The schedule that a request has stored.
 pub struct StoredSchedule {
@@ -130,7 +130,7 @@ impl Schedules {
     }
 
     /// Refuses the task of a schedule if the policy of its queue refuses it at every run.
-    async fn check_policy(&self, caller: Caller<'_>, shard: ShardId, task: &Create<'_>) -> ApiResult<()> {
+    pub(super) async fn check_policy(&self, caller: Caller<'_>, shard: ShardId, task: &Create<'_>) -> ApiResult<()> {
         let question = queries::queue(caller.tenant().clone(), task.command.into());
         let (_, queue) = self.shards.read(shard, question, Freshness::Linearizable).await?;
         let Some(own) = queue.policy else { return Ok(()) };

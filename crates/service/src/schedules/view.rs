@@ -22,6 +22,7 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
     Schedule {
         name: schedule.name.to_string(),
         command: schedule.command.to_string(),
+        owner: schedule.owner.as_deref().map(str::to_owned),
         cron: text.cron,
         interval_seconds: text.interval_ms.map(|ms| wire::seconds(Millis(ms))),
         time_zone: text.time_zone,

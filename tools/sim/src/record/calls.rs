@@ -161,6 +161,8 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
         },
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
         Op::Subscription(_) => panic!("no client of the simulator subscribes"),
+        Op::Declare(_) | Op::SetOwned(_) => panic!("no client of the simulator declares schedules"),
+        Op::ForgetSessions { .. } => panic!("the simulator has too few sessions to forget one"),
     }
 }
 

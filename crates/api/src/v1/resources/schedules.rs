@@ -16,6 +16,9 @@ pub struct Schedule<Name: Default = &'static str> {
     pub name: String,
     /// The name of the queue.
     pub command: String,
+    /// The owner that has declared the schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// The cron expression.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
