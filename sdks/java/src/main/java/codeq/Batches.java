@@ -3,7 +3,6 @@ package codeq;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
-import java.util.UUID;
 import java.util.stream.Stream;
 
 /** Creates and reads batches of tasks with dependencies and callbacks; see {@link Codeq#batches}. */
@@ -138,6 +137,6 @@ public final class Batches {
     }
 
     private static String orRandom(String key) {
-        return key == null || key.isEmpty() ? UUID.randomUUID().toString() : key;
+        return key == null || key.isEmpty() ? RandomBits.key() : key;
     }
 }

@@ -5,6 +5,8 @@ import java.lang.System.Logger.Level;
 import java.security.cert.CertificateException;
 import java.time.Duration;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -26,15 +28,19 @@ final class Client {
     final List<String> endpoints;
     private final Credentials credentials;
     final long retryFor;
-    final Sessions sessions = new Sessions();
-    /** The index of the server that answered last. */
-    private final AtomicInteger preferred = new AtomicInteger();
+    final Sessions sessions;
+    final Set<ScheduleKeeper> keepers = ConcurrentHashMap.newKeySet();
+    private final AtomicInteger preferred;
+    private final Probes probes;
     /** Whether the client has logged an outage that has not ended yet. */
     private final AtomicBoolean isCut = new AtomicBoolean();
 
-    Client(Transport transport, List<String> endpoints, Credentials credentials, Duration retryFor) {
+    Client(Transport transport, Cluster cluster, Credentials credentials, Duration retryFor) {
         this.transport = transport;
-        this.endpoints = endpoints;
+        endpoints = cluster.endpoints();
+        sessions = cluster.sessions();
+        preferred = cluster.preferred();
+        probes = new Probes(transport, cluster);
         this.credentials = credentials;
         this.retryFor = nanos(retryFor);
     }
@@ -56,7 +62,7 @@ final class Client {
     <T> Answer<T> send(Call call, Class<T> type, long deadline) {
         var body = call.body == null ? null : writeBody(call.body);
         if (Thread.currentThread().isInterrupted()) {
-            throw new CodeqException(CodeqException.UNAVAILABLE, "the request was not sent: the thread is interrupted", true, null);
+            throw CodeqException.interrupted();
         }
         long begun = System.nanoTime();
         long end = begun + (call.retryFor < 0 ? retryFor : call.retryFor);
@@ -65,11 +71,14 @@ final class Client {
         for (int tries = 1; ; tries++) {
             int place = preferred.get();
             long sent = System.nanoTime();
+            long wait = 0;
             CodeqException failure;
             try {
-                long timeout = call.isOfWorker || retryFor == 0
-                        ? call.timeout : Math.min(call.timeout, Math.max(end - sent, SHORTEST_ANSWER));
-                var response = attempt(endpoints.get(place), call, body, Math.min(timeout + call.wait, deadline - sent), null);
+                place = probes.choose(place, tries, Math.min(timeout(call, end), deadline - sent));
+                long timeout = Math.min(timeout(call, end) + call.wait, deadline - System.nanoTime());
+                sent = System.nanoTime();
+                wait = call.wait;
+                var response = attempt(place, call, body, timeout, null);
                 if (isCut.get()) {
                     isCut.set(false);
                 }
@@ -83,15 +92,12 @@ final class Client {
                 throw failure;
             }
             // The time for which the server held the request does not count.
-            end += Math.min(System.nanoTime() - sent, call.wait);
+            end += Math.min(System.nanoTime() - sent, wait);
             isMaybeDone |= !failure.isDefinite();
             if (failure.status() != 0 && failure.isDefinite()) {
                 said = failure;
             }
-            if (!failure.isAboutAll()) {
-                // Another call may have switched to the next server already.
-                preferred.compareAndSet(place, (place + 1) % endpoints.size());
-            }
+            leave(place, failure);
             long pause = Math.max(Duration.ofMillis(failure.retryAfterMs).toNanos(), pause(tries - endpoints.size() + 1));
             // Each server gets one attempt at once, and a renewed token another one.
             boolean hasOtherWay = tries < endpoints.size() && !failure.isAboutAll() || tries == 1 && failure.status() == 401;
@@ -113,6 +119,19 @@ final class Client {
         }
     }
 
+    /** Returns the time for an answer to a call that is repeated until {@code end}. */
+    private long timeout(Call call, long end) {
+        return call.isOfWorker || retryFor == 0
+                ? call.timeout : Math.min(call.timeout, Math.max(end - System.nanoTime(), SHORTEST_ANSWER));
+    }
+
+    /** Prefers the next server if that can help. Another call may have switched to it already. */
+    private void leave(int place, CodeqException failure) {
+        if (!failure.isAboutAll() && !Thread.currentThread().isInterrupted()) {
+            preferred.compareAndSet(place, (place + 1) % endpoints.size());
+        }
+    }
+
     /** Chooses the error that describes all attempts. */
     private static CodeqException last(CodeqException failure, CodeqException said, boolean isMaybeDone) {
         var last = failure;
@@ -126,27 +145,42 @@ final class Client {
         return last;
     }
 
-    /** Reads a stream until its connection ends. Successive values of {@code connection} select the servers in turn. */
-    void stream(int connection, Call call, Consumer<String> lines) {
-        attempt(endpoints.get(Math.floorMod(preferred.get() + connection, endpoints.size())), call, null, call.timeout, lines);
+    /** Reads a stream until its connection ends. */
+    void stream(Call call, int tries, Consumer<String> lines) {
+        int place = probes.choose(preferred.get(), tries, call.timeout);
+        try {
+            attempt(place, call, null, call.timeout, lines);
+        } catch (CodeqException failure) {
+            leave(place, failure);
+            throw failure;
+        }
+    }
+
+    void close() {
+        keepers.forEach(ScheduleKeeper::close);
+        transport.close();
     }
 
     /** Sends a request to one server. {@code lines} is null unless the answer is a stream. */
-    private Transport.Response attempt(String endpoint, Call call, String body, long timeout, Consumer<String> lines) {
+    private Transport.Response attempt(int place, Call call, String body, long timeout, Consumer<String> lines) {
+        var endpoint = endpoints.get(place);
         try {
             var request = new Transport.Request(
                     call.method, endpoint, call.path, body, credentials.token(), timeout, call.isBinary, call.headers);
             var response = lines == null ? transport.send(request) : transport.stream(request, lines);
+            probes.answered(place);
             if (response.status() >= 300) {
                 var refusal = problem(endpoint, response);
                 throw response.status() == 401 && credentials.refused() ? refusal.local() : refusal;
             }
             return response;
         } catch (Transport.NotSentException failure) {
+            probes.unanswered();
             var text = "no server answers: " + endpoint + ": " + failure.getMessage();
             var unsent = new CodeqException(CodeqException.UNAVAILABLE, text, true, failure);
             throw isUntrusted(failure) ? unsent.local() : unsent;
         } catch (IOException failure) {
+            probes.unanswered();
             throw lost(endpoint, failure.getMessage(), failure);
         } catch (InterruptedException interruption) {
             Thread.currentThread().interrupt();
@@ -178,7 +212,7 @@ final class Client {
         }
         var unexpected = new Wire.Item(CodeqException.UNEXPECTED_RESPONSE, endpoint + ": " + text, true);
         var refusal = new CodeqException(unexpected, response.status(), null);
-        // A smaller request helps after 413, and patience after 408 and 429.
+        // A smaller request helps after 413, and patience after 404, 408 and 429.
         return refusal.isFinal() && response.status() != 413 ? refusal.local() : refusal;
     }
 

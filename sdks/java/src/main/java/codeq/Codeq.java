@@ -1,9 +1,12 @@
 package codeq;
 
+import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.lang.reflect.Type;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.nio.file.Path;
+import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -14,6 +17,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import javax.net.ssl.SSLContext;
 
 /**
  * A client of a codeq cluster: creates tasks, awaits results and starts workers. It is safe for concurrent use. Create one per program.
@@ -66,11 +70,9 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
     }
 
     /**
-     * Returns a client for tests, which needs no server. Its tasks exist only in memory. Creating, reading, awaiting,
-     * cancelling and processing tasks behave as with a server, with two differences: tasks are ready at once, whatever
-     * their delay or backoff, and leases do not expire. Handlers can log, save state and add to their batches. Batches
-     * can be created, extended and read with their results. Neither batches nor logs have limits on their size. Other
-     * calls, such as those for schedules and lists, fail with the code {@code route_not_found}.
+     * Returns a client for tests, which needs no server. It runs tasks and batches in memory, without delays, backoff
+     * or the expiry of leases, and logs a warning for schedules and for each option that it ignores. Other calls, such
+     * as those for lists, fail with the code {@code route_not_found}. {@link TestServer} has all rules of a server.
      */
     public static TestCodeq inMemory() {
         return new Builder().inMemory();
@@ -83,6 +85,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         private Duration retryFor = Duration.ofSeconds(30);
         private Json json = Json.standard();
         private HttpClient http;
+        private SSLContext tls;
         private Supplier<TraceContext> trace = () -> null;
         private final List<CreateMiddleware> middleware = new ArrayList<>();
 
@@ -151,7 +154,16 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             return this;
         }
 
-        /** Sets the HTTP client, for example with a client certificate or a proxy. */
+        /** Sets the trusted certificates and the client certificate. Default: those of the JVM. */
+        public Builder tls(SSLContext context) {
+            tls = context;
+            return this;
+        }
+
+        /**
+         * Replaces the HTTP client, for example for a proxy with a password. The SDK cannot close the connections of
+         * such a client, and it tries only the first address of a name.
+         */
         public Builder http(HttpClient http) {
             this.http = http;
             return this;
@@ -162,29 +174,40 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
             var urls = endpoints.stream().map(String::strip).filter(text -> !text.isEmpty()).map(Builder::url).toList();
             if (urls.isEmpty()) {
                 throw CodeqException.invalid("the client has no endpoint; pass at least one server URL");
+            } else if (http != null && tls != null) {
+                throw CodeqException.invalid("the options http and tls exclude each other");
             }
-            var transport = http != null ? new HttpTransport(http) : new DirectTransport(HttpTransport.standard(), urls);
-            return new Codeq(client(transport, urls), options(), null, ConcurrentHashMap.newKeySet());
+            var transport = http != null ? new HttpTransport(http) : new ApacheTransport(tlsFor(urls));
+            return new Codeq(client(transport, Cluster.shared(urls)), options(), null, ConcurrentHashMap.newKeySet());
+        }
+
+        private SSLContext tlsFor(List<String> urls) {
+            boolean isNeeded = urls.stream().anyMatch(url -> url.toLowerCase(Locale.ROOT).startsWith("https:"));
+            try {
+                return tls == null && isNeeded ? SSLContext.getDefault() : tls;
+            } catch (NoSuchAlgorithmException failure) {
+                throw new UncheckedIOException("cannot load the TLS settings of the JVM", new IOException(failure));
+            }
         }
 
         /** Returns a client for tests, which needs no server; see {@link Codeq#inMemory()}. */
         public TestCodeq inMemory() {
             var server = new MemoryServer();
-            return new TestCodeq(server, client(server, List.of("memory")), options());
+            return new TestCodeq(server, client(server, new Cluster(List.of("memory"))), options());
         }
 
         private Options options() {
             return new Options(json, List.copyOf(middleware), trace);
         }
 
-        private Client client(Transport transport, List<String> urls) {
+        private Client client(Transport transport, Cluster cluster) {
             credentials.check();
             if (retryFor == null || retryFor.isNegative()) {
                 throw CodeqException.invalid("invalid time for retries " + retryFor + ": expected 0 or more");
             } else if (json == null) {
                 throw CodeqException.invalid("the JSON converter is null");
             }
-            return new Client(transport, urls, credentials, retryFor);
+            return new Client(transport, cluster, credentials, retryFor);
         }
 
         private static String url(String text) {
@@ -281,7 +304,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
 
     /** Returns the calls for schedules. */
     public Schedules schedules() {
-        return new Schedules(this);
+        return new Schedules(this, client);
     }
 
     /** Returns the calls for batches. */
@@ -347,7 +370,10 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
         return new Worker.Builder(this, client);
     }
 
-    /** Stops all workers of this client, as {@link Worker#close} does. */
+    /**
+     * Stops all workers of this client, as {@link Worker#close} does, and closes its connections. Running and later
+     * calls still work; each closes its connection when it ends.
+     */
     @Override
     public void close() {
         var stopping = workers.stream().map(worker -> new Thread(worker::close, "codeq-close")).toList();
@@ -362,6 +388,7 @@ public sealed class Codeq implements AutoCloseable permits TestCodeq {
                 }
             }
         }
+        client.close();
         if (isInterrupted) {
             Thread.currentThread().interrupt();
         }

@@ -73,6 +73,10 @@ public class CodeqException extends RuntimeException {
         return new CodeqException(INVALID_ARGUMENT, message, true, null);
     }
 
+    static CodeqException interrupted() {
+        return new CodeqException(UNAVAILABLE, "the request was not sent: the thread is interrupted", true, null);
+    }
+
     private CodeqException(String effect, CodeqException refusal) {
         super(effect + refusal.getMessage(), refusal);
         code = refusal.code;
@@ -135,7 +139,8 @@ public class CodeqException extends RuntimeException {
 
     /** Returns whether the server would refuse the same request again, regardless of its current state. */
     public boolean isFinal() {
-        return isDefinite && !isLocal && status != 0 && status != 408 && status != 429 && status != 503 && status != 507;
+        return isDefinite && !isLocal && !isUnrouted()
+                && status != 0 && status != 408 && status != 429 && status != 503 && status != 507;
     }
 
     /** Returns whether the outcome is unknown, as after the loss of a leader, and no server asks for a pause. */
@@ -151,6 +156,11 @@ public class CodeqException extends RuntimeException {
     /** Returns whether every server of the cluster would give the same answer. */
     boolean isAboutAll() {
         return status == 429 || status == 507 || isFinal();
+    }
+
+    /** Returns whether another program has answered 404, as a proxy does while it lacks a route. */
+    boolean isUnrouted() {
+        return status == 404 && code.equals(UNEXPECTED_RESPONSE);
     }
 
     boolean isNoSpace() {

@@ -5,10 +5,12 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
-import java.util.UUID;
 
 /** One call that creates a task, or many tasks with few requests. */
 final class Creations {
+    /** The most new keys for a task. It needs a second one only if the process is copied again meanwhile. */
+    private static final int RENEWALS = 2;
+
     private final Codeq codeq;
     private final Client client;
     /** The end of the whole call. The client's time for retries applies to each request. */
@@ -23,6 +25,7 @@ final class Creations {
         Sessions.Key key;
         /** Whether a request may have created the task. */
         boolean isMaybeDone;
+        int renewals;
         Task task;
         CodeqException error;
 
@@ -47,10 +50,9 @@ final class Creations {
         item.wire = task.wire(codeq);
         begin(item);
         try {
-            var answer = client.send(codeq.traced(Call.post(Call.TASKS, item.wire)), Wire.TaskData.class, deadline);
-            item.task = new Task(codeq, answer.value(), answer.isReplayed(), answer.value().warnings());
-        } catch (CodeqException failure) {
-            item.fail(failure);
+            do {
+                sendAlone(item);
+            } while (renewIfCopied(item));
         } finally {
             end(item);
         }
@@ -58,6 +60,16 @@ final class Creations {
             throw item.error;
         }
         return item.task;
+    }
+
+    private void sendAlone(Item item) {
+        try {
+            var answer = client.send(codeq.traced(Call.post(Call.TASKS, item.wire)), Wire.TaskData.class, deadline);
+            item.error = null;
+            item.task = new Task(codeq, answer.value(), answer.isReplayed(), answer.value().warnings());
+        } catch (CodeqException failure) {
+            item.fail(failure);
+        }
     }
 
     List<Task> create(List<NewTask> tasks) {
@@ -104,11 +116,31 @@ final class Creations {
         if (item.wire.containsKey("idempotencyKey")) {
             return;
         } else if (item.wire.containsKey("idempotencyMode")) {
-            item.wire.put("idempotencyKey", UUID.randomUUID().toString());
+            item.wire.put("idempotencyKey", RandomBits.key());
             return;
         }
         item.key = client.sessions.begin();
         item.wire.put("idempotencyKey", item.key.text());
+    }
+
+    /** Leaves a session that a copy of this process uses too. Returns whether the task has a new key to send. */
+    private boolean renewIfCopied(Item item) {
+        if (item.key == null || item.error == null
+                || !List.of("sequence_settled", CodeqException.IDEMPOTENCY_CONFLICT).contains(item.error.code())) {
+            return false;
+        }
+        client.sessions.leave(item.key);
+        if (item.isMaybeDone) {
+            var text = "an earlier attempt may have created the task, and a copy of this process uses its session";
+            item.error = new CodeqException(CodeqException.OUTCOME_UNKNOWN, text, false, item.error);
+            item.error.isSettled = true;
+        }
+        if (item.isMaybeDone || item.renewals++ >= RENEWALS) {
+            return false;
+        }
+        item.wire.remove("idempotencyKey");
+        begin(item);
+        return true;
     }
 
     /** Records that the client sends no further request for a task. */
@@ -137,8 +169,10 @@ final class Creations {
             long end = System.nanoTime() + client.retryFor;
             var left = new ArrayList<>(items);
             for (int tries = 1; !left.isEmpty(); tries++) {
-                sendOnce(left, end);
-                left.removeIf(item -> item.task != null || item.error.isFinal());
+                for (List<Item> due = left; !due.isEmpty(); due = due.stream().filter(this::renewIfCopied).toList()) {
+                    sendOnce(due, end);
+                }
+                left.removeIf(item -> item.task != null || item.error.isFinal() || item.error.isSettled);
                 long pause = 0;
                 for (var item : left) {
                     pause = Math.max(pause, Client.itemPause(item.error, tries));

@@ -64,21 +64,25 @@ public final class EventStream {
      * @throws CodeqException if the server refuses the stream
      */
     public void read(Predicate<Event> receive) throws InterruptedException {
-        for (int connection = 0, failures = 0; ; connection++) {
+        long routedAt = System.nanoTime();
+        for (int failures = 0; ; ) {
             var call = Call.get("/v1/codeq/events").query(Wire.object("command", queues, "type", types, "after", after));
             call.timeout = SILENCE.toNanos();
             var parser = new Parser(receive);
             long opened = System.nanoTime();
             boolean isLoss = true;
             try {
-                client.stream(connection, call, parser);
+                client.stream(call, failures + 1, parser);
+                routedAt = System.nanoTime();
             } catch (End end) {
                 if (end.getCause() instanceof RuntimeException failure) {
                     throw failure;
                 }
                 return;
             } catch (CodeqException failure) {
-                if (failure.isFinal() || failure.isLocal && failures >= client.endpoints.size()) {
+                routedAt = failure.isUnrouted() ? routedAt : System.nanoTime();
+                boolean isWrongUrl = failure.isUnrouted() && System.nanoTime() - routedAt > client.retryFor;
+                if (failure.isFinal() || (failure.isLocal || isWrongUrl) && failures >= client.endpoints.size()) {
                     throw failure;
                 }
                 isLoss = failure.isLoss();

@@ -17,17 +17,8 @@ import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLHandshakeException;
 
-/** Sends requests with the HTTP client of the JDK. */
+/** Sends requests with an HTTP client of the program, which owns its connections. */
 record HttpTransport(HttpClient http) implements Transport {
-    static final Duration CONNECT_TIME = Duration.ofSeconds(3);
-    static final String LATE = "the server did not answer in time";
-
-    /** Returns a transport with a client of its own. */
-    static HttpTransport standard() {
-        // No callback of the SDK blocks, so the thread that reads the sockets can run them without a handover.
-        return new HttpTransport(HttpClient.newBuilder().connectTimeout(CONNECT_TIME).executor(Runnable::run).build());
-    }
-
     @Override
     public Response send(Request request) throws IOException, InterruptedException {
         long end = System.nanoTime() + request.timeoutNanos();

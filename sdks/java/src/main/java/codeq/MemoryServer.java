@@ -3,6 +3,7 @@ package codeq;
 import static codeq.MemoryReply.noRoute;
 import static codeq.MemoryReply.refuse;
 
+import java.net.URI;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -16,17 +17,19 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * A queue server in memory, for tests. It answers the requests of the SDK as a server does, with two differences: tasks are ready at once,
- * whatever their delay or backoff, and leases do not expire.
+ * A queue server in memory, for tests. Tasks are ready at once, and leases do not expire. {@link MemoryOptions} lists
+ * what it honours.
  */
 final class MemoryServer implements Transport {
     private static final Pattern PATH = Pattern.compile(Pattern.quote(Call.TASKS) + "/([^/?]+)(/\\w+)?(\\?.*)?");
+    private static final Pattern SCHEDULE = Pattern.compile("/v1/codeq/schedule(?:s/([^/]+)|-owners)/(.+)");
     private static final Pattern WAIT = Pattern.compile(".*waitSeconds=([0-9.]+)");
 
     /** In the order of their creation. */
     private final Map<String, MemoryTask> tasks = new LinkedHashMap<>();
     private final Map<String, MemoryTask> bound = new HashMap<>();
     private final MemoryKeys keys = new MemoryKeys();
+    private final MemoryOptions options = new MemoryOptions();
     private final MemoryBatches batches = new MemoryBatches(this::store);
     /** The tasks that workers can claim, by priority and then in the order in which they became ready. */
     private final List<MemoryTask> ready = new ArrayList<>();
@@ -58,6 +61,9 @@ final class MemoryServer implements Transport {
     @Override
     public synchronized Response send(Request request) throws InterruptedException {
         var reply = request.path().startsWith(Batches.PATH) ? batches.answer(request) : answer(request);
+        if (reply.status() < 300 && request.method().equals("POST") && request.body() != null) {
+            options.check(request.body());
+        }
         batches.advance();
         return new Response(reply.status(), StandardJson.INSTANCE.write(reply.body()), reply.isReplayed());
     }
@@ -89,6 +95,9 @@ final class MemoryServer implements Transport {
 
     private MemoryReply answer(Request request) throws InterruptedException {
         var path = request.path().replace("?redirect=false", "");
+        if (request.method().equals("PUT")) {
+            return ignoreSchedule(path);
+        }
         switch (path) {
             case Call.TASKS:
                 return create(read(request, MemoryTask.Body.class), request);
@@ -128,6 +137,17 @@ final class MemoryServer implements Transport {
         };
     }
 
+    private MemoryReply ignoreSchedule(String path) {
+        var names = SCHEDULE.matcher(URI.create(path).getPath());
+        if (!names.matches()) {
+            return noRoute(path);
+        }
+        options.ignore("schedules");
+        return new MemoryReply(200, names.group(1) == null
+                ? Map.of("owner", names.group(2), "inEffect", true, "renewAfterSeconds", 30)
+                : Map.of("command", names.group(1), "name", names.group(2), "nextRuns", List.of()));
+    }
+
     private static MemoryReply all(List<?> results) {
         return new MemoryReply(200, Map.of("results", results));
     }
@@ -151,7 +171,11 @@ final class MemoryServer implements Transport {
             cancel(first, "REPLACED");
         }
         if (first != null && !(isBoundByEnd && first.state.hasEnded())) {
-            return isBoundByEnd || first.body.payload().equals(body.payload())
+            boolean isSamePayload = first.body.payload().equals(body.payload());
+            if (!isBoundByEnd && isSamePayload && !first.body.equals(body)) {
+                options.ignore("the options of a task with a repeated idempotencyKey");
+            }
+            return isBoundByEnd || isSamePayload
                     ? new MemoryReply(202, first.answer(), true)
                     : refuse(409, "idempotency_conflict", "the idempotency key was already used with a different body");
         }

@@ -12,6 +12,7 @@ public final class Schedules {
     private static final String PATH = "/v1/codeq/schedules";
 
     private final Codeq codeq;
+    private final Client client;
 
     /** What happens to runs that were due during an outage. */
     public enum Missed {
@@ -71,19 +72,35 @@ public final class Schedules {
     public record Schedule(
             @WireName("command") String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
             String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
-            List<ServerWarning> warnings) {
+            List<ServerWarning> warnings, String owner) {
         /** Replaces absent warnings with an empty list. */
         public Schedule {
             warnings = Wire.list(warnings);
         }
+
+        /** Creates a schedule without an owner. */
+        public Schedule(
+                String queue, String name, String cron, String timeZone, Double intervalSeconds, boolean paused,
+                String overlap, Instant startAt, Instant endAt, long runs, Run lastRun, List<Run> nextRuns,
+                List<ServerWarning> warnings) {
+            this(queue, name, cron, timeZone, intervalSeconds, paused, overlap, startAt, endAt, runs, lastRun, nextRuns,
+                    warnings, null);
+        }
     }
+
+    /** A schedule to declare. It has the parameters of {@link Schedules#set}. */
+    public record Definition(String name, Times times, NewTask task) {}
+
+    /** The answer to a declaration. It is not {@code inEffect} while processes repeat a newer one. */
+    public record Declaration(String owner, boolean inEffect, double renewAfterSeconds) {}
 
     /** A run of a schedule. A past one has the id of its task. */
     public record Run(Instant at, String taskId) {}
 
     private record Page(List<Schedule> schedules) {}
 
-    Schedules(Codeq codeq) {
+    Schedules(Codeq codeq, Client client) {
+        this.client = client;
         this.codeq = codeq;
     }
 
@@ -99,11 +116,49 @@ public final class Schedules {
      * @param task cannot have a delay, a start time, an idempotency key or {@link NewTask#expiresAt}
      */
     public Schedule set(String name, Times times, NewTask task) {
-        var wire = task.wire(codeq);
-        wire.remove("command");
-        var body = Wire.object("task", wire);
-        body.putAll(times.wire);
-        return codeq.send(Call.write("PUT", path(task.queue(), name), body), Schedule.class);
+        return codeq.send(setting(new Definition(name, times, task)), Schedule.class);
+    }
+
+    /**
+     * Sets all schedules of an owner, and deletes its other ones. A list that a newer one has replaced changes nothing
+     * until no process has repeated the newer one for 2 minutes.
+     */
+    public Declaration declare(String owner, List<Definition> schedules) {
+        return codeq.send(declaration(owner, schedules), Declaration.class);
+    }
+
+    /**
+     * Repeats {@link #declare} in the background, and waits up to 3 s for the first answer. Failures are logged and
+     * repeated. If the server is older than 0.5.0, each schedule is set once, without an owner.
+     */
+    public ScheduleKeeper keepDeclared(String owner, List<Definition> schedules) {
+        return keeper(owner, schedules).start();
+    }
+
+    ScheduleKeeper keeper(String owner, List<Definition> schedules) {
+        var singles = schedules.stream().map(this::setting).toList();
+        return new ScheduleKeeper(client, owner, declaration(owner, schedules), singles);
+    }
+
+    private Call setting(Definition schedule) {
+        return Call.write("PUT", path(schedule.task().queue(), schedule.name()), wire(schedule));
+    }
+
+    private Call declaration(String owner, List<Definition> schedules) {
+        var list = schedules.stream().map(schedule -> {
+            var named = Wire.object("command", schedule.task().queue(), "name", schedule.name());
+            named.putAll(wire(schedule));
+            return named;
+        }).toList();
+        return Call.write("PUT", "/v1/codeq/schedule-owners" + Call.segment(owner), Map.of("schedules", list));
+    }
+
+    private Map<String, Object> wire(Definition schedule) {
+        var task = schedule.task().wire(codeq);
+        task.remove("command");
+        var body = Wire.object("task", task);
+        body.putAll(schedule.times().wire);
+        return body;
     }
 
     /** Returns a schedule. */

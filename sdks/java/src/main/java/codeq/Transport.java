@@ -7,6 +7,8 @@ import java.util.function.Consumer;
 
 /** Carries requests to servers. */
 interface Transport {
+    String LATE = "the server did not answer in time";
+
     /**
      * Sends a request and waits for the answer.
      *
@@ -23,6 +25,12 @@ interface Transport {
     default Response stream(Request request, Consumer<String> receive) throws IOException, InterruptedException {
         return send(request);
     }
+
+    /** Closes the connections that carry no request, if the transport owns them. */
+    default void closeIdle() {}
+
+    /** Frees what the transport owns. Requests still work, but keep no connection. */
+    default void close() {}
 
     /** Returns whether an interrupted thread still gets an answer that the server has sent. */
     default boolean deliversEveryAnswer() {

@@ -50,6 +50,8 @@ public final class Worker implements AutoCloseable {
     private final Reports reports;
     private final LogSender logSender;
     private final Attempts attempts;
+    /** Null if the worker declares no schedules. */
+    private final ScheduleKeeper keeper;
     private final CountDownLatch stopped = new CountDownLatch(1);
     private final Thread exitHook = new Thread(this::closeAtExit, "codeq-exit");
     /** The error that ended the worker, or null. */
@@ -134,6 +136,8 @@ public final class Worker implements AutoCloseable {
         private Duration lease = Duration.ofSeconds(30);
         private Duration grace = Duration.ofSeconds(25);
         private Executor executor;
+        private String owner;
+        private List<Schedules.Definition> schedules;
 
         Builder(Codeq codeq, Client client) {
             this.codeq = codeq;
@@ -248,6 +252,16 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Declares all schedules of an owner while the worker runs; see {@link Schedules#keepDeclared}. The token needs
+         * the right to set schedules.
+         */
+        public Builder schedules(String owner, List<Schedules.Definition> schedules) {
+            this.owner = owner;
+            this.schedules = List.copyOf(schedules);
+            return this;
+        }
+
         /** Adds middleware to all handlers. The first one is the outermost. */
         public Builder use(JobMiddleware next) {
             middleware.add(Objects.requireNonNull(next));
@@ -297,6 +311,7 @@ public final class Worker implements AutoCloseable {
 
     private Worker(Builder options, int count) {
         codeq = options.codeq;
+        keeper = options.schedules == null ? null : codeq.schedules().keeper(options.owner, options.schedules);
         grace = options.grace;
         ownExecutor = options.executor == null ? threads(count, "codeq-handler") : null;
         // A thread waits for each result, and the executor of the program may have no more threads than slots.
@@ -344,6 +359,8 @@ public final class Worker implements AutoCloseable {
             isObserved = true;
             close();
             throw failure.get();
+        } else if (keeper != null) {
+            keeper.start();
         }
     }
 
@@ -476,6 +493,9 @@ public final class Worker implements AutoCloseable {
     }
 
     private void end() {
+        if (keeper != null) {
+            keeper.close();
+        }
         reports.close();
         logSender.close();
         leases.close();

@@ -31,10 +31,11 @@ class FailoverTest {
     private static Codeq answering(String letters, int seconds, Function<Transport.Request, Transport.Response> answer) {
         var memory = new MemoryServer();
         Transport transport = request -> {
-            var response = answer.apply(request);
+            var response = request.path().equals("/healthz") ? null : answer.apply(request);
             return response == null ? memory.send(request) : response;
         };
-        var client = new Client(transport, List.of(letters.split("")), Credentials.fixed(""), Duration.ofSeconds(seconds));
+        var cluster = new Cluster(List.of(letters.split("")));
+        var client = new Client(transport, cluster, Credentials.fixed(""), Duration.ofSeconds(seconds));
         return new TestCodeq(memory, client, new Codeq.Options(Json.standard(), List.of(), () -> null));
     }
 
@@ -52,6 +53,37 @@ class FailoverTest {
         })) {
             assertThrows(CodeqException.class, () -> codeq.create("a", 1));
             assertEquals(expected, String.join("", asked));
+        }
+    }
+
+    @Test
+    void sendsOnlyAProbeToAHungNode() {
+        var cluster = Cluster.shared(List.of("hung", "well"));
+        var memory = new MemoryServer();
+        var held = new CompletableFuture<Transport.Request>();
+        Transport transport = request -> {
+            if (request.endpoint().equals("hung")) {
+                held.complete(request);
+                Thread.sleep(Long.MAX_VALUE);
+            }
+            return memory.send(request);
+        };
+        var client = new Client(transport, cluster, Credentials.fixed("token"), Duration.ofMinutes(1));
+        client.send(Call.post(Call.TASKS, Wire.object("command", "a", "payload", 1)).once(), Json.Raw.class);
+        assertEquals(List.of("/healthz", ""), List.of(held.join().path(), held.join().token()));
+        assertEquals(1, Cluster.shared(List.of("hung", "well")).preferred().get());
+    }
+
+    @Test
+    void repeatsEveryCallAfterThe404OfAProxy() {
+        var requests = new AtomicInteger();
+        var unrouted = new Transport.Response(404, "<html>", false);
+        var accepted = new Transport.Response(200, "7", false);
+        try (var codeq = answering("a", 60, request -> requests.incrementAndGet() <= 2 ? unrouted : accepted)) {
+            assertEquals(7, codeq.request("POST", "/any", 1, int.class));
+        }
+        try (var codeq = answering("a", 0, request -> unrouted)) {
+            assertEquals(404, assertThrows(CodeqException.class, () -> codeq.events().read(event -> true)).status());
         }
     }
 

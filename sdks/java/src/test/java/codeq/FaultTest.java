@@ -169,7 +169,8 @@ class FaultTest {
             refusals.countDown();
             return EXPIRED;
         };
-        var client = new Client(guarded, List.of("memory"), Credentials.from(file), Duration.ZERO);
+        var cluster = new Cluster(List.of("memory"));
+        var client = new Client(guarded, cluster, Credentials.from(file), Duration.ZERO);
         try (var codeq = new TestCodeq(memory, client, new Codeq.Options(Json.standard(), List.of(), () -> null))) {
             codeq.createMany(List.of(NewTask.of("a", 1), NewTask.of("a", 2)));
             codeq.worker().slots(1).consume("a", int.class, number -> isExpired.set(true)).start();

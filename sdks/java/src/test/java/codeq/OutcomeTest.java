@@ -93,11 +93,10 @@ class OutcomeTest {
     }
 
     @Test
-    void refusesSchedulesAndListsInMemory() {
+    void refusesReadingSchedulesAndListsInMemory() {
         try (var codeq = Codeq.inMemory()) {
-            var task = NewTask.of("a", 1);
             List<Executable> calls = List.of(
-                    () -> codeq.schedules().set("often", Schedules.Times.every(Duration.ofSeconds(1)), task),
+                    () -> codeq.schedules().get("a", "often"),
                     () -> codeq.batches().list(BatchFilter.all()));
             for (var call : calls) {
                 var refusal = assertThrows(CodeqException.class, call);

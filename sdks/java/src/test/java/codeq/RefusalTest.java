@@ -49,7 +49,8 @@ class RefusalTest {
             var refusal = refuse.apply(request);
             return refusal == null ? memory.send(request) : refusal;
         };
-        var client = new Client(transport, List.of("memory"), Credentials.fixed(""), Duration.ofSeconds(30));
+        var cluster = new Cluster(List.of("memory"));
+        var client = new Client(transport, cluster, Credentials.fixed(""), Duration.ofSeconds(30));
         return new TestCodeq(memory, client, new Codeq.Options(Json.standard(), List.of(), () -> null));
     }
 

@@ -13,8 +13,11 @@ import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.regex.Pattern;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 
 @Timeout(600)
 class SessionTest {
@@ -23,7 +26,8 @@ class SessionTest {
         private static final Pattern KEY = Pattern.compile("\"codeq-session:([0-9a-f]{32}):(\\d+:\\d+)\"");
 
         final List<String> sessions = new CopyOnWriteArrayList<>();
-        /** "sequence:floor" of each key. */
+        final List<String> keys = new CopyOnWriteArrayList<>();
+        /** The {@link #counts} of each key. */
         final List<String> numbers = new CopyOnWriteArrayList<>();
 
         Recorder() throws IOException {}
@@ -32,7 +36,8 @@ class SessionTest {
         Transport.Response treat(Transport.Request request, Transport.Response answer) {
             KEY.matcher(request.body()).results().forEach(key -> {
                 sessions.add(key.group(1));
-                numbers.add(key.group(2));
+                keys.add(key.group().replace("\"", ""));
+                numbers.add(counts(key.group(2)));
             });
             return replace(answer);
         }
@@ -40,6 +45,20 @@ class SessionTest {
         Transport.Response replace(Transport.Response answer) {
             return answer;
         }
+    }
+
+    /** Returns "sequence:floor" of a key without their low 32 bits. */
+    private static String counts(String key) {
+        var parts = key.split(":");
+        long floor = Long.parseLong(parts[parts.length - 1]);
+        assertEquals(0, (int) floor);
+        return (Long.parseLong(parts[parts.length - 2]) >> 32) + ":" + (floor >> 32);
+    }
+
+    /** A server can get the port of an earlier one. */
+    @BeforeEach
+    void forgetSessions() {
+        Cluster.forgetAll();
     }
 
     private static List<NewTask> tasks(int count) {
@@ -53,8 +72,47 @@ class SessionTest {
         sessions.end(sessions.begin(), true);
         var third = sessions.begin();
         sessions.end(slow, true);
-        assertTrue(third.text().endsWith(":3:1"), third.text());
-        assertTrue(sessions.begin().text().endsWith(":4:3"));
+        assertEquals("3:1", counts(third.text()));
+        assertEquals("4:3", counts(sessions.begin().text()));
+    }
+
+    @Test
+    void sharesTheSessionBetweenClients() throws Exception {
+        try (var server = new Recorder()) {
+            for (var task : tasks(2)) {
+                try (var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+                    codeq.create(task);
+                }
+            }
+            assertEquals(List.of("1:1", "2:2"), server.numbers);
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "sequence_settled, false, false", "idempotency_conflict, true, false",
+        "idempotency_conflict, false, true", "sequence_settled, true, true",
+    })
+    void leavesTheSessionOfACopy(String code, boolean isMany, boolean isFirstLost) throws Exception {
+        var problem = "{\"code\": \"" + code + "\", \"status\": 409, \"definite\": true}";
+        var body = isMany ? "{\"results\": [" + problem + "]}" : problem;
+        var refusal = new Transport.Response(isMany ? 200 : 409, body, false);
+        try (var server = new Recorder() {
+            @Override
+            Transport.Response replace(Transport.Response answer) {
+                boolean hasLeft = sessions.stream().distinct().count() > 1;
+                return hasLeft ? answer : isFirstLost && keys.size() == 1 ? null : refusal;
+            }
+        }; var codeq = Codeq.builder().endpoints(server.url()).connect()) {
+            Runnable create = isMany ? () -> codeq.createMany(tasks(1)) : () -> codeq.create("a", 1);
+            if (isFirstLost) {
+                var failure = assertThrows(RuntimeException.class, create::run);
+                var own = failure instanceof BatchException many ? many.errors().get(0) : (CodeqException) failure;
+                assertEquals(CodeqException.OUTCOME_UNKNOWN, own.code());
+            }
+            create.run();
+            assertEquals(isFirstLost ? 3 : 2, server.keys.size());
+        }
     }
 
     @Test
@@ -92,9 +150,8 @@ class SessionTest {
         try (var server = new Recorder(); var codeq = Codeq.builder().endpoints(server.url()).retryFor(Duration.ZERO).connect()) {
             var last = codeq.createMany(tasks(250)).get(249);
             assertEquals(List.of("100:1", "101:101", "250:201"), IntStream.of(99, 100, 249).mapToObj(server.numbers::get).toList());
-            var prefix = "codeq-session:" + server.sessions.get(0) + ":";
-            assertEquals(last.id(), codeq.create(NewTask.of("a", 249).key(prefix + "250:201")).id());
-            var late = NewTask.of("a", 99).key(prefix + "100:1");
+            assertEquals(last.id(), codeq.create(NewTask.of("a", 249).key(server.keys.get(249))).id());
+            var late = NewTask.of("a", 99).key(server.keys.get(99));
             assertEquals("sequence_settled", assertThrows(CodeqException.class, () -> codeq.create(late)).code());
         }
     }

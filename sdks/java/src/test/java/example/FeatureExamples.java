@@ -8,6 +8,7 @@ import codeq.Schedules;
 import codeq.TaskLogHandler;
 import codeq.Worker;
 import java.time.ZoneId;
+import java.util.List;
 import java.util.logging.Logger;
 
 /** The snippets of the README that need a server. {@code ReadmeTest} checks that they are here. */
@@ -15,7 +16,9 @@ final class FeatureExamples {
     private FeatureExamples() {}
 
     static void schedule(Codeq codeq) {
-        codeq.schedules().set("daily", Schedules.Times.cron("0 8 * * *", ZoneId.of("Europe/Berlin")), NewTask.of("report", "sales"));
+        var mornings = Schedules.Times.cron("0 8 * * *", ZoneId.of("Europe/Berlin"));
+        var daily = new Schedules.Definition("daily", mornings, NewTask.of("report", "sales"));
+        codeq.worker().schedules("shop", List.of(daily)).handle("report", String.class, kind -> kind).start();
     }
 
     static void batch(Codeq codeq) {

@@ -29,7 +29,7 @@ import java.util.concurrent.TimeUnit;
 
 /** The subject of the conformance scenarios. The protocol is described in {@code sdks/conformance/README.md}. */
 public final class Conformance {
-    private final Codeq codeq = Codeq.connect();
+    private final Codeq codeq = Codeq.builder().json(Versions.JSON).connect();
     private final PrintStream output = new PrintStream(System.out, true, StandardCharsets.UTF_8);
     /** The workers that the runner has stopped. */
     private final Set<Worker> stopped = ConcurrentHashMap.newKeySet();
@@ -39,7 +39,8 @@ public final class Conformance {
     private record Command(
             int id, String command, String queue, List<String> queues, Json.Raw payload, List<Json.Raw> payloads, int priority, int delayMs,
             int maxAttempts, String key, int timeoutMs, String task, int slots, int leaseMs, int graceMs, int attemptTimeoutMs,
-            String traceParent, String name, int intervalMs, int many) {}
+            String traceParent, String name, int intervalMs, int many, boolean fresh, String owner,
+            List<Command> schedules, int version) {}
 
     /** The payload of a task. */
     private record Act(String act, Json.Raw value, String error, Integer afterMs, int ms, int bytes, boolean inResult, List<String> log) {
@@ -60,11 +61,12 @@ public final class Conformance {
         var commands = Executors.newCachedThreadPool();
         var lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (var line = lines.readLine(); line != null; line = lines.readLine()) {
-            var command = Json.standard().read(line, Command.class);
+            var text = line;
+            var command = Json.standard().read(text, Command.class);
             if (command.command().equals("work") || command.command().equals("stop")) {
-                write(answer(command)); // These commands share the worker.
+                write(answer(command, text)); // These commands share the worker.
             } else {
-                commands.execute(() -> write(answer(command)));
+                commands.execute(() -> write(answer(command, text)));
             }
         }
     }
@@ -77,20 +79,20 @@ public final class Conformance {
         }
     }
 
-    private Map<String, Object> answer(Command command) {
+    private Map<String, Object> answer(Command command, String text) {
         var reply = new HashMap<String, Object>();
-        try {
-            reply.putAll(reply(command));
+        try (var fresh = command.fresh() ? Codeq.connect() : null) {
+            reply.putAll(reply(fresh == null ? codeq : fresh, command, text));
         } catch (CodeqException failure) {
             reply.putAll(Map.of("code", failure.code(), "definite", failure.isDefinite(), "error", failure.getMessage()));
-        } catch (RuntimeException fault) {
+        } catch (Exception fault) {
             reply.putAll(Map.of("code", "unexpected", "definite", false, "error", fault.toString()));
         }
         reply.put("id", command.id());
         return reply;
     }
 
-    private Map<String, Object> reply(Command command) {
+    private Map<String, Object> reply(Codeq codeq, Command command, String text) throws Exception {
         var timeout = Duration.ofMillis(command.timeoutMs());
         var limited = timeout.isZero() ? codeq : codeq.within(timeout);
         switch (command.command()) {
@@ -102,6 +104,9 @@ public final class Conformance {
                         .maxAttempts(command.maxAttempts())
                         .attemptTimeout(command.attemptTimeoutMs() == 0 ? null : Duration.ofMillis(command.attemptTimeoutMs()))
                         .key(command.key())).id());
+            case "createTyped":
+                var options = Versions.JSON.read(text, Versions.type(command.version()));
+                return Map.of("task", limited.create(command.queue(), options).id());
             case "createMany":
                 var created = createMany(limited, command);
                 return Map.of("tasks", created.stream().map(task -> task == null ? new Json.Raw("null") : task.id()).toList());
@@ -128,8 +133,15 @@ public final class Conformance {
 
     private Worker work(Command command) {
         var options = codeq.worker().slots(command.slots()).lease(Duration.ofMillis(command.leaseMs()));
+        if (command.owner() != null) {
+            options.schedules(command.owner(), command.schedules().stream().map(each -> new Schedules.Definition(
+                    each.name(), Schedules.Times.every(Duration.ofMillis(each.intervalMs())),
+                    NewTask.of(each.queue(), each.payload()))).toList());
+        }
         for (var queue : command.queues()) {
-            if (command.many() > 0) {
+            if (command.version() > 0) {
+                options.handle(queue, Versions.type(command.version()), payload -> payload);
+            } else if (command.many() > 0) {
                 options.handleMany(queue, Act.class, command.many(), Duration.ofSeconds(1), this::handleMany);
             } else {
                 options.handle(queue, Act.class, this::handle);

@@ -1,7 +1,6 @@
 package codeq;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -11,7 +10,6 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.List;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
@@ -23,8 +21,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 /** The test plays the server, byte by byte. */
 @Timeout(value = 600, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
-class DirectTransportTest {
-    private static final Transport.Response OF_STANDARD = new Transport.Response(200, "standard", false);
+class ApacheTransportTest {
     private static final String OK = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\né";
     private static final Duration LONG = Duration.ofMinutes(1);
 
@@ -37,11 +34,12 @@ class DirectTransportTest {
     void listen() throws IOException {
         server = new ServerSocket(0, 0, InetAddress.getLoopbackAddress());
         endpoint = "http://127.0.0.1:" + server.getLocalPort() + "/prefix";
-        transport = new DirectTransport(request -> OF_STANDARD, List.of(endpoint, endpoint.replace("http", "https")));
+        transport = new ApacheTransport(null);
     }
 
     @AfterEach
     void close() throws IOException {
+        transport.close();
         server.close();
     }
 
@@ -93,7 +91,7 @@ class DirectTransportTest {
         var call = post(LONG);
         try (var socket = server.accept()) {
             answer(socket, "x".repeat(66_000));
-            assertTrue(failureOf(call).getMessage().contains("a line of more than"));
+            assertTrue(failureOf(call).getMessage().contains("line length"));
         }
     }
 
@@ -105,7 +103,7 @@ class DirectTransportTest {
             caller.interrupt();
             assertEquals(InterruptedException.class, failureOf(interrupted).getClass());
         }
-        assertEquals(HttpTransport.LATE, failureOf(post(Duration.ofSeconds(2))).getMessage());
+        assertEquals(Transport.LATE, failureOf(post(Duration.ofSeconds(2))).getMessage());
     }
 
     @Test
@@ -115,11 +113,43 @@ class DirectTransportTest {
     }
 
     @Test
-    void leavesOtherRequestsToTheClientOfTheJdk() throws Exception {
-        for (var request : List.of(
-                request(endpoint, "/tasks", "é".repeat(DirectTransport.BODY_BYTES), LONG), request(endpoint, "/a b", "{}", LONG),
-                request(endpoint.replace("http", "https"), "/tasks", "{}", LONG))) {
-            assertSame(OF_STANDARD, transport.send(request));
+    void closesIdleConnectionsAfterATimeout() throws Exception {
+        var first = post(LONG);
+        try (var older = server.accept()) {
+            var second = post(LONG);
+            try (var newer = server.accept()) {
+                answer(older, OK);
+                first.get();
+                answer(newer, OK);
+                second.get();
+                assertTrue(failureOf(post(Duration.ofMillis(200))).getMessage().endsWith(Transport.LATE));
+                assertEquals(-1, older.getInputStream().read());
+            }
+        }
+    }
+
+    @Test
+    void limitsTheTimeForWriting() {
+        var large = request(endpoint, "/tasks", "x".repeat(16 << 20), Duration.ofMillis(500));
+        assertTrue(assertThrows(IOException.class, () -> transport.send(large)).getMessage().endsWith(Transport.LATE));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void keepsNoConnectionWhenItIsClosed(boolean isRunning) throws Exception {
+        var call = post(LONG);
+        try (var socket = server.accept()) {
+            if (isRunning) {
+                transport.close();
+            }
+            answer(socket, OK);
+            assertEquals("é", call.get().body());
+            if (!isRunning) {
+                transport.close();
+            }
+            // The end of the connection has arrived, long before that of an idle one.
+            socket.setSoTimeout(10_000);
+            assertEquals(-1, socket.getInputStream().read());
         }
     }
 
