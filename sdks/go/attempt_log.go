@@ -101,7 +101,7 @@ func (l *attemptLog) sendFrom(sent *int64) error {
 	l.mutex.Unlock()
 	for _, part := range parts {
 		call := post(taskPath(l.task.ID, "/logs"), map[string]any{"leaseToken": l.task.LeaseToken, "text": part.text, "offset": part.offset})
-		call.ofWorker, call.timeout, call.retryFor = true, logTime, -1
+		call.ofWorker, call.timeout, call.retryFor = true, logTime, eachOnce
 		if _, err := l.worker.client.do(l.base, call, nil); err != nil {
 			return err
 		}

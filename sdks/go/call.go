@@ -1,7 +1,9 @@
 package codeq
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
@@ -17,6 +19,8 @@ const (
 	longestPause    = 2 * time.Second
 	// silentTime is the time for which a call is repeated before the client logs the reason.
 	silentTime = time.Second
+	// eachOnce is the time for retries of a call that tries each server once.
+	eachOnce time.Duration = -1
 )
 
 // A call is one request with its retry policy.
@@ -29,7 +33,7 @@ type call struct {
 	wait time.Duration
 	// timeout limits the time for each answer. 0 uses answerTimeout.
 	timeout time.Duration
-	// retryFor limits the time for all attempts. 0 uses the client's limit, a negative value tries each server once.
+	// retryFor limits the time for all attempts. 0 uses the client's limit; see also eachOnce.
 	retryFor time.Duration
 	// ofWorker says that the caller logs outages itself, and outlasts faults that would end the call of a producer.
 	ofWorker bool
@@ -56,9 +60,11 @@ type answer struct {
 
 // do sends a request until a server answers, the error is final or the time is over, and parses the answer into result.
 func (c *Client) do(ctx context.Context, call call, result any) (answer, error) {
-	if c.fault != nil {
-		return answer{}, c.fault
+	ctx, endCall, fault := c.beginCall(ctx)
+	if fault != nil {
+		return answer{}, fault
 	}
+	defer endCall()
 	var body []byte
 	if call.body != nil {
 		var err error
@@ -73,17 +79,31 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 	begun := time.Now()
 	end := begun.Add(retryFor)
 	deadline, isLimited := ctx.Deadline()
+	timeout := func() time.Duration {
+		if !call.ofWorker && c.retryFor > 0 {
+			return min(max(time.Until(end), shortestTimeout), answerTimeout)
+		}
+		return cmp.Or(call.timeout, answerTimeout)
+	}
 	var maybeDone bool
 	var said *Error
 	for tries := 1; ; tries++ {
 		if err := ctx.Err(); err != nil && tries == 1 {
 			return answer{}, &Error{Code: Unavailable, Message: "the request was not sent: " + err.Error(), Definite: true, cause: err}
 		}
-		place, sent := c.preferred.Load(), time.Now()
-		if !call.ofWorker && c.retryFor > 0 {
-			call.timeout = min(max(end.Sub(sent), shortestTimeout), answerTimeout)
+		var found answer
+		place, failure := c.cluster.choose(ctx, c.links, timeout())
+		sent := time.Now()
+		if failure == nil {
+			call.timeout = timeout()
+			exchange := c.links[place].begin()
+			found, failure = c.attempt(ctx, exchange, &call, body, result)
+			maybeDone = maybeDone || exchange.isResent
+			c.cluster.record(ctx, place, failure)
+		} else {
+			// The probes have tried each server.
+			tries = max(tries, len(c.endpoints))
 		}
-		found, failure := c.attempt(ctx, c.endpoints[place], &call, body, result)
 		if failure == nil {
 			if c.isCut.Load() {
 				c.isCut.Store(false)
@@ -103,10 +123,6 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 		// Each server gets one attempt at once, and a renewed token another one.
 		hasOtherWay := tries < len(c.endpoints) && !failure.isAboutAll() || tries == 1 && failure.Status == http.StatusUnauthorized
 		isOver := ctx.Err() != nil || failure.isLocal && !call.ofWorker && !hasOtherWay
-		if !failure.isAboutAll() && !isOver {
-			// Another call may have switched to the next server already.
-			c.preferred.CompareAndSwap(place, (place+1)%int32(len(c.endpoints)))
-		}
 		wait := max(failure.retryAfter, pause(tries-len(c.endpoints)+1))
 		if hasOtherWay {
 			wait = 0
@@ -114,7 +130,8 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 			wait = pauseAfterLoss(tries, len(c.endpoints), failure.retryAfter)
 		}
 		next := time.Now().Add(wait)
-		isOver = isOver || !failure.Definite && !call.repeatable || wait > 0 && (next.After(end) || isLimited && next.After(deadline))
+		isOver = isOver || maybeDone && !call.repeatable ||
+			wait > 0 && (next.After(end) || isLimited && next.After(deadline))
 		if !isOver && !call.ofWorker && time.Since(begun) > silentTime && c.isCut.CompareAndSwap(false, true) {
 			slog.Warn("a call failed and is repeated", "for", retryFor, "error", failure)
 		}
@@ -192,7 +209,10 @@ func (c call) once() call {
 // fetch sends a call and returns its answer as a T.
 func fetch[T any](ctx context.Context, client *Client, call call) (*T, error) {
 	result := new(T)
-	if _, err := client.do(ctx, call, result); err != nil {
+	if answer, err := client.do(ctx, call, result); err != nil {
+		if failure := new(Error); answer.maybeDone && call.method != http.MethodGet && errors.As(err, &failure) {
+			return nil, failure.indefinite()
+		}
 		return nil, err
 	}
 	return result, nil

@@ -60,7 +60,7 @@ func (w *Worker) startClaims(ctx, base context.Context) (refused <-chan error, e
 	}
 	w.claims.header = claimHeader(w.slots)
 	patience := lastClaims
-	if _, isReliable := w.client.http.Transport.(reliableTransport); isReliable {
+	if _, isReliable := w.client.transport.(reliableTransport); isReliable {
 		patience = 0
 	}
 	answers, abort := context.WithCancel(base)

@@ -1,6 +1,7 @@
 package codeq
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"os"
@@ -9,21 +10,26 @@ import (
 	"time"
 )
 
-const (
-	defaultEndpoint = "http://localhost:8080"
-	connectTimeout  = 3 * time.Second
-)
+const defaultEndpoint = "http://localhost:8080"
 
-// A Client sends calls to the servers of one cluster. It is safe for concurrent use. Create one per program with [New].
+// A Client sends calls to the servers of one cluster. It is safe for concurrent use. Create it with [New].
+//
+// The clients of a process with the same endpoints share their connections, their preferred server and their producer
+// session.
 type Client struct {
-	endpoints []string
-	// preferred is the index of the server that answered last.
-	preferred   atomic.Int32
+	endpoints   []string
 	credentials credentials
 	middleware  []CreateMiddleware
 	retryFor    time.Duration
-	http        *http.Client
-	producer    producer
+	// transport is nil unless the program has set one.
+	transport http.RoundTripper
+	cluster   *cluster
+	// links has an element for each endpoint.
+	links []*link
+	// open ends with Close.
+	open     context.Context
+	endCalls context.CancelFunc
+	isClosed atomic.Bool
 	// isCut says that the client has logged an outage that has not ended yet.
 	isCut atomic.Bool
 	// fault is an invalid option. Each call returns it.
@@ -47,7 +53,7 @@ func RetryFor(longest time.Duration) ClientOption {
 
 // Transport sets the transport for HTTP requests, for example with a client certificate, or to trace requests.
 func Transport(transport http.RoundTripper) ClientOption {
-	return func(c *Client) { c.http.Transport = transport }
+	return func(c *Client) { c.transport = transport }
 }
 
 // New creates a client. Without options, it reads the environment variables CODEQ_ENDPOINTS and CODEQ_TOKEN. If an option is invalid, each
@@ -57,10 +63,6 @@ func New(options ...ClientOption) *Client {
 		endpoints:   []string{defaultEndpoint},
 		credentials: credentials{fixed: os.Getenv("CODEQ_TOKEN")},
 		retryFor:    30 * time.Second,
-		http: &http.Client{
-			// Each node forwards requests that another node must process.
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		},
 	}
 	if named := os.Getenv("CODEQ_ENDPOINTS"); named != "" {
 		client.endpoints = strings.Split(named, ",")
@@ -71,11 +73,43 @@ func New(options ...ClientOption) *Client {
 	for _, option := range options {
 		option(client)
 	}
-	if client.http.Transport == nil {
-		client.http.Transport = newTransport()
-	}
 	client.endpoints, client.fault = checkEndpoints(client.endpoints)
+	client.open, client.endCalls = context.WithCancel(context.Background())
+	client.cluster = clusterOf(client.endpoints)
+	if client.transport == nil {
+		client.links = client.cluster.links
+		client.cluster.users.Add(1)
+	} else {
+		client.links = newLinks(client.endpoints, client.transport)
+	}
 	return client
+}
+
+// Close ends the calls of the client and closes its connections, except those that other open clients share. Later
+// calls fail with [InvalidArgument], so stop the client's workers first. The error is always nil.
+func (c *Client) Close() error {
+	if c.isClosed.Swap(true) {
+		return nil
+	}
+	c.endCalls()
+	if c.transport != nil || c.cluster.users.Add(-1) == 0 {
+		for _, link := range c.links {
+			link.http.CloseIdleConnections()
+		}
+	}
+	return nil
+}
+
+// beginCall returns a context that also ends with the client, and a function to call afterwards.
+func (c *Client) beginCall(ctx context.Context) (context.Context, func(), *Error) {
+	if c.fault != nil {
+		return nil, nil, c.fault
+	} else if c.isClosed.Load() {
+		return nil, nil, invalid("the client is closed")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	unhook := context.AfterFunc(c.open, cancel)
+	return ctx, func() { unhook(); cancel() }, nil
 }
 
 func checkEndpoints(endpoints []string) ([]string, *Error) {

@@ -23,7 +23,7 @@ func TestBadInput(t *testing.T) {
 		},
 		"no endpoint": func() (*codeq.Task, error) { return codeq.New(codeq.Endpoints()).Create(context.Background(), "a", 1) },
 		"token": func() (*codeq.Task, error) {
-			return codeq.New(codeq.Token("a\nb")).Create(context.Background(), "a", 1)
+			return codeq.New(codeq.Endpoints(server.URL), codeq.Token("a\nb")).Create(context.Background(), "a", 1)
 		},
 		"payload":  func() (*codeq.Task, error) { return good.Create(context.Background(), "a", func() {}) },
 		"priority": func() (*codeq.Task, error) { return good.Create(context.Background(), "a", 1, codeq.Priority(10)) },

@@ -12,11 +12,15 @@ import (
 	"time"
 )
 
+// keyRenewals limits the new keys for one task, in case a server refuses them all.
+const keyRenewals = 3
+
 // A creation is a task on its way to the server.
 type creation struct {
 	wire *wireTask
 	// key is the zero value if the task has no key of a producer session.
-	key sessionKey
+	key      sessionKey
+	renewals int
 	// maybeDone says that a request may have created the task.
 	maybeDone bool
 	task      *Task
@@ -30,21 +34,38 @@ func (c *Client) beginCreation(item *creation) {
 	case item.wire.KeyMode != "":
 		item.wire.Key = randomHex(16)
 	default:
-		item.key = c.producer.begin()
+		item.key = c.cluster.producer.begin()
 		item.wire.Key = item.key.text
 	}
 }
 
+// showsCopy reports whether the server has refused the key because a copy of this process uses the same session.
+func (c *creation) showsCopy() bool {
+	return c.key.session != nil && c.err != nil && (c.err.Code == sequenceSettled || c.err.Code == IdempotencyConflict)
+}
+
+// renewKey gives a task a key of a new session if its refusal shows a copy and the task certainly does not exist. It
+// returns whether it did.
+func (c *Client) renewKey(item *creation) bool {
+	if !item.showsCopy() || item.maybeDone || item.renewals == keyRenewals {
+		return false
+	}
+	c.cluster.producer.end(item.key, false)
+	item.wire.Key, item.renewals = "", item.renewals+1
+	c.beginCreation(item)
+	return true
+}
+
 // endCreation records that the client sends no further request for a task.
 func (c *Client) endCreation(item *creation) {
-	if item.err != nil && item.err.Definite && item.maybeDone {
-		// The refusal of a later request says nothing about an earlier one.
-		open := *item.err
-		open.Definite = false
-		item.err = &open
+	if item.maybeDone && item.showsCopy() {
+		text := "an earlier attempt may have created the task; a copy of this process uses the same producer session"
+		item.err = &Error{Code: OutcomeUnknown, Message: text}
+	} else if item.maybeDone && item.err != nil {
+		item.err = item.err.indefinite()
 	}
 	if item.key.session != nil {
-		c.producer.end(item.key, item.task != nil || item.err != nil && item.err.Definite)
+		c.cluster.producer.end(item.key, item.task != nil || item.err != nil && item.err.Definite && !item.showsCopy())
 	}
 }
 
@@ -78,13 +99,15 @@ func (c *Client) createEach(ctx context.Context, tasks []NewTask) ([]*Task, erro
 func (c *Client) createOne(ctx context.Context, item *creation) {
 	c.beginCreation(item)
 	defer c.endCreation(item)
-	created := new(Task)
-	answer, err := c.do(ctx, post(tasksPath, item.wire), created)
-	item.maybeDone = answer.maybeDone
-	if !errors.As(err, &item.err) {
-		// After a lost answer, the replayed task is that of an earlier attempt of this call.
-		created.Replayed = answer.replayed && !answer.maybeDone
-		item.task = created
+	for isDue := true; isDue; isDue = c.renewKey(item) {
+		created := new(Task)
+		answer, err := c.do(ctx, post(tasksPath, item.wire), created)
+		item.maybeDone = answer.maybeDone
+		if !errors.As(err, &item.err) {
+			// After a lost answer, the replayed task is that of an earlier attempt of this call.
+			created.Replayed = answer.replayed && !answer.maybeDone
+			item.task, item.err = created, nil
+		}
 	}
 }
 
@@ -217,6 +240,7 @@ func (c *Client) createOnce(ctx context.Context, items []*creation, longest time
 		text := fmt.Sprintf("the server returned %d results for %d tasks", len(answers.Results), len(items))
 		failure = &Error{Code: OutcomeUnknown, Message: text}
 	}
+	var renewed []*creation
 	for place, item := range items {
 		item.maybeDone = item.maybeDone || answer.maybeDone
 		switch {
@@ -230,8 +254,13 @@ func (c *Client) createOnce(ctx context.Context, items []*creation, longest time
 			item.task.Warnings = append(item.task.Warnings, warningsOf(answers.Warnings, place)...)
 		}
 		item.maybeDone = item.maybeDone || item.err != nil && !item.err.Definite
+		if c.renewKey(item) {
+			renewed = append(renewed, item)
+		}
 	}
 	switch {
+	case len(renewed) > 0:
+		return c.createOnce(ctx, renewed, longest)
 	case failure == nil:
 		return nil
 	case len(items) > 1 && (failure.Code == batchTooLarge || failure.Status == http.StatusRequestEntityTooLarge):

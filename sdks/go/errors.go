@@ -45,6 +45,11 @@ const (
 	resultTooLarge Code = "result_too_large"
 	tooManyWaiters Code = "too_many_waiters"
 	workerDraining Code = "worker_draining"
+
+	methodNotAllowed  Code = "method_not_allowed"
+	routeNotFound     Code = "route_not_found"
+	sequenceSettled   Code = "sequence_settled"
+	upgradeInProgress Code = "upgrade_in_progress"
 )
 
 // Error returns the code, so that a Code can be the target of [errors.Is].
@@ -94,12 +99,23 @@ func (e *Error) Is(target error) bool {
 // Unwrap returns the cause, for example [context.DeadlineExceeded].
 func (e *Error) Unwrap() error { return e.cause }
 
+// indefinite returns the error for a call of which an earlier request may have had an effect. The refusal of a later
+// request says nothing about that one.
+func (e *Error) indefinite() *Error {
+	open := *e
+	open.Definite = false
+	return &open
+}
+
 // isFinal reports whether the server would refuse the same request again, regardless of its current state.
 func (e *Error) isFinal() bool {
 	if !e.Definite || e.isLocal || e.Code == Unavailable {
 		return false
 	}
 	switch e.Status {
+	case 404:
+		// A proxy can lack its route for a moment.
+		return e.Code != UnexpectedResponse
 	case 408, 429, 503, 507:
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 	"time"
 )
@@ -43,20 +44,34 @@ type Event struct {
 // Events calls receive for each event until ctx ends, receive returns an error or the server refuses the stream. After
 // a broken connection it continues behind the last event, at any server. It returns the reason for its end.
 func (c *Client) Events(ctx context.Context, filter EventFilter, receive func(Event) error) error {
-	if c.fault != nil {
-		return c.fault
+	ctx, endCall, fault := c.beginCall(ctx)
+	if fault != nil {
+		return fault
 	}
-	for tries, place := 1, int(c.preferred.Load()); ; tries, place = tries+1, place+1 {
+	defer endCall()
+	for tries := 1; ; tries++ {
+		place, failure := c.cluster.choose(ctx, c.links, answerTimeout)
+		exchange := c.links[place].begin()
 		parameters := query{"command": filter.Queues, "type": filter.Types, "after": {filter.After}}
 		call := get("/v1/codeq/events?" + parameters.withoutEmpty().Encode())
 		connection, cut := context.WithCancel(ctx)
-		watchdog := time.AfterFunc(streamSilence, cut)
-		response, failure := c.send(connection, c.endpoints[place%len(c.endpoints)], &call, nil)
+		watchdog := time.AfterFunc(streamSilence, func() {
+			exchange.discardConnections()
+			cut()
+		})
+		var response *http.Response
+		if failure == nil {
+			response, failure = c.send(connection, exchange, &call, nil)
+			c.cluster.record(ctx, place, failure)
+		}
 		var err error
 		if failure == nil {
 			opened := time.Now()
 			err = readEvents(response.Body, &filter.After, watchdog, receive)
 			response.Body.Close()
+			if err == nil {
+				c.cluster.record(ctx, place, unanswered(ctx, exchange.url, io.ErrUnexpectedEOF, true))
+			}
 			if time.Since(opened) >= streamStable {
 				tries = 1
 			}

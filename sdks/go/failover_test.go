@@ -42,7 +42,10 @@ func TestAttemptsBeforeTheFirstPause(t *testing.T) {
 		var asked []int
 		var mutex sync.Mutex
 		for place := range each.servers {
-			server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, _ *http.Request) {
+			server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, request *http.Request) {
+				if request.URL.Path == "/healthz" {
+					return
+				}
 				mutex.Lock()
 				defer mutex.Unlock()
 				asked = append(asked, place)
@@ -109,7 +112,10 @@ func TestWorkerRepeatsUnknownOutcomesAtOnce(t *testing.T) {
 func TestCutStreamContinuesAtOnce(t *testing.T) {
 	t.Parallel()
 	var connections atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, request *http.Request) {
+		if request.URL.Path == "/healthz" {
+			return
+		}
 		switch number := connections.Add(1); {
 		case number == 101:
 			fmt.Fprint(writer, "event: gap\ndata: {}\n\n")

@@ -79,7 +79,7 @@ func TestDeliveries(t *testing.T) {
 		"POST /v1/codeq/tasks/t1/redeliver?redirect=false": delivery,
 	}
 	_, client := intercepted(t, func(writer http.ResponseWriter, request *http.Request, _ string, _ func()) {
-		writer.Write([]byte(answers[request.Method+" "+request.RequestURI]))
+		writer.Write([]byte(answers[request.Method+" "+request.URL.RequestURI()]))
 	}, codeq.RetryFor(0))
 	ctx, expected := context.Background(), codeq.Delivery{
 		TaskID: "t1", Queue: "mail", Webhook: "https://example.org", State: codeq.DeliveryFailed, Tries: 5, Error: "status 500",

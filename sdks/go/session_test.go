@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -23,29 +26,34 @@ type interceptor func(writer http.ResponseWriter, request *http.Request, body st
 // intercepted returns a server in memory, and a client whose requests reach it through intercept.
 func intercepted(t *testing.T, intercept interceptor, options ...codeq.ClientOption) (*codeqtest.Server, *codeq.Client) {
 	server := codeqtest.NewServer()
-	web := httptest.NewServer(http.HandlerFunc(func(writer http.ResponseWriter, request *http.Request) {
+	// An earlier test may have had the same port. The prefix keeps its producer session apart.
+	prefix := fmt.Sprint("/", rand.Uint64())
+	handler := http.HandlerFunc(func(writer http.ResponseWriter, request *http.Request) {
 		body, _ := io.ReadAll(request.Body)
 		request.Body = io.NopCloser(bytes.NewReader(body))
 		intercept(writer, request, string(body), func() { server.ServeHTTP(writer, request) })
-	}))
+	})
+	web := httptest.NewServer(http.StripPrefix(prefix, handler))
 	t.Cleanup(web.Close)
-	return server, codeq.New(append(options, codeq.Endpoints(web.URL))...)
+	return server, codeq.New(append(options, codeq.Endpoints(web.URL+prefix))...)
 }
 
 // sessionKeys records the session keys of requests.
 type sessionKeys struct {
 	mutex sync.Mutex
-	// sessions contains the session of each key, and numbers its "sequence:floor".
-	sessions, numbers []string
+	// texts contains the keys, sessions their sessions, and numbers the counts in their "sequence:floor".
+	texts, sessions, numbers []string
 }
 
-var sessionKey = regexp.MustCompile(`"codeq-session:([0-9a-f]{32}):(\d+:\d+)"`)
+var sessionKey = regexp.MustCompile(`"codeq-session:([0-9a-f]{32}):(\d+):(\d+)"`)
 
 func (k *sessionKeys) note(body string) {
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	for _, parts := range sessionKey.FindAllStringSubmatch(body, -1) {
-		k.sessions, k.numbers = append(k.sessions, parts[1]), append(k.numbers, parts[2])
+		sequence, floor := must(strconv.ParseUint(parts[2], 10, 53)), must(strconv.ParseFloat(parts[3], 64))
+		k.texts, k.sessions = append(k.texts, strings.Trim(parts[0], `"`)), append(k.sessions, parts[1])
+		k.numbers = append(k.numbers, fmt.Sprint(sequence>>32, ":", floor/(1<<32)))
 	}
 }
 
@@ -119,6 +127,40 @@ func TestUnknownOutcomeStartsANewSession(t *testing.T) {
 	}
 }
 
+// TestCopyOfTheProcess lets a copy raise the floor of the session before a request arrives.
+func TestCopyOfTheProcess(t *testing.T) {
+	for _, each := range []struct {
+		count  int
+		isLost bool
+	}{{1, false}, {3, false}, {1, true}, {3, true}} {
+		var keys sessionKeys
+		server, client := intercepted(t, func(_ http.ResponseWriter, _ *http.Request, body string, pass func()) {
+			if keys.note(body); each.isLost && len(keys.texts) == 1+each.count {
+				panic(http.ErrAbortHandler)
+			}
+			pass()
+		})
+		mustCreate(t, client, "before", nil)
+		ahead := fmt.Sprintf("codeq-session:%s:%d:%[2]d", keys.sessions[0], uint64(9<<32))
+		mustCreate(t, server.Client(), "copy", nil, codeq.Key(ahead))
+		var err error
+		if each.count == 1 {
+			_, err = client.Create(context.Background(), "a", nil)
+		} else {
+			_, err = client.CreateMany(context.Background(), manyTasks(each.count))
+		}
+		if each.isLost {
+			expect(t, fmt.Sprint(err), errors.Is(err, codeq.OutcomeUnknown), true)
+			expect(t, "tasks", len(server.Tasks("a")), 0)
+		} else {
+			expect(t, "error", err, nil)
+			expect(t, "tasks", len(server.Tasks("a")), each.count)
+		}
+		mustCreate(t, client, "after", nil)
+		expect(t, "sessions", len(slices.Compact(keys.sessions)), 2)
+	}
+}
+
 func manyTasks(count int) []codeq.NewTask {
 	tasks := make([]codeq.NewTask, count)
 	for place := range tasks {
@@ -140,14 +182,14 @@ func TestCreateManyMakesKeysRequestByRequest(t *testing.T) {
 	if !slices.Equal(found, []string{"100:1", "101:101", "250:201"}) {
 		t.Errorf("unexpected keys %v", found)
 	}
-	repeat := func(numbers string) error {
-		_, err := client.Create(context.Background(), "a", 249, codeq.Key("codeq-session:"+keys.sessions[0]+":"+numbers))
+	repeat := func(place int) error {
+		_, err := client.Create(context.Background(), "a", 249, codeq.Key(keys.texts[place]))
 		return err
 	}
-	if err := repeat("250:201"); err != nil || len(server.Tasks("a")) != 250 {
+	if err := repeat(249); err != nil || len(server.Tasks("a")) != 250 {
 		t.Errorf("expected the first task, found %v", err)
 	}
-	if err := repeat("100:1"); !errors.Is(err, codeq.Code("sequence_settled")) {
+	if err := repeat(99); !errors.Is(err, codeq.Code("sequence_settled")) {
 		t.Errorf("expected a late duplicate, found %v", err)
 	}
 }

@@ -2,7 +2,6 @@ package codeq
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -10,9 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
-	"sync/atomic"
 )
 
 const answerBytes = 64 << 20
@@ -21,40 +18,39 @@ const answerBytes = 64 << 20
 type download []byte
 
 // attempt sends a request to one server.
-func (c *Client) attempt(ctx context.Context, endpoint string, call *call, body []byte, result any) (answer, *Error) {
+func (c *Client) attempt(ctx context.Context, via *exchange, call *call, body []byte, result any) (answer, *Error) {
 	if call.answerUntil != nil {
 		ctx = call.answerUntil
 	}
-	limited, cancel := context.WithTimeout(ctx, cmp.Or(call.timeout, answerTimeout)+call.wait)
+	limited, cancel := context.WithTimeout(ctx, call.timeout+call.wait)
 	defer cancel()
-	response, failure := c.send(limited, endpoint, call, body)
+	defer via.end(limited, call.wait)
+	response, failure := c.send(limited, via, call, body)
 	if failure != nil {
 		return answer{}, failure
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(response.Body, answerBytes))
 	if err != nil {
-		return answer{}, unanswered(limited, endpoint, err, true)
+		return answer{}, unanswered(limited, via.url, err, true)
 	}
 	if content, isDownload := result.(*download); isDownload {
 		*content = text
 	} else if result != nil && response.StatusCode != http.StatusNoContent {
 		if err := json.Unmarshal(text, result); err != nil {
-			return answer{}, unanswered(limited, endpoint, fmt.Errorf("invalid response: %w", err), true)
+			return answer{}, unanswered(limited, via.url, fmt.Errorf("invalid response: %w", err), true)
 		}
 	}
 	return answer{replayed: response.Header.Get("Idempotency-Replayed") == "true"}, nil
 }
 
 // send returns the response of a server that has accepted a request. The caller closes its body.
-func (c *Client) send(ctx context.Context, endpoint string, call *call, body []byte) (*http.Response, *Error) {
+func (c *Client) send(ctx context.Context, via *exchange, call *call, body []byte) (*http.Response, *Error) {
 	token, failure := c.credentials.token(ctx)
 	if failure != nil {
 		return nil, failure
 	}
-	var isConnected atomic.Bool
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) }})
-	request, err := http.NewRequestWithContext(traced, call.method, endpoint+call.path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, call.method, via.url+call.path, bytes.NewReader(body))
 	if err != nil {
 		return nil, invalid("invalid request: %w", err)
 	}
@@ -78,13 +74,13 @@ func (c *Client) send(ctx context.Context, endpoint string, call *call, body []b
 	for name, value := range call.header {
 		set(name, value)
 	}
-	response, err := c.http.Do(request)
+	response, maybeSent, err := via.send(request)
 	if err != nil {
-		return nil, unanswered(ctx, endpoint, err, isConnected.Load())
+		return nil, unanswered(ctx, via.url, err, maybeSent)
 	}
 	if response.StatusCode >= 300 {
 		defer response.Body.Close()
-		return nil, c.refusal(ctx, endpoint, response)
+		return nil, c.refusal(ctx, via.url, response)
 	}
 	return response, nil
 }
@@ -106,7 +102,7 @@ func (c *Client) refusal(ctx context.Context, endpoint string, response *http.Re
 			return unanswered(ctx, endpoint, err, true)
 		}
 		failure = &Error{Code: UnexpectedResponse, Message: fmt.Sprintf("%s: %v", endpoint, err), Definite: true, Status: status}
-		// A smaller request helps after 413, and patience after 408 and 429.
+		// A smaller request helps after 413, and patience after 404, 408 and 429.
 		failure.isLocal = failure.isFinal() && status != http.StatusRequestEntityTooLarge
 	}
 	if status == http.StatusUnauthorized && c.credentials.refused() {

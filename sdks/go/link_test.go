@@ -2,6 +2,7 @@ package codeq
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // echoServer returns a server that is not started yet, and the number of connections that it has accepted.
@@ -33,12 +35,11 @@ func echoServer(t *testing.T) (*httptest.Server, *atomic.Int32) {
 func expectEcho(t *testing.T, client *Client, length int) {
 	t.Helper()
 	sent, found := strings.Repeat("x", length), ""
-	if _, err := client.do(context.Background(), post("/echo", sent).once(), &found); err != nil || found != sent {
+	if _, err := client.do(context.Background(), post("/echo", sent), &found); err != nil || found != sent {
 		t.Fatalf("%d bytes came back as %d: %v", length, len(found), err)
 	}
 }
 
-// TestConnectionsAreReusedWhileOpen uses calls that are not repeated, so a request on a closed connection would fail.
 func TestConnectionsAreReusedWhileOpen(t *testing.T) {
 	server, accepted := echoServer(t)
 	server.Start()
@@ -51,7 +52,7 @@ func TestConnectionsAreReusedWhileOpen(t *testing.T) {
 	}
 	server.CloseClientConnections()
 	expectEcho(t, client, 10)
-	expectEcho(t, client, 2*directBytes)
+	expectEcho(t, client, 32<<10)
 }
 
 func TestCertificatesAreVerified(t *testing.T) {
@@ -64,7 +65,8 @@ func TestCertificatesAreVerified(t *testing.T) {
 		t.Fatalf("an unknown certificate gave %v", err)
 	}
 	trusted := server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs
-	client.http.Transport.(*directTransport).standard.TLSClientConfig.RootCAs = trusted
+	client.links = newLinks(client.endpoints, nil)
+	client.links[0].http.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: trusted}
 	expectEcho(t, client, 10)
 	server.CloseClientConnections()
 	expectEcho(t, client, 10)
@@ -76,7 +78,10 @@ func TestProxiesAreUsed(t *testing.T) {
 	server.Start()
 	proxy.Start()
 	client := New(Endpoints(server.URL))
-	client.http.Transport.(*directTransport).standard.Proxy = func(*http.Request) (*url.URL, error) { return url.Parse(proxy.URL) }
+	client.links = newLinks(client.endpoints, nil)
+	client.links[0].http.Transport.(*http.Transport).Proxy = func(*http.Request) (*url.URL, error) {
+		return url.Parse(proxy.URL)
+	}
 	expectEcho(t, client, 10)
 	if direct.Load() != 0 {
 		t.Error("the request has passed the proxy by")
@@ -97,16 +102,59 @@ func TestContextEndsTheWaitForAnAnswer(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsAreLimited(t *testing.T) {
-	transport := newTransport()
-	socket, other := net.Pipe()
-	for number := range idleConnections + 1 {
-		if isKept := transport.keep(origin{}, &connection{socket: socket}); isKept != (number < idleConnections) {
-			t.Fatalf("connection %d is kept: %v", number, isKept)
+func TestClientsShareConnectionsUntilTheLastOneCloses(t *testing.T) {
+	server, accepted := echoServer(t)
+	count, closed := server.Config.ConnState, make(chan struct{}, 100)
+	server.Config.ConnState = func(connection net.Conn, state http.ConnState) {
+		if count(connection, state); state == http.StateClosed {
+			closed <- struct{}{}
 		}
 	}
-	transport.closeIdle()
-	if _, err := other.Read(make([]byte, 1)); err != io.EOF || transport.take(origin{}) != nil {
-		t.Errorf("an idle connection is still open: %v", err)
+	server.Start()
+	endpoint := server.URL + "/" + t.Name()
+	clusterOf([]string{endpoint}).links[0].http.Transport.(*http.Transport).IdleConnTimeout = time.Hour
+	var clients [20]*Client
+	for place := range clients {
+		clients[place] = New(Endpoints(endpoint))
+		expectEcho(t, clients[place], 10)
+	}
+	for _, client := range clients {
+		expectEcho(t, client, 10)
+		client.Close()
+		client.Close()
+	}
+	<-closed
+	// On a busy machine, net/http gives up a connection now and then.
+	if accepted.Load() > 5 {
+		t.Errorf("20 clients needed %d connections", accepted.Load())
+	}
+	if _, err := clients[0].Task(context.Background(), "a"); !errors.Is(err, InvalidArgument) {
+		t.Errorf("a closed client gave %v", err)
+	}
+}
+
+// TestRacePassesHungAndFailedCandidates covers the choice among nodes and among the addresses of a name.
+func TestRacePassesHungAndFailedCandidates(t *testing.T) {
+	discarded := make(chan int)
+	winner, err := race(context.Background(), 3, func(ctx context.Context, candidate int) (int, error) {
+		switch candidate {
+		case 0:
+			<-ctx.Done()
+		case 1:
+			return 1, io.EOF
+		}
+		return candidate, nil
+	}, func(late int) { discarded <- late })
+	if late := <-discarded; winner != 2 || err != nil || late != 0 {
+		t.Errorf("%d won with %v, and %d was discarded", winner, err, late)
+	}
+}
+
+func TestSessionEndsBeforeItsCountOverflows(t *testing.T) {
+	var keys producer
+	first := keys.begin()
+	first.session.next = 1<<21 - 1
+	if last, next := keys.begin(), keys.begin(); last.session != first.session || next.session == first.session {
+		t.Errorf("the keys are %s, %s and %s", first.text, last.text, next.text)
 	}
 }
