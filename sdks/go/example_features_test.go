@@ -19,6 +19,14 @@ func ExampleClient_SetSchedule() {
 	fmt.Println(err)
 }
 
+func ExampleSchedules() {
+	daily := codeq.NewSchedule{
+		Name: "daily", Cron: "0 8 * * *", TimeZone: "Europe/Berlin",
+		Task: codeq.NewTask{Queue: "mail", Payload: Mail{To: "sales@example.org"}},
+	}
+	codeq.Run(codeq.Handle("mail", send), codeq.Schedules("shop", daily))
+}
+
 func ExampleClient_CreateBatch() {
 	ctx, client := context.Background(), codeq.New()
 

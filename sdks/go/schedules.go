@@ -37,6 +37,8 @@ type Schedule struct {
 	Missed          string  `json:"missed"`
 	Overlap         string  `json:"overlap"`
 	Paused          bool    `json:"paused"`
+	// Owner is empty unless the schedule is declared; see [Client.DeclareSchedules].
+	Owner string `json:"owner,omitempty"`
 	// StartAt and EndAt are zero if they are not set.
 	StartAt time.Time `json:"startAt"`
 	EndAt   time.Time `json:"endAt"`
@@ -58,29 +60,39 @@ func schedulePath(queue, name string) string {
 	return schedulesPath + "/" + url.PathEscape(queue) + "/" + url.PathEscape(name)
 }
 
-// SetSchedule creates or replaces a schedule. Each process of a program can call it at its start: the cluster keeps
-// one schedule, and creates one task per run.
-func (c *Client) SetSchedule(ctx context.Context, schedule NewSchedule) (*Schedule, error) {
-	task, fault := schedule.Task.wire()
+type wireSchedule struct {
+	Cron     string     `json:"cron,omitempty"`
+	TimeZone string     `json:"timeZone,omitempty"`
+	Interval float64    `json:"intervalSeconds,omitempty"`
+	Missed   string     `json:"missed,omitempty"`
+	Overlap  string     `json:"overlap,omitempty"`
+	StartAt  *time.Time `json:"startAt,omitempty"`
+	EndAt    *time.Time `json:"endAt,omitempty"`
+	Task     *wireTask  `json:"task"`
+}
+
+func (s *NewSchedule) wire() (*wireSchedule, *Error) {
+	task, fault := s.Task.wire()
 	if fault != nil {
 		return nil, fault
 	}
 	task.Queue = ""
-	body := struct {
-		Cron     string     `json:"cron,omitempty"`
-		TimeZone string     `json:"timeZone,omitempty"`
-		Interval float64    `json:"intervalSeconds,omitempty"`
-		Missed   string     `json:"missed,omitempty"`
-		Overlap  string     `json:"overlap,omitempty"`
-		StartAt  *time.Time `json:"startAt,omitempty"`
-		EndAt    *time.Time `json:"endAt,omitempty"`
-		Task     *wireTask  `json:"task"`
-	}{schedule.Cron, schedule.TimeZone, seconds(schedule.Interval), schedule.Missed, schedule.Overlap, nil, nil, task}
-	if !schedule.StartAt.IsZero() {
-		body.StartAt = &schedule.StartAt
+	wire := &wireSchedule{s.Cron, s.TimeZone, seconds(s.Interval), s.Missed, s.Overlap, nil, nil, task}
+	if !s.StartAt.IsZero() {
+		wire.StartAt = &s.StartAt
 	}
-	if !schedule.EndAt.IsZero() {
-		body.EndAt = &schedule.EndAt
+	if !s.EndAt.IsZero() {
+		wire.EndAt = &s.EndAt
+	}
+	return wire, nil
+}
+
+// SetSchedule creates or replaces a schedule, which stays until it is deleted. For schedules that change with the code
+// of a program, see [Schedules].
+func (c *Client) SetSchedule(ctx context.Context, schedule NewSchedule) (*Schedule, error) {
+	body, fault := schedule.wire()
+	if fault != nil {
+		return nil, fault
 	}
 	return fetch[Schedule](ctx, c, write(http.MethodPut, schedulePath(schedule.Task.Queue, schedule.Name), body))
 }

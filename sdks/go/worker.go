@@ -27,6 +27,8 @@ type Worker struct {
 	handlers   map[string]Handler
 	middleware []Middleware
 	hooks      []func(context.Context, Attempt)
+	// schedules contains the schedules to declare, by owner.
+	schedules map[string][]NewSchedule
 	// fault is an invalid option. Run returns it.
 	fault *Error
 	slots int
@@ -124,7 +126,8 @@ func (c *Client) Worker(options ...WorkerOption) *Worker {
 	worker := &Worker{
 		client: c, handlers: map[string]Handler{}, lease: 30 * time.Second, grace: 25 * time.Second,
 		maxOverdue: defaultMaxOverdue, instance: defaultInstance(), log: slog.Default(), done: make(chan struct{}),
-		leases: leases{held: map[*lease]struct{}{}, shortened: make(chan struct{}, 1)},
+		schedules: map[string][]NewSchedule{},
+		leases:    leases{held: map[*lease]struct{}{}, shortened: make(chan struct{}, 1)},
 	}
 	worker.closing, worker.close = context.WithCancel(context.Background())
 	worker.stopping, worker.stop = context.WithCancel(worker.closing)
@@ -190,6 +193,9 @@ func (w *Worker) run(ctx context.Context) error {
 		go w.sendReports(base)
 	}
 	go w.keepLeases(base)
+	for owner, schedules := range w.schedules {
+		go w.keepDeclared(base, owner, schedules)
+	}
 
 	if ctx.Err() != nil {
 		w.close()

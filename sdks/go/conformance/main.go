@@ -38,7 +38,54 @@ type command struct {
 	Name             string `json:"name"`
 	IntervalMs       int    `json:"intervalMs"`
 	Many             int    `json:"many"`
+
+	Fresh     bool      `json:"fresh"`
+	Owner     string    `json:"owner"`
+	Schedules []command `json:"schedules"`
+	Version   int       `json:"version"`
+	secondVersion
 }
+
+func (c *command) schedule() codeq.NewSchedule {
+	task := codeq.NewTask{Queue: c.Queue, Payload: c.Payload}
+	return codeq.NewSchedule{Name: c.Name, Interval: milliseconds(c.IntervalMs), Task: task}
+}
+
+// firstVersion and secondVersion are the payloads of two versions of an application.
+type firstVersion struct {
+	Dry  bool `json:"dry"`
+	Days int  `json:"days"`
+}
+
+type secondVersion struct {
+	firstVersion
+	Notify bool `json:"notify"`
+}
+
+// payload returns the payload of the task to create.
+func (c *command) payload() any {
+	switch c.Version {
+	case 1:
+		return c.firstVersion
+	case 2:
+		return c.secondVersion
+	}
+	return c.Payload
+}
+
+func (c *command) handler(queue string) codeq.WorkerOption {
+	switch {
+	case c.Version == 1:
+		return codeq.Handle(queue, echo[firstVersion])
+	case c.Version == 2:
+		return codeq.Handle(queue, echo[secondVersion])
+	case c.Many > 0:
+		return codeq.HandleMany(queue, c.Many, time.Second, handleMany)
+	}
+	return codeq.Handle(queue, handle)
+}
+
+func echo[P any](_ context.Context, payload P) (P, error) { return payload, nil }
 
 // An act is the payload of a task.
 type act struct {
@@ -121,9 +168,14 @@ func run(command *command) (members, error) {
 		ctx = limited
 	}
 	switch command.Command {
-	case "create":
+	case "create", "createTyped":
+		client := client
+		if command.Fresh {
+			client = codeq.New()
+			defer client.Close()
+		}
 		ctx = codeq.WithTrace(ctx, codeq.Trace{Parent: command.TraceParent})
-		task, err := client.Create(ctx, command.Queue, command.Payload, codeq.Priority(command.Priority),
+		task, err := client.Create(ctx, command.Queue, command.payload(), codeq.Priority(command.Priority),
 			codeq.Delay(milliseconds(command.DelayMs)), codeq.MaxAttempts(command.MaxAttempts), codeq.Key(command.Key),
 			codeq.AttemptTimeout(milliseconds(command.AttemptTimeoutMs)))
 		if err != nil {
@@ -149,18 +201,19 @@ func run(command *command) (members, error) {
 		}
 		return members{"state": task.State}, nil
 	case "schedule":
-		_, err := client.SetSchedule(ctx, codeq.NewSchedule{
-			Name: command.Name, Interval: milliseconds(command.IntervalMs), Task: codeq.NewTask{Queue: command.Queue, Payload: command.Payload},
-		})
+		_, err := client.SetSchedule(ctx, command.schedule())
 		return members{"ok": true}, err
 	case "work":
 		options := []codeq.WorkerOption{codeq.Slots(command.Slots), codeq.Lease(milliseconds(command.LeaseMs)), codeq.Grace(time.Hour)}
 		for _, queue := range command.Queues {
-			if command.Many > 0 {
-				options = append(options, codeq.HandleMany(queue, command.Many, time.Second, handleMany))
-			} else {
-				options = append(options, codeq.Handle(queue, handle))
+			options = append(options, command.handler(queue))
+		}
+		if command.Owner != "" {
+			var schedules []codeq.NewSchedule
+			for _, each := range command.Schedules {
+				schedules = append(schedules, each.schedule())
 			}
+			options = append(options, codeq.Schedules(command.Owner, schedules...))
 		}
 		worker, isStopped = client.Worker(options...), new(atomic.Bool)
 		go func(worker *codeq.Worker, isStopped *atomic.Bool) {

@@ -1,0 +1,73 @@
+package codeq_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"codeq"
+)
+
+func hourly(queue, name string) codeq.NewSchedule {
+	return codeq.NewSchedule{Name: name, Interval: time.Hour, Task: codeq.NewTask{Queue: queue}}
+}
+
+func TestDeclarationsReplaceEachOther(t *testing.T) {
+	client, queue := realServer(t)
+	ctx, owner := context.Background(), queue
+	expect(t, "first list", must(client.DeclareSchedules(ctx, owner, hourly(queue, "old"))).InEffect, true)
+	expect(t, "second list", must(client.DeclareSchedules(ctx, owner, hourly(queue, "new"))).InEffect, true)
+	expect(t, "first list again", must(client.DeclareSchedules(ctx, owner, hourly(queue, "old"))).InEffect, false)
+	found := must(client.Schedules(ctx, queue, codeq.Paging{})).Items
+	expect(t, "schedules", [3]any{len(found), found[0].Name, found[0].Owner}, [3]any{1, "new", owner})
+	must(client.DeclareSchedules(ctx, owner))
+	expect(t, "after an empty list", len(must(client.Schedules(ctx, queue, codeq.Paging{})).Items), 0)
+}
+
+// TestWorkerDeclaresThroughAnUpgrade refuses two declarations and accepts the later ones.
+func TestWorkerDeclaresThroughAnUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, each := range []struct {
+		status              int
+		code, requests, log string
+		lines               int
+	}{
+		{404, "route_not_found", "shop a b shop shop shop", "too old", 1},
+		{503, "upgrade_in_progress", "shop a b shop shop shop", "too old", 1},
+		{403, "missing_scope", "shop shop shop shop", "cannot declare", 2},
+	} {
+		t.Run(each.code, func(t *testing.T) {
+			t.Parallel()
+			var declarations atomic.Int32
+			requests := make(chan string, 1000)
+			_, client := intercepted(t, func(writer http.ResponseWriter, request *http.Request, _ string, pass func()) {
+				if request.Method != http.MethodPut {
+					pass()
+					return
+				}
+				name := path.Base(request.URL.Path)
+				if requests <- name; name == "shop" && declarations.Add(1) <= 2 {
+					http.Error(writer, fmt.Sprintf(`{"code":%q,"definite":true}`, each.code), each.status)
+				} else {
+					fmt.Fprint(writer, `{"renewAfterSeconds":1}`)
+				}
+			})
+			var log bytes.Buffer
+			worker := start(t, client, codeq.Handle("mail", send),
+				codeq.Logger(slog.New(slog.NewTextHandler(&log, nil))),
+				codeq.Schedules("shop", hourly("mail", "a"), hourly("mail", "b")))
+			for _, expected := range strings.Fields(each.requests) {
+				expect(t, "request", <-requests, expected)
+			}
+			worker.Shutdown(context.Background())
+			expect(t, log.String(), strings.Count(log.String(), each.log), each.lines)
+		})
+	}
+}
