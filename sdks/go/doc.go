@@ -26,5 +26,5 @@
 //
 // # Tests
 //
-// Package codeq/codeqtest runs producers and handlers in the process of the test, with a server in memory.
+// Package codeq/codeqtest starts a server for a test: the real program with a clock to advance, or one in memory.
 package codeq

@@ -24,11 +24,8 @@ func TestResultsWithoutAType(t *testing.T) {
 	}
 }
 
-func TestServerInMemoryRefusesSchedulesAndLists(t *testing.T) {
-	ctx, client, task := context.Background(), codeqtest.NewServer().Client(), codeq.NewTask{Queue: "a"}
-	_, schedule := client.SetSchedule(ctx, codeq.NewSchedule{Name: "daily", Cron: "0 8 * * *", Task: task})
-	_, batches := client.Batches(ctx, codeq.BatchFilter{}, codeq.Paging{})
-	for _, err := range []error{schedule, batches} {
-		expect(t, fmt.Sprint(err), errors.Is(err, codeq.Code("route_not_found")) && strings.Contains(err.Error(), "codeq dev"), true)
-	}
+func TestServerInMemoryRefusesLists(t *testing.T) {
+	_, err := codeqtest.NewServer().Client().Batches(context.Background(), codeq.BatchFilter{}, codeq.Paging{})
+	expect(t, fmt.Sprint(err), errors.Is(err, codeq.Code("route_not_found")), true)
+	expect(t, fmt.Sprint(err), strings.Contains(err.Error(), "codeq dev"), true)
 }

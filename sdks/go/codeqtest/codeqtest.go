@@ -1,26 +1,17 @@
-// Package codeqtest runs producers and workers in the process of a test, with a queue server in memory.
-//
-//	server := codeqtest.NewServer()
-//	server.Start(t, codeq.Handle("mail", send)) // until the test ends
-//	signUp(server.Client(), "you@example.org")
-//	server.Wait()
-//	if tasks := server.Tasks("mail"); tasks[0].State != codeq.Completed { … }
-//
-// Creating, reading, awaiting, cancelling and processing tasks behave as with a real server, with two differences:
-// tasks are ready at once, whatever their delay or backoff, and leases do not expire. Handlers can log, save state and
-// add to their batches. Batches can be created, extended and read with their results. Neither batches nor logs have
-// limits on their size. Other calls, such as those for schedules and lists, fail with the code route_not_found.
 package codeqtest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -37,10 +28,17 @@ var queueName = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
 
 // A Server is a queue server that keeps its tasks in memory. Create it with [NewServer].
 //
+// It creates, reads, awaits, cancels and delivers tasks. They are ready at once, whatever their delay or backoff, and
+// leases do not expire. Handlers can log, save state and add to their batches. Batches can be created, extended and
+// read with their results. Neither batches nor logs have limits on their size. The server logs one warning for each
+// option that it ignores, and for schedules. Other calls, such as those for lists, fail with the code route_not_found.
+//
 // It is also an [http.Handler], so that [net/http/httptest.NewServer] makes it available to other processes.
 type Server struct {
 	client *codeq.Client
 	routes http.Handler
+	// warned contains the ignored options that the server has logged.
+	warned sync.Map
 
 	mutex sync.Mutex
 	tasks map[string]*task
@@ -205,6 +203,9 @@ func (s *Server) mux() http.Handler {
 	mux := http.NewServeMux()
 	route := func(pattern string, answer func(request *http.Request) (int, any)) {
 		mux.HandleFunc(pattern, func(writer http.ResponseWriter, request *http.Request) {
+			if strings.HasPrefix(pattern, "POST ") {
+				request = s.warnOfBody(request)
+			}
 			status, body := answer(request)
 			writer.WriteHeader(status)
 			if status != http.StatusNoContent {
@@ -232,9 +233,11 @@ func (s *Server) mux() http.Handler {
 	route("POST "+batches+"/{id}/tasks", s.addToBatch)
 	route("GET "+batches+"/{id}", s.findBatch)
 	route("GET "+batches+"/{id}/results", s.batchResults)
+	route("PUT /v1/codeq/schedules/{queue}/{name}", s.ignoreSchedule)
+	route("PUT /v1/codeq/schedule-owners/{owner}", s.ignoreDeclaration)
 	route("/", func(request *http.Request) (int, any) {
 		return refuse(404, "route_not_found", "the server in memory only runs tasks and batches; "+
-			request.Method+" "+request.URL.Path+" needs a real server, such as `codeq dev`")
+			request.Method+" "+request.URL.Path+" needs a real server, such as codeqtest.StartServer or `codeq dev`")
 	})
 	return mux
 }
@@ -316,6 +319,10 @@ func (s *Server) add(new *task, header http.Header) (int, any, bool) {
 		if string(first.Payload) != string(new.Payload) {
 			status, body := refuse(409, "idempotency_conflict", "the idempotency key was already used with a different body")
 			return status, body, false
+		}
+		if first.Priority != new.Priority || first.MaxAttempts != cmp.Or(new.MaxAttempts, maxAttempts) ||
+			first.AttemptTimeout != new.AttemptTimeout || !maps.Equal(first.Labels, new.Labels) {
+			s.warn("changed options under the same idempotencyKey")
 		}
 		return http.StatusAccepted, *first, true
 	}
