@@ -6,6 +6,7 @@ import {
   Codeq,
   CodeqError,
   CreateManyError,
+  type DeclaredSchedule,
   type Item,
   type Job,
   many,
@@ -29,7 +30,7 @@ interface Payload {
 
 interface Command {
   id: number;
-  command: "create" | "createMany" | "await" | "cancel" | "schedule" | "work" | "stop";
+  command: "create" | "createMany" | "createTyped" | "await" | "cancel" | "schedule" | "work" | "stop";
   queue: string;
   payload: unknown;
   priority?: number;
@@ -48,7 +49,25 @@ interface Command {
   many?: number;
   leaseMs: number;
   graceMs: number;
+  fresh?: boolean;
+  owner?: string;
+  schedules?: DeclaredSchedule[];
+  version?: 1 | 2;
+  dry?: boolean;
+  days?: number;
+  notify?: boolean;
 }
+
+interface Cleaning {
+  dry?: boolean;
+  days?: number;
+}
+
+/** Two versions of one handler. */
+const VERSIONS = {
+  1: ({ dry = false, days = 0 }: Cleaning) => ({ dry, days }),
+  2: ({ dry = false, days = 0, notify = false }: Cleaning & { notify?: boolean }) => ({ dry, days, notify }),
+};
 
 const GARBLED = "before \ud83d after";
 
@@ -144,7 +163,12 @@ async function run(command: Command): Promise<object> {
     case "create": {
       const trace = traceParent === undefined ? undefined : { parent: traceParent };
       const options = { priority, delayMs, maxAttempts, idempotencyKey: key, attemptTimeoutMs, trace, retryMs: timeoutMs };
-      return { task: (await codeq.create(queue, command.payload, options)).id };
+      await using fresh = command.fresh ? new Codeq() : undefined;
+      return { task: (await (fresh ?? codeq).create(queue, command.payload, options)).id };
+    }
+    case "createTyped": {
+      const { version, dry, days, notify } = command;
+      return { task: (await codeq.create(queue, version === 1 ? { dry, days } : { dry, days, notify })).id };
     }
     case "createMany":
       try {
@@ -163,9 +187,10 @@ async function run(command: Command): Promise<object> {
       await codeq.schedules.set(queue, command.name, command.payload, { intervalMs: command.intervalMs });
       return { ok: true };
     case "work": {
-      const handler = command.many === undefined ? handle : many(handleMany, { size: command.many, waitMs: 1_000 });
-      const handlers = Object.fromEntries(command.queues.map((name) => [name, handler]));
-      worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs });
+      const { version, owner, schedules } = command;
+      const usual = command.many === undefined ? handle : many(handleMany, { size: command.many, waitMs: 1_000 });
+      const handlers = Object.fromEntries(command.queues.map((name) => [name, version ? VERSIONS[version] : usual]));
+      worker = codeq.worker(handlers, { concurrency: command.slots, leaseMs: command.leaseMs, owner, schedules });
       void reportEnd(worker);
       return { ok: true };
     }

@@ -1,15 +1,17 @@
 /** One call with its retries, at the servers of a cluster. */
-import { setTimeout as sleep } from "node:timers/promises";
+import { setMaxListeners } from "node:events";
 
+import { clusterOf } from "./cluster.js";
 import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
 import { CodeqError, describe, type Problem } from "./errors.js";
 import { type JsonSettings, parse } from "./json.js";
+import { Nodes } from "./nodes.js";
 import { isAboutAll, isDefinite, isLoss, isRepeated, isUnauthorized, type Miss, NO_SPACE, pauseAfterLossMs, pauseMs } from "./repeat.js";
-import { within } from "./time.js";
+import { pause, within } from "./time.js";
 import { checkToken, expireToken, type Token } from "./token.js";
 import type { Warning } from "./warnings.js";
 
-export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "signal" | "withdrawal"> {
+export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "signal"> {
   method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   /** Whether a repetition is harmless if the first attempt had an effect. */
   isIdempotent: boolean;
@@ -28,6 +30,8 @@ export interface Call extends Pick<Exchange, "path" | "body" | "headers" | "sign
   timeoutMs?: number;
   /** Whether a successful answer is a file or a redirection, and not JSON. */
   isDownload?: boolean;
+  /** Prevents further attempts. One that is in progress still gets its answer. */
+  withdrawal?: AbortSignal | undefined;
 }
 
 type PostOptions = Partial<Omit<Call, "method" | "path" | "body" | "signal" | "isDownload">>;
@@ -41,6 +45,8 @@ export interface Called<Body> {
   /** Whether an attempt before the last one may have had an effect. */
   isMaybeDone: boolean;
 }
+
+type Tried<Body> = Miss | { body: Body; answer: Answer };
 
 export interface CallSettings extends JsonSettings {
   token: Token | undefined;
@@ -68,39 +74,38 @@ export function post(path: string, body: string, options: PostOptions = {}): Cal
 }
 
 export class Calls {
-  /** The place of the server that answered last. */
-  #preferred = 0;
-  #isClosed = false;
+  readonly nodes: Nodes;
+  readonly #closing = new AbortController();
   /** Whether the client has warned of an outage that has not ended yet. */
   #isOutage = false;
 
   constructor(
     readonly endpoints: readonly Endpoint[],
     readonly settings: CallSettings,
-  ) {}
+    readonly preferred = clusterOf(endpoints).preferred,
+  ) {
+    this.nodes = new Nodes(endpoints, preferred, settings.timeoutMs);
+    setMaxListeners(0, this.#closing.signal);
+  }
 
   get isClosed(): boolean {
-    return this.#isClosed;
+    return this.#closing.signal.aborted;
   }
 
   /** Sends the request and repeats it until a server answers, the error is final or the time is over. */
   async call<Body>(call: Call): Promise<Called<Body>> {
     const begun = performance.now();
     const end = begun + (call.retryMs ?? this.settings.retryMs);
-    const servers = this.endpoints.length;
-    if (this.#isClosed) throw new CodeqError("unavailable", "the client is closed");
+    if (this.isClosed) throw new CodeqError("unavailable", "the client is closed");
     let isMaybeDone = false;
     /** The latest refusal by a server that could not accept the call. */
     let said: Problem | undefined;
     for (let tries = 1; ; tries += 1) {
-      const place = this.#preferred;
-      const tried = await this.#attempt<Body>(this.endpoints[place]!, call, this.#answerMs(call, end));
+      const tried = await this.#attemptAtPreferred<Body>(call, end);
       if ("answer" in tried) {
         this.#isOutage = false;
         return { body: tried.body, answer: tried.answer, isReplayed: tried.answer.isReplayed && !isMaybeDone, isMaybeDone };
       }
-      // Another call may have switched to the next server already.
-      if (!isAboutAll(tried) && this.#preferred === place) this.#preferred = (place + 1) % servers;
       const isAgain = this.#isRepeated(tried, call, tries);
       if (tried.kind === "refused") {
         said = tried.problem;
@@ -120,8 +125,13 @@ export class Calls {
         const left = Math.round((end - performance.now()) / 1000);
         process.emitWarning(`a call failed and is repeated for ${left} s: ${why}`, "CodeqWarning");
       }
-      if (wait > 0) await sleep(wait, undefined, { signal: call.signal ?? call.withdrawal });
+      if (wait > 0) await this.pause(wait, call.withdrawal ?? call.signal);
     }
+  }
+
+  /** Waits for `ms`, or until `signal` is aborted or the client is closed. */
+  pause(ms: number, signal?: AbortSignal): Promise<void> {
+    return pause(ms, signal, this.#closing.signal);
   }
 
   /** Returns the current token. Throws if its source fails or takes longer than `longestMs`. */
@@ -147,7 +157,7 @@ export class Calls {
 
   /** Closes the connections. Calls in progress fail. */
   close(): void {
-    this.#isClosed = true;
+    this.#closing.abort();
     for (const endpoint of this.endpoints) endpoint.close();
   }
 
@@ -171,7 +181,7 @@ export class Calls {
   }
 
   #isRepeated(miss: Miss, call: Call, tries: number): boolean {
-    if (this.#isClosed || call.withdrawal?.aborted) return false;
+    if (this.isClosed || call.withdrawal?.aborted) return false;
     if (call.isNoSpaceFinal && miss.kind === "refused" && miss.problem.status === NO_SPACE) return false;
     if (isUnauthorized(miss) && typeof this.settings.token === "function") {
       // The source may have a new token by now.
@@ -181,7 +191,20 @@ export class Calls {
     return isRepeated(miss, call.isIdempotent);
   }
 
-  async #attempt<Body>(endpoint: Endpoint, call: Call, timeoutMs: number): Promise<Miss | { body: Body; answer: Answer }> {
+  async #attemptAtPreferred<Body>(call: Call, end: number): Promise<Tried<Body>> {
+    const { nodes } = this;
+    const signal = call.withdrawal ?? call.signal;
+    const unreachable = nodes.needsProbe && (await nodes.probe(this.#answerMs(call, end), signal));
+    signal?.throwIfAborted();
+    if (unreachable) return unreachable;
+    const { place } = nodes;
+    const tried = await this.#attempt<Body>(this.endpoints[place]!, call, this.#answerMs(call, end));
+    if ("answer" in tried || isAboutAll(tried)) nodes.answered(place);
+    else if (!this.isClosed) nodes.failed(place);
+    return tried;
+  }
+
+  async #attempt<Body>(endpoint: Endpoint, call: Call, timeoutMs: number): Promise<Tried<Body>> {
     const { method, path, body, headers, signal, withdrawal } = call;
     let token = this.settings.token;
     try {
@@ -221,6 +244,7 @@ export function missOf({ url }: Endpoint, { status, body, location }: Answer): M
   if (status === 413) return { kind: "refused", problem: { status, code: "unexpected_response", detail: why, definite: true } };
   // With these statuses, a proxy has not passed on the request.
   if (status === 408 || status === 429) return { kind: "not-sent", why, isBusy: true };
+  if (status === 404) return { kind: "not-sent", why, isBusy: true, proxyStatus: status };
   if (status >= 300 && status < 500) return { kind: "not-sent", why, isLasting: true, proxyStatus: status };
   return { kind: "lost", why };
 }

@@ -22,17 +22,23 @@ export function seconds(field: string, ms: number | undefined, min: number, code
   return ms === undefined ? undefined : Math.round(ms) / 1000;
 }
 
-/**
- * Refuses an option that `mistakes` lists with its correct name, and warns of other unknown ones. `known` has a member
- * for each option.
- */
-export function checkNames(options: object, known: object, mistakes: Readonly<Record<string, string>> = {}, prefix = ""): void {
+/** The correct names of options, by their names in other libraries. */
+type Mistakes = Readonly<Record<string, string>>;
+
+/** Warns of unknown options. `known` has a member for each option. */
+export function checkNames(options: object, known: object, mistakes: Mistakes = {}, prefix = ""): void {
   for (const name of Object.keys(options)) {
     if (Object.hasOwn(known, name) || (options as Record<string, unknown>)[name] === undefined) continue;
     const field = prefix + name;
-    if (Object.hasOwn(mistakes, name)) {
-      throw new CodeqError("invalid_field", `there is no option ${field}; use ${mistakes[name]!}`, { field });
-    }
-    warnOnce({ field, detail: `the option ${field} is unknown and has no effect` });
+    const advice = Object.hasOwn(mistakes, name) ? `; use ${mistakes[name]!}` : "";
+    warnOnce({ field, detail: `the option ${field} is unknown and has no effect${advice}` });
   }
+}
+
+/** Like `checkNames`, but refuses the `mistakes`. It is for calls that no release has accepted with them. */
+export function checkNamesStrictly(options: object, known: object, mistakes: Mistakes): void {
+  const given = Object.keys(options).filter((name) => Reflect.get(options, name) !== undefined);
+  const field = given.find((name) => Object.hasOwn(mistakes, name));
+  if (field) throw new CodeqError("invalid_field", `there is no option ${field}; use ${mistakes[field]!}`, { field });
+  checkNames(options, known);
 }

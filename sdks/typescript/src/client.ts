@@ -18,7 +18,7 @@ import { type Draft, draft, type NewTask, taskFields, withPayload } from "./crea
 import { Creator } from "./creator.js";
 import type { Endpoint } from "./endpoint.js";
 import { CodeqError, CreateManyError } from "./errors.js";
-import type { Handler, Handlers, PayloadOf, ResultOf } from "./handlers.js";
+import type { Handler, Handlers, PayloadFor, PayloadOf, ResultOf } from "./handlers.js";
 import { HttpEndpoint } from "./http/server.js";
 import type { Tls } from "./http/sockets.js";
 import { aroundCreate, type Middleware } from "./middleware.js";
@@ -133,7 +133,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
   /** Creates a task. The payload can be any JSON value. `retryMs` replaces the setting of the client. */
   async create<Queue extends keyof H & string>(
     queue: Queue,
-    payload: PayloadOf<H[Queue]>,
+    payload: PayloadFor<H[Queue]>,
     options: CreateOptions & { retryMs?: number } = {},
   ): Promise<Task<ResultOf<H[Queue]>>> {
     checkNumber("retryMs", options.retryMs, 0);
@@ -151,7 +151,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
    */
   async createMany<Queue extends keyof H & string>(
     queue: Queue,
-    payloads: readonly PayloadOf<H[Queue]>[],
+    payloads: readonly PayloadFor<H[Queue]>[],
     options: (CreateOptions & { retryMs?: number }) | ((payload: PayloadOf<H[Queue]>, index: number) => CreateOptions) = {},
   ): Promise<Task<ResultOf<H[Queue]>>[]> {
     const retryMs = typeof options === "function" ? undefined : options.retryMs;
@@ -159,7 +159,7 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     const tasks = payloads.map((payload, place) => ({
       queue,
       payload,
-      options: { ...(typeof options === "function" ? options(payload, place) : options) },
+      options: { ...(typeof options === "function" ? options(payload as PayloadOf<H[Queue]>, place) : options) },
     }));
     return aroundCreate(this.#middleware, tasks, () => this.#createAll(tasks, retryMs));
   }
@@ -231,6 +231,9 @@ export class Codeq<H extends { [Queue in keyof H]: Handler } = Handlers> {
     service: Service,
     options: Omit<WorkerOptions, "queues"> & { queues: readonly Queue[] },
   ): Worker;
+  /** Starts a worker with a handler for each queue. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- `Parameters` sees only the last signature.
+  worker(handlers: { [Queue in keyof H]?: H[Queue] }, options?: WorkerOptions): Worker;
   worker(handlers: object, options: WorkerOptions = {}): Worker {
     const onStopped = (worker: Worker): unknown => this.#workers.delete(worker);
     const worker = new Worker({ calls: this.#calls, middleware: this.#middleware, onStopped }, handlers, options);

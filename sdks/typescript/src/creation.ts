@@ -1,10 +1,10 @@
 /** Checks new tasks and writes them as JSON. */
-import { randomUUID } from "node:crypto";
-
 import { checkDate, checkNames, checkNumber, seconds } from "./checks.js";
 import { CodeqError, describe } from "./errors.js";
 import { type JsonSettings, stringify } from "./json.js";
+import { randomKey } from "./random.js";
 import type { Backoff, CreateOptions, Trace } from "./task.js";
+import { warnOnce } from "./warnings.js";
 
 /** Default limit of items in a request on the server. */
 const BATCH_MAX = 100;
@@ -72,7 +72,7 @@ export function draft({ queue, payload, options }: NewTask, settings: JsonSettin
     throw new CodeqError("invalid_command", "the name of the queue must be a string", { field: "command" });
   }
   // A mode binds the key to its task, which the keys of a session are not.
-  const idempotencyKey = options.idempotencyKey ?? (options.idempotencyMode === undefined ? undefined : randomUUID());
+  const idempotencyKey = options.idempotencyKey ?? (options.idempotencyMode === undefined ? undefined : randomKey());
   // Most tasks have no options, and their conversion is a noticeable part of a creation.
   const fields = Object.keys(options).length === 0 ? { command: queue } : { ...taskFields(options), command: queue, idempotencyKey };
   const json = withPayload(fields, payload, settings);
@@ -93,9 +93,9 @@ export function taskFields(options: CreateOptions): object {
     runAt,
     expiresAt,
     maxAttempts,
-    delaySeconds: seconds("delayMs", options.delayMs, 0, "invalid_delay"),
-    expiresInSeconds: seconds("expiresInMs", options.expiresInMs, 1),
-    attemptTimeoutSeconds: seconds("attemptTimeoutMs", options.attemptTimeoutMs, 1_000),
+    delaySeconds: finiteSeconds("delayMs", options.delayMs, 0, "invalid_delay"),
+    expiresInSeconds: finiteSeconds("expiresInMs", options.expiresInMs, 1),
+    attemptTimeoutSeconds: finiteSeconds("attemptTimeoutMs", options.attemptTimeoutMs, 1_000),
     idempotencyKey,
     idempotencyMode,
     orderingKey,
@@ -106,15 +106,22 @@ export function taskFields(options: CreateOptions): object {
   };
 }
 
-function retryFields(backoff: Backoff): object {
+function finiteSeconds(field: string, ms: number | undefined, min: number, code?: string): number | undefined {
+  if (ms !== Infinity) return seconds(field, ms, min, code);
+  warnOnce({ field, detail: `the option ${field} is Infinity and has no effect` });
+  return undefined;
+}
+
+function retryFields(backoff: Backoff): object | undefined {
   if (typeof backoff !== "object") {
-    throw new CodeqError("invalid_field", "backoff must be an object with policy, baseMs and maxMs", { field: "backoff" });
+    warnOnce({ field: "backoff", detail: "the option backoff has no effect; use { policy, baseMs, maxMs }" });
+    return undefined;
   }
   checkNames(backoff, BACKOFF_OPTIONS, BACKOFF_MISTAKES, "backoff.");
   return {
     policy: backoff.policy,
-    baseSeconds: seconds("backoff.baseMs", backoff.baseMs, 0),
-    maxSeconds: seconds("backoff.maxMs", backoff.maxMs, 0),
+    baseSeconds: finiteSeconds("backoff.baseMs", backoff.baseMs, 0),
+    maxSeconds: finiteSeconds("backoff.maxMs", backoff.maxMs, 0),
   };
 }
 

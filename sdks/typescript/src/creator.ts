@@ -1,12 +1,12 @@
 /** Sends new tasks to the server, and repeats those that it could not accept. */
 import { setImmediate } from "node:timers";
-import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Calls, post } from "./calls.js";
+import { type Calls, post, unanswered } from "./calls.js";
+import { clusterOf } from "./cluster.js";
 import { batchLength, type Draft, traceHeaders } from "./creation.js";
 import { CodeqError, type Problem } from "./errors.js";
 import { isFinal, itemPauseMs } from "./repeat.js";
-import { type SessionKey, Sessions } from "./session.js";
+import type { SessionKey, Sessions } from "./session.js";
 import type { TaskRecord, Trace } from "./task.js";
 import type { Warning } from "./warnings.js";
 
@@ -17,7 +17,9 @@ export type Creation = { task: TaskRecord; isReplayed: boolean } | { error: Code
 interface Pending {
   readonly json: string;
   readonly trace: Trace | undefined;
-  readonly key: SessionKey | undefined;
+  key: SessionKey | undefined;
+  /** Number of keys that it had before. */
+  renewals: number;
   /** Whether a request may have created the task. */
   isMaybeDone: boolean;
   /** Whether a call of `create` shares its request with others. */
@@ -40,11 +42,15 @@ type Item = { task: TaskRecord; replayed?: boolean } | ({ task?: undefined } & P
 
 /** The beginning of a field that belongs to one task of a request. */
 const ITEM_FIELD = /^tasks\[(\d+)\]\.?/;
+/** For a session key, these refusals show that a copy of this process uses the same session. */
+const COPY_CODES = ["sequence_settled", "idempotency_conflict"];
+/** Limit of new keys for a task. It needs a second one only if the process is copied again. */
+const RENEWALS_MAX = 3;
 
 export class Creator {
   readonly #calls: Calls;
   readonly #isSharing: boolean;
-  readonly #sessions = new Sessions();
+  readonly #sessions: Sessions;
   /** The tasks of this turn of the event loop. */
   #queued: Queued[] = [];
   /** Number of tasks that have begun and not ended. */
@@ -54,6 +60,7 @@ export class Creator {
   constructor(calls: Calls, isSharing: boolean) {
     this.#calls = calls;
     this.#isSharing = isSharing;
+    this.#sessions = clusterOf(calls.endpoints).sessions;
   }
 
   /** Creates one task. The tasks of one turn of the event loop share requests, unless they have a time limit of their own. */
@@ -114,9 +121,23 @@ export class Creator {
   /** Gives a task its key. */
   #begin({ json, isKeyed, trace }: Draft, done: Pending["done"]): Pending {
     this.#open += 1;
-    if (isKeyed) return { json, trace, key: undefined, isMaybeDone: false, done };
-    const key = this.#sessions.key();
-    return { json: `{"idempotencyKey":"${key.text}",${json.slice(1)}`, trace, key, isMaybeDone: false, done };
+    return { json, trace, key: isKeyed ? undefined : this.#sessions.key(), renewals: 0, isMaybeDone: false, done };
+  }
+
+  /** Ends a task with its error, or returns true if it has got the key of a new session and must be sent again. */
+  #renewOrFail(pending: Pending, error: CodeqError): boolean {
+    if (!pending.key || !COPY_CODES.includes(error.code) || pending.renewals === RENEWALS_MAX) {
+      this.#end(pending, { error });
+      return false;
+    }
+    if (!error.definite) {
+      this.#end(pending, { error: unanswered({ kind: "lost", why: "a copy of this process uses its session" }, true) });
+      return false;
+    }
+    this.#sessions.leave(pending.key);
+    pending.key = this.#sessions.key();
+    pending.renewals += 1;
+    return true;
   }
 
   #end({ key, done }: Pending, creation: Creation): void {
@@ -127,11 +148,11 @@ export class Creator {
 
   async #sendOne(pending: Pending, retryMs?: number): Promise<void> {
     try {
-      const call = post("/v1/codeq/tasks", pending.json, { headers: traceHeaders(pending.trace), retryMs });
+      const call = post("/v1/codeq/tasks", keyedJson(pending), { headers: traceHeaders(pending.trace), retryMs });
       const { body, isReplayed } = await this.#calls.call<TaskRecord>(call);
       this.#end(pending, { task: body, isReplayed });
     } catch (error) {
-      this.#end(pending, { error: CodeqError.from(error) });
+      if (this.#renewOrFail(pending, CodeqError.from(error))) await this.#sendOne(pending, retryMs);
     }
   }
 
@@ -147,7 +168,7 @@ export class Creator {
         for (const { pending, problem } of deferred) this.#end(pending, { error: CodeqError.of(problem, !pending.isMaybeDone) });
         return obstacle ?? CodeqError.of(deferred[0]!.problem);
       }
-      if (wait > 0) await sleep(wait);
+      if (wait > 0) await this.#calls.pause(wait);
       open = deferred.map(({ pending }) => pending);
     }
   }
@@ -156,7 +177,7 @@ export class Creator {
   async #request(batch: readonly Pending[], retryMs: number | undefined, deferred: Deferred[]): Promise<CodeqError | undefined> {
     let items: readonly Item[];
     try {
-      const body = `{"tasks":[${batch.map(({ json }) => json).join(",")}]}`;
+      const body = `{"tasks":[${batch.map(keyedJson).join(",")}]}`;
       const call = post("/v1/codeq/tasks/batch", body, { headers: traceHeaders(batch[0]?.trace), retryMs });
       const called = await this.#calls.call<{ results: Item[]; warnings?: Warning[] }>(call);
       for (const pending of batch) pending.isMaybeDone ||= called.isMaybeDone;
@@ -174,6 +195,7 @@ export class Creator {
       for (const pending of batch) this.#end(pending, { error: CodeqError.of(error.toProblem(), !pending.isMaybeDone) });
       return isAboutTasks ? undefined : error;
     }
+    const renewed: Pending[] = [];
     for (const [place, pending] of batch.entries()) {
       const item = items[place] ?? { status: 502, code: "unavailable", detail: "the answer lacks the task", definite: false };
       if (item.task) {
@@ -181,13 +203,18 @@ export class Creator {
         continue;
       }
       pending.isMaybeDone ||= !item.definite;
+      const isCopied = pending.key && COPY_CODES.includes(item.code);
       if (!isFinal(item)) deferred.push({ pending, problem: item });
       // Only the refusal of a single task has all members of an error, such as `field`.
-      else if (pending.isShared && !pending.isMaybeDone) void this.#sendOne(pending);
-      else this.#end(pending, { error: CodeqError.of(item, !pending.isMaybeDone) });
+      else if (pending.isShared && !pending.isMaybeDone && !isCopied) void this.#sendOne(pending);
+      else if (this.#renewOrFail(pending, CodeqError.of(item, !pending.isMaybeDone))) renewed.push(pending);
     }
-    return undefined;
+    return renewed.length > 0 ? this.#request(renewed, retryMs, deferred) : undefined;
   }
+}
+
+function keyedJson({ json, key }: Pending): string {
+  return key ? `{"idempotencyKey":"${key.text}",${json.slice(1)}` : json;
 }
 
 /** Gives a warning of a request to the task that it concerns, or to all. */

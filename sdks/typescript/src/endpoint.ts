@@ -16,7 +16,7 @@ export interface Exchange {
   timeoutMs: number;
   /** Aborts the request. */
   signal?: AbortSignal | undefined;
-  /** Asks the server to drop the request. An answer that is already under way still arrives. */
+  /** Ends the wait of a claim in memory. Over a network, only the answer shows that a claim has ended. */
   withdrawal?: AbortSignal | undefined;
 }
 

@@ -86,21 +86,21 @@ export type Handler<Payload = any, Result = unknown> = (payload: Payload, job: J
 /** Handlers by queue. */
 export type Handlers = Record<string, Handler>;
 
-/** The payload that a handler accepts. A member that cannot arrive with its declared type, such as a `Date`, accepts no value. */
-export type PayloadOf<H> = H extends (payload: infer Payload, job: Job) => unknown ? Sendable<Payload> : never;
+/** The payload that a handler accepts. */
+export type PayloadOf<H> = H extends (payload: infer Payload, job: Job) => unknown ? Payload : never;
 
-/** `Declared` remains the whole union, so `Date | string` accepts a `Date`. */
-type Sendable<Value, Declared = Value> = unknown extends Value
+/** The payload that a producer can send to a handler. Its arrays can be read-only, because the handler gets a copy. */
+export type PayloadFor<H> = PayloadOf<H> | WithReadonlyLists<PayloadOf<H>>;
+
+type WithReadonlyLists<Value> = unknown extends Value
   ? Value
   : Value extends string | number | boolean | bigint | null | undefined
     ? Value
     : Value extends { toJSON(): unknown } | ReadonlySet<unknown> | ReadonlyMap<unknown, unknown>
-      ? Json<Value> extends Declared
-        ? Value
-        : never
+      ? Value
       : IsList<Value> extends true
-        ? readonly Sendable<Value[keyof Value & number]>[]
-        : { [Key in keyof Value]: Sendable<Value[Key]> };
+        ? readonly WithReadonlyLists<Value[keyof Value & number]>[]
+        : { [Key in keyof Value]: WithReadonlyLists<Value[Key]> };
 
 /** The result of a handler as the server stores it: an object. Another value `v` becomes `{ value: v }`, and nothing becomes `{}`. */
 export type ResultOf<H> = H extends (...input: never[]) => infer Result ? Stored<Json<Awaited<Result>>> : never;

@@ -1,14 +1,14 @@
 /** How this process names itself to the server. */
-import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 
+import { randomHex } from "./random.js";
 import { VERSION } from "./version.js";
 
 /** Longest name of an instance that a server accepts. */
 const INSTANCE_LENGTH_MAX = 64;
 const HOST_LENGTH_MAX = 253;
 /** Tells this process from an earlier one with the same name. */
-const RUN = randomBytes(8).toString("hex");
+let run: string | undefined;
 
 /** Returns `HOST:PID`. A long name of a host loses its end. */
 export function instanceName(host = hostname()): string {
@@ -23,9 +23,10 @@ export function userAgent(): string {
 
 /** Returns the headers with which a worker describes itself in its claims. */
 export function claimHeaders(instance: string, slots: number): Record<string, string> {
+  run ??= randomHex(16);
   return {
     "user-agent": `${userAgent()} (${instance}; ${slots} slots)`,
-    "codeq-worker": `host=${safe(hostname()).slice(0, HOST_LENGTH_MAX)}, slots=${slots}, run=${RUN}`,
+    "codeq-worker": `host=${safe(hostname()).slice(0, HOST_LENGTH_MAX)}, slots=${slots}, run=${run}`,
   };
 }
 

@@ -21,7 +21,7 @@ export type { Operation, OperationOptions, Operations } from "./api/operations.j
 export type { PolicyChanges, QueuePolicy, Queues, QueueStats, WorkerInfo, WorkerInstance } from "./api/queues.js";
 export type { Quota, Quotas, QuotaUsage, TenantLimits } from "./api/quotas.js";
 export type { ListOptions } from "./api/list-options.js";
-export type { Schedule, ScheduleOptions, Schedules } from "./api/schedules.js";
+export type { Declaration, DeclaredSchedule, Schedule, ScheduleOptions, Schedules } from "./api/schedules.js";
 export { type Delivery, type DeliveryFilter, type VerifyOptions, verifyWebhook, type WebhookBody, type Webhooks } from "./api/webhooks.js";
 export { Codeq, type CodeqOptions } from "./client.js";
 export type { NewTask } from "./creation.js";
@@ -36,7 +36,18 @@ export {
   RetryError,
   TaskError,
 } from "./errors.js";
-export type { ChildBatchOptions, ChildOptions, Handler, Handlers, Job, NewArtifact, PayloadOf, ResultOf, Saved } from "./handlers.js";
+export type {
+  ChildBatchOptions,
+  ChildOptions,
+  Handler,
+  Handlers,
+  Job,
+  NewArtifact,
+  PayloadFor,
+  PayloadOf,
+  ResultOf,
+  Saved,
+} from "./handlers.js";
 export type { Tls } from "./http/sockets.js";
 export { isolated, type IsolationOptions } from "./isolation/isolated.js";
 export type { Middleware } from "./middleware.js";

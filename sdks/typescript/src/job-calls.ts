@@ -6,7 +6,7 @@ import { createHash, type Hash } from "node:crypto";
 
 import type { AnyTask, Content } from "./api/batch-requests.js";
 import type { Batch, BatchResult } from "./api/batches.js";
-import { checkNames } from "./checks.js";
+import { checkNamesStrictly } from "./checks.js";
 import { CodeqError, PermanentError } from "./errors.js";
 import type { ChildBatchOptions, ChildOptions, Job, JobCalls } from "./handlers.js";
 import { type JsonSettings, parse, stringify } from "./json.js";
@@ -105,7 +105,7 @@ function checkName(name: string): void {
 const KEY_MISTAKES = { idempotencyKey: "key" };
 
 async function addTasks(link: Link, tasks: Iterable<AnyTask> | AsyncIterable<AnyTask>, options: ChildOptions): Promise<void> {
-  checkNames(options, { key: true }, KEY_MISTAKES);
+  checkNamesStrictly(options, { key: true }, KEY_MISTAKES);
   const digest = createHash("sha256");
   for await (const part of split(tasks)) {
     if (part.tasks.length > 0) await link.addTasks(part.tasks, keyOf(part, options, digest));
@@ -113,7 +113,7 @@ async function addTasks(link: Link, tasks: Iterable<AnyTask> | AsyncIterable<Any
 }
 
 async function addBatch<H>(link: Link, tasks: readonly AnyTask[], options: ChildBatchOptions<H>): Promise<Batch> {
-  checkNames(options, { key: true, name: true, labels: true, callbacks: true }, KEY_MISTAKES);
+  checkNamesStrictly(options, { key: true, name: true, labels: true, callbacks: true }, KEY_MISTAKES);
   const { name, labels, callbacks } = options;
   const batch: Content = { tasks, callbacks, fields: { name, labels } };
   const called = Object.entries(batch.callbacks ?? {}).map(([when, task]) => [when, task && textOf(task)]);

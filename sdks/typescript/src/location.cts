@@ -1,5 +1,5 @@
 /**
- * The folder of the compiled package, from which it starts threads and processes. This file is CommonJS in both builds,
+ * The folder of the compiled package, from which it starts isolated handlers. This file is CommonJS in both builds,
  * because `import.meta` exists in only one of them. A bundle may have no folder.
  */
 const location = { folder: typeof __dirname === "string" ? __dirname : "." };

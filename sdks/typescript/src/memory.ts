@@ -1,5 +1,6 @@
 /** Answers the requests of the client from memory, with the rules of the server that tests of an application can notice. */
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 
 import { type Answer, type Endpoint, type Exchange, Missed } from "./endpoint.js";
 import { CodeqError, type ErrorDetails, type Problem } from "./errors.js";
@@ -7,6 +8,7 @@ import { STATE_BYTES_MAX, STATE_TOO_LARGE } from "./job-calls.js";
 import { parse, stringify } from "./json.js";
 import { type BatchBody, type ChildrenBody, MemoryBatches } from "./memory-batches.js";
 import { type LogBody, MemoryLogs } from "./memory-logs.js";
+import type { MemoryWarnings } from "./memory-warnings.js";
 import { SESSION_PREFIX } from "./session.js";
 import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
 
@@ -14,6 +16,8 @@ import { type CreateOptions, isEnded, type TaskRecord } from "./task.js";
 const ATTEMPTS_MAX = 5;
 const BATCHES = "/v1/codeq/batches";
 const EXACT = { hasBigints: true };
+/** The honoured options that a server may compare when an idempotency key is repeated. */
+const COMPARED = ["priority", "maxAttempts", "labels", "attemptTimeoutSeconds"] as const;
 
 interface Stored extends TaskRecord {
   priority: number;
@@ -47,6 +51,8 @@ type Reply = Problem | object | undefined;
 export class MemoryServer implements Endpoint {
   readonly url = "memory:";
   readonly #tasks = new Map<string, Stored>();
+  /** The request that has created each task. */
+  readonly #inputs = new Map<Stored, Stored>();
   /** Queues that workers have claimed from. */
   readonly #claimed = new Set<string>();
   /** Functions of waiting requests. `look` is called after every change. */
@@ -55,18 +61,29 @@ export class MemoryServer implements Endpoint {
   readonly #sessions = new Map<string, { floor: number; tasks: Map<number, Stored> }>();
   readonly #batches = new MemoryBatches((task) => this.#enqueue(task as Stored));
   readonly #logs = new MemoryLogs();
+  readonly #warnings: MemoryWarnings;
   #grants = 0;
+
+  constructor(warnings: MemoryWarnings) {
+    this.#warnings = warnings;
+  }
 
   async exchange({ method, path, body, headers, signal, withdrawal }: Exchange): Promise<Answer> {
     const url = new URL(path, "http://memory");
     const input = body === undefined ? {} : (parse(body, true) as { tasks?: object[]; batch?: BatchBody });
+    const scheduled = method === "PUT" && scheduleReply(url.pathname, input);
+    if (scheduled) {
+      this.#warnings.ignored("schedules");
+      return { status: 200, isReplayed: false, body: Buffer.from(stringify(scheduled, EXACT)!) };
+    }
     const trace = { traceParent: headers?.traceparent, traceState: headers?.tracestate };
     for (const task of input.batch?.tasks ?? input.tasks ?? [input]) Object.assign(task, trace);
     const { pathname } = url;
     const reply = pathname.startsWith(BATCHES)
       ? orRefusal(() => this.#batches.answer(method, pathname.slice(BATCHES.length), input as BatchBody, headers?.["idempotency-key"] ?? ""))
-      : await this.#route(`${method} ${pathname.replace("/v1/codeq/tasks", "")}`, input, url, signal ?? withdrawal);
+      : await this.#route(`${method} ${pathname.replace("/v1/codeq/tasks", "")}`, input, url, withdrawal ?? signal);
     const status = reply === undefined ? 204 : "code" in reply ? (reply.status ?? 500) : 200;
+    if (status < 300) this.#warnings.check(input);
     const isReplayed = reply !== undefined && "isReplayed" in reply;
     return { status, isReplayed, body: Buffer.from(stringify(reply, EXACT) ?? "") };
   }
@@ -143,6 +160,10 @@ export class MemoryServer implements Endpoint {
     if (first && mode === "replace" && ["DELAYED", "READY"].includes(first.state)) this.#end(first, "CANCELLED", "REPLACED");
     if (first && (mode === "window" || !isEnded(first))) {
       const isSame = mode !== "window" || stringify(first.payload, EXACT) === stringify(payload, EXACT);
+      const hasOtherOptions = COMPARED.some((name) => !isDeepStrictEqual(input[name], this.#inputs.get(first)?.[name]));
+      if (isSame && mode === "window" && hasOtherOptions) {
+        this.#warnings.ignored("idempotencyKey", "that a repeated idempotencyKey has other options");
+      }
       return isSame ? Object.assign({ isReplayed: true }, first) : problem(409, "idempotency_conflict", "the key has another payload");
     }
     return this.#enqueue(input);
@@ -167,6 +188,7 @@ export class MemoryServer implements Endpoint {
       createdAt: new Date().toISOString(),
     };
     this.#tasks.set(task.id, task);
+    this.#inputs.set(task, input);
     this.#changed();
     return task;
   }
@@ -307,6 +329,16 @@ export class MemoryServer implements Endpoint {
       else look();
     });
   }
+}
+
+/** Returns the answer to a request that sets or declares schedules, which never run. */
+function scheduleReply(path: string, input: object): object | undefined {
+  const [route, first, name] = path.split("/").slice(3).map(decodeURIComponent);
+  if (route === "schedule-owners") return { owner: first, inEffect: true, renewAfterSeconds: 30 };
+  if (route !== "schedules") return undefined;
+  const now = new Date().toISOString();
+  const state = { paused: false, runs: 0, nextRuns: [], createdAt: now, updatedAt: now };
+  return { command: first, name, timeZone: "UTC", ...input, ...state };
 }
 
 function problem(status: number, code: string, detail: string): Problem {

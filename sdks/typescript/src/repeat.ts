@@ -1,13 +1,6 @@
 /**
  * Retry rules: when to repeat a call and how long to pause. The functions are pure.
- *
- * | result of the attempt | idempotent request | other request |
- * |---|---|---|
- * | not sent, no connection | repeat, at another server first | same |
- * | not sent, a lasting obstacle | try the other servers, then fail | same |
- * | server cannot accept it (408, 429, 503, 507) | repeat after the time that the server named | same |
- * | sent, but no usable answer; 504 | repeat | fail, the outcome is unknown |
- * | refused | fail | same |
+ * docs/internals/clients.md has the table of cases.
  *
  * A node holds a request while the cluster elects a leader. So after a failed connection or an unknown outcome, the first
  * pause comes only when each server has failed, and then one more attempt.

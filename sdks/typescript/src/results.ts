@@ -2,8 +2,6 @@
  * Waits for the results of tasks. Each of the first waits has a request that waits at the server. Further waits share
  * requests that list many tasks, so any number of waits leaves connections for other calls.
  */
-import { setTimeout as sleep } from "node:timers/promises";
-
 import type { Calls } from "./calls.js";
 import { checkNumber } from "./checks.js";
 import { CodeqError, TaskError } from "./errors.js";
@@ -86,7 +84,7 @@ export class Results {
   async #listAll(): Promise<void> {
     this.#isListing = true;
     while (this.#watches.size > 0) {
-      await sleep(ROUND_MS);
+      await this.#calls.pause(ROUND_MS);
       const watches = [...this.#watches];
       for (let start = 0; start < watches.length; start += LIST_MAX) await this.#list(watches.slice(start, start + LIST_MAX));
     }

@@ -1,6 +1,6 @@
 /**
- * The test mode: producers and workers without a server. Tasks are kept in memory, pass through JSON as usual, and start without delays and
- * backoff.
+ * Tests of applications. `TestServer` starts the real server. `TestCodeq` is the test mode, which needs none: tasks are
+ * kept in memory, pass through JSON as usual, and start without delays and backoff.
  *
  * ```ts
  * const codeq = new TestCodeq();
@@ -14,14 +14,17 @@
 import { Codeq, type CodeqOptions } from "./client.js";
 import type { Handler, Handlers } from "./handlers.js";
 import { MemoryServer } from "./memory.js";
+import { MemoryWarnings } from "./memory-warnings.js";
 import { Task } from "./task.js";
 
-/** A client whose tasks are kept in this process. */
+export { TestServer, type TestServerOptions } from "./test-server.js";
+
+/** A client whose tasks are kept in this process. It warns once of each option that it ignores. */
 export class TestCodeq<H extends { [Queue in keyof H]: Handler } = Handlers> extends Codeq<H> {
   readonly #server: MemoryServer;
 
-  constructor(options: Pick<CodeqOptions, "retryMs" | "bigints" | "strictJson"> = {}) {
-    const server = new MemoryServer();
+  constructor(options: Pick<CodeqOptions, "retryMs" | "bigints" | "strictJson" | "onWarning"> = {}) {
+    const server = new MemoryServer(new MemoryWarnings(options.onWarning));
     super({ ...options, token: "" }, [server]);
     this.#server = server;
   }

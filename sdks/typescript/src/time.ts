@@ -17,6 +17,29 @@ export async function within<Value>(promise: Promise<Value>, longestMs: number):
   }
 }
 
+type Signals = readonly (AbortSignal | undefined)[];
+
+/** Waits for `ms`, or until a signal is aborted. */
+export async function pause(ms: number, ...signals: Signals): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  const over = new Promise((resolve) => (timer = timers.setTimeout(resolve, Math.min(ms, TIMER_MAX_MS))));
+  await unlessAborted(over, signals);
+  timers.clearTimeout(timer);
+}
+
+/** Returns the value of `promise`, or `undefined` as soon as a signal is aborted. */
+export function unlessAborted<Value>(promise: Promise<Value>, signals: Signals): Promise<Value | undefined> {
+  return new Promise((resolve, reject) => {
+    const end = (): void => {
+      for (const signal of signals) signal?.removeEventListener("abort", end);
+      resolve(undefined);
+    };
+    for (const signal of signals) signal?.addEventListener("abort", end);
+    void promise.then(resolve, reject).then(end);
+    if (signals.some((signal) => signal?.aborted)) end();
+  });
+}
+
 /** A timer that is later than this shows a blocked event loop. */
 const LATE_MS = 1_000;
 

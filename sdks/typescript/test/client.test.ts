@@ -154,13 +154,16 @@ test("the client warns if it has to repeat a call for long", async () => {
 test("the client sends the current token and understands only codeq servers", async () => {
   const tokens: (string | undefined)[] = [];
   const fake = await startFake((request, response) => {
-    tokens.push(request.headers.authorization);
+    if (request.url !== "/healthz") tokens.push(request.headers.authorization);
+    else if (tokens.length > 0) return;
     response.writeHead(502).end("<html>Bad Gateway</html>");
   });
+  // The second server answers only after the first has had its turn.
+  const other = await startFake((_, response) => tokens.length > 0 && response.end('{"state":"READY"}'));
   let number = 0;
-  const client = new Codeq({ endpoints: [fake.url, server.url], token: () => `t${(number += 1)}` });
+  const client = new Codeq({ endpoints: [fake.url, other.url], token: () => `t${(number += 1)}` });
   assert.equal((await client.create("token", {})).state, "READY");
   assert.deepEqual(tokens, ["Bearer t1"]);
   await client.close();
-  await fake.stop();
+  await Promise.all([fake.stop(), other.stop()]);
 });

@@ -7,7 +7,7 @@ import { test, type TestContext } from "node:test";
 
 import { Codeq } from "../src/index.js";
 import { isLoss, itemPauseMs, pauseAfterLossMs } from "../src/repeat.js";
-import { startFake } from "./server.js";
+import { answerEmpty, startFake } from "./server.js";
 import { LONGEST_MS } from "./time.js";
 
 const HOUR_MS = 3_600_000;
@@ -17,12 +17,15 @@ const LIMIT = { timeout: LONGEST_MS };
 
 type Reply = { status?: number } & Record<string, unknown>;
 
-/** Starts servers that share `reply`, and returns their URLs. A request without a reply stays open. */
+/** Starts servers that share `reply`, and returns their URLs. A claim without a reply gets no tasks. */
 async function serve(t: TestContext, count: number, reply: (url: string, body: string, place: number) => Reply | undefined): Promise<string[]> {
   const start = (_: unknown, place: number): ReturnType<typeof startFake> =>
     startFake(({ url = "" }, response, body) => {
-      const value = reply(url, body, place);
+      // On a slow machine, the probe of a later server would overtake on a kept connection.
+      response.setHeader("connection", "close");
+      const value = url === "/healthz" ? {} : reply(url, body, place);
       if (value) response.writeHead(value.status ?? 200).end(JSON.stringify(value));
+      else answerEmpty(response);
     });
   const fakes = await Promise.all(Array.from({ length: count }, start));
   for (const fake of fakes) t.after(fake.stop);
@@ -101,8 +104,8 @@ test("a worker repeats claims, extensions and results with an unknown outcome at
 
 test("a stream that was cut continues at the next server without a pause", LIMIT, async (t) => {
   let connections = 0;
-  const fake = await startFake((_request, response) => {
-    connections += 1;
+  const fake = await startFake(({ url }, response) => {
+    if (url !== "/healthz") connections += 1;
     response.writeHead(200, { "content-type": "text/event-stream" }).end(connections < 3 ? "" : "event: gap\ndata: {}\n\n");
   });
   t.after(fake.stop);

@@ -10,51 +10,41 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { ResponseReader } from "../src/http/response.js";
 import { Codeq } from "../src/index.js";
 import { Deadline } from "../src/time.js";
 import { VERSION } from "../src/version.js";
 import { selfSigned } from "./certificate.js";
-import { startFake } from "./server.js";
+import { answerEmpty, startFake } from "./server.js";
 
 async function listen(server: Server): Promise<number> {
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   return (server.address() as AddressInfo).port;
 }
 
-test("a response is read from pieces of any size", () => {
-  const responses: [string, number, string, boolean][] = [
-    ["HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nü!", 200, "ü!", true],
-    ["HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n", 204, "", true],
-    ["HTTP/1.1 200 OK\r\ncontent-length:0\r\nConnection: Close\r\n\r\n", 200, "", false],
-    ["HTTP/1.1 503\r\nTransfer-Encoding: chunked\r\n\r\n2;x=y\r\nab\r\nA\r\n\r\n34567890\r\n0\r\nA: b\r\n\r\n", 503, "ab\r\n34567890", true],
-    ["HTTP/1.0 200 OK\r\n\r\nuntil the end", 200, "until the end", false],
-  ];
-  for (const [text, ...expected] of responses) {
-    const bytes = Buffer.from(text);
-    for (let size = 1; size <= bytes.length; size += 1) {
-      const reader = new ResponseReader();
-      let answer;
-      for (let start = 0; start < bytes.length; start += size) {
-        assert.equal(answer, undefined);
-        answer = reader.push(bytes.subarray(start, start + size));
-      }
-      answer ??= reader.close();
-      assert.deepEqual([answer?.status, answer?.body.toString(), reader.isReusable], expected, text);
-    }
+test("a response that is invalid, too large or cut off is no answer", async (t) => {
+  const ok = "HTTP/1.1 200 OK\r\n";
+  const heads = ["SSH-2.0\r\n\r\n", `${ok}content-length: -1\r\n\r\n`, ok + "a".repeat(70_000)];
+  const texts = [...heads, `${ok}transfer-encoding: chunked\r\n\r\nxyz\r\n`, `${ok}content-length: 3\r\n\r\n{}`];
+  const piece = Buffer.alloc(1 << 20);
+  const fake = await startFake(({ socket }, response, body) => {
+    if (body) socket.end(JSON.parse(body) as string);
+    else for (let count = 0; count <= 256; count += 1) response.write(piece);
+  });
+  t.after(fake.stop);
+  await using codeq = new Codeq({ endpoints: fake.url, timeoutMs: Infinity, retryMs: 0 });
+  for (const text of texts) {
+    await assert.rejects(codeq.request("POST", "/", text), { code: "unavailable", definite: false });
   }
+  await assert.rejects(codeq.request("POST", "/"), /too large/);
 });
 
-test("a response that is invalid, too large or cut off is no answer", () => {
-  const ok = "HTTP/1.1 200 OK\r\n";
-  const invalid = ["SSH-2.0\r\n\r\n", `${ok}content-length: -1\r\n\r\n`, `${ok}transfer-encoding: chunked\r\n\r\nxyz\r\n`, ok + "a".repeat(70_000)];
-  for (const text of invalid) assert.throws(() => new ResponseReader().push(Buffer.from(text)), /the answer/);
-  const cut = new ResponseReader();
-  assert.equal(cut.push(Buffer.from(`${ok}content-length: 3\r\n\r\n{}`)) ?? cut.close(), undefined);
-  const endless = new ResponseReader();
-  const piece = Buffer.alloc(1 << 20);
-  endless.push(Buffer.from(`${ok}\r\n`));
-  assert.throws(() => { for (let count = 0; count <= 256; count += 1) endless.push(piece); }, /too large/);
+test("a header is sent as UTF-8", async (t) => {
+  const fake = await startFake(({ headers }, response) => {
+    response.end(JSON.stringify({ name: Buffer.from(String(headers["idempotency-key"]), "latin1").toString() }));
+  });
+  t.after(fake.stop);
+  await using codeq = new Codeq({ endpoints: fake.url });
+  assert.equal((await codeq.batches.create([], { idempotencyKey: "ü€" })).name, "ü€");
 });
 
 test("calls beyond the limit of connections wait, and connections are used again", async () => {
@@ -141,6 +131,7 @@ test("a worker continues with the new token of its file after the old one has ex
   const fake = await startFake(({ headers }, response) => {
     if (headers.authorization !== "Bearer old") {
       renewed(headers.authorization);
+      answerEmpty(response);
       return;
     }
     replaced ??= writeFile(tokenFile, "new\n");

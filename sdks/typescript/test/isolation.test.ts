@@ -147,3 +147,14 @@ test("a worker that stops returns the tasks of processes, also of one that hangs
   assert.equal((await worker.stop({ graceMs: 0 })).released, 2);
   for (const { id } of tasks) assert.equal((await codeq.task(id)).attempts, 0);
 });
+
+test("the module of a handler starts no worker", async (t) => {
+  await using codeq = new Codeq({ endpoints: server.url });
+  const path = await writeModule(t, `
+    import { Codeq } from ${JSON.stringify(new URL("../src/index.js", import.meta.url).href)};
+    await new Codeq({ endpoints: "${server.url}" }).worker({ nested() {} }).finished`);
+  const { id } = await codeq.create("nested", 0);
+  codeq.worker({ nesting: isolated(path) }, serial);
+  assert.deepEqual(await (await codeq.create("nesting", 0, once)).result(), { value: "done" });
+  assert.equal((await codeq.task(id)).state, "READY");
+});

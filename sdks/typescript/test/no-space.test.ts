@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Codeq, type WorkerEvent } from "../src/index.js";
-import { startFake } from "./server.js";
+import { answerEmpty, startFake } from "./server.js";
 import { LONGEST_MS } from "./time.js";
 
 const PAUSE_MS = 300;
@@ -21,8 +21,9 @@ for (const form of ["request", "item"] as const) {
     const tasks = ["large", "small"].map((id) => ({ id, command: "mail", leaseToken: id, leaseMs: 18_000 }));
     const fake = await startFake(({ url = "" }, response, body) => {
       const answer = (value: object, status = 200): void => void response.writeHead(status).end(JSON.stringify(value));
-      if (url.includes("/claim")) {
-        if (claims.length === 3) return;
+      if (url.includes("/claim") && claims.length === 3) {
+        answerEmpty(response);
+      } else if (url.includes("/claim")) {
         claims.push(performance.now());
         if (claims.length < 3) answer(NO_SPACE, 507);
         else answer({ tasks });

@@ -10,6 +10,8 @@ import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
+import { build } from "esbuild";
+
 import { startServer } from "./server.js";
 import { LONGEST_MS, until } from "./time.js";
 
@@ -35,9 +37,9 @@ after(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-async function compile(project: string): Promise<void> {
+async function compile(project: string, ...flags: string[]): Promise<void> {
   const tsc = join(root, "node_modules/typescript/bin/tsc");
-  await run(process.execPath, [tsc, "--project", project], { cwd: folder }).catch((error: unknown) => {
+  await run(process.execPath, [tsc, "--project", project, ...flags], { cwd: folder }).catch((error: unknown) => {
     assert.fail((error as { stdout: string }).stdout);
   });
 }
@@ -45,12 +47,13 @@ async function compile(project: string): Promise<void> {
 test("the snippets of the README compile and run", async () => {
   const readme = await readFile(join(root, "README.md"), "utf8");
   const snippets = [...readme.matchAll(/```ts\n(.*?)```/gs)].map(([, code = ""]) => code);
-  assert.equal(snippets.length, 9);
+  assert.equal(snippets.length, 11);
   const names = snippets.map((_, place) => `snippet-${place}.ts`);
   for (const [place, code] of snippets.entries()) await writeFile(join(folder, `snippet-${place}.ts`), code);
   const compilerOptions = { strict: true, target: "ES2022", module: "NodeNext", types: ["node"], typeRoots: [join(root, "node_modules/@types")] };
   await writeFile(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files: names }));
-  await compile("tsconfig.json");
+  // The next test checks the declarations of the package.
+  await compile("tsconfig.json", "--skipLibCheck");
   for (const [place, code] of snippets.entries()) {
     const { stdout } = await run(process.execPath, [`snippet-${place}.js`], { cwd: folder, env: environment, timeout: LONGEST_MS });
     // A comment after `console.log` has the expected output.
@@ -76,16 +79,41 @@ test("a CommonJS program compiles without the types of Node.js, and runs handler
   await writeFile(join(folder, "program.cts"), program);
   const compilerOptions = { strict: true, target: "ES2022", module: "Node16", lib: ["ES2022", "ESNext.Disposable", "DOM"], types: [] };
   await writeFile(join(folder, "commonjs.json"), JSON.stringify({ compilerOptions, files: ["program.cts"] }));
-  await compile("commonjs.json");
+  await compile("commonjs.json", "--skipDefaultLibCheck");
   // The error comes from the other build.
   const start = 'import("codeq").then(({ CodeqError }) => require("./program.cjs").main(new CodeqError("a", "b")))';
   const { stdout, stderr } = await run(process.execPath, ["--eval", start], { cwd: folder, env: environment });
   assert.deepEqual([stdout, stderr], ["FAILED true true\n", ""]);
 });
 
-test("a worker continues with a warning if a bundle lacks the file of its thread", async () => {
+for (const [format, name] of [["esm", "bundle.mjs"], ["cjs", "bundle.cjs"]] as const) {
+  test(`a worker in a bundle has its thread (${format})`, async () => {
+    const contents = `
+      import { Codeq } from "codeq";
+      process.on("worker", () => console.log("thread"));
+      const codeq = new Codeq();
+      codeq.worker({ ${format}: () => 1 });
+      codeq.create("${format}", {}).then((task) => task.result()).then(console.log).then(() => codeq.close());`;
+    const outfile = join(folder, name);
+    const stdin = { contents, resolveDir: folder };
+    await build({ stdin, bundle: true, minify: true, platform: "node", format, outfile });
+    const { stdout, stderr } = await run(process.execPath, [outfile], { env: environment });
+    assert.deepEqual([stdout, stderr], ["thread\n{ value: 1 }\n", ""]);
+  });
+}
+
+test("the package has its licence, and the manifest for git names the same files", async () => {
+  assert.match(await readFile(join(folder, "node_modules/codeq/LICENSE"), "utf8"), /Apache License/);
+  const read = async (path: string): Promise<{ files: string[] }> =>
+    JSON.parse((await readFile(join(root, path), "utf8")).replaceAll("sdks/typescript/", "")) as { files: string[] };
+  const [own, forGit] = [await read("package.json"), await read("../../package.json")];
+  const different = { description: 0, private: 0, type: 0, scripts: 0, devDependencies: 0 };
+  assert.deepEqual({ ...forGit, ...different }, { ...own, ...different, files: [...own.files, "package.json"] });
+});
+
+test("a worker continues with a warning if its thread fails", async () => {
   await cp(join(folder, "node_modules/codeq/dist/cjs"), join(folder, "bundle"), { recursive: true });
-  await rm(join(folder, "bundle/worker/thread-main.js"));
+  await writeFile(join(folder, "bundle/worker/thread-program.js"), 'exports.THREAD_PROGRAM = "throw new Error()";');
   const program = `
     const codeq = new (require("./bundle/index.js").Codeq)();
     codeq.worker({ bundled: () => 1 });

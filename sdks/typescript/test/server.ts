@@ -51,6 +51,11 @@ export async function startFake(
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, stop };
 }
 
+/** Answers a claim as a server without tasks does. */
+export function answerEmpty(response: ServerResponse): void {
+  setTimeout(() => response.writeHead(204).end(), 100);
+}
+
 /** Returns all items of a list. */
 export async function all<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
   const list: Item[] = [];

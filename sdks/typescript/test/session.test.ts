@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 
 import { Codeq, CreateManyError } from "../src/index.js";
@@ -11,8 +12,9 @@ interface Sent {
   payload: unknown;
 }
 
-/** Returns the sequence and the floor of a key. */
-const numbers = (key: string): string => key.split(":").slice(2).join(":");
+/** Returns the counts in the sequence and the floor of a key. */
+const numbers = (key: string): string =>
+  key.split(":").slice(2).map((text) => Math.floor(Number(text) / 2 ** 32)).join(":");
 const session = (key = ""): string | undefined => key.split(":")[1];
 
 /** Starts a server that records the keys. It loses its answer to the payload `lost`, and defers `busy` once. */
@@ -30,13 +32,15 @@ async function startRecorder(): Promise<{ url: string; stop: () => Promise<void>
     else if (body.payload === "bad") response.writeHead(400).end('{"code":"invalid_body","definite":true}');
     else response.end(JSON.stringify(body.tasks ? { results } : results[0]?.task));
   });
-  return { ...fake, keys };
+  // An earlier server can have had the same port, and so the same session.
+  return { ...fake, url: `${fake.url}/${randomUUID()}`, keys };
 }
 
 test("the floor is the lowest sequence that is not settled", () => {
   const sessions = new Sessions();
   const [first, second] = [sessions.key(), sessions.key()];
-  assert.match(first.text, /^codeq-session:[0-9a-f]{32}:1:1$/);
+  assert.match(first.text, /^codeq-session:[0-9a-f]{32}:\d{10}:4294967296$/);
+  assert.equal(numbers(first.text), "1:1");
   assert(Math.abs(parseInt(first.session.id.slice(0, 12), 16) - Date.now()) < 60_000);
   sessions.end(second, true);
   assert.equal(numbers(sessions.key().text), "3:1");
@@ -90,3 +94,43 @@ test("the test mode repeats a sequence until the floor has passed it", async () 
   await assert.rejects(codeq.create("a", 1, key("1:1")), { code: "sequence_settled" });
   assert.equal(codeq.tasks().length, 2);
 });
+
+test("the clients of a process share a session, whose sequences have a random part", async (t) => {
+  const { url, stop, keys } = await startRecorder();
+  t.after(stop);
+  for (const payload of [1, 2]) {
+    await using codeq = new Codeq({ endpoints: url });
+    await codeq.create("a", payload);
+  }
+  assert.deepEqual(keys.map(numbers), ["1:1", "2:2"]);
+  assert.equal(new Set(keys.map((key) => Number(key.split(":")[2]) % 2 ** 32)).size, 2);
+});
+
+for (const code of ["sequence_settled", "idempotency_conflict"]) {
+  test(`after ${code}, a task gets the key of a new session unless it may exist`, async (t) => {
+    let copied: string | undefined;
+    let losses = 0;
+    const fake = await startFake((request, response, text) => {
+      const body = JSON.parse(text) as Sent & { tasks?: Sent[] };
+      const results = (body.tasks ?? [body]).map(({ idempotencyKey, payload }) => {
+        copied ??= session(idempotencyKey);
+        return session(idempotencyKey) === copied ? { status: 409, code, definite: true } : { task: { payload } };
+      });
+      if ((losses -= 1) >= 0) request.socket.destroy();
+      else if (body.tasks) response.end(JSON.stringify({ results }));
+      else response.writeHead(results[0]!.status ?? 200).end(JSON.stringify(results[0]!.task ?? results[0]));
+    });
+    t.after(fake.stop);
+    await using codeq = new Codeq({ endpoints: fake.url });
+    for (const create of [
+      async () => [await codeq.create("a", 1), await codeq.create("a", 2)],
+      () => Promise.all([codeq.create("a", 1), codeq.create("a", 2)]),
+      () => codeq.createMany("a", [1, 2]),
+    ]) {
+      assert.deepEqual((await create()).map(({ payload }) => payload), [1, 2]);
+      copied = undefined;
+    }
+    losses = 1;
+    await assert.rejects(codeq.create("a", 1), { code: "unavailable", definite: false });
+  });
+}

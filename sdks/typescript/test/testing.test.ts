@@ -94,3 +94,13 @@ test("a task exists even if its creation is not awaited", async () => {
   await codeq.idle();
   assert.equal(codeq.tasks()[0]?.state, "COMPLETED");
 });
+
+test("a worker runs and stops under fake timers", async (t) => {
+  t.mock.timers.enable();
+  const codeq = new TestCodeq();
+  codeq.worker({ a: () => 1 }, { owner: "shop", schedules: [] });
+  await codeq.create("a", {});
+  await codeq.idle();
+  await codeq.close();
+  assert.equal(codeq.tasks()[0]?.state, "COMPLETED");
+});

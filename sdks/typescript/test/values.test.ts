@@ -42,13 +42,11 @@ test("the types accept any JSON, and a date where the handler also takes a strin
 });
 
 test("the types say that a date arrives as a string", async () => {
-  const handlers = { now: () => ({ at: new Date(0) }), then: ({ at }: { at: Date }) => at.getTime() };
+  const handlers = { now: () => ({ at: new Date(0) }) };
   await using codeq = new TestCodeq<typeof handlers>();
   codeq.worker({ now: handlers.now });
   const { at }: { at: string } = await (await codeq.create("now", null)).result();
   assert.equal(at, "1970-01-01T00:00:00.000Z");
-  // @ts-expect-error The handler would get a string.
-  await codeq.create("then", { at: new Date() });
 });
 
 test("large integers are exact with the option bigints, and cause a warning without", async () => {
@@ -61,11 +59,19 @@ test("large integers are exact with the option bigints, and cause a warning with
   assert.match(String((await warned)[0]), /set the option bigints/);
 });
 
-test("an option of another library is refused, and an unknown one causes a warning", async () => {
-  await using codeq = new TestCodeq();
-  await assert.rejects(codeq.create("a", 1, { delay: 60_000 } as object), { field: "delay", message: /use delayMs/ });
-  await assert.rejects(codeq.create("a", 1, { backoff: { type: "fixed" } as object }), { field: "backoff.type" });
-  const warned = once(process, "warning");
-  await codeq.create("a", 1, { colour: "red" } as object);
-  assert.match(String((await warned)[0]), /the option colour is unknown/);
+test("an option that is unknown or has no usable value causes a warning", async () => {
+  await using codeq = new TestCodeq({ onWarning: () => undefined });
+  const cases: [object, RegExp][] = [
+    [{ delay: 60_000 }, /the option delay is unknown.*use delayMs/],
+    [{ backoff: { type: "fixed" } }, /backoff\.type.*use policy/],
+    [{ backoff: 1_000 }, /backoff has no effect/],
+    [{ expiresInMs: Infinity }, /expiresInMs is Infinity/],
+    [{ colour: "red" }, /the option colour is unknown/],
+  ];
+  for (const [options, text] of cases) {
+    const warned = once(process, "warning");
+    await codeq.create("a", 1, options);
+    assert.match(String((await warned)[0]), text);
+  }
+  await assert.rejects(codeq.quotas.set("a", { tasks: 1 } as object), { field: "tasks", message: /use maxTasks/ });
 });

@@ -1,10 +1,9 @@
 /** Batches: groups of tasks with a common end. Their tasks can depend on each other. */
-import { randomUUID } from "node:crypto";
-
 import { checkNames, seconds } from "../checks.js";
-import type { Handlers, PayloadOf } from "../handlers.js";
+import type { Handlers, PayloadFor } from "../handlers.js";
 import type { Middleware } from "../middleware.js";
 import { partKey, split } from "../parts.js";
+import { randomKey } from "../random.js";
 import type { CreateOptions } from "../task.js";
 import { type AnyTask, BatchRequests } from "./batch-requests.js";
 import type { RedriveOptions } from "./dead-letters.js";
@@ -14,7 +13,7 @@ import { pathOf, type Routes } from "./routes.js";
 
 /** A task that a batch creates when it reaches a state. */
 export type CallbackTask<H = Handlers> = {
-  [Queue in keyof H & string]: { queue: Queue; payload: PayloadOf<H[Queue]> };
+  [Queue in keyof H & string]: { queue: Queue; payload: PayloadFor<H[Queue]> };
 }[keyof H & string] &
   Omit<CreateOptions, "idempotencyKey" | "idempotencyMode" | "trace">;
 
@@ -209,6 +208,6 @@ function keyOf({ idempotencyKey }: Pick<AddOptions, "idempotencyKey">, part: num
   return idempotencyKey === undefined ? undefined : partKey("idempotencyKey", idempotencyKey, part);
 }
 
-function keyHeader(key: string = randomUUID()): Record<string, string> {
+function keyHeader(key: string = randomKey()): Record<string, string> {
   return { "idempotency-key": key };
 }

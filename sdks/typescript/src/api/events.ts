@@ -1,7 +1,6 @@
 /** The stream of events. It continues after its last event, at any server, when a connection ends. */
 import type { IncomingMessage } from "node:http";
 import { buffer } from "node:stream/consumers";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Calls, missOf, unanswered } from "../calls.js";
 import { type Endpoint, Missed } from "../endpoint.js";
@@ -52,12 +51,15 @@ const STABLE_MS = 1_000;
 
 /** @internal Yields events until the signal is aborted or the client is closed. Throws if no server answers for the client's `retryMs`. */
 export async function* events(calls: Calls, { queue, after, signal, ...filter }: EventOptions): AsyncGenerator<StreamEvent, void> {
+  const { nodes } = calls;
   const position = { after };
   const isOver = (): boolean => calls.isClosed || signal?.aborted === true;
   let failedSince: number | undefined;
-  for (let place = 0, tries = 1; !isOver(); place += 1, tries += 1) {
+  for (let tries = 1; !isOver(); tries += 1) {
     const path = withQuery(pathOf("events"), { command: queue, ...filter, ...position });
-    const opened = await openStream(calls, calls.endpoints[place % calls.endpoints.length]!, path, signal);
+    const unreachable = nodes.needsProbe ? await nodes.probe(calls.settings.timeoutMs, signal) : undefined;
+    const { place } = nodes;
+    const opened = unreachable ?? (await openStream(calls, calls.endpoints[place]!, path, signal));
     if ("kind" in opened) {
       failedSince ??= performance.now();
       const isLate = performance.now() - failedSince >= calls.settings.retryMs;
@@ -70,8 +72,10 @@ export async function* events(calls: Calls, { queue, after, signal, ...filter }:
       yield* read(opened, position);
       if (performance.now() - openedAt >= STABLE_MS) tries = 1;
     }
+    if (isOver()) return;
+    nodes.failed(place);
     const wait = "kind" in opened && !isLoss(opened) ? pauseMs(tries) : pauseAfterLossMs(tries, calls.endpoints.length);
-    if (wait > 0 && !isOver()) await sleep(wait, undefined, { signal }).catch(() => undefined);
+    if (wait > 0) await calls.pause(wait, signal);
   }
 }
 

@@ -1,6 +1,4 @@
 /** Operations on many tasks. The server runs them in the background. */
-import { setTimeout as sleep } from "node:timers/promises";
-
 import { pauseMs } from "../repeat.js";
 import { pathOf, type Routes } from "./routes.js";
 
@@ -60,7 +58,8 @@ export class Operations {
     for (let tries = 1; ; tries += 1) {
       const operation = await this.get(id);
       if (operation.state !== "RUNNING") return operation;
-      await sleep(pauseMs(tries), undefined, { signal });
+      await this.#routes.calls.pause(pauseMs(tries), signal);
+      signal?.throwIfAborted();
     }
   }
 }

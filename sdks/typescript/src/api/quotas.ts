@@ -1,5 +1,5 @@
 /** The quotas and limits of tenants: how much their live tasks may occupy, and how many may run. They need a role of the cluster. */
-import { checkNames, checkNumber } from "../checks.js";
+import { checkNames, checkNamesStrictly, checkNumber } from "../checks.js";
 import { pathOf, type Routes } from "./routes.js";
 
 /** For an absent member, the default for all tenants applies. */
@@ -43,7 +43,7 @@ export class Quotas {
   /** Replaces the quota of a tenant, or with the name `*` the default for all. `{}` removes it. */
   async set(tenant: string, quota: Quota): Promise<Quota> {
     const { maxTasks, maxBytes } = quota;
-    checkNames(quota, { maxTasks, maxBytes }, { tasks: "maxTasks", bytes: "maxBytes" });
+    checkNamesStrictly(quota, { maxTasks, maxBytes }, { tasks: "maxTasks", bytes: "maxBytes" });
     // JSON would turn `NaN` and `Infinity` into `null`, which removes the limit.
     checkNumber("maxTasks", maxTasks, 1, Number.MAX_VALUE);
     checkNumber("maxBytes", maxBytes, 1, Number.MAX_VALUE);

@@ -1,8 +1,10 @@
 /** Schedules: tasks that the server creates at the times of a cron expression, or at an interval. */
-import { checkDate, checkNames, seconds } from "../checks.js";
+import { checkDate, checkNamesStrictly, seconds } from "../checks.js";
 import { taskFields, withPayload } from "../creation.js";
-import type { Handlers, PayloadOf, ResultOf } from "../handlers.js";
+import type { Handlers, PayloadFor, ResultOf } from "../handlers.js";
+import type { JsonSettings } from "../json.js";
 import type { CreateOptions, Task, TaskRecord } from "../task.js";
+import { withMember } from "./batch-requests.js";
 import { pathOf, type Routes } from "./routes.js";
 
 export type ScheduleOptions = ({ cron: string; timeZone?: string } | { intervalMs: number }) & {
@@ -18,10 +20,26 @@ export type ScheduleOptions = ({ cron: string; timeZone?: string } | { intervalM
   task?: Omit<CreateOptions, "delayMs" | "runAt" | "expiresAt" | "idempotencyKey" | "idempotencyMode" | "trace">;
 };
 
+/** One of the schedules of an owner. */
+export type DeclaredSchedule<H = Handlers> = {
+  [Queue in keyof H & string]: { queue: Queue; name: string; payload: PayloadFor<H[Queue]> };
+}[keyof H & string] &
+  ScheduleOptions;
+
+export interface Declaration {
+  owner: string;
+  /** False if a newer list has superseded this one. */
+  inEffect: boolean;
+  /** The time after which a running process repeats the declaration. */
+  renewAfterSeconds: number;
+}
+
 export interface Schedule {
   /** The name of the queue. */
   command: string;
   name: string;
+  /** Present if the schedule is declared. */
+  owner?: string;
   cron?: string;
   timeZone: string;
   intervalSeconds?: number;
@@ -63,22 +81,21 @@ export class Schedules<H = Handlers> {
     this.#taskOf = taskOf;
   }
 
-  /** Creates or replaces a schedule. Each process of an application can call it at its start. */
+  /** Creates or replaces a schedule. */
   async set<Queue extends keyof H & string>(
     queue: Queue,
     name: string,
-    payload: PayloadOf<H[Queue]>,
+    payload: PayloadFor<H[Queue]>,
     options: ScheduleOptions,
   ): Promise<Schedule> {
-    checkNames(options, OPTIONS, MISTAKES);
-    const { cron, timeZone, intervalMs }: { cron?: string; timeZone?: string; intervalMs?: number } = options;
-    const { missed = "once", overlap, startAt, endAt } = options;
-    checkDate("startAt", startAt, "invalid_schedule");
-    checkDate("endAt", endAt, "invalid_schedule");
-    const intervalSeconds = seconds("intervalMs", intervalMs, 1_000);
-    const rest = JSON.stringify({ cron, timeZone, intervalSeconds, missed, overlap, startAt, endAt });
-    const task = withPayload(taskFields(options.task ?? {}), payload, this.#routes.calls.settings);
-    return this.#routes.set("PUT", pathOf("schedules", queue, name), `${rest.slice(0, -1)},"task":${task}}`);
+    const { path, body } = putOf({ ...options, queue, name, payload }, this.#routes.calls.settings);
+    return this.#routes.set("PUT", path, body);
+  }
+
+  /** Sets the schedules of `owner` and deletes its others. A worker with `owner` and `schedules` repeats this call. */
+  async declare(owner: string, schedules: readonly DeclaredSchedule<H>[]): Promise<Declaration> {
+    const { path, body } = declarationOf(owner, schedules, this.#routes.calls.settings);
+    return this.#routes.set("PUT", path, body);
   }
 
   get(queue: string, name: string): Promise<Schedule> {
@@ -105,4 +122,32 @@ export class Schedules<H = Handlers> {
   delete(queue: string, name: string): Promise<void> {
     return this.#routes.set("DELETE", pathOf("schedules", queue, name));
   }
+}
+
+/** @internal A request with the method PUT. */
+export interface Put {
+  path: string;
+  body: string;
+}
+
+/** @internal Returns the request that sets one schedule. */
+export function putOf(schedule: DeclaredSchedule, settings: JsonSettings): Put {
+  return { path: pathOf("schedules", schedule.queue, schedule.name), body: scheduleJson({}, schedule, settings) };
+}
+
+/** @internal Returns the request that declares all schedules of an owner. */
+export function declarationOf(owner: string, schedules: readonly DeclaredSchedule[], settings: JsonSettings): Put {
+  const items = schedules.map((each) => scheduleJson({ command: each.queue, name: each.name }, each, settings));
+  return { path: pathOf("schedule-owners", owner), body: `{"schedules":[${items.join(",")}]}` };
+}
+
+function scheduleJson(fields: object, schedule: DeclaredSchedule, settings: JsonSettings): string {
+  checkNamesStrictly(schedule, { ...OPTIONS, queue: true, name: true, payload: true }, MISTAKES);
+  const { cron, timeZone, intervalMs }: { cron?: string; timeZone?: string; intervalMs?: number } = schedule;
+  const { missed = "once", overlap, startAt, endAt } = schedule;
+  checkDate("startAt", startAt, "invalid_schedule");
+  checkDate("endAt", endAt, "invalid_schedule");
+  const intervalSeconds = seconds("intervalMs", intervalMs, 1_000);
+  const rest = JSON.stringify({ ...fields, cron, timeZone, intervalSeconds, missed, overlap, startAt, endAt });
+  return withMember(rest, "task", withPayload(taskFields(schedule.task ?? {}), schedule.payload, settings));
 }

@@ -1,6 +1,6 @@
 /** Opens sockets to a server: plain or with TLS, directly or through a proxy. */
 import { request } from "node:http";
-import { connect, isIP, type OnReadOpts, type Socket } from "node:net";
+import { connect, isIP, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from "node:tls";
 
 import { Missed } from "../endpoint.js";
@@ -26,26 +26,26 @@ export interface Address {
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
-/** The plain sockets of a thread read into this buffer, one at a time. */
-const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
-
-/**
- * @internal Returns a connected socket. Rejects with {@link Missed}. With `receive`, a direct socket without TLS passes
- * its bytes to that function instead of emitting `data`, which saves the work of a stream.
- */
-export function open({ url: text, tls, proxy }: Address, receive?: (piece: Buffer) => void): Promise<Socket> {
+/** @internal Returns a connected socket. Rejects with {@link Missed}, or because `closing` is aborted. */
+export function open({ url: text, tls, proxy }: Address, closing: AbortSignal): Promise<Socket> {
   const url = new URL(text);
   const host = hostOf(url);
   const port = Number(url.port || (url.protocol === "https:" ? 443 : 80));
   return new Promise((resolve, reject) => {
+    closing.throwIfAborted();
     let opening: { destroy(): unknown };
     const fail = (error: unknown, isLasting = false): void => {
       deadline.clear();
+      closing.removeEventListener("abort", abort);
       opening.destroy();
       reject(new Missed({ kind: "not-sent", why: `${text}: ${reason(error)}`, isLasting }));
     };
+    const abort = (): void => {
+      fail(new Error("the client is closed"));
+    };
     const succeed = (socket: Socket): void => {
       deadline.clear();
+      closing.removeEventListener("abort", abort);
       resolve(socket);
     };
     const connected = (socket: Socket): void => {
@@ -66,25 +66,15 @@ export function open({ url: text, tls, proxy }: Address, receive?: (piece: Buffe
       }
     };
     if (proxy === undefined) {
-      const onread = receive && url.protocol === "http:" ? readerOf(receive) : undefined;
-      const socket = connect({ host, port, onread }).on("error", fail);
+      const socket = connect({ host, port, autoSelectFamily: true }).on("error", fail);
       opening = socket.once("connect", () => { connected(socket); });
     } else {
       opening = tunnel(new URL(proxy), `${url.hostname}:${port}`, connected, fail);
     }
     const deadline = new Deadline(() => { fail(new Error(`no connection within ${CONNECT_TIMEOUT_MS / 1000} s`)); });
     deadline.set(CONNECT_TIMEOUT_MS);
+    closing.addEventListener("abort", abort);
   });
-}
-
-function readerOf(receive: (piece: Buffer) => void): OnReadOpts {
-  const callback = (length: number): boolean => {
-    const piece = Buffer.allocUnsafe(length);
-    READ_BUFFER.copy(piece, 0, 0, length);
-    receive(piece);
-    return true;
-  };
-  return { buffer: READ_BUFFER, callback };
 }
 
 function tunnel(

@@ -1,6 +1,5 @@
 /** Starts the process or thread of child-main.mts, behind one interface. Neither keeps this process alive. */
-import { fork } from "node:child_process";
-import { join } from "node:path";
+import { fork, type ForkOptions } from "node:child_process";
 import { Worker as Thread } from "node:worker_threads";
 
 import location from "../location.cjs";
@@ -19,7 +18,8 @@ export interface Listener {
   ended(error: Error): void;
 }
 
-const PROGRAM = "isolation/child-main.mjs";
+/** It is started through `Reflect`, because the bundler of Next.js fails on a direct call with a computed path. */
+const PROGRAM = `${location.folder}/isolation/child-main.mjs`;
 /** The options of Node.js with which a process loads its modules, for example TypeScript. */
 const LOADER_OPTION = /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions)(=|$)/;
 const LOADER_FLAG = /^--(experimental-(strip|transform)-types|enable-source-maps|preserve-symlinks)$/;
@@ -27,14 +27,16 @@ const LOADER_FLAG = /^--(experimental-(strip|transform)-types|enable-source-maps
 export function startProcess(listener: Listener): Child {
   // A detached process leads a process group, which its own children join. Windows has no such groups.
   const detached = process.platform !== "win32";
-  const child = fork(join(location.folder, PROGRAM), { execArgv: loaderOptions(), serialization: "advanced", detached });
+  const options: ForkOptions = { execArgv: loaderOptions(), serialization: "advanced", detached };
+  const child = Reflect.apply(fork, undefined, [PROGRAM, [], options]);
   child.on("message", (data) => { deliver(data, listener); });
   child.on("error", (cause) => { listener.ended(crash("the process of the handler failed", { cause })); });
   child.on("exit", (status, signal) => {
     listener.ended(crash(`the process of the handler ended with ${signal ?? `status ${String(status)}`}`));
   });
   child.unref();
-  child.channel?.unref();
+  // The channel of Bun lacks this method.
+  (child.channel as { unref?: () => void } | undefined)?.unref?.();
   let target = child.pid !== undefined && detached ? -child.pid : child.pid;
   const kill = (): void => {
     try {
@@ -49,7 +51,7 @@ export function startProcess(listener: Listener): Child {
 }
 
 export function startThread(listener: Listener): Child {
-  const thread = new Thread(join(location.folder, PROGRAM), { execArgv: loaderOptions() });
+  const thread = Reflect.construct(Thread, [PROGRAM, { execArgv: loaderOptions() }]);
   thread.on("message", (data) => { deliver(data, listener); });
   thread.on("error", (cause) => { listener.ended(crash("the thread of the handler failed", { cause })); });
   thread.on("exit", (status) => { listener.ended(crash(`the thread of the handler ended with status ${status}`)); });

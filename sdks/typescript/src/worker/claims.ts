@@ -15,9 +15,9 @@ const CLAIM_MAX = 10;
 const QUEUES_MAX = 100;
 /** Limit of concurrent claims. */
 const CLAIMERS_MAX = 4;
-/** Time that the claim of an idle worker waits at the server. */
-const IDLE_WAIT_MS = 20_000;
-/** Time that the claim of a busy worker waits. A worker that stops awaits it. */
+/** Time that the claim of an idle worker waits at the server. A worker that stops awaits its claims. */
+const IDLE_WAIT_MS = 2_000;
+/** Time that the claim of a busy worker waits. */
 const BUSY_WAIT_MS = 200;
 /** A worker is busy for this time after it got a task. */
 const BUSY_MS = 1_000;
@@ -98,7 +98,7 @@ export class Claims {
     const waitMs = isAfterFailure ? 0 : this.#waitMs();
     const order = this.#worker.queues.length > 1 ? "priority" : undefined;
     const json = JSON.stringify({ commands, count, order, instance, leaseSeconds: leaseMs / 1000, waitSeconds: waitMs / 1000 });
-    return { json, waitMs, isBrief: waitMs <= BUSY_WAIT_MS };
+    return { json, waitMs };
   }
 
   #waitMs(): number {

@@ -10,18 +10,13 @@ import { type Interrupt, Leases } from "./leases.js";
 
 /** How long a claim is tried at all servers before the worker reports the outage. An election is shorter. */
 const CLAIM_RETRY_MS = 2_000;
-/** How long a claim that ends soon by itself may continue after the worker has stopped claiming. */
-const BRIEF_CLAIM_MS = 2_000;
+/** Time between two signs to a thread that the event loop runs. Each has the current token. */
+export const PULSE_MS = 1_000;
 
 export interface Claim {
   /** The body of the request. */
   json: string;
   waitMs: number;
-  /**
-   * Whether the claim ends soon by itself. The worker awaits such a claim when it stops, and withdraws the others. Only
-   * awaiting is entirely safe: a server that sees the withdrawal just after it has granted tasks keeps them leased.
-   */
-  isBrief: boolean;
 }
 
 export interface KeeperSettings {
@@ -32,7 +27,7 @@ export interface KeeperSettings {
 
 export interface Keeper {
   claim(claim: Claim): Promise<TaskRecord[]>;
-  /** Ends the claims in progress. They still return the tasks that a server has granted. */
+  /** Sends no more claims. Those in progress still return the tasks that a server has granted. */
   withdraw(): void;
   /** Stops extending a lease. */
   forget(key: string): void;
@@ -44,15 +39,14 @@ export class LocalKeeper implements Keeper {
   readonly leases: Leases;
   readonly #calls: Calls;
   readonly #headers: Record<string, string>;
-  readonly #long = new AbortController();
-  readonly #brief = new AbortController();
-  #timer: NodeJS.Timeout | undefined;
+  readonly #withdrawal = new AbortController();
+  readonly #closing = new AbortController();
 
   constructor(calls: Calls, { leaseMs, headers }: KeeperSettings, interrupt: Interrupt) {
     this.#calls = calls;
     this.#headers = headers;
     this.leases = new Leases(calls, leaseMs, interrupt);
-    setMaxListeners(0, this.#long.signal, this.#brief.signal);
+    setMaxListeners(0, this.#withdrawal.signal, this.#closing.signal);
   }
 
   async claim(claim: Claim): Promise<TaskRecord[]> {
@@ -60,7 +54,7 @@ export class LocalKeeper implements Keeper {
   }
 
   /** Also returns the answer as JSON, which is the cheapest form in which to pass it to another thread. */
-  async claimWithText({ json, waitMs, isBrief }: Claim): Promise<{ tasks: TaskRecord[]; text: Buffer }> {
+  async claimWithText({ json, waitMs }: Claim): Promise<{ tasks: TaskRecord[]; text: Buffer }> {
     const call = post("/v1/codeq/tasks/claim/batch", json, {
       headers: this.#headers,
       isIdempotent: false,
@@ -68,8 +62,9 @@ export class LocalKeeper implements Keeper {
       isNoSpaceFinal: true,
       waitMs,
       retryMs: CLAIM_RETRY_MS,
-      withdrawal: (isBrief ? this.#brief : this.#long).signal,
+      withdrawal: this.#withdrawal.signal,
     });
+    call.signal = this.#closing.signal;
     const { body, answer } = await this.#calls.call<{ tasks: TaskRecord[] } | undefined>(call);
     const tasks = body?.tasks ?? [];
     for (const task of tasks) this.leases.hold(task);
@@ -77,8 +72,7 @@ export class LocalKeeper implements Keeper {
   }
 
   withdraw(): void {
-    this.#long.abort();
-    this.#timer ??= setTimeout(() => { this.#brief.abort(); }, BRIEF_CLAIM_MS);
+    this.#withdrawal.abort();
   }
 
   forget(key: string): void {
@@ -86,9 +80,8 @@ export class LocalKeeper implements Keeper {
   }
 
   close(): void {
-    clearTimeout(this.#timer);
-    this.#long.abort();
-    this.#brief.abort();
+    this.#withdrawal.abort();
+    this.#closing.abort();
     this.leases.close();
   }
 }

@@ -1,4 +1,5 @@
 /** The options and the handlers of a worker, checked and with their defaults. */
+import type { DeclaredSchedule } from "../api/schedules.js";
 import { checkNames, checkNumber } from "../checks.js";
 import { CodeqError } from "../errors.js";
 import type { Handler } from "../handlers.js";
@@ -27,11 +28,15 @@ export interface WorkerOptions {
   instance?: string;
   /** The members of the handlers' object that are queues. They can be methods of its class. Default: its own members. */
   queues?: readonly string[];
+  /** The name under which the worker declares `schedules`. All versions of an application use the same one. */
+  owner?: string;
+  /** All schedules of `owner`. The worker declares them while it runs, and the server deletes the owner's others. */
+  schedules?: readonly DeclaredSchedule[];
   /** Receives the events of the worker. Default: writes them to standard error. */
   onEvent?: (event: WorkerEvent) => void;
 }
 
-export type Settings = Required<Omit<WorkerOptions, "queues">>;
+export type Settings = Required<Omit<WorkerOptions, "queues" | "owner" | "schedules">>;
 
 const MISTAKES = { lockDuration: "leaseMs", slots: "concurrency", limiter: "the policy of the queue" };
 
@@ -47,7 +52,7 @@ export function settingsOf(options: WorkerOptions): Settings {
     instance: instanceName(),
     onEvent: log,
   };
-  checkNames(options, { ...defaults, queues: true }, MISTAKES);
+  checkNames(options, { ...defaults, queues: true, owner: true, schedules: true }, MISTAKES);
   const settings = { ...defaults, ...Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) };
   checkNumber("concurrency", settings.concurrency, 1);
   checkNumber("leaseMs", settings.leaseMs, 1);

@@ -145,7 +145,7 @@ export class Reports {
       const text = `the report of task ${report.task} is repeated for up to ${RETRY_MS / 1000} s`;
       process.emitWarning(`${text}: ${CodeqError.of(problem).message}`, "CodeqWarning");
     }
-    if (wait > 0) setTimeout(() => { this.#enqueue(report); }, wait);
+    if (wait > 0) void this.#calls.pause(wait).then(() => { this.#enqueue(report); });
     else this.#enqueue(report);
     return true;
   }

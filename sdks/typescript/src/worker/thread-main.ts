@@ -5,8 +5,8 @@ import { parentPort, workerData } from "node:worker_threads";
 import { Calls } from "../calls.js";
 import { CodeqError } from "../errors.js";
 import { HttpEndpoint } from "../http/server.js";
-import { LocalKeeper } from "./keeper.js";
-import { type Notice, type Order, PULSE_MS, type ThreadSettings } from "./thread.js";
+import { LocalKeeper, PULSE_MS } from "./keeper.js";
+import type { Notice, Order, ThreadSettings } from "./thread.js";
 
 const settings = workerData as ThreadSettings;
 let token: string | undefined;
@@ -21,7 +21,7 @@ const calls = new Calls(settings.addresses.map((address) => new HttpEndpoint(add
   // The other thread reads the answers again, and emits their warnings.
   hasBigints: true,
   onWarning: () => undefined,
-});
+}, settings.preferred);
 const keeper = new LocalKeeper(calls, settings, (key, reason) => {
   send({ type: "interrupted", key, reason });
 });

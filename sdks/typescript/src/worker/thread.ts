@@ -1,20 +1,18 @@
 /** The keeper that works in another thread, whose program is thread-main.ts. */
-import { join } from "node:path";
 import { Worker as Thread } from "node:worker_threads";
 
 import type { Calls } from "../calls.js";
 import { CodeqError, describe, type Interruption, type Problem } from "../errors.js";
 import type { Address } from "../http/sockets.js";
-import location from "../location.cjs";
 import type { TaskRecord } from "../task.js";
-import { type Claim, type Keeper, type KeeperSettings, LocalKeeper } from "./keeper.js";
+import { type Claim, type Keeper, type KeeperSettings, LocalKeeper, PULSE_MS } from "./keeper.js";
 import type { Interrupt } from "./leases.js";
-
-/** Time between two signs that the event loop runs. Each has the current token. */
-export const PULSE_MS = 1_000;
+import { THREAD_PROGRAM } from "./thread-program.js";
 
 export interface ThreadSettings extends KeeperSettings {
   addresses: Address[];
+  /** That of the `Cluster`. */
+  preferred: Int32Array;
   timeoutMs: number;
   blockedMs: number;
   /** Whether a later message can have another token. */
@@ -41,7 +39,7 @@ interface OpenClaim {
   reject: (error: CodeqError) => void;
 }
 
-/** If the thread cannot start or fails, for example in a bundle that lacks its file, a local keeper takes over. */
+/** If the thread cannot start or fails, a local keeper takes over. */
 export class ThreadKeeper implements Keeper {
   readonly #calls: Calls;
   readonly #interrupt: Interrupt;
@@ -105,7 +103,7 @@ export class ThreadKeeper implements Keeper {
       try {
         // The options of the process, such as `--input-type` and preloaded agents, are not for this thread.
         const env = { ...process.env, NODE_OPTIONS: "" };
-        this.#thread = new Thread(join(location.folder, "worker/thread-main.js"), { workerData, execArgv: [], env });
+        this.#thread = new Thread(THREAD_PROGRAM, { eval: true, workerData, execArgv: [], env });
         this.#thread.on("error", fail);
         this.#thread.on("message", (notice: Notice) => {
           if (notice.type === "ready") resolve();
@@ -120,7 +118,7 @@ export class ThreadKeeper implements Keeper {
   #fail(error: unknown): void {
     this.#thread = undefined;
     const text = "the thread that keeps leases has failed, so a handler that blocks the event loop loses its lease";
-    process.emitWarning(`${text}; exclude codeq from your bundle, or set blockedMs to 0: ${describe(error)}`, "CodeqWarning");
+    process.emitWarning(`${text}; set blockedMs to 0 to start none: ${describe(error)}`, "CodeqWarning");
     for (const { reject } of this.#claims.values()) reject(CodeqError.from(error));
     this.#claims.clear();
   }

@@ -14,12 +14,14 @@ import { CodeqError } from "../errors.js";
 import type { Handler, Job } from "../handlers.js";
 import { HttpEndpoint } from "../http/server.js";
 import { claimHeaders } from "../identity.js";
+import { ISOLATED } from "../isolation/mark.js";
 import { aroundHandler, type Middleware } from "../middleware.js";
 import { pauseMs } from "../repeat.js";
 import { type TaskRecord, taskPath } from "../task.js";
 import { within } from "../time.js";
 import { Attempt, RELEASE, type Shared, type Verdict } from "./attempt.js";
 import { Claims } from "./claims.js";
+import { Declarer } from "./declarer.js";
 import { type CompletedEvent, notify, type WorkerEvent } from "./events.js";
 import { type Keeper, LocalKeeper } from "./keeper.js";
 import { type Interrupt, isLeaseLost, leaseKey } from "./leases.js";
@@ -81,12 +83,13 @@ export class Worker {
     this.#shared = { calls: owner.calls, middleware: owner.middleware, logs: new Logs(owner.calls) };
     this.#settings = settingsOf(options);
     this.#handlers = handlersOf(handlers, this.#settings.concurrency, options.queues);
+    const declarer = Declarer.of(owner.calls, options);
     this.#slots = new Slots(this.#settings.concurrency);
     this.#reports = new Reports(owner.calls);
     this.#keeper = keeperOf(owner.calls, this.#settings, (key, reason) => this.#attempts.get(key)?.interrupt(reason));
     // Each pause and each resting slot listens.
     setMaxListeners(0, this.#draining.signal);
-    this.#finished = this.#run();
+    this.#finished = this.#run(declarer);
     this.#finished.catch(() => {
       if (!this.#isAwaited) process.exitCode ??= 1;
     });
@@ -120,7 +123,13 @@ export class Worker {
     await this.stop();
   }
 
-  async #run(): Promise<WorkerSummary> {
+  async #run(declarer: Declarer | undefined): Promise<WorkerSummary> {
+    if (ISOLATED in globalThis) {
+      // It would start further isolated handlers, which would start further workers.
+      const text = "worker() does nothing in an isolated handler; start the worker in a module that no handler imports";
+      process.emitWarning(text, "CodeqWarning");
+      return this.#summary;
+    }
     if (this.#settings.stopOnSignals) for (const name of SIGNALS) process.on(name, this.#onSignal);
     const { signal } = this.#draining;
     const claims = new Claims({
@@ -144,6 +153,7 @@ export class Worker {
         this.#drain();
       },
     });
+    void declarer?.run(signal);
     const claiming = claims.run();
     await new Promise((resolve) => { signal.addEventListener("abort", resolve); });
     await this.#finish(claiming);
@@ -287,7 +297,10 @@ function withCause(error: unknown, cause: unknown): CodeqError {
 function keeperOf(calls: Calls, { leaseMs, blockedMs, instance, concurrency }: Settings, interrupt: Interrupt): Keeper {
   const settings = { leaseMs, headers: claimHeaders(instance, concurrency) };
   const addresses = calls.endpoints.filter((endpoint) => endpoint instanceof HttpEndpoint).map(({ address }) => address);
-  if (blockedMs === 0 || addresses.length < calls.endpoints.length) return new LocalKeeper(calls, settings, interrupt);
+  if (blockedMs === 0 || addresses.length < calls.endpoints.length || ISOLATED in globalThis) {
+    return new LocalKeeper(calls, settings, interrupt);
+  }
   const { timeoutMs, token } = calls.settings;
-  return new ThreadKeeper(calls, { ...settings, addresses, timeoutMs, blockedMs, isTokenRenewed: typeof token === "function" }, interrupt);
+  const client = { addresses, preferred: calls.preferred, timeoutMs, isTokenRenewed: typeof token === "function" };
+  return new ThreadKeeper(calls, { ...settings, ...client, blockedMs }, interrupt);
 }

@@ -1,11 +1,16 @@
-/** Converts the ES modules that `tsc` has written to dist/src into the CommonJS build, dist/cjs. */
+/** Completes what `tsc` has written to dist/src: embeds the program of the thread, and adds the CommonJS build. */
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
+import { buildSync } from "esbuild";
 import ts from "typescript";
 
 const FOLDER = "dist/cjs";
 const compilerOptions = { module: ts.ModuleKind.CommonJS, target: ts.ScriptTarget.ES2022 };
+
+const entryPoints = ["dist/src/worker/thread-main.js"];
+const [thread] = buildSync({ entryPoints, bundle: true, platform: "node", target: "node20", write: false }).outputFiles;
+writeFileSync("dist/src/worker/thread-program.js", `export const THREAD_PROGRAM = ${JSON.stringify(thread.text)};\n`);
 
 rmSync(FOLDER, { recursive: true, force: true });
 // The declarations are the same in both builds, and so are the files whose extension names their kind.
