@@ -29,7 +29,8 @@ const SHED_PERCENT: u64 = 85;
 /// The memory that connections may hold in any case, in bytes, so that workers can drain a node that is full of tasks.
 const CONNECTION_BYTES_MIN: u64 = 4 << 20;
 
-/// Closes the largest connections until the others hold at most this many bytes, and returns the number of closed ones.
+/// Closes connections, and returns their number. The smallest may hold this many bytes, and so may the oldest working
+/// ones.
 pub(super) type Shed = Box<dyn Fn(usize) -> usize + Send + Sync>;
 
 /// Tells the node how much of its budget is in use.
@@ -104,7 +105,7 @@ impl Duty for MemoryWatch {
     }
 }
 
-/// Returns the memory that all connections may hold: a third of what is left. `None`: there is no limit.
+/// Returns the memory that each group of [`Shed`] may hold: a third of what is left. `None`: there is no limit.
 fn connection_bytes_max(used: u64, budget: u64) -> Option<u64> {
     (used > budget / 100 * SHED_PERCENT).then(|| (budget.saturating_sub(used) / 3).max(CONNECTION_BYTES_MIN))
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use crate::footprint::Footprint;
+use crate::footprint::{Candidate, Footprint};
 use crate::options::Options;
 
 /// Interval between checks of all connections.
@@ -43,6 +43,7 @@ pub(crate) struct Watched {
     /// The same for the replies of streams. A client can stop reading them while the connection has other traffic.
     unread: AtomicU64,
     clock: Arc<AtomicU64>,
+    opened: Instant,
     pub(crate) footprint: Footprint,
     /// Closes the connection immediately.
     pub(crate) close: Order,
@@ -176,6 +177,7 @@ impl Connections {
             stuck: AtomicU64::new(0),
             unread: AtomicU64::new(0),
             clock: self.clock.clone(),
+            opened: Instant::now(),
             footprint: Footprint::default(),
             close: Order::default(),
             finish: Order::default(),
@@ -186,12 +188,21 @@ impl Connections {
         (number, watched)
     }
 
-    /// Returns the connections that were not ordered to close, each with the bytes that it may hold.
-    pub(crate) fn footprints(&self) -> Vec<(usize, Arc<Watched>)> {
+    /// Returns the connections that were not ordered to close.
+    pub(crate) fn candidates(&self) -> Vec<Candidate<Arc<Watched>>> {
         let open = self.open.lock();
         let staying = open.values().filter(|connection| !connection.close.is_given.load(Ordering::Acquire));
-        let bytes = |connection: &Watched| connection.footprint.bytes(connection.serving.load(Ordering::Relaxed));
-        staying.map(|connection| (bytes(connection), connection.clone())).collect()
+        let candidate = |connection: &Arc<Watched>| {
+            let requests = connection.serving.load(Ordering::Relaxed);
+            let reads = [&connection.stuck, &connection.unread].iter().all(|since| since.load(Ordering::Relaxed) == 0);
+            Candidate {
+                connection: connection.clone(),
+                bytes: connection.footprint.bytes(requests),
+                opened: connection.opened,
+                is_working: requests > 0 && reads,
+            }
+        };
+        staying.map(candidate).collect()
     }
 
     /// Forgets a connection that has closed.

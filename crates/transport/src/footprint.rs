@@ -1,6 +1,7 @@
 //! Estimates the memory that a connection holds, and chooses the connections that a server short of memory closes.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 /// Memory for the buffers of a connection, and for each request that it serves, in bytes.
 const FIXED_BYTES: usize = 64 << 10;
@@ -42,12 +43,54 @@ fn update(bytes: &AtomicUsize, change: impl FnOnce(usize) -> usize) {
     bytes.store(change(bytes.load(Ordering::Relaxed)), Ordering::Relaxed);
 }
 
-/// Returns the largest connections, without which the others take at most `bytes_max` together.
-pub(crate) fn largest_beyond<C>(mut connections: Vec<(usize, C)>, bytes_max: usize) -> impl Iterator<Item = C> {
-    connections.sort_by_key(|(bytes, _)| *bytes);
-    let mut total = 0_usize;
-    connections.into_iter().filter_map(move |(bytes, connection)| {
-        total = total.saturating_add(bytes);
-        (total > bytes_max).then_some(connection)
-    })
+/// A connection that the server may close.
+pub(crate) struct Candidate<C> {
+    pub(crate) connection: C,
+    /// The estimate of its memory.
+    pub(crate) bytes: usize,
+    pub(crate) opened: Instant,
+    /// Whether it serves a request, and its client reads what it is sent.
+    pub(crate) is_working: bool,
+}
+
+/// Returns the connections to close. The smallest ones stay, up to `bytes_max` together. So do the oldest working ones,
+/// up to the same amount: if all large requests were closed, their clients would repeat them for ever.
+pub(crate) fn to_close<C>(mut candidates: Vec<Candidate<C>>, bytes_max: usize) -> Vec<C> {
+    candidates.sort_by_key(|candidate| (candidate.bytes, candidate.opened));
+    spare(&mut candidates, bytes_max, |_| true);
+    candidates.sort_by_key(|candidate| candidate.opened);
+    spare(&mut candidates, bytes_max, |candidate| candidate.is_working);
+    candidates.into_iter().map(|candidate| candidate.connection).collect()
+}
+
+/// Removes the first eligible candidates that fit into `room` bytes.
+fn spare<C>(candidates: &mut Vec<Candidate<C>>, mut room: usize, is_eligible: impl Fn(&Candidate<C>) -> bool) {
+    candidates.retain(|candidate| {
+        let is_spared = is_eligible(candidate) && candidate.bytes <= room;
+        if is_spared {
+            room -= candidate.bytes;
+        }
+        !is_spared
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Goal: small connections that use up the allowance do not keep every large request from ending.
+    #[test]
+    fn the_smallest_and_the_oldest_working_connections_stay() {
+        let begun = Instant::now();
+        let by_age = [(5, false), (11, true), (5, true), (4, false), (5, true), (5, true), (4, false), (4, false)];
+        let candidates = (0..).zip(by_age).map(|(connection, (bytes, is_working))| Candidate {
+            connection,
+            bytes,
+            opened: begun + Duration::from_secs(connection),
+            is_working,
+        });
+        assert_eq!(to_close(candidates.collect(), 10), [0, 1, 5, 7]);
+    }
 }

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::activity::Connections;
 use crate::connection::{self, Accepted, Shared};
-use crate::footprint::largest_beyond;
+use crate::footprint::to_close;
 use crate::handler::Handler;
 use crate::options::Options;
 
@@ -47,11 +47,11 @@ impl OpenConnections {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Closes the connections that hold the most memory, until the others hold about `bytes_max` at most. Returns the
-    /// number of closed ones.
+    /// Closes the connections that hold the most memory, until the others hold about twice `bytes_max` at most.
+    /// Returns the number of closed ones.
     pub fn shed(&self, bytes_max: usize) -> usize {
-        let all = self.of_threads.lock().iter().flat_map(|connections| connections.footprints()).collect();
-        let largest: Vec<_> = largest_beyond(all, bytes_max).collect();
+        let all = self.of_threads.lock().iter().flat_map(|connections| connections.candidates()).collect();
+        let largest = to_close(all, bytes_max);
         largest.iter().for_each(|connection| connection.close.give());
         largest.len()
     }
