@@ -229,9 +229,12 @@ impl<S: StateMachine, C: Client> Replica<S, C> {
         self.shards.values_mut().for_each(|shard| shard.step_back(steps_back));
     }
 
-    /// See [`Group::set_congested`].
+    /// See [`Group::set_congested`]. A shard whose saves cannot keep up is congested in any case.
     pub(crate) fn set_congested(&mut self, is_congested: bool) {
-        self.shards.values_mut().for_each(|shard| shard.group_mut().set_congested(is_congested));
+        for shard in self.shards.values_mut() {
+            let is_congested = is_congested || shard.is_behind_with_saves();
+            shard.group_mut().set_congested(is_congested);
+        }
     }
 
     /// Ends the requests that wait for this node's disk in the groups that it no longer leads.
