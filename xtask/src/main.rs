@@ -27,6 +27,7 @@ mod programs;
 mod repository;
 mod rust;
 mod sdks;
+mod semver;
 mod sim;
 mod soak;
 mod systemd;
@@ -71,6 +72,8 @@ enum Command {
     Full(full::FullArgs),
     /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
     Upgrade(upgrade::UpgradeArgs),
+    /// Compare the public items of the released crates with the last release.
+    Semver,
     /// Run three nodes with little memory and small disks for an hour, and check that they stay healthy.
     Soak(soak::SoakArgs),
     /// Fuzz the parsers with coverage feedback. Requires a C++ compiler.
@@ -125,6 +128,7 @@ fn main() -> ExitCode {
         Command::Faults(args) => faults::run(&args),
         Command::Full(args) => full::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
+        Command::Semver => semver::run(),
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),
         Command::Image(args) => image::run(&args),

@@ -31,6 +31,10 @@ impl Program {
 /// Python with virtual environments, for [`install`].
 pub(crate) const PYTHON: (&str, &str) = ("python3 -c 'import ensurepip, venv'", "python3-venv");
 
+/// The reverse proxies, for [`install`].
+pub(crate) const HAPROXY: (&str, &str) = ("/usr/sbin/haproxy -v", "haproxy");
+pub(crate) const NGINX: (&str, &str) = ("/usr/sbin/nginx -v", "nginx-light");
+
 /// Returns the binary of the server: the one in the variable `CODEQ`, or a new release build.
 pub(crate) fn codeq() -> Result<PathBuf> {
     let release = || built(&root(), &["build", "--release", "--package", "codeq", "--bin", "codeq"], "codeq");

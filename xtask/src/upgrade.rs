@@ -32,7 +32,7 @@ pub(crate) struct UpgradeArgs {
     program: Program,
 }
 
-const LATEST: Release = RELEASES[RELEASES.len() - 1];
+pub(crate) const LATEST: Release = RELEASES[RELEASES.len() - 1];
 
 /// Runs the selected scenarios from the selected releases.
 ///
@@ -64,18 +64,19 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
 fn build(release: &Release, program: &Path) -> Result<()> {
     let Release { version, commit, .. } = release;
     println!("building version {version} from commit {commit}");
-    let source = Folder::new(&format!("release-{commit}"))?;
-    release.extract(&source.0).context("cannot get the released sources; --released names built programs instead")?;
-    let mut build = cargo();
-    build.args(["build", "--locked", "--bin", "codeq"]).current_dir(&source.0);
-    build.env("CARGO_TARGET_DIR", source.within("target"));
-    build.envs([("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]);
-    // Older releases have other profiles, and would only fill the build folder.
+    let folder = Folder::new(&format!("release-{commit}"))?;
+    let mut build = released_cargo(release, "build", &folder.0)
+        .context("cannot get the released sources; --released names built programs instead")?;
+    build.args(["--bin", "codeq"]);
     if *version == LATEST.version {
-        share_dependencies(&mut build, &source)?;
+        // With any test in the selection, the dependencies get the features that they have in tests.
+        let tests = sources(release).join("crates/base/tests");
+        std::fs::create_dir_all(&tests)?;
+        std::fs::write(tests.join("empty.rs"), "//! No tests.\n")?;
+        build.args(["--test", "empty"]);
     }
     ensure!(build.status().context("cannot run cargo")?.success(), "version {version} does not build");
-    let built = source.within("target/debug/codeq");
+    let built = folder.within("debug/codeq");
     let named = printed(Command::new(&built).arg("--version"))?;
     ensure!(named.contains(version), "the program of version {version} reports {named}");
     std::fs::create_dir_all(program.parent().context("the program is in a folder")?)?;
@@ -83,16 +84,27 @@ fn build(release: &Release, program: &Path) -> Result<()> {
     std::fs::rename(built, program).context("cannot keep the program")
 }
 
-/// Lets a build use the dependencies that `cargo test --workspace` has compiled for this tree.
-fn share_dependencies(build: &mut Command, source: &Folder) -> Result<()> {
-    // Only intermediate files go there, each with a hash in its name. The program goes to CARGO_TARGET_DIR.
-    build.env("CARGO_BUILD_BUILD_DIR", target());
-    // The wrapper is part of the hashes of the release's own crates, so they differ from this tree's at any version.
-    build.env("RUSTC_WORKSPACE_WRAPPER", "env");
-    // With any test in the selection, the dependencies get the features that they have in tests.
-    let tests = source.within("crates/base/tests");
-    std::fs::create_dir_all(&tests)?;
-    std::fs::write(tests.join("empty.rs"), "//! No tests.\n")?;
-    build.args(["--workspace", "--test", "empty"]);
-    Ok(())
+/// The folder for the sources of a release. It never changes, because the outputs of build scripts name it.
+fn sources(release: &Release) -> PathBuf {
+    release.program(None).with_file_name("source")
+}
+
+/// Extracts a release, and returns a subcommand of cargo for it that puts its programs into `folder`.
+///
+/// The latest release uses the dependencies that `cargo test --workspace` has compiled for this tree. Older releases
+/// have other profiles, and would only fill the build folder.
+pub(crate) fn released_cargo(release: &Release, subcommand: &str, folder: &Path) -> Result<Command> {
+    release.extract(&sources(release))?;
+    let mut command = cargo();
+    command.args([subcommand, "--locked"]).current_dir(sources(release)).env("CARGO_TARGET_DIR", folder);
+    command.envs([("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")]);
+    if release.version == LATEST.version {
+        // Only intermediate files go there, each with a hash in its name.
+        command.env("CARGO_BUILD_BUILD_DIR", target());
+        // The wrapper is part of the hashes of the release's own crates, so they differ from this tree's.
+        command.env("RUSTC_WORKSPACE_WRAPPER", "/usr/bin/env");
+        // Without the features that this tree has added, cargo compiles these crates and their dependents again.
+        command.args(["--workspace", "--features", "tokio/test-util,rustix/time"]);
+    }
+    Ok(command)
 }

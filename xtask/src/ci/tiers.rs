@@ -76,6 +76,7 @@ const CLUSTERS: &[Step] = &[
 const CLIENTS: &[Step] = &[
     ("sdks", "cargo xtask sdks"),
     ("upgrade", "cargo xtask upgrade --latest"),
+    ("upgrade", "cargo xtask semver"),
     ("openapi", "cargo xtask openapi"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
     ("packages", "cargo xtask chart --no-containers"),

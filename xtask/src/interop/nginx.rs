@@ -8,7 +8,7 @@ use harness::{Process, eventually, free_addrs};
 
 use crate::docker::printed;
 use crate::interop::setup::{Setup, WAIT_MAX};
-use crate::programs::{install, start};
+use crate::programs::{NGINX, install, start};
 use crate::repository::root;
 
 /// One process, which keeps all its files in the working folder.
@@ -26,7 +26,7 @@ http {
 /// # Errors
 /// Fails if nginx does not start, or a request through it fails.
 pub(super) fn check(setup: &Setup) -> Result<()> {
-    install(&[("/usr/sbin/nginx -v", "nginx-light")])?;
+    install(&[NGINX])?;
     let server = start(&setup.codeq, &setup.folder.within("proxied"), &["--http-trusted-proxies", "127.0.0.1"])?;
     let address = free_addrs(1)?[0];
     let mut configuration = fs::read_to_string(root().join("deploy/nginx/codeq.conf"))?;

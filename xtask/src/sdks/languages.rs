@@ -47,8 +47,7 @@ pub(super) struct Sdk {
 macro_rules! with_maven {
     ($script:literal) => {
         concat!(
-            r#"export JAVA_TOOL_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
-            maven() {
+            r#"maven() {
                 mvn --batch-mode --no-transfer-progress --update-snapshots "-Dmaven.repo.local=$CACHE/maven" \
                     -Dmaven.wagon.http.serviceUnavailableRetryStrategy.class=standard "$@"
             }
@@ -217,11 +216,11 @@ pub(super) const SDKS: &[Sdk] = &[
                     go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...
                 done",
             ),
-            // Most tests wait, so more of them can run than a small machine has cores.
+            // Most tests wait, so more of them can run than a small machine has cores. `lint` has run vet.
             (
                 "tests",
                 "for module in . codeqotel examples/sentry; do
-                    go -C \"$SDK/$module\" test -count=1 -parallel=16 ./...
+                    go -C \"$SDK/$module\" test -count=1 -vet=off -parallel=16 ./...
                 done",
             ),
         ],

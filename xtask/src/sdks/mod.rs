@@ -18,13 +18,13 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::bench::machine;
-use crate::programs::{self, Folder, Program, install};
+use crate::programs::{self, Folder, HAPROXY, NGINX, Program, install};
 use crate::repository::{output, root};
 pub(crate) use crate::sdks::languages::SDK_DOCUMENTS;
 use crate::sdks::languages::{GUIDES, SDKS, Sdk};
 use crate::sdks::released::Released;
 use crate::sdks::site::{Site, Step, is_set, write_program};
-use crate::upgrade::RELEASES;
+use crate::upgrade::{LATEST, RELEASES};
 
 #[derive(Args)]
 pub(crate) struct SdksArgs {
@@ -65,9 +65,9 @@ grep -q ada@example.com printed
 kill -TERM $worker
 wait $worker || test $? = 143";
 
-/// Runs the conformance scenarios. A Java subject ends before optimised code would pay.
-const CONFORMANCE: &str = "export JAVA_TOOL_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
-python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" $ONLY";
+/// Runs the conformance scenarios.
+const CONFORMANCE: &str =
+    "python3 \"$SDKS/conformance/run.py\" --program \"$CODEQ_PROGRAM\" --subject \"$SUBJECT\" $ONLY";
 
 /// Measures the worker of an SDK.
 const MEASURE: &str =
@@ -99,6 +99,9 @@ pub(crate) fn run(args: &SdksArgs) -> Result<()> {
     }
     if let Some(minutes) = args.renewal {
         return renewal(&chosen, minutes, folder, &program);
+    }
+    if !args.quick {
+        install(&[HAPROXY, NGINX])?;
     }
     let releases = if args.quick || !args.only.is_empty() { Vec::new() } else { extract(args.all_releases, folder)? };
     let site = Site { folder, program: &program, measured: 0, only: &args.only };
@@ -207,8 +210,8 @@ fn test(sdk: &Sdk, site: &Site<'_>, args: &SdksArgs) -> Result<()> {
 
 /// Tests the compatibility of an SDK with a release.
 fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources) -> Result<()> {
-    let Released { programs, sdk: released_sdk } = &sdk.released;
-    let scenarios = ("conformance", released::SCENARIOS);
+    let Released { programs, sdk: released_sdk, surface } = &sdk.released;
+    let scenarios = ("conformance", released::PROGRAM_SCENARIOS);
     let place = site.place(sdk, format!("{}-{}-programs", sdk.name, release.version), programs.subject)?;
     symlink(&release.folder, place.folder.join("release"))?;
     // In 0.3.0, only the guides and the READMEs have programs.
@@ -221,7 +224,9 @@ fn pair(sdk: &Sdk, site: &Site<'_>, release: &Sources) -> Result<()> {
 
     let place = site.place(sdk, format!("{}-{}-sdk", sdk.name, release.version), released_sdk.subject)?;
     symlink(&release.folder, place.folder.join("release"))?;
-    site.run_steps(&place, [("build", released_sdk.build), scenarios]).map(drop)
+    let steps = [("build", released_sdk.build), ("conformance", released::SDK_SCENARIOS)];
+    let surface = surface.filter(|_| release.version == LATEST.version).map(|script| ("surface", script));
+    site.run_steps(&place, steps.into_iter().chain(surface)).map(drop)
 }
 
 /// Runs the workers of all SDKs together, while their issuer rotates keys and fails, and the server restarts.

@@ -3,13 +3,30 @@
 //! The runner and the scenarios are those of the release, because they state what it promised. Each pairing has a
 //! folder beside that of its language, whose steps have run before, and a link `release` to the released sources.
 
-/// Runs the scenarios of the release. Many of them bound a duration, so only a timed run plays them all. Other runs
-/// play those of a list that the release has.
-pub(super) const SCENARIOS: &str = r#"runner=(python3 release/sdks/conformance/run.py)
-untimed='create|create_many|create_repeated|session|refusals|token|outcomes|values|dead_letter|error_details'
-untimed+='|dependencies|schedule|many_tasks|logs|drain'
-[ "${CODEQ_TEST_TIMED:-}" ] || only=$("${runner[@]}" --list | grep -Eo "^($untimed) " | sed 's/^/--only=/')
-"${runner[@]}" --program "$CODEQ_PROGRAM" --subject "$SUBJECT" ${only:-}"#;
+/// Runs the scenarios of the release, except the given one. Many of them bound a duration, so only a timed run plays
+/// them all. Other runs play those of a list that the release has.
+macro_rules! scenarios_except {
+    ($excepted:literal) => {
+        concat!(
+            "excepted=",
+            $excepted,
+            r#"
+            runner=(python3 release/sdks/conformance/run.py)
+            names='create|create_many|create_repeated|session|refusals|token|outcomes|values|dead_letter|error_details'
+            names+='|dependencies|schedule|many_tasks|logs|drain'
+            [ -z "${CODEQ_TEST_TIMED:-}" ] || names='\w+'
+            only=$("${runner[@]}" --list | grep -Eo "^($names) " | grep -vx "$excepted " | sed 's/^/--only=/')
+            "${runner[@]}" --program "$CODEQ_PROGRAM" --subject "$SUBJECT" $only"#
+        )
+    };
+}
+
+/// For the SDK of the release.
+pub(super) const SDK_SCENARIOS: &str = scenarios_except!("");
+
+/// For today's SDK. The scenario `session` of 0.4.0 expects sequences without a random part, which no program can see.
+/// Today's scenario of that name takes its place.
+pub(super) const PROGRAM_SCENARIOS: &str = scenarios_except!("session");
 
 /// The subject of the release, built with some SDK.
 pub(super) struct Pairing {
@@ -19,12 +36,15 @@ pub(super) struct Pairing {
     pub(super) subject: &'static str,
 }
 
-/// The two pairings of a language.
+/// The two pairings of a language, and the comparison of its public surface.
 pub(super) struct Released {
     /// With today's SDK. The folder contains the programs of the release's README and manual, which are built too.
     pub(super) programs: Pairing,
     /// With the SDK of the release.
     pub(super) sdk: Pairing,
+    /// Shell commands that fail if today's SDK breaks the public surface of the last release. They run in the folder of
+    /// `sdk`, after its build.
+    pub(super) surface: Option<&'static str>,
 }
 
 /// Builds the subject with the crate `codeq-client` of the sources in the given folder.
@@ -56,18 +76,21 @@ macro_rules! rust_subject {
 pub(super) const RUST: Released = Released {
     programs: Pairing { build: rust_subject!("$PWD"), subject: "./subject" },
     sdk: Pairing { build: rust_subject!("$(realpath release)"), subject: "./subject" },
+    // `cargo xtask semver` compares it, together with the other released crates.
+    surface: None,
 };
 
 pub(super) const JAVA: Released = Released {
     programs: Pairing {
         build: "cp ../java/codeq.jar .
             javac -cp codeq.jar -d classes *.java release/sdks/java/src/test/java/codeq/conformance/*.java",
-        subject: "java -XX:TieredStopAtLevel=1 -cp codeq.jar:classes codeq.conformance.Conformance",
+        subject: "java -cp codeq.jar:classes codeq.conformance.Conformance",
     },
     sdk: Pairing {
         build: "javac -d classes release/sdks/java/src/{main/java/codeq,test/java/codeq/conformance}/*.java",
-        subject: "java -XX:TieredStopAtLevel=1 -cp classes codeq.conformance.Conformance",
+        subject: "java -cp classes codeq.conformance.Conformance",
     },
+    surface: None,
 };
 
 pub(super) const TYPESCRIPT: Released = Released {
@@ -82,6 +105,7 @@ pub(super) const TYPESCRIPT: Released = Released {
         build: "cd release/sdks/typescript; ln -sf \"$SDK/node_modules\" .; node_modules/.bin/tsc --noCheck",
         subject: "node release/sdks/typescript/dist/conformance.js",
     },
+    surface: None,
 };
 
 pub(super) const PYTHON: Released = Released {
@@ -96,6 +120,7 @@ pub(super) const PYTHON: Released = Released {
             release/sdks/python",
         subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
     },
+    surface: None,
 };
 
 pub(super) const GO: Released = Released {
@@ -106,4 +131,5 @@ pub(super) const GO: Released = Released {
         subject: "bin/conformance",
     },
     sdk: Pairing { build: "go build -C release/sdks/go -o \"$PWD/subject\" ./conformance", subject: "./subject" },
+    surface: None,
 };

@@ -111,6 +111,10 @@ impl Site<'_> {
             // Without bytecode, each start of a Python program compiles its libraries again.
             .env_remove("PYTHONDONTWRITEBYTECODE")
             .stdin(Stdio::null());
+        if self.measured == 0 {
+            // Maven, javac and the tested programs end before optimised code would pay.
+            command.env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
+        }
         if !is_set("CODEQ_TEST_NEWEST") {
             let constraints = self.folder.join(CONSTRAINTS);
             command.env("PIP_CONSTRAINT", &constraints).env("PIP_BUILD_CONSTRAINT", &constraints);
