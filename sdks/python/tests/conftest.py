@@ -40,3 +40,9 @@ def app(server: Server) -> Iterator[Codeq]:
     app = Codeq(server.url)
     yield app
     app.close()
+
+
+@pytest.fixture(autouse=True)
+def forgotten_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No test inherits the preferred endpoint or the session of another one."""
+    monkeypatch.setattr("codeq.nodes._known", {})

@@ -26,7 +26,9 @@ def play(request: Request, replies: list[Reply], endpoints: int = 1, retry_for: 
     try:
         while True:
             step = flow.send(reply)
-            if isinstance(step, Attempt):
+            if isinstance(step, Attempt) and step.request.path == "/healthz":
+                reply = OK
+            elif isinstance(step, Attempt):
                 steps.append(calls.endpoints.index(step.url))
                 reply = replies.pop(0)
             else:
@@ -54,6 +56,8 @@ NOT_SENT, LOST = Missed("refused", was_sent=False), Missed("reset", was_sent=Tru
         (problem(504, False), True, False),
         (problem(500, False), True, False),
         (Answer(502, b"<html>"), True, False),
+        (Answer(404, b"<html>"), True, True),
+        (Answer(404, b'{"code":404}'), True, True),
         (problem(409, True), False, False),
         (problem(500, True), False, False),
     ],

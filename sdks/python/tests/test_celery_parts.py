@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import socket
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -18,7 +19,7 @@ from celery import Celery
 from celery.app.task import Context
 from celery.exceptions import ChordError, ImproperlyConfigured
 from celery.exceptions import TimeoutError as ResultTimeout
-from harness import LONGEST, Run, Server, until
+from harness import LONGEST, PASS, Run, Server, expect_timely, problem, until
 from kombu import Connection, Exchange, Queue
 from kombu.exceptions import OperationalError
 
@@ -397,3 +398,34 @@ def test_a_worker_stores_its_result_after_an_outage(servers: Run) -> None:
             server.start()
             stored.result()
         assert celery.AsyncResult("1").get(LONGEST) == 7
+
+
+def test_a_hung_first_node_fails_no_call(server: Server, queue: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as hung:
+        urls = f"codeq://127.0.0.1:{hung.getsockname()[1]};{url_of(server)}"
+        with Celery(broker=urls, backend=urls, set_as_current=False) as celery:
+            celery.conf.update(broker_transport=TRANSPORT, task_default_queue=queue)
+            begun = time.monotonic()
+            sent = celery.send_task("a", retry=False)
+            with ThreadPoolExecutor() as pool:
+                assert pool.submit(lambda: celery.AsyncResult(sent.id).state).result() == "PENDING"
+            expect_timely(time.monotonic() - begun < 1, "the calls waited for the hung node")
+
+
+def test_retry_decides_whether_new_and_used_connections_repeat(servers: Run, queue: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("codeq.calls.PAUSES", (0.001, 0.001))
+    outage = [problem(503, "overloaded")] * 20
+    left = outage.copy()
+    with servers.scene("retry"):
+        proxy = servers.proxy(servers.server, lambda _: left.pop() if left else PASS)
+        with Celery(broker=proxy.url.replace("http", "codeq"), set_as_current=False) as celery:
+            celery.conf.update(broker_transport=TRANSPORT, task_default_queue=queue, broker_transport_options={"max_retries": 0})
+            for _ in ("new", "used"):
+                left[:] = outage
+                with pytest.raises(OperationalError):
+                    celery.send_task("a", retry=False)
+                assert len(left) == len(outage) - 1
+                celery.send_task("a")
+            left[:] = outage
+            celery.amqp._retry_publish(celery.send_task, "a")  # As for the next task of a chain.
+    assert Codeq(servers.server.url).queues.get(queue).ready == 3

@@ -37,6 +37,8 @@ class Script(Transport):
         self.on_send: Callable[[], None] = lambda: None
 
     def send(self, attempt: Attempt) -> Answer | Missed:
+        if attempt.request.path == "/healthz":
+            return Answer(200, b"")
         self.on_send()
         if not self.replies:
             self.is_over.set()

@@ -6,10 +6,13 @@ import asyncio
 import json
 import multiprocessing
 import re
+import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from harness import Server
 
 from codeq import Codeq, OutcomeUnknown, Refused, Task, Unavailable
 from codeq.calls import Answer, Attempt, Missed
@@ -39,10 +42,10 @@ class Recorder(Transport):
         return answer
 
     def numbers(self) -> list[tuple[int, int, int]]:
-        """Returns session, sequence and floor of each key. Sessions are numbered in the order of their appearance."""
+        """Returns the session and the counts of sequence and floor of each key. Sessions are numbered as they appear."""
         parts = [key.split(":") for key in self.keys]
         sessions = list(dict.fromkeys(part[1] for part in parts))
-        return [(sessions.index(session), int(sequence), int(floor)) for _, session, sequence, floor in parts]
+        return [(sessions.index(session), int(sequence) >> 32, int(floor) >> 32) for _, session, sequence, floor in parts]
 
 
 LOST = Missed("reset", was_sent=True)
@@ -58,7 +61,7 @@ def test_definite_answers_raise_the_floor() -> None:
         recorder.app.create("a", {})
     recorder.app.create("b", {})
     assert recorder.numbers() == [(0, 1, 1), (0, 2, 2), (0, 3, 3), (0, 4, 4)]
-    found = re.fullmatch("codeq-session:([0-9a-f]{12})[0-9a-f]{20}:1:1", recorder.keys[0])
+    found = re.fullmatch("codeq-session:([0-9a-f]{12})[0-9a-f]{20}:[0-9]{10}:4294967296", recorder.keys[0])
     assert found
     assert abs(int(found[1], 16) / 1000 - time.time()) < 60
     assert task.task.key is None
@@ -143,3 +146,57 @@ def test_a_forked_process_has_its_own_session() -> None:
     process.start()
     process.join()
     assert process.exitcode == 0
+
+
+def test_the_clients_of_a_process_share_a_session_until_it_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("codeq.session.COUNT_MAX", 2)
+    recorder = Recorder()
+    for _ in range(3):
+        client = Codeq()
+        client._transport = recorder
+        client.create("a", {})
+    assert recorder.numbers() == [(0, 1, 1), (0, 2, 2), (1, 1, 1)]
+
+
+@pytest.mark.parametrize("code", ["sequence_settled", "idempotency_conflict"])
+def test_a_copy_sends_a_task_again_only_if_it_cannot_exist(code: str) -> None:
+    problem = {"status": 409, "code": code, "definite": True}
+    refusal, item = Answer(409, json.dumps(problem).encode()), Answer(200, json.dumps({"results": [problem]}).encode())
+    recorder = Recorder()
+    recorder.replies = [refusal]
+    recorder.app.create("a", {})
+    recorder.replies = [item]
+    assert isinstance(recorder.app.create_many("a", [1])[0], Task)
+    recorder.replies = [LOST, refusal, LOST, item]
+    with pytest.raises(OutcomeUnknown):
+        recorder.app.create("a", {})
+    assert isinstance(recorder.app.create_many("a", [1])[0], OutcomeUnknown)
+    assert [session for session, _, _ in recorder.numbers()] == [0, 1, 1, 2, 2, 2, 3, 3]
+
+
+COPIES = """
+import ctypes, os, sys
+os.getpid = lambda: 7
+from codeq import Codeq
+
+app = Codeq(sys.argv[1])
+
+def in_four_copies(create):
+    for copy in range(4):
+        if (process := ctypes.PyDLL(None).fork()) == 0:
+            print(*(task.id for task in create(copy)), flush=True)
+            os._exit(0)
+        assert os.waitpid(process, 0)[1] == 0
+
+for _ in ("before the first use", "after it"):
+    in_four_copies(lambda copy: [app.create("python.copies", {})])
+    in_four_copies(lambda copy: [app.create("python.copies", [copy, number]) for number in range(5)])
+    in_four_copies(lambda copy: app.create_many("python.copies", [{}] * 5))
+    print(app.create("python.copies", {}).id, flush=True)
+"""
+
+
+def test_each_creation_of_a_copied_process_is_a_task(server: Server, app: Codeq) -> None:
+    """As after a memory snapshot, the copies have the same process id, and Python's handlers for forks do not run."""
+    created = subprocess.check_output([sys.executable, "-c", COPIES, server.url]).split()
+    assert len(created) == len(set(created)) == app.queues.get("python.copies").ready == 90

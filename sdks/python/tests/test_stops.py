@@ -64,15 +64,19 @@ def test_tasks_whose_claim_is_answered_after_the_stop_are_returned(
     assert (found.state, found.attempts, worker.summary.released) == ("READY", 0, 1)
 
 
-def test_an_idle_worker_hangs_up_on_its_long_claim(app: Codeq, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_idle_worker_leaves_no_claim_behind_a_proxy(servers: Run, app: Codeq, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(claims, "IDLE_AFTER", 0)
-    monkeypatch.setattr("codeq.worker.worker.CLAIM_END", 60)
-    function = app.task("python.idle")(lambda: None)
-    with app.worker():
-        until(lambda: app.request("GET", "/v1/codeq/queues/python.idle")["waiters"], "the claim waits")
-        begun = time.monotonic()
-    expect_timely(time.monotonic() - begun < claims.LONG_WAIT / 2, "the worker waited for its claim")
-    # The server may still lease the task to the ended claim. It then returns the task at once, without an attempt.
-    task = function.create()
-    until(lambda: app.get(task.id).state == "READY", "the task is ready")
-    assert app.get(task.id).attempts == 0
+    monkeypatch.setattr("codeq.worker.worker.CLAIM_END", LONGEST)
+
+    def waiters() -> int:
+        return int(app.request("GET", "/v1/codeq/queues/python.idle")["waiters"])
+
+    with servers.scene("idle"):
+        behind = Codeq(servers.proxy(servers.server, lambda _: PASS).url)
+        function = behind.task("python.idle")(lambda: None)
+        with behind.worker():
+            until(waiters, "the claim waits")
+            begun = time.monotonic()
+        expect_timely(time.monotonic() - begun < 3, "the claim was long")
+        found = app.get(function.create().id)
+    assert (found.state, found.attempts, waiters()) == ("READY", 0, 0)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import math
 import time
@@ -12,7 +13,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from .batching import send_items
-from .calls import Answer, Calls, Flow, Hangup, Request, post
+from .calls import Answer, Calls, Flow, Request, post
 from .convert import dump
 from .errors import Error, OutcomeUnknown, Problem, Refused
 from .logs import Piece
@@ -123,15 +124,23 @@ class Claimant:
     """How the server chooses between queues: by the priority and the age of their tasks, or with `request` as listed."""
 
 
-def claim(calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int, wait: float, hangup: Hangup) -> Flow[list[Task]]:
-    """Claims up to `count` tasks; waits up to `wait` seconds for the first one."""
+def claim(
+    calls: Calls, claimant: Claimant, queues: Sequence[str], *, count: int, wait: float, stop: asyncio.Event
+) -> Flow[list[Task]]:
+    """Claims up to `count` tasks; waits up to `wait` seconds for the first one. No attempt begins after `stop`."""
     members: dict[str, object] = {"commands": queues, "count": count, "waitSeconds": wait}
     members |= {"leaseSeconds": claimant.lease, "instance": claimant.instance}
     if len(queues) > 1:
         members["order"] = claimant.order
     headers = {"User-Agent": f"{USER_AGENT} slots/{claimant.slots}", "Codeq-Worker": claimant.header}
     request = post(
-        "tasks/claim/batch", dump(members), is_idempotent=False, wait=wait, headers=headers, is_urgent=True, hangup=hangup
+        "tasks/claim/batch",
+        dump(members),
+        is_idempotent=False,
+        wait=wait,
+        headers=headers,
+        is_urgent=True,
+        is_withdrawn=stop.is_set,
     )
     answer = yield from calls.call(request, CLAIM_RETRY, math.inf)
     return [Task.parse(task) for task in answer.json()["tasks"]] if answer.status == 200 else []

@@ -2,13 +2,7 @@
 
 A call is a *flow*: a generator that yields what to do next, such as an `Attempt` or a `Pause`, and receives the outcome.
 `transport` drives flows, blocking or with asyncio, so the rules exist once.
-
-| result of the attempt | idempotent request | other request |
-|---|---|---|
-| not sent, no connection | repeat, at another server first | same |
-| server cannot accept it (429, 503, 507) | repeat after the time that the server named | same |
-| sent, but no usable answer; 504 | repeat | fail with `OutcomeUnknown` |
-| refused | fail with `Refused` | same |
+docs/internals/clients.md states them.
 
 A node holds a request while the cluster elects a leader. So after a failed connection or an unknown outcome, the first pause
 comes only when each server has failed, and then one more attempt.
@@ -16,6 +10,7 @@ comes only when each server has failed, and then one more attempt.
 
 from __future__ import annotations
 
+import itertools
 import json
 import logging
 import math
@@ -28,7 +23,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from urllib.parse import urlsplit
 
 from .errors import Error, OutcomeUnknown, Problem, Refused, Unavailable
-from .session import Sessions
+from .nodes import nodes_of
 
 T = TypeVar("T")
 
@@ -42,27 +37,10 @@ ANSWER_MIN = 0.25
 """Time in seconds that even the last attempt of a call has for its answer."""
 LONG_POLLS_MAX = 128
 """Number of waits for results that hold a connection each. Further ones poll."""
-
-
-class Hangup:
-    """Ends a request that waits at the server, without losing an answer that is under way."""
-
-    def __init__(self) -> None:
-        """Watches no connection yet."""
-        self.is_set = False
-        self._is_at_once = False
-        self._hang_up: Callable[[], None] | None = None
-
-    def set(self, *, at_once: bool) -> None:
-        """Prevents further attempts. With `at_once`, also hangs up on the current one."""
-        self.is_set, self._is_at_once = True, at_once
-        self.watch(self._hang_up)
-
-    def watch(self, hang_up: Callable[[], None] | None) -> None:
-        """Sets the function that hangs up the connection of the request."""
-        self._hang_up = hang_up
-        if hang_up and self._is_at_once:
-            hang_up()
+PROBE_WAIT = 0.25
+"""Time in seconds that each server has to answer in the first round of probes. Each further round doubles it."""
+TRUST = 5.0
+"""Time in seconds after its last answer for which a server gets requests without a probe."""
 
 
 class Stream(Protocol):
@@ -85,7 +63,9 @@ class Request(NamedTuple):
     headers: dict[str, str] | None = None
     is_urgent: bool = False
     """Whether the request belongs to a worker, and must not wait behind those of the application."""
-    hangup: Hangup | None = None
+    is_withdrawn: Callable[[], bool] = lambda: False
+    """Whether the caller wants no further attempt. The call still waits for the answer to the current one."""
+    has_token: bool = True
     is_stream: bool = False
     """Whether the answer is returned as soon as its body begins."""
     may_redirect: bool = False
@@ -144,6 +124,7 @@ class Missed:
     was_sent: bool
     is_final: bool = False
     """Whether another attempt at this server would fail in the same way."""
+    is_timeout: bool = False
 
 
 Flow = Generator["Attempt | Pause | Read", "Answer | Missed | None", T]
@@ -184,9 +165,9 @@ class Calls:
             raise ValueError("there is no endpoint; pass at least one server URL")
         self.timeout = timeout
         self.retry_for = retry_for
-        self.sessions = Sessions()
+        self.nodes = nodes_of(self.endpoints)
         self.long_polls = threading.Semaphore(LONG_POLLS_MAX)
-        self._preferred = 0
+        self._trusted_until = [-math.inf] * len(self.endpoints)
         self._is_outage = False
         """Whether an outage was logged that has not ended yet."""
 
@@ -204,10 +185,13 @@ class Calls:
         hopeless: set[int] = set()
         while True:
             tries += 1
-            place = self._preferred
-            timeout = min(self.timeout + request.wait, max(end - time.monotonic(), ANSWER_MIN))
-            reply = yield Attempt(self.endpoints[place], request, timeout)
-            assert reply
+            chosen = yield from self._choose(request, end)
+            reply: Answer | Missed
+            if isinstance(chosen, Missed):
+                place, reply, tries = self.nodes.preferred, chosen, max(tries, count)
+            else:
+                timeout = min(self.timeout + request.wait, max(end - time.monotonic(), ANSWER_MIN))
+                place, reply = chosen, (yield from self._attempt(chosen, request, timeout))
             if isinstance(reply, Answer) and reply.status < (400 if request.may_redirect else 300):
                 reply.maybe_done = maybe_done
                 self._is_outage = False
@@ -218,14 +202,13 @@ class Calls:
                 refusal.maybe_done = maybe_done
                 raise refusal
             if isinstance(reply, Missed) and reply.is_final:
-                hopeless.add(place)
+                hopeless.update(range(count) if reply is chosen else [place])
             said = problem or said
             maybe_done = maybe_done or not is_definite
-            is_hung_up = request.hangup is not None and request.hangup.is_set
             # Every server of the cluster would give the same answer to these.
             is_about_all = problem is not None and problem.status in (429, 507)
-            if not is_about_all and not is_hung_up and self._preferred == place:
-                self._preferred = (place + 1) % count
+            if not is_about_all and not request.is_withdrawn():
+                self.nodes.avoid(place)
             now = time.monotonic()
             if tries == 1:
                 # The time for which the server held the request does not count.
@@ -238,7 +221,7 @@ class Calls:
                 rest = pause_after_loss(tries, count, named)
             else:
                 rest = max(pause(max(tries - count, 0) + 1), named)
-            is_over = now >= end or (rest and rest >= left) or len(hopeless) == count or is_hung_up
+            is_over = now >= end or (rest and rest >= left) or len(hopeless) == count or request.is_withdrawn()
             if is_over or not (is_definite or request.is_idempotent):
                 raise _given_up(why, said, maybe_done)
             # A worker logs outages itself.
@@ -247,8 +230,36 @@ class Calls:
                 log.warning("a call failed and is repeated for %.0f s: %s", left, why)
             if rest:
                 yield Pause(rest)
-            if request.hangup and request.hangup.is_set:
-                raise _given_up(why, said, maybe_done)
+
+    def _attempt(self, place: int, request: Request, timeout: float) -> Flow[Answer | Missed]:
+        if request.is_withdrawn():
+            return Missed("the request is withdrawn", was_sent=False)
+        reply = yield Attempt(self.endpoints[place], request, timeout)
+        assert reply
+        if isinstance(reply, Answer):
+            self._trusted_until[place] = time.monotonic() + TRUST
+        else:
+            self._trusted_until = [-math.inf] * len(self.endpoints)
+        return reply
+
+    def _choose(self, request: Request, end: float) -> Flow[int | Missed]:
+        """Returns the place of the server for the next attempt, or the reason why none has answered a probe."""
+        nodes, first = self.nodes, self.nodes.preferred
+        if nodes.count == 1 or time.monotonic() < self._trusted_until[first]:
+            return first
+        probe = Request("GET", "/healthz", is_urgent=request.is_urgent, is_withdrawn=request.is_withdrawn, has_token=False)
+        end, wait = min(end, time.monotonic() + self.timeout * nodes.count), PROBE_WAIT
+        while True:
+            misses = []
+            for place in itertools.chain(range(first, nodes.count), range(first)):
+                reply = yield from self._attempt(place, probe, min(wait, self.timeout, max(end - time.monotonic(), ANSWER_MIN)))
+                if isinstance(reply, Answer):
+                    nodes.preferred = place
+                    return place
+                misses.append(reply)
+            if time.monotonic() >= end or wait >= self.timeout or not any(each.is_timeout for each in misses):
+                return Missed("; ".join(each.why for each in misses), False, is_final=all(each.is_final for each in misses))
+            wait *= 2
 
 
 def post(path: str, body: bytes, **fields: Any) -> Request:

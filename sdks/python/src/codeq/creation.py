@@ -22,6 +22,11 @@ T = TypeVar("T")
 
 log = logging.getLogger("codeq")
 
+COPY_CODES = ("sequence_settled", "idempotency_conflict")
+"""For the key of a session, these codes show that a copy of this process uses the same session."""
+RENEWALS_MAX = 2
+"""Number of new sessions for one creation. One is enough, unless the process is copied again meanwhile."""
+
 
 def surrounded(middleware: Sequence[Middleware], tasks: list[NewTask], send: Callable[[Creation], Flow[T]]) -> Flow[T]:
     """Runs a creation inside the middleware."""
@@ -35,19 +40,27 @@ def surrounded(middleware: Sequence[Middleware], tasks: list[NewTask], send: Cal
     raise RuntimeError("a middleware has suppressed the error of a creation")
 
 
-def create(calls: Calls, creation: Creation) -> Flow[Task]:
+def create(calls: Calls, creation: Creation, renewals: int = RENEWALS_MAX) -> Flow[Task]:
     """Creates one task."""
     [task] = creation.tasks
     text = _text(task)
-    with calls.sessions.keys() as keys:
-        try:
-            answer = yield from calls.call(post("tasks", _with_key(task, text, keys, 0), headers=creation.headers))
-        except Error as error:
-            if _had_no_effect(error):
-                keys.settle(0)
-            raise
-        created = Task.parse(answer.json())
-        keys.settle(0)
+    try:
+        with calls.nodes.sessions.keys() as keys:
+            try:
+                answer = yield from calls.call(post("tasks", _with_key(task, text, keys, 0), headers=creation.headers))
+            except Error as error:
+                if _settles(task, error):
+                    keys.settle(0)
+                raise
+            created = Task.parse(answer.json())
+            keys.settle(0)
+    except Refused as refusal:
+        if _shows_copy(task, refusal):
+            if refusal.maybe_done:
+                raise _unknown(refusal) from refusal
+            if renewals:
+                return (yield from create(calls, creation, renewals - 1))
+        raise
     creation.created.append(created)
     for warning in created.warnings:
         _warn_once(created.queue, warning.field, warning.detail)
@@ -65,20 +78,28 @@ def create_many(calls: Calls, creation: Creation) -> Flow[list[Task | Error]]:
                 _warn_once(tasks[0].queue, warning["field"].rpartition(".")[2], warning["detail"])
         return answer
 
+    def send_tasks(places: Sequence[int]) -> Flow[list[Task | Error]]:
+        answers: dict[int, Task | Error] = {}
+        for _ in range(1 + RENEWALS_MAX):
+            with calls.nodes.sessions.keys() as keys:
+                items = [_with_key(tasks[place], texts[place], keys, place) for place in places]
+                found = yield from send_items(items, send, lambda item: Task.parse(item["task"]), calls.retry_for)
+                answers.update(zip(places, found, strict=True))
+                for place in places:
+                    if _settles(tasks[place], answers[place]):
+                        keys.settle(place)
+            places = [place for place in keys.unsettled if _had_no_effect(answers[place])]
+            if not places:
+                break
+        return list(answers.values())
+
     tasks = creation.tasks
     texts = [_text(task) for task in tasks]
     results: list[Task | Error] = []
     while (start := len(results)) < len(tasks):
-        places = range(start, start + len(fitting(texts[start : start + BATCH_MAX])))
-        with calls.sessions.keys() as keys:
-            items = [_with_key(tasks[place], texts[place], keys, place) for place in places]
-            answers = yield from send_items(items, send, lambda item: Task.parse(item["task"]), calls.retry_for)
-            for place, answer in zip(places, answers, strict=True):
-                if isinstance(answer, Task) or _had_no_effect(answer):
-                    keys.settle(place)
-                # An earlier attempt may have created the task, whatever the last one says.
-                is_unknown = isinstance(answer, Error) and answer.definite and answer.maybe_done
-                results.append(OutcomeUnknown(str(answer)) if is_unknown else answer)
+        answers = yield from send_tasks(range(start, start + len(fitting(texts[start : start + BATCH_MAX]))))
+        # An earlier attempt may have created the task, whatever the last one says.
+        results += [_unknown(each) if isinstance(each, Error) and each.definite and each.maybe_done else each for each in answers]
         first = answers[0]
         if isinstance(first, Error) and all(map(_is_unanswered, answers)):
             if start == 0:
@@ -100,13 +121,32 @@ def _text(task: NewTask) -> bytes:
 
 
 def _with_key(task: NewTask, text: bytes, keys: Keys, place: int) -> bytes:
-    if task.options.get("key") or task.options.get("key_mode"):
+    if _has_own_key(task):
         return text
     return b'%b,"idempotencyKey":"%b"}' % (text[:-1], keys.issue(place).encode())
 
 
-def _had_no_effect(error: Error) -> bool:
-    return error.definite and not error.maybe_done
+def _has_own_key(task: NewTask) -> bool:
+    return bool(task.options.get("key") or task.options.get("key_mode"))
+
+
+def _shows_copy(task: NewTask, error: Error) -> bool:
+    return error.code in COPY_CODES and not _has_own_key(task)
+
+
+def _settles(task: NewTask, answer: Task | Error) -> bool:
+    """Whether the session can continue after this answer."""
+    return isinstance(answer, Task) or (_had_no_effect(answer) and not _shows_copy(task, answer))
+
+
+def _had_no_effect(answer: Task | Error) -> bool:
+    return isinstance(answer, Error) and answer.definite and not answer.maybe_done
+
+
+def _unknown(last: Error) -> Error:
+    error = OutcomeUnknown(str(last))
+    error.maybe_done = True
+    return error
 
 
 def _is_unanswered(result: Task | Error) -> bool:

@@ -24,7 +24,7 @@ def _restore(kind: type[Exception], arguments: tuple[object, ...]) -> Exception:
     return kind.__new__(kind, *arguments)
 
 
-class Error(_Picklable):
+class Error(_Picklable, Exception):
     """A call failed. Catch this class to handle all failed calls."""
 
     code: str = "unavailable"
@@ -68,7 +68,7 @@ class OutcomeUnknown(Error):
         super().__init__(f"the outcome is unknown, the request may have taken effect: {message}")
 
 
-class TaskFailed(_Picklable):
+class TaskFailed(_Picklable, Exception):
     """A task ended without a result: it failed, used up its attempts, or was cancelled."""
 
     def __init__(self, task: Task) -> None:
@@ -111,7 +111,7 @@ class Problem:
             members = json.loads(body)
         except ValueError:
             return None
-        if not isinstance(members, dict) or not members.get("code"):
+        if not isinstance(members, dict) or not members.get("code") or not isinstance(members["code"], str):
             return None
         return Problem.of(members, status)
 

@@ -2,6 +2,9 @@
 
 A key is `codeq-session:SESSION:SEQUENCE:FLOOR`. The floor is the lowest sequence that the producer may still send, so
 the server can forget the keys below it. A server that does not know sessions treats the text as an ordinary key.
+
+A copy of the process, such as one from a memory snapshot, continues the same session with the same process id. So a sequence
+is the count of the creation followed by random bits from the operating system.
 """
 
 from __future__ import annotations
@@ -12,33 +15,39 @@ import threading
 import time
 
 PREFIX = "codeq-session:"
+RANDOM_BITS = 32
+COUNT_MAX = 1 << 20
+"""The count after which requests get a new session. It leaves room for open ones: sequences must stay below 2**53."""
 
 
 class Session:
-    """Numbers the creations of one application in one process."""
+    """Numbers the creations of one process."""
 
     def __init__(self) -> None:
         """Starts a session whose id is the time in milliseconds and 80 random bits."""
         self.process = os.getpid()
         self.is_abandoned = False
-        """Whether a creation was given up with an unknown outcome. Its sequence holds the floor for ever."""
+        """Whether the session is used up, has a copy, or has a creation with an unknown outcome, which holds the floor."""
         self._id = f"{time.time_ns() // 1_000_000:012x}{secrets.token_hex(10)}"
         self._last = 0
         self._floor = 1
         self._settled: set[int] = set()
-        """The settled sequences above the floor."""
+        """The settled counts above the floor."""
         self._lock = threading.RLock()  # A signal handler may create a task.
 
     def issue(self) -> tuple[int, str]:
-        """Returns the next sequence and its key."""
+        """Returns the next count and its key."""
+        bits = secrets.randbits(RANDOM_BITS)
         with self._lock:
-            sequence = self._last = self._last + 1
-            return sequence, f"{PREFIX}{self._id}:{sequence}:{self._floor}"
+            count = self._last = self._last + 1
+            if count >= COUNT_MAX:
+                self.is_abandoned = True
+            return count, f"{PREFIX}{self._id}:{count << RANDOM_BITS | bits}:{self._floor << RANDOM_BITS}"
 
-    def settle(self, sequence: int) -> None:
-        """Notes that the key of `sequence` has a definite answer and is never sent again."""
+    def settle(self, count: int) -> None:
+        """Notes that the key of `count` has a definite answer and is never sent again."""
         with self._lock:
-            self._settled.add(sequence)
+            self._settled.add(count)
             while self._floor in self._settled:
                 self._settled.remove(self._floor)
                 self._floor += 1
@@ -74,16 +83,16 @@ class Keys:
 
 
 class Sessions:
-    """The current session of an application."""
+    """The current session of a list of endpoints."""
 
     def __init__(self) -> None:
-        """Starts the first session."""
-        self._current = Session()
+        """The first session starts with the first creation."""
+        self._current: Session | None = None
 
     def keys(self) -> Keys:
         """Returns the keys of one request, for a `with` block."""
         session = self._current
-        if session.is_abandoned or session.process != os.getpid():
+        if session is None or session.is_abandoned or session.process != os.getpid():
             # No lock: it could be held during a fork. Threads that race here start a session each, which is harmless.
             session = self._current = Session()
         return Keys(session)

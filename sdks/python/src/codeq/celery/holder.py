@@ -26,7 +26,7 @@ from celery.worker import state as worker_state
 
 from .. import attempts
 from ..attempts import Claimant, Report
-from ..calls import Hangup, pause
+from ..calls import pause
 from ..convert import dump
 from ..errors import Error, Refused
 from ..job import Job
@@ -45,8 +45,8 @@ T = TypeVar("T")
 
 log = logging.getLogger("codeq")
 
-CLAIM_WAIT = 5.0
-"""Time in seconds that a claim waits at the server."""
+CLAIM_WAIT = 1.0
+"""Time in seconds that a claim waits at the server. A stop waits for its answer, and so does the first claim of a further queue."""
 SPLIT_WAIT = 0.5
 """The same for the last claim of a round, if the queues are too many for one claim. The other claims do not wait."""
 MARK_AFTER = 0.02
@@ -95,7 +95,8 @@ class Holder:
         self._changed = asyncio.Event()
         self._releasing = asyncio.Lock()
         """Messages return one after the other, so that they keep their order."""
-        self._claiming: tuple[asyncio.Task[None], Hangup] | None = None
+        self._queues: Sequence[str] = ()
+        self._claiming: tuple[asyncio.Task[None], asyncio.Event] | None = None
         self._calls: set[asyncio.Task[None]] = set()
         # A forked process would share an epoll instance, and its cleanup would remove the sockets of this process from it.
         self._loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
@@ -168,39 +169,48 @@ class Holder:
         self._changed.set()
 
     async def _consume(self, queues: Sequence[str]) -> None:
-        if self._claiming:
-            (claims, hangup), self._claiming = self._claiming, None
-            hangup.set(at_once=True)
+        self._queues = queues
+        if self._claiming and (not queues or self._claiming[0].done()):
+            (claims, stop), self._claiming = self._claiming, None
+            stop.set()
             self._changed.set()
             await asyncio.wait([claims], timeout=CLAIM_END)
             claims.cancel()
+        self._return_unwanted()
+        if queues and not self._claiming:
+            stop = asyncio.Event()
+            self._claiming = asyncio.create_task(self._keep_claiming(stop)), stop
+
+    def _return_unwanted(self) -> None:
         for item in self._inbox.remove(
-            lambda item: isinstance(item, Delivery) and item.holder is self and item.queue not in queues
+            lambda item: isinstance(item, Delivery) and item.holder is self and item.queue not in self._queues
         ):
             assert isinstance(item, Delivery)
             self._end(item, lambda task: self._release(task, was_delivered=False))
-        if queues:
-            hangup = Hangup()
-            self._claiming = asyncio.create_task(self._keep_claiming(queues, hangup)), hangup
 
     async def _get(self, queue: str) -> Delivery | None:
         await self._finish_calls()  # A message that was just returned must be in its queue again.
-        return next(iter(await self._claim([queue], 1, 0, Hangup())), None)
+        return next(iter(await self._claim([queue], 1, 0, asyncio.Event())), None)
 
-    async def _keep_claiming(self, queues: Sequence[str], hangup: Hangup) -> None:
-        order = QueueOrder(queues, self._settings.queue_order_strategy)
+    async def _keep_claiming(self, stop: asyncio.Event) -> None:
+        queues = None
         async with self._releasing:  # Messages that were just returned come first.
             failures = 0
-        while not hangup.is_set:
+        while not stop.is_set():
             self._changed.clear()
             room = min((self._prefetch or CLAIM_MAX) - len(self._prefetched), CLAIM_MAX)
             if room <= 0:
                 await self._changed.wait()
                 continue
+            if queues is not self._queues:
+                queues = self._queues
+                order = QueueOrder(queues, self._settings.queue_order_strategy)
             try:
                 wait = 0 if failures or not order.is_last else SPLIT_WAIT if order.is_split else CLAIM_WAIT
-                deliveries = await self._claim(order.next, room, wait, hangup)
+                deliveries = await self._claim(order.next, room, wait, stop)
                 self._inbox.put([*deliveries])
+                if queues is not self._queues:
+                    self._return_unwanted()
                 order.note({delivery.queue for delivery in deliveries})
                 if failures > 1:
                     log.info("a server accepts claims again")
@@ -211,7 +221,7 @@ class Holder:
                     return
                 # The connection stays open in an outage: Celery would drop its prefetched tasks, whose leases can still be valid.
                 failures += 1
-                if not hangup.is_set:
+                if not stop.is_set():
                     if failures == 2:
                         log.warning("no server accepts claims: %s", error)
                     await asyncio.sleep(pause(failures))
@@ -223,10 +233,10 @@ class Holder:
         else:
             self._inbox.put([with_advice(error, "worker_token")])
 
-    async def _claim(self, queues: Sequence[str], count: int, wait: float, hangup: Hangup) -> list[Delivery]:
+    async def _claim(self, queues: Sequence[str], count: int, wait: float, stop: asyncio.Event) -> list[Delivery]:
         names, slots = {queue_of(queue): queue for queue in queues}, self._prefetch or CLAIM_MAX
         claimant = Claimant(default_instance(), slots, self._settings.lease, worker_header(slots), order="request")
-        flow = attempts.claim(self._client._calls, claimant, list(names), count=count, wait=wait, hangup=hangup)
+        flow = attempts.claim(self._client._calls, claimant, list(names), count=count, wait=wait, stop=stop)
         tasks = await self._client._transport.adrive(flow)
         return [delivery for task in tasks if (delivery := self._hold(task, names[task.queue]))]
 

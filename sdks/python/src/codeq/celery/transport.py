@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import time
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import ChannelError
 from kombu.transport import virtual
 
+from ..app import Codeq
 from ..attempts import Report
 from ..calls import Request, pause
 from ..errors import OutcomeUnknown, Refused, Unavailable
@@ -20,6 +22,7 @@ from ..version import VERSION
 from .holder import Delivery, Holder
 from .inbox import Inbox
 from .messages import Raw, header_time, queue_of, to_task
+from .publishing import wants_retries
 from .settings import Settings, with_advice
 
 
@@ -203,8 +206,14 @@ class Transport(virtual.Transport):
         if client.ssl:
             raise ImproperlyConfigured("broker_use_ssl does not apply to codeq; use codeqs:// and the transport option ssl_context")
         self.settings = Settings.read(client.alt or [client.hostname or ""], client.transport_options)
-        self.producer = self.settings.producer()
+        self._with_retries = self.settings.producer()
+        self._without_retries = dataclasses.replace(self.settings, retry_for=0).producer()
         self._hub: Any = None
+
+    @property
+    def producer(self) -> Codeq:
+        """The client for the call in progress."""
+        return self._without_retries if wants_retries() is False else self._with_retries
 
     @functools.cached_property
     def inbox(self) -> Inbox[Delivery | Exception]:
@@ -216,11 +225,11 @@ class Transport(virtual.Transport):
         return VERSION
 
     def establish_connection(self) -> Any:
-        """Checks that a server answers and accepts the token. kombu repeats this as its settings say."""
-        request = Request("GET", "/v1/codeq/whoami")
+        """Checks that a server answers and accepts the token. Only a publication repeats this for `retry_for`."""
+        client, request = self.producer, Request("GET", "/v1/codeq/whoami")
         limit = (self.client.connect_timeout or self.settings.retry_for) * len(self.settings.endpoints)
         try:
-            self.producer._transport.drive(self.producer._calls.call(request, 0, limit))
+            client._transport.drive(client._calls.call(request) if wants_retries() else client._calls.call(request, 0, limit))
         except Refused as refusal:
             raise with_advice(refusal, "token") from None
         return super().establish_connection()
@@ -228,7 +237,8 @@ class Transport(virtual.Transport):
     def close_connection(self, connection: Any) -> None:
         """Closes the channels."""
         super().close_connection(connection)
-        self.producer.close()
+        self._with_retries.close()
+        self._without_retries.close()
         if inbox := self.__dict__.pop("inbox", None):
             if self._hub:
                 self._hub.remove(inbox.socket)

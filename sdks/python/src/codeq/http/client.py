@@ -10,6 +10,7 @@ import ssl
 import time
 import weakref
 from collections import deque
+from contextlib import suppress
 
 from ..calls import Answer, Attempt, Missed, Read
 from ..errors import Problem
@@ -51,6 +52,8 @@ class Http(Transport):
     def send(self, attempt: Attempt) -> Answer | Missed:
         """Sends a request and waits for the answer. Repeats it once if the token was refused and there is a new one."""
         until = time.monotonic() + attempt.timeout
+        if not attempt.request.has_token:
+            return run(self._exchange(attempt, "", until))
         if self._tokens.is_due and (missed := self._renew()) and not self._tokens.current:
             return missed
         token = self._tokens.current
@@ -69,7 +72,7 @@ class Http(Transport):
         turns.users += 1
         try:
             if not await turns.take(attempt.timeout):
-                return Missed(f"{attempt.url}: timed out behind {ACTIVE_MAX} other requests", was_sent=False)
+                return Missed(f"{attempt.url}: timed out behind {ACTIVE_MAX} other requests", was_sent=False, is_timeout=True)
             try:
                 return await self._asend(attempt, until)
             finally:
@@ -80,6 +83,8 @@ class Http(Transport):
                 del self._turns[loop]
 
     async def _asend(self, attempt: Attempt, until: float) -> Answer | Missed:
+        if not attempt.request.has_token:
+            return await arun(self._exchange(attempt, "", until))
         # The function that returns the token may block.
         if self._tokens.is_due and (missed := await asyncio.to_thread(self._renew)) and not self._tokens.current:
             return missed
@@ -140,12 +145,10 @@ class Http(Transport):
         try:
             connection = self._take_idle(attempt.url) or (yield from self._open(origin, until))
         except OSError as error:
-            return Missed(f"{attempt.url}: {error}", was_sent=False, is_final=isinstance(error, ssl.SSLCertVerificationError))
+            return self._missed(attempt.url, error, was_sent=False)
         is_kept = False
         try:
             yield from connection.send(text, until)
-            if request.hangup:
-                request.hangup.watch(connection.hang_up)
             while not connection.is_complete and not (request.method == "HEAD" and connection.status):
                 yield from connection.receive(until)
                 if request.is_stream and connection.status == 200:
@@ -155,12 +158,17 @@ class Http(Transport):
             is_kept = connection.is_reusable and self._keep_idle(attempt.url, connection)
             return answer
         except OSError as error:
-            return Missed(f"{attempt.url}: {error}", was_sent=True)
+            return self._missed(attempt.url, error, was_sent=True)
         finally:
-            if request.hangup:
-                request.hangup.watch(None)
             if not is_kept:
                 connection.close()
+
+    def _missed(self, url: str, error: OSError, *, was_sent: bool) -> Missed:
+        is_timeout = isinstance(error, TimeoutError)
+        if is_timeout and url in self._idle:
+            # After the failover of a load balancer or a gateway, all older connections are silent.
+            _close(self._idle[url])
+        return Missed(f"{url}: {error}", was_sent, is_final=isinstance(error, ssl.SSLCertVerificationError), is_timeout=is_timeout)
 
     def _head(self, attempt: Attempt, origin: Origin, token: str) -> bytes:
         request = attempt.request
@@ -238,8 +246,10 @@ def _read(step: Read) -> Steps[Answer | Missed]:
 
 def _close_all(idle: dict[str, deque[Connection]]) -> None:
     for connections in list(idle.values()):
-        try:
-            while True:
-                connections.pop().close()
-        except IndexError:
-            continue
+        _close(connections)
+
+
+def _close(connections: deque[Connection]) -> None:
+    with suppress(IndexError):
+        while True:
+            connections.pop().close()

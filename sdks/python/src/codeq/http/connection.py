@@ -9,6 +9,7 @@ import socket
 import ssl
 import time
 from dataclasses import dataclass
+from typing import Any
 from urllib.parse import unquote, urlsplit
 
 import httptools
@@ -17,6 +18,8 @@ from .waiting import Ready, Resolve, Steps, is_ready
 
 CONNECT_TIMEOUT = 3.0
 """Time limit in seconds for connecting to one address."""
+CONNECT_ROUNDS = (0.2, 0.8, CONNECT_TIMEOUT)
+"""The same in each round over the addresses of a name, so that a silent address does not hold up the next one."""
 READ_BYTES = 1 << 16
 
 
@@ -56,7 +59,7 @@ class Connection:
         self._socket = connected
         self._parser: httptools.HttpResponseParser | None = httptools.HttpResponseParser(self)
         self.idle_since = 0.0
-        self._is_hung_up = False
+        self._is_broken = False
         self._expect_response()
 
     def _expect_response(self) -> None:
@@ -94,7 +97,7 @@ class Connection:
                 yield Ready(self._socket, not isinstance(error, ssl.SSLWantReadError), until)
             except (ConnectionError, ssl.SSLEOFError):
                 # A server that refuses a large body answers and closes without reading it. `receive` finds the answer.
-                self._is_hung_up = True
+                self._is_broken = True
                 return
 
     def receive(self, until: float) -> Steps[None]:
@@ -123,17 +126,10 @@ class Connection:
         body, self._pieces = b"".join(self._pieces), []
         return body
 
-    def hang_up(self) -> None:
-        """Tells the server that the client leaves. A response that is under way can still be read."""
-        self._is_hung_up = True
-        with contextlib.suppress(OSError):  # The server has closed the connection.
-            # The method of a TLS socket would also end the decryption.
-            socket.socket.shutdown(self._socket, socket.SHUT_WR)
-
     @property
     def is_reusable(self) -> bool:
         """Whether the connection can carry another request."""
-        return self.is_complete and self._is_kept and not self._is_hung_up
+        return self.is_complete and self._is_kept and not self._is_broken
 
     def was_closed(self) -> bool:
         """Whether the server has closed the idle connection."""
@@ -172,24 +168,33 @@ def _connect(origin: Origin, until: float) -> Steps[socket.socket]:
     try:
         addresses = socket.getaddrinfo(origin.host, origin.port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:
-        addresses = yield Resolve(origin.host, origin.port, until)
+        addresses = list((yield Resolve(origin.host, origin.port, until)))
     failure = OSError(f"{origin.host} has no address")
-    for family, kind, protocol, _, address in addresses:
-        try:
-            with contextlib.ExitStack() as on_failure:
-                opened = on_failure.enter_context(socket.socket(family, kind, protocol))
-                opened.setblocking(False)
-                opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                with contextlib.suppress(BlockingIOError):
-                    opened.connect(address)
-                yield Ready(opened, True, min(until, time.monotonic() + CONNECT_TIMEOUT))
-                if number := opened.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                    raise OSError(number, os.strerror(number))
-                on_failure.pop_all()
-                return opened
-        except OSError as error:
-            failure = error
+    for limit in CONNECT_ROUNDS if len(addresses) > 1 else [CONNECT_TIMEOUT]:
+        for address in list(addresses):
+            try:
+                return (yield from _connect_to(address, min(until, time.monotonic() + limit)))
+            except OSError as error:
+                if not isinstance(error, TimeoutError):
+                    addresses.remove(address)
+                if not isinstance(failure, TimeoutError):  # A timeout says that more time may help.
+                    failure = error
     raise failure
+
+
+def _connect_to(address: tuple[Any, ...], until: float) -> Steps[socket.socket]:
+    family, kind, protocol, _, target = address
+    with contextlib.ExitStack() as on_failure:
+        opened = on_failure.enter_context(socket.socket(family, kind, protocol))
+        opened.setblocking(False)
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with contextlib.suppress(BlockingIOError):
+            opened.connect(target)
+        yield Ready(opened, True, until)
+        if number := opened.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            raise OSError(number, os.strerror(number))
+        on_failure.pop_all()
+    return opened
 
 
 def _tunnel(connected: socket.socket, origin: Origin, proxy: Origin, until: float) -> Steps[None]:

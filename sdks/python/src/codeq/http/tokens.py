@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 KEPT = 60.0
@@ -17,13 +17,15 @@ FILE_KEPT = 1.0
 class Tokens:
     """Keeps the current token."""
 
-    def __init__(self, token: str | Callable[[], str] | None, file: str | os.PathLike[str] | None) -> None:
+    def __init__(
+        self, token: str | Callable[[], str] | None, file: str | os.PathLike[str] | None, variables: Mapping[str, str] = os.environ
+    ) -> None:
         """Without `token` and `file`, the variables `CODEQ_TOKEN` and `CODEQ_TOKEN_FILE` apply, in this order."""
         if token and file:
             raise ValueError("pass either token or token_file")
         if not token and not file:
-            token = os.environ.get("CODEQ_TOKEN")
-            file = None if token else os.environ.get("CODEQ_TOKEN_FILE")
+            token = variables.get("CODEQ_TOKEN")
+            file = None if token else variables.get("CODEQ_TOKEN_FILE")
         self._source = Path(file).read_text if file else token if callable(token) else None
         self._kept = FILE_KEPT if file else KEPT
         self.current = _checked(token) if isinstance(token, str) else ""

@@ -1,8 +1,7 @@
 """Claims tasks for the free slots, and ends the claims without losing an answer.
 
-A claim that is aborted while its answer is under way leaves tasks leased that nobody runs. So a worker that has had tasks
-lately sends short claims, and a stop waits for their answers. Only an idle worker sends long ones. A stop hangs up on those
-but keeps reading: the server has either sent its answer, or it takes the tasks back.
+A proxy need not pass on that a connection was closed, so an aborted claim can still lease tasks that no worker runs. Claims are
+therefore short, and a stop waits for their answers.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from .. import attempts
-from ..calls import Hangup, pause, pause_after_loss
+from ..calls import pause, pause_after_loss
 from ..errors import Error, OutcomeUnknown, Refused
 from ..function import Many, TaskFunction
 from ..hooks import Event, emit
@@ -35,7 +34,7 @@ QUEUES_MAX = 100
 """Limit of the server for the queues in a claim."""
 CLAIMERS_MAX = 4
 SHORT_WAIT = 0.5
-LONG_WAIT = 20.0
+LONG_WAIT = 2.0
 """Times in seconds that a claim waits at the server."""
 IDLE_AFTER = 5.0
 """Time in seconds without a task after which claims are long."""
@@ -73,8 +72,6 @@ class Claims:
         self._active_at = time.monotonic()
         self._is_outage = False
         self._ended = asyncio.Event()
-        self._hangups: dict[Hangup, float] = {}
-        """The open claims with their waits."""
 
     def start(self) -> list[asyncio.Task[None]]:
         """Starts the loops that claim. They end if an operator drains the worker. One fails if a claim is `Refused`."""
@@ -85,8 +82,6 @@ class Claims:
         """Lets the loops end as soon as their open claims have."""
         self._ended.set()
         self._slots.close()
-        for hangup, wait in self._hangups.items():
-            hangup.set(at_once=wait > SHORT_WAIT)
 
     async def _run(self) -> None:
         failures = 0
@@ -133,13 +128,8 @@ class Claims:
         return SHORT_WAIT if time.monotonic() - self._active_at < IDLE_AFTER else LONG_WAIT
 
     async def _claim(self, group: Group, count: int, wait: float) -> list[Task]:
-        hangup = Hangup()
-        self._hangups[hangup] = wait
-        try:
-            flow = attempts.claim(self._app._calls, self._claimant, group.queues, count=count, wait=round(wait, 3), hangup=hangup)
-            tasks = await self._app._transport.adrive(flow)
-        finally:
-            del self._hangups[hangup]
+        flow = attempts.claim(self._app._calls, self._claimant, group.queues, count=count, wait=round(wait, 3), stop=self._ended)
+        tasks = await self._app._transport.adrive(flow)
         self._empty += 1
         if tasks:
             self._empty, self._active_at = 0, time.monotonic()
