@@ -1,4 +1,4 @@
-"""A value arrives as it was sent, or the producer refuses it."""
+"""A value arrives as it was sent, or the producer says that it does not."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,7 +14,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field, SecretStr
 from typing_extensions import NotRequired, TypedDict
 
-from codeq import Codeq, Mismatch, Refused, TaskFunction
+from codeq import Codeq, Mismatch, Refused, TaskFunction, current_job
 
 
 @dataclass
@@ -108,15 +109,54 @@ def test_values_arrive_and_come_back(hint: Any, value: object) -> None:
         (Mail | Call, Call("ada"), Mismatch, "is a Call, but would arrive as a Mail"),
         (Order, Order([Call("ada")]), Mismatch, "is a Call, but would arrive as a Mail"),
         (Outer, Outer(inner=Aliased(user_id=7)), Mismatch, "payload.value.inner.user_id would not arrive"),
-        (Login, Login(password=SecretStr("x")), TypeError, "would arrive as asterisks"),
         ("Unknown", 1, TypeError, "must exist at run time"),
     ],
 )
-def test_the_producer_refuses_what_would_not_arrive(hint: Any, value: object, error: type[Exception], message: str) -> None:
+def test_prepare_refuses_what_would_not_arrive_and_create_warns(
+    hint: Any, value: object, error: type[Exception], message: str, caplog: pytest.LogCaptureFixture
+) -> None:
     app = Codeq()
-    with app.testing() as server, pytest.raises(error, match=message):
-        echo(app, hint).create(value)
-    assert server.tasks() == []
+    function = echo(app, hint)
+    with pytest.raises(error, match=message):
+        function.prepare(value)
+    with app.testing():
+        assert function.create(value).id != function.create(value).id
+    [warning] = caplog.messages
+    assert message in warning
+
+
+def test_a_secret_is_not_sent(caplog: pytest.LogCaptureFixture) -> None:
+    app = Codeq()
+    with app.testing():
+        assert echo(app, Login).call(Login(password=SecretStr("x"))).password.get_secret_value() == "*" * 10
+    assert caplog.text.count("Login has a secret that arrives as asterisks") == 1
+
+
+def test_bytes_can_be_a_list_of_numbers() -> None:
+    app = Codeq()
+    with app.testing():
+        assert echo(app, bytes).call([255, 0]) == b"\xff\0"
+
+
+def test_steps_follow_return_hints_that_fit(caplog: pytest.LogCaptureFixture) -> None:
+    app = Codeq()
+
+    async def fetch(user: int) -> Aliased:
+        return Aliased(user_id=user)
+
+    def wrong() -> int:
+        return "7"  # type: ignore[return-value]
+
+    @app.task()
+    async def steps() -> None:
+        job = current_job()
+        assert await job.astep("model", partial(fetch, 7)) == Aliased(user_id=7)
+        assert await job.astep("no hint", lambda: fetch(7)) == {"userId": 7}
+        assert job.step("wrong", wrong) == "7"
+
+    with app.testing():
+        steps.call()
+    assert "wrong stays JSON" in caplog.text
 
 
 def test_a_record_of_another_class_arrives_as_the_one_that_the_hint_names() -> None:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import base64
 import collections.abc
+import contextlib
 import dataclasses
 import enum
 import functools
 import inspect
 import json
-import logging
 import types
 import typing
 import uuid
@@ -23,7 +23,10 @@ from decimal import Decimal
 from pathlib import PurePath
 from typing import Any
 
-log = logging.getLogger("codeq")
+from .forms import RecordParameter
+from .once import Once
+
+_once = Once()
 
 
 class Mismatch(ValueError):
@@ -45,7 +48,7 @@ def _plain(value: Any) -> Any:
     if hasattr(value, "model_dump"):
         members = value.model_dump(mode="json", by_alias=True)
         if "**********" in str(members) and _has_secret(value.model_dump()):
-            raise TypeError(f"{type(value).__name__} has a secret that would arrive as asterisks; give its field a serializer")
+            _once.warn("%s has a secret that arrives as asterisks; give its field a serializer", type(value).__qualname__)
         return members
     if isinstance(value, timedelta):
         return value.total_seconds()
@@ -157,7 +160,7 @@ def _load_class(kind: type, hint: Any, arguments: tuple[Any, ...], value: Any, p
         return _parsed(kind, value, place)
     if kind is timedelta:
         return _parsed(lambda length: timedelta(seconds=length), load(float, value, place), place)
-    if kind in (bytes, bytearray):
+    if kind in (bytes, bytearray) and not isinstance(value, list):
         return _parsed(lambda text: kind(base64.b64decode(text, validate=True)), _checked(value, str, "a string", place), place)
     if kind in (datetime, date, time):
         text = _checked(value, str, "a string", place)
@@ -326,7 +329,11 @@ class Parameters:
         self._names = [each.name for each in named]
         self._positions = [each.name for each in named if each.kind is each.POSITIONAL_OR_KEYWORD]
         self._takes_all = len(named) < len(self._signature.parameters)
-        self._has_warned = False
+        self._once = Once()
+
+    def warn(self, message: str, *details: object) -> None:
+        """Logs a warning once. The first placeholder of `message` gets the name of the function."""
+        self._once.warn(message, _name_of(self._function), *details)
 
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:
@@ -345,6 +352,13 @@ class Parameters:
     @functools.cached_property
     def _member_hints(self) -> dict[str, Any]:
         return {name: self._hints.get(name, Any) for name in self._names}
+
+    @functools.cached_property
+    def _record(self) -> RecordParameter | None:
+        """The record that is the only parameter, or can have been before optional ones were added."""
+        names = list(self._required) or self._names[:1]
+        hint = self._hints.get(names[0]) if len(names) == 1 else None
+        return RecordParameter(names[0], hint) if is_record(hint) else None
 
     def payload(self, /, *args: Any, **kwargs: Any) -> Any:
         """Returns the payload for a call. Raises `TypeError` if the function could not be called in this way."""
@@ -369,7 +383,47 @@ class Parameters:
         return members
 
     def arguments(self, payload: Any) -> dict[str, Any]:
-        """Returns the arguments for a payload. Raises `Mismatch` if it does not fit."""
+        """Returns the arguments for a payload in either of the `forms`. Raises `Mismatch` if it does not fit."""
+        if not isinstance(payload, dict):
+            return self._read(payload)
+        record = self._record
+        arguments = self._read_either(record, payload) if record else self._read(payload)
+        if payload and self._names and not arguments:
+            self.warn("%s runs with its defaults, because it has no parameter for any member of a payload: %s", list(payload))
+        return arguments
+
+    def _read_either(self, record: RecordParameter, payload: dict[str, Any]) -> dict[str, Any]:
+        if self._whole and record.is_wrapped(payload):
+            return self._read_record(record, payload[record.name], f"payload.{record.name}")
+        if not self._whole and not self._takes_all and record.is_bare(payload, self._names):
+            return self._read_record(record, payload)
+        may_be_wrapped = record.may_be_wrapped(payload)
+        try:
+            arguments = self._read_record(record, payload) if self._whole else self._read(payload)
+        except Mismatch:
+            # The names do not decide for a mapping, or for a field with the name of a parameter.
+            with contextlib.suppress(Mismatch):
+                if self._whole and may_be_wrapped and (record.fields is None or record.fields & payload.keys() == {record.name}):
+                    return self._read_record(record, payload[record.name])
+                if not self._whole and record.name in self._required and record.may_be_bare(payload, self._names):
+                    return self._read_record(record, payload)
+            raise
+        if record.fields is None and may_be_wrapped and (self._whole or not payload.keys() <= arguments.keys()):
+            self.warn(
+                "%s takes %s for its parameter %r; that is wrong if the producer has another number of parameters",
+                "the whole payload, not its member of that name," if self._whole else "a member, not the whole payload,",
+                record.name,
+            )
+        return arguments
+
+    def _read_record(self, record: RecordParameter, members: Any, place: str = "payload") -> dict[str, Any]:
+        value = load(self._hints[record.name], members, place)
+        if record.drops_all(members):
+            raise Mismatch(f"{place} has no field of the parameter {record.name!r}, only {_shown(list(members))}")
+        return {record.name: value}
+
+    def _read(self, payload: Any) -> dict[str, Any]:
+        """Returns the arguments for a payload in the form that `payload` writes."""
         if payload is None and not self._required:
             return {}  # A schedule without a payload has `null`.
         if self._whole:
@@ -390,7 +444,7 @@ class Parameters:
         """Raises `Mismatch` unless a worker would get the arguments from which `payload` was made."""
         if self._is_plain(payload):
             return
-        arrived = self.arguments(json.loads(dump(payload)))
+        arrived = self._read(json.loads(dump(payload)))
         check_arrival(payload, arrived.get(self._whole) if self._whole else arrived, "payload", self._hints.values())
 
     @functools.cached_property
@@ -400,16 +454,14 @@ class Parameters:
     def result_text(self, value: object) -> bytes:
         """Returns the JSON text of a result. Warns once of an object that `result` would take for another value."""
         text = as_result(value)
-        is_doubtful = value is not None and not self._has_warned and (text == b"{}" or text.startswith(b'{"value":'))
+        is_doubtful = value is not None and (text == b"{}" or text.startswith(b'{"value":'))
         if (
             is_doubtful
             and (_is_instance(value) or isinstance(value, collections.abc.Mapping))
             and self._is_wrapper(json.loads(text))
         ):
-            self._has_warned = True
-            log.warning(
-                '%s has returned {} or {"value": v}, which result() reads as None or v; a return hint such as dict prevents that',
-                self._function.__qualname__,
+            self.warn(
+                '%s has returned {} or {"value": v}, which result() reads as None or v; a return hint such as dict prevents that'
             )
         return text
 
@@ -450,9 +502,29 @@ class ItemParameters(Parameters):
         """Returns the payload for a call with one item."""
         return self._signature.bind(*args, **kwargs).arguments[self._whole]
 
-    def arguments(self, payload: Any) -> dict[str, Any]:
+    def _read(self, payload: Any) -> dict[str, Any]:
         """Returns the item for a payload, under the name of the parameter."""
         return {self._whole: load(_item(self._hints.get(self._whole)), payload, "payload")}
+
+
+def load_returned(function: Callable[..., object], value: Any) -> Any:
+    """Converts a JSON value to the return type of `function`. If that fails, warns and returns the JSON value."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    try:
+        if "return" not in getattr(function, "__annotations__", ()):
+            return value
+        hint = typing.get_type_hints(function)["return"]
+        if typing.get_origin(hint) in (collections.abc.Awaitable, collections.abc.Coroutine):
+            hint = typing.get_args(hint)[-1]
+        return load(hint, value)
+    except Exception as error:  # Evaluating a hint can raise anything.
+        _once.warn("the value of %s stays JSON, because its return hint does not apply: %s", _name_of(function), error)
+        return value
+
+
+def _name_of(function: Callable[..., object]) -> str:
+    return getattr(function, "__qualname__", type(function).__qualname__)
 
 
 def _item(hint: Any) -> Any:

@@ -7,7 +7,6 @@ import functools
 import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, overload
 
 from .convert import ItemParameters, Mismatch, Parameters
@@ -118,40 +117,36 @@ class TaskFunction(Generic[P, R, D]):
         self.parameters.check(payload)
         return NewTask(self.queue, payload, **self._options)
 
+    def _prepare_any(self, /, *args: P.args, **kwargs: P.kwargs) -> NewTask:
+        payload = self.parameters.payload(*args, **kwargs)
+        try:
+            self.parameters.check(payload)
+        except (Mismatch, TypeError, NameError) as error:  # The worker may have other hints.
+            self.parameters.warn("a worker with this version of %s would not get the arguments of a new task: %s", error)
+        return NewTask(self.queue, payload, **self._options)
+
     def create(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
-        """Creates a task that calls the function with these arguments. Raises `Mismatch` like `prepare`."""
-        task = self.app._transport.drive(self.app._create(self.prepare(*args, **kwargs)))
+        """Creates a task that calls the function with these arguments. Logs a warning where `prepare` raises `Mismatch`."""
+        task = self.app._transport.drive(self.app._create(self._prepare_any(*args, **kwargs)))
         return TaskHandle(self.app, task, self.parameters.result)
 
     async def acreate(self, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]:
         """The asyncio version of `create`."""
-        task = await self.app._transport.adrive(self.app._create(self.prepare(*args, **kwargs)))
+        task = await self.app._transport.adrive(self.app._create(self._prepare_any(*args, **kwargs)))
         return TaskHandle(self.app, task, self.parameters.result)
 
     def call(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Creates a task and waits for its result. Raises `TaskFailed` if there is none, also for invalid arguments."""
-        try:
-            handle = self.create(*args, **kwargs)
-        except Mismatch as mismatch:
-            raise self._invalid(mismatch) from mismatch
-        return handle.result()
+        return self.create(*args, **kwargs).result()
 
     async def acall(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """The asyncio version of `call`."""
-        try:
-            handle = await self.acreate(*args, **kwargs)
-        except Mismatch as mismatch:
-            raise self._invalid(mismatch) from mismatch
-        return await handle.aresult()
+        return await (await self.acreate(*args, **kwargs)).aresult()
 
     def value_of(self, result: object) -> R:
         """Converts the `result` of a `Dependency` or `BatchResult` to the return type. Raises `Mismatch` if it does not fit."""
         value: R = self.parameters.result(result)
         return value
-
-    def _invalid(self, mismatch: Mismatch) -> TaskFailed:
-        now = datetime.now(timezone.utc)
-        return TaskFailed(Task("", self.queue, "FAILED", None, 0, 0, 0, now, error=f"invalid payload: {mismatch}"))
 
 
 class TaskHandle(Generic[R]):

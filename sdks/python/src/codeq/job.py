@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import attempts
 from .calls import Flow
-from .convert import dump
+from .convert import dump, load_returned
 from .errors import Problem, Refused
 from .logs import line_of
 from .options import NewTask, seconds
@@ -194,19 +194,20 @@ class Job:
     def step(self, name: str, function: Callable[[], object]) -> Any:
         """Calls `function` and saves its value under `name`, unless an earlier attempt has done so.
 
-        Returns the saved JSON value in both cases. The function runs again if the attempt ends before the value is saved.
+        Returns the saved value in both cases: as the return hint of `function` says, or else as JSON.
+        The function runs again if the attempt ends before the value is saved.
         Raises like `save`, and `ValueError` if this attempt has already begun a step with this name.
         """
         if self._begin_step(name):
             self.save(name, function())
-        return self.saved(name)
+        return load_returned(function, self.saved(name))
 
     async def astep(self, name: str, function: Callable[[], object]) -> Any:
         """Like `step`, for handlers with `async def`. It awaits what `function` returns, if that is awaitable."""
         if self._begin_step(name):
             value = function()
             await self.asave(name, await value if inspect.isawaitable(value) else value)
-        return self.saved(name)
+        return load_returned(function, self.saved(name))
 
     def _begin_step(self, name: str) -> bool:
         """Returns whether the function of the step must run."""
