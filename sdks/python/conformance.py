@@ -11,9 +11,10 @@ import json
 import sys
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from contextvars import ContextVar
+from dataclasses import asdict, dataclass
 from typing import Any, cast
 
 from codeq import (
@@ -29,6 +30,7 @@ from codeq import (
     Retry,
     Task,
     TaskOptions,
+    WorkerOptions,
     current_job,
 )
 from codeq.worker import Worker
@@ -51,14 +53,14 @@ class Tracing(Middleware):
         yield
 
 
-@functools.cache
-def client_for(timeout_ms: int | None) -> Codeq:
-    """Returns the one client for a time limit."""
+def new_client(timeout_ms: int | None) -> Codeq:
+    """Returns a client with a time limit."""
     client = Codeq() if timeout_ms is None else Codeq(retry_for=timeout_ms / 1000)
     client.use(Tracing())
     return client
 
 
+client_for = functools.cache(new_client)
 app = client_for(None)
 worker: Worker | None = None
 stopped: Worker | None = None
@@ -155,6 +157,45 @@ def act_on_many(payloads: list[dict[str, Any]]) -> list[dict[str, Any] | Excepti
     return [Fail(each["error"]) if each["act"] == "fail" else outcome(each) for each in payloads]
 
 
+@dataclass
+class Cleaning:
+    """The record of the typed handlers."""
+
+    dry: bool = False
+    days: int = 0
+
+
+def clean_1(cleaning: Cleaning) -> dict[str, Any]:
+    """Version 1 of the typed handler."""
+    return asdict(cleaning)
+
+
+def clean_2(cleaning: Cleaning, notify: bool = False) -> dict[str, Any]:
+    """Version 2 of the typed handler."""
+    return {**asdict(cleaning), "notify": notify}
+
+
+VERSIONS: dict[int, Callable[..., Any]] = {1: clean_1, 2: clean_2}
+
+
+def new_worker(members: dict[str, Any]) -> Worker:
+    """Configures the worker of the command `work`. Each version of the code is an application of its own."""
+    own = Codeq() if "owner" in members or "version" in members else app
+    for queue in set(members["queues"]) - set(own.tasks):
+        if "version" in members:
+            own.task(queue)(VERSIONS[members["version"]])
+        elif "many" in members:
+            own.task_many(queue, size=members["many"], linger=1)(act_on_many)
+        else:
+            own.task(queue)(aact if IS_ASYNC else act)
+    for each in members.get("schedules", ()):
+        own.schedules.declare(each["name"], NewTask(each["queue"], each["payload"]), every=each["intervalMs"] / 1000)
+    settings: WorkerOptions = {"slots": members["slots"], "lease": members["leaseMs"] / 1000, "stop": 2}
+    if "owner" in members:
+        settings["schedule_owner"] = members["owner"]
+    return own.worker(members["queues"], **settings)
+
+
 def work(running: Worker) -> None:
     """Runs a worker, and reports it if the worker ends by itself."""
     try:
@@ -182,16 +223,28 @@ def options(members: dict[str, Any]) -> TaskOptions:
     return found
 
 
+def create(client: Codeq, members: dict[str, Any]) -> str:
+    """Runs the command `create` and returns the id of the task."""
+    TRACE_PARENT.set(members.get("traceParent"))
+    if IS_ASYNC:
+        return asyncio.run(client.acreate(members["queue"], members["payload"], **options(members))).id
+    return client.create(members["queue"], members["payload"], **options(members)).id
+
+
 def run(members: dict[str, Any]) -> dict[str, object]:
     """Runs a command and returns the members of its reply."""
     global worker, stopped, working  # noqa: PLW0603 - the subject has one worker
     match members["command"]:
+        case "create" if members.get("fresh"):
+            with closing(new_client(members.get("timeoutMs"))) as client:
+                return {"task": create(client, members)}
         case "create":
-            client = client_for(members.get("timeoutMs"))
-            TRACE_PARENT.set(members.get("traceParent"))
-            if IS_ASYNC:
-                return {"task": asyncio.run(client.acreate(members["queue"], members["payload"], **options(members))).id}
-            return {"task": client.create(members["queue"], members["payload"], **options(members)).id}
+            return {"task": create(client_for(members.get("timeoutMs")), members)}
+        case "createTyped":
+            with closing(Codeq()) as client:
+                clean = client.task(members["queue"])(VERSIONS[members["version"]])
+                more = {"notify": members["notify"]} if members["version"] == 2 and "notify" in members else {}
+                return {"task": clean.create(Cleaning(members["dry"], members["days"]), **more).id}
         case "createMany":
             created = client_for(members.get("timeoutMs")).create_many(members["queue"], members["payloads"])
             return {"tasks": [task.id if isinstance(task, Task) else None for task in created]}
@@ -208,12 +261,7 @@ def run(members: dict[str, Any]) -> dict[str, object]:
             app.schedules.set(members["name"], NewTask(members["queue"], members["payload"]), every=members["intervalMs"] / 1000)
             return {"ok": True}
         case "work":
-            for queue in set(members["queues"]) - set(app.tasks):
-                if "many" in members:
-                    app.task_many(queue, size=members["many"], linger=1)(act_on_many)
-                else:
-                    app.task(queue)(aact if IS_ASYNC else act)
-            worker = app.worker(members["queues"], slots=members["slots"], lease=members["leaseMs"] / 1000, stop=2)
+            worker = new_worker(members)
             working = threading.Thread(target=work, args=[worker], daemon=True)
             working.start()
             return {"ok": True}

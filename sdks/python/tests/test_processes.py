@@ -263,3 +263,13 @@ def test_a_drained_worker_waits_for_its_task_until_a_signal(start: Start, app: C
     assert worker.process.wait(LONGEST) == 0
     found = app.get(task)
     assert (found.state, found.attempts) == (("READY", 0) if end == "signal" else ("COMPLETED", 1))
+
+
+def test_an_application_that_is_patched_by_gevent(start: Start) -> None:
+    worker = start("--processes", "1", more="from gevent import monkey; monkey.patch_all()")
+    first = worker.run("return")
+    assert "signal 11" in worker.run("crash")
+    second = worker.run("return")
+    assert isinstance(first, int) and isinstance(second, int) and first != second
+    worker.process.terminate()
+    assert worker.process.wait(LONGEST) == 0

@@ -32,7 +32,7 @@ from .routes.logs import AttemptLog, TaskLogs
 from .routes.operations import Operation
 from .routes.queues import LeaseLengths, Limits, Policy, Queue, QueueBackoff, Retention, StoredPolicy
 from .routes.quotas import Quota, QuotaUsage, ShardUsage, TenantLimits
-from .routes.schedules import Schedule
+from .routes.schedules import Declaration, Schedule
 from .routes.tasks import HistoryEntry, WorkerInfo, WorkerInstance
 from .routes.webhooks import Delivery
 from .task import Artifact, Dependency, ServerWarning, Task
@@ -51,6 +51,7 @@ __all__ = [
     "Creation",
     "DeadGroup",
     "DeadGroups",
+    "Declaration",
     "Delivery",
     "Dependency",
     "DependsOn",

@@ -33,6 +33,7 @@ def main() -> int:
     worker.add_argument("app", metavar="MODULE:APP", help="the application, for example shop.tasks:app")
     worker.add_argument("--queues", help="queues to process, separated by commas (default: all of the application)")
     flags.add_to(worker)
+    worker.add_argument("--schedule-owner", metavar="NAME", help="declare the schedules as this owner, and delete its other ones")
     worker.add_argument("--log-level", default="info", choices=["debug", "info", "warning", "error"], help="default: info")
     arguments = parser.parse_args()
     logging.basicConfig(level=arguments.log_level.upper(), format=LOG_FORMAT)
@@ -40,7 +41,7 @@ def main() -> int:
         app = load(arguments.app)
     except NotFound as error:
         worker.error(str(error))
-    options = flags.given(vars(arguments))
+    options = flags.given(vars(arguments)) | {"schedule_owner": arguments.schedule_owner}
     try:
         ready = app.worker(arguments.queues.split(",") if arguments.queues else None, **options)
     except ValueError as error:

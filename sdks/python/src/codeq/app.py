@@ -62,6 +62,8 @@ class WorkerOptions(TypedDict, total=False):
     """With `processes`: a process is replaced after this number of tasks."""
     instance: str
     """The name of the worker at the server. Default: `HOST:PID`."""
+    schedule_owner: str
+    """The name under which the worker declares all schedules of the application. The server deletes the owner's other ones."""
 
 
 class Codeq(Tasks):

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
     from ..app import Codeq
 
+UPGRADING = "upgrade_in_progress"
+"""The code with which a cluster refuses a feature that one of its members lacks."""
+
 
 class Timing(TypedDict, total=False):
     """When a schedule runs. It needs either `cron` or `every`."""
@@ -74,6 +77,18 @@ class Schedule:
     last_run: Run | None = None
     blocked: Blocked | None = None
     warnings: tuple[ServerWarning, ...] = ()
+    owner: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Declaration:
+    """The answer to the list of an owner's schedules."""
+
+    owner: str
+    in_effect: bool
+    """False if a newer list has superseded this one."""
+    renew_after: float = named("renewAfterSeconds")
+    """Time in seconds after which a running process repeats its list."""
 
 
 class Schedules(Routes):
@@ -106,6 +121,12 @@ class Schedules(Routes):
                 stored.append(read(Schedule, (yield from self._send("PUT", path("schedules", queue, name), members))))
         return stored
 
+    def _set_owned(self, owner: str) -> Flow[Declaration]:
+        """Sets all declared schedules as those of `owner`, and deletes its other ones, unless a newer list is in effect."""
+        listed = [{"command": queue, "name": name, **members} for (queue, name), members in sorted(self._declared.items())]
+        answer = yield from self._send("PUT", path("schedule-owners", owner), {"schedules": listed}, final_codes=[UPGRADING])
+        return read(Declaration, answer)
+
     def _set(self, name: str, task: NewTask, **timing: Unpack[Timing]) -> Flow[Schedule]:
         """Creates or replaces a schedule. Setting the same one again changes nothing."""
         return read(Schedule, (yield from self._send("PUT", path("schedules", task.queue, name), _members(task, timing))))
@@ -131,6 +152,7 @@ class Schedules(Routes):
         return Task.parse((yield from self._send("POST", path("schedules", queue, name, "run"), is_idempotent=False)))
 
     set_declared, aset_declared = both(_set_declared)
+    set_owned, aset_owned = both(_set_owned)
     set, aset = both(_set)
     get, aget = both(_get)
     delete, adelete = both(_delete)
@@ -150,4 +172,5 @@ def _members(task: NewTask, timing: Timing) -> dict[str, object]:
     times = {"cron": timing.get("cron"), "intervalSeconds": every, "timeZone": timing.get("time_zone")}
     bounds = {"startAt": timing.get("start_at"), "endAt": timing.get("end_at")}
     period = {name: timestamp(time) for name, time in bounds.items() if time is not None}
-    return {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}
+    schedule = {"task": members, "missed": timing.get("missed"), "overlap": timing.get("overlap"), **times, **period}
+    return {name: value for name, value in schedule.items() if value is not None}

@@ -16,6 +16,7 @@ import threading
 import traceback
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
+from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -45,16 +46,21 @@ class Recipe:
     """The level of the supervisor's log, if it has configured one."""
 
 
-def main(recipe: Recipe, channel: socket.socket) -> None:
-    """Runs calls until the supervisor closes `channel`."""
+def main(recipe: Recipe, connection: Connection) -> None:
+    """Runs calls until the supervisor closes `connection`."""
     # In a group of its own, the process gets no Ctrl-C, and the supervisor can end it with its children.
     os.setpgid(0, 0)
-    channel.set_inheritable(False)
-    channel.setblocking(True)
-    os.register_at_fork(after_in_child=lambda: os.close(descriptor) if (descriptor := channel.detach()) >= 0 else None)
+    os.set_inheritable(connection.fileno(), False)
+    os.register_at_fork(after_in_child=connection.close)
     # A service manager may signal all processes of the worker. Only the supervisor decides when this one ends.
     with signals.handled(lambda: None):
-        Child(_load(recipe), channel).serve()
+        with connection:
+            app = _load(recipe)
+            # Only now: the application may have replaced threads and sockets with those of gevent.
+            channel = socket.socket(fileno=os.dup(connection.fileno()))
+        channel.setblocking(True)
+        os.register_at_fork(after_in_child=lambda: os.close(descriptor) if (descriptor := channel.detach()) >= 0 else None)
+        Child(app, channel).serve()
 
 
 def _load(recipe: Recipe) -> Codeq:

@@ -16,6 +16,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Mapping
+from multiprocessing.connection import Connection
 from typing import TYPE_CHECKING, Any
 
 from ..calls import pause
@@ -66,8 +67,9 @@ class Process:
 
     def __init__(self, recipe: child.Recipe) -> None:
         """Starts the process."""
-        self._socket, theirs = socket.socketpair()
-        with theirs, contextlib.ExitStack() as on_failure:
+        self._socket, other = socket.socketpair()
+        # Unlike a socket of gevent, a connection can be passed to a process.
+        with Connection(other.detach()) as theirs, contextlib.ExitStack() as on_failure:
             on_failure.enter_context(self._socket)
             self._process = multiprocessing.get_context("spawn").Process(target=child.main, args=(recipe, theirs), name="codeq")
             self._process.start()

@@ -23,6 +23,7 @@ class Settings:
     max_memory_mib: int | None = None
     max_tasks: int | None = None
     instance: str | None = None
+    schedule_owner: str | None = None
 
     def __post_init__(self) -> None:
         if self.slots < 1 or self.lease <= 0:
@@ -32,6 +33,8 @@ class Settings:
                 raise ValueError(f"{name} must be greater than zero, not {value}")
         if self.processes is None and (self.max_memory_mib or self.max_tasks):
             raise ValueError("max_memory_mib and max_tasks replace processes; set processes too")
+        if self.schedule_owner == "":
+            raise ValueError("schedule_owner is empty; pass the name of the application")
         if self.processes and os.name != "posix":
             raise ValueError("processes needs Linux, macOS or another POSIX system")
         if self.instance is not None and not re.fullmatch(f"[A-Za-z0-9._:-]{{0,{INSTANCE_MAX}}}", self.instance):

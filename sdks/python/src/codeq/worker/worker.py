@@ -12,15 +12,14 @@ import contextlib
 import dataclasses
 import logging
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from ..attempts import Claimant
-from ..calls import pause
 from ..errors import Error, Refused
 from ..function import TaskFunction
-from . import signals
+from . import schedules, signals
 from .attempt import Attempts, Summary
 from .claims import Claims
 from .identity import worker_header
@@ -30,7 +29,9 @@ from .settings import Settings
 from .threads import Threads
 
 if TYPE_CHECKING:
-    from ..app import Codeq
+    from typing_extensions import Unpack
+
+    from ..app import Codeq, WorkerOptions
 
 log = logging.getLogger("codeq")
 
@@ -49,10 +50,18 @@ class Worker:
     """Processes tasks. Created by `Codeq.worker`.
 
     `run` blocks, `arun` is its asyncio version, and `with app.worker():` processes tasks in the background during the block.
+    `async with app.worker():` does so in the running event loop, so that functions can use the connections of that loop.
     """
 
-    def __init__(self, app: Codeq, functions: dict[str, TaskFunction[..., Any, Any]], settings: Settings) -> None:
-        """See `Codeq.worker`."""
+    def __init__(
+        self,
+        app: Codeq,
+        functions: dict[str, TaskFunction[..., Any, Any]],
+        settings: Settings | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """See `Codeq.worker`. `options` replace those of `settings`."""
+        settings = dataclasses.replace(settings or Settings(), **options)
         self.summary = Summary()
         self._app, self._functions, self._settings = app, functions, settings
         self._recipe = recipe_for(app, functions) if settings.processes else None
@@ -63,8 +72,9 @@ class Worker:
         self._stops = 0
         self._lock = threading.RLock()  # A signal handler may call `stop`.
         self._background: threading.Thread | None = None
+        self._task: asyncio.Task[None] | None = None
         self._error: Exception | None = None
-        """Why the worker in the background thread ended by itself."""
+        """Why the worker in the background ended by itself."""
 
     def run(self) -> Summary:
         """Processes tasks until `stop` is called, the process receives SIGINT or SIGTERM, or an operator drains the worker.
@@ -111,11 +121,8 @@ class Worker:
         """Processes tasks in a background thread until the block ends."""
 
         def run() -> None:
-            try:
+            with self._keeping_error():
                 self.run()
-            except Exception as error:
-                log.error("the worker has ended: %s", error, exc_info=not isinstance(error, Error))
-                self._error = error
 
         self._background = threading.Thread(target=run, name="codeq-worker", daemon=True)
         self._background.start()
@@ -129,9 +136,38 @@ class Worker:
         if self._error and error is None:
             raise self._error
 
+    async def __aenter__(self) -> Worker:
+        """Processes tasks in the running event loop until the block ends."""
+
+        async def run() -> None:
+            with self._keeping_error():
+                await self.arun()
+
+        self._task = asyncio.create_task(run(), name="codeq-worker")
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        """The asyncio version of `__exit__`. A cancellation of the wait returns the running tasks."""
+        assert self._task
+        if not self._stops:
+            self.stop()
+        await self._task
+        if self._error and error is None:
+            raise self._error
+
+    @contextlib.contextmanager
+    def _keeping_error(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            log.error("the worker has ended: %s", error, exc_info=not isinstance(error, Error))
+            self._error = error
+
     @property
     def has_ended(self) -> bool:
-        """Whether a worker in a background thread has ended."""
+        """Whether a worker in the background has ended."""
+        if self._task:
+            return self._task.done()
         return self._background is not None and not self._background.is_alive()
 
     def join(self) -> None:
@@ -153,7 +189,9 @@ class Worker:
         unit = "processes" if settings.processes else "slots"
         log.info("%s processes tasks of %s with %d %s", claimant.instance, ", ".join(self._functions), claimant.slots, unit)
         claimers = claims.start()
-        helpers = [asyncio.create_task(runner.open(attempts.slots.give)), asyncio.create_task(self._set_schedules())]
+        owner = settings.schedule_owner
+        declaring = schedules.keep_owned(app.schedules, owner) if owner else schedules.set_once(app.schedules, self._functions)
+        helpers = [asyncio.create_task(runner.open(attempts.slots.give)), asyncio.create_task(declaring)]
         stopped = asyncio.create_task(self._draining.wait())
         drained = asyncio.create_task(_drained(claimers, attempts))
         try:
@@ -182,21 +220,6 @@ class Worker:
                     raise Refused(dataclasses.replace(error.problem, text=f"{error.problem.text}; {SCHEDULE_ADVICE}")) from error
                 raise error
         return self.summary
-
-    async def _set_schedules(self) -> None:
-        """Sets the declared schedules of the worker's queues as soon as a server answers. Raises `Refused`."""
-        tries = 0
-        while True:
-            try:
-                await self._app.schedules.aset_declared(self._functions)
-                return
-            except Refused as refusal:
-                log.error("the server refuses a declared schedule: %s", refusal)
-                raise
-            except Error as error:
-                tries += 1
-                log.warning("the declared schedules are not set yet: %s", error)
-                await asyncio.sleep(pause(tries))
 
     async def _shut_down(
         self, attempts: Attempts, claims: Claims, claimers: list[asyncio.Task[None]], drain: float, stop: float

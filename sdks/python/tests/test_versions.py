@@ -1,0 +1,136 @@
+"""Two versions of an application side by side: their payloads and their schedules."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+import pytest
+from harness import PASS, Run, problem, until
+from pydantic import BaseModel, Field, RootModel
+
+from codeq import Codeq, Mismatch, NewTask
+from codeq.convert import Parameters, dump
+
+
+@dataclass
+class Options:
+    dry: bool = False
+    days: int = 0
+
+
+@dataclass
+class Clashing:
+    notify: bool = False
+    days: int = 0
+
+
+@dataclass
+class Named:
+    o: str = ""
+
+
+@dataclass
+class Nested:
+    o: Nested | None = None
+
+
+class Model(BaseModel):
+    days: int = Field(0, alias="Days")
+
+
+class Partial(TypedDict, total=False):
+    days: int
+
+
+def versions(hint: Any) -> tuple[Parameters, Parameters]:
+    def first(o: Any) -> None: ...
+    def second(o: Any, notify: bool = False) -> None: ...
+
+    first.__annotations__["o"] = second.__annotations__["o"] = hint
+    return Parameters(first), Parameters(second)
+
+
+def passed(producer: Parameters, worker: Parameters, *arguments: object) -> dict[str, Any]:
+    return worker.arguments(json.loads(dump(producer.payload(*arguments))))
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Options, Options(True, 90)),
+        (Clashing, Clashing(False, 90)),
+        (Named, Named("x")),
+        (Model, Model(Days=90)),
+        (RootModel[dict[str, int]], RootModel[dict[str, int]]({"days": 90})),
+        (Partial, {"days": 90}),
+        (Partial, {}),
+        (dict[str, int], {"days": 90}),
+    ],
+)
+def test_workers_read_both_forms(hint: Any, value: object) -> None:
+    old, new = versions(hint)
+    assert (old.payload(value), new.payload(value)) == (value, {"o": value})
+    assert [passed(producer, worker, value) for producer in (old, new) for worker in (old, new)] == [{"o": value}] * 4
+    assert passed(new, old, value, True) == {"o": value}
+    assert passed(new, new, value, True) == {"o": value, "notify": True}
+
+
+def test_an_ambiguous_payload_has_the_form_of_the_worker(caplog: pytest.LogCaptureFixture) -> None:
+    old, _ = versions(Nested)
+    assert passed(old, old, Nested(Nested())) == {"o": Nested(Nested())}
+    old, new = versions(dict)
+    assert passed(old, new, {"days": 90}) == passed(new, new, {"days": 90}) == {"o": {"days": 90}}
+    assert not caplog.messages
+    assert passed(old, old, {"o": {}}) == {"o": {"o": {}}}
+    assert "takes the whole payload" in caplog.text
+
+
+def test_a_record_is_not_replaced_by_its_defaults() -> None:
+    for worker in versions(Options):
+        assert worker.arguments({"days": 90, "added": 1}) == {"o": Options(days=90)}
+        for payload in ({"renamed": {"days": 90}}, {"o": {"days": "90"}}, {"o": 90}):
+            with pytest.raises(Mismatch):
+                worker.arguments(payload)
+    with pytest.raises(Mismatch):
+        versions(dict)[1].arguments({"o": 90})
+
+
+def test_an_added_scalar_does_not_fail_an_old_worker(caplog: pytest.LogCaptureFixture) -> None:
+    assert Parameters(lambda days=0: None).arguments({"notify": True}) == {}
+    assert "runs with its defaults" in caplog.text
+
+
+def declaring(url: str, queue: str, name: str) -> Codeq:
+    """Returns an application with a schedule for a queue that its worker does not process."""
+    app = Codeq(url)
+    app.task("python.declaring")(lambda: None)
+    app.schedules.declare(name, NewTask(queue, None), cron="0 0 1 1 *")
+    return app
+
+
+def test_an_owner_deletes_a_renamed_schedule(servers: Run, app: Codeq) -> None:
+    def names() -> list[tuple[str, str | None]]:
+        return [(each.name, each.owner) for each in app.schedules.list("python.owned")]
+
+    old, new = (declaring(servers.server.url, "python.owned", name) for name in ("old", "new"))
+    assert old.schedules.set_owned("shop").in_effect
+    with new.worker(schedule_owner="shop"):
+        until(lambda: names() == [("new", "shop")], "the schedule is replaced")
+    assert not old.schedules.set_owned("shop").in_effect
+    assert names() == [("new", "shop")]
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "singly"), [(404, "route_not_found", 1), (503, "upgrade_in_progress", 1), (403, "x", 0)]
+)
+def test_a_refused_owner_is_declared_again(
+    servers: Run, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, *, status: int, code: str, singly: int
+) -> None:
+    monkeypatch.setattr("codeq.worker.schedules.PAUSE_MAX", 0.01)
+    with servers.scene(f"owner-{status}"):
+        proxy = servers.proxy(servers.server, lambda call: problem(status, code) if "owners" in call.path else PASS)
+        with declaring(proxy.url, "python.singly", "a").worker(schedule_owner="singly"):
+            until(lambda: sum("owners" in call.path for call in proxy.calls) > 2, "the worker tries again")
+    assert sum("/schedules/" in call.path for call in proxy.calls) == caplog.text.count("too old for owners") == singly
