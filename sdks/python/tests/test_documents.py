@@ -66,6 +66,7 @@ def test_the_other_snippets(server: Server, monkeypatch: pytest.MonkeyPatch) -> 
         assert module.import_file.call("a.csv") == 1
         with pytest.raises(TaskFailed, match="no path"):
             module.import_file.call("")
+    module.test_a_reminder()
 
 
 def test_the_shop_with_a_worker_process(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:

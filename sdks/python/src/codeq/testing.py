@@ -1,6 +1,7 @@
 """A server in the memory of the process, for tests. `Codeq.testing` creates it.
 
 It runs handlers in this process: when a test calls `TestServer.run`, or when it waits for a result. Delays are skipped.
+It follows only some rules of the server, and warns of the others. `LocalServer` starts the real one.
 """
 
 from __future__ import annotations
@@ -23,9 +24,11 @@ from .errors import Refused
 from .execution import Execution
 from .hooks import Event, EventKind, emit
 from .job import Job, context_of
+from .local_server import LocalServer
 from .logs import LogBuffer
 from .memory_batches import MemoryBatches
-from .options import QUEUE_NAME
+from .once import Once
+from .options import FIELDS, QUEUE_NAME
 from .session import PREFIX
 from .task import ENDED, Task
 from .transport import Transport
@@ -33,8 +36,16 @@ from .transport import Transport
 if TYPE_CHECKING:
     from .app import Codeq
 
+__all__ = ["LocalServer", "TestServer"]
+
 TASKS = "/v1/codeq/tasks"
 BATCHES = "/v1/codeq/batches"
+SCHEDULES = "/v1/codeq/schedules/"
+OWNERS = "/v1/codeq/schedule-owners/"
+HONOURED = frozenset({"key", "key_mode", "max_attempts", "labels"})
+"""The options of tasks that have their effect here. Each other one causes a warning."""
+PAYLOAD_MAX = 1 << 20
+"""Default of the server's `limits.maxPayloadBytes`."""
 RELEASES_MAX = 100
 """A test that returns a task more often than this fails, because it would never end."""
 
@@ -53,6 +64,8 @@ class TestServer(Transport):
         self._files: dict[tuple[str, str], bytes] = {}
         self._logs: dict[str, dict[Job, LogBuffer]] = {}
         self._batches = MemoryBatches(self._enqueue, self._records)
+        self._requests: dict[str, dict[str, Any]] = {}
+        self._once = Once()
         self._lock = threading.RLock()
         """Makes creating and claiming a task atomic. Handlers run without the lock, because they may create tasks in any thread."""
 
@@ -72,6 +85,9 @@ class TestServer(Transport):
             ended.append(task["id"])
         return [Task.parse(self._tasks[name], self._records.get(name)) for name in ended]
 
+    def _ignore(self, what: str) -> None:
+        self._once.warn("the test mode ignores %s; codeq.testing.LocalServer has the rules of the server", what)
+
     def _can_work(self, task: dict[str, Any]) -> bool:
         return task["state"] in ("READY", "DELAYED") and task["command"] in self._app.tasks
 
@@ -81,6 +97,8 @@ class TestServer(Transport):
                 return
             task["state"] = "LEASED"
         function, releases = self._app.tasks[task["command"]], 0
+        if function.many:
+            self._ignore("size and linger of task_many")
         while task["state"] not in ENDED:
             task["attempts"] += 1
             job = Job(Task.parse(task), self._app, self._log)
@@ -88,6 +106,8 @@ class TestServer(Transport):
             [outcome] = context_of(job).run(Execution(function, [job], self._app.middleware).run, _finish, (Exception, SystemExit))
             job._log_to = None
             report = outcome.report
+            if outcome.delay or (report and report.delay):
+                self._ignore("the delay of Retry and Release")
             kind: EventKind = "failed"
             if report is None:
                 releases += 1
@@ -137,6 +157,9 @@ class TestServer(Transport):
         route = request.path.partition("?")[0]
         unsupported = _problem(404, "route_not_found", f"the test mode does not support {request.method} {route}")
         body = json.loads(request.body) if request.body else {}
+        if request.method == "PUT" and route.startswith((SCHEDULES, OWNERS)):
+            self._ignore("schedules")
+            return _answer(200, _as_set(route, body))
         if route.startswith(BATCHES):
             below, key = route.removeprefix(BATCHES).strip("/"), (request.headers or {}).get("Idempotency-Key", "")
             return self._of_batches(lambda: self._batches.answer(request.method, below, body, key)) or unsupported
@@ -169,6 +192,8 @@ class TestServer(Transport):
         if action == "cancel":
             if task["state"] in ENDED:
                 return _problem(409, "already_finished", "the task has ended")
+            if task["state"] == "LEASED" and not body.get("force"):
+                self._ignore("that a running task is only asked to stop")
             self._end(task, "CANCELLED", error=body.get("reason", ""))
         elif action == "heartbeat":
             task |= {"progress": body["progress"], "progressText": body["progressText"]}
@@ -206,6 +231,8 @@ class TestServer(Transport):
         first, mode = self._tasks.get(self._keys.get(key, "")), new.get("idempotencyMode", "window")
         if first and mode == "window" and first["payload"] != new["payload"]:
             return {"status": 409, "code": "idempotency_conflict", "error": "the key belongs to another payload", "definite": True}
+        if first and mode == "window" and self._requests[first["id"]] != new:
+            self._ignore("that a repeated key has other options")
         if first and (mode == "window" or first["state"] not in ENDED):
             if mode != "replace" or first["state"] == "LEASED":
                 return {"task": first}
@@ -213,10 +240,15 @@ class TestServer(Transport):
         task = self._enqueue(new)
         if new["idempotencyKey"].startswith(PREFIX):
             del task["idempotencyKey"]  # As at the server, a task does not show the key of a session.
-        self._keys[key] = task["id"]
+        self._keys[key], self._requests[task["id"]] = task["id"], new
         return {"task": task}
 
     def _enqueue(self, new: dict[str, Any]) -> dict[str, Any]:
+        for option, (field, _) in FIELDS.items():
+            if field in new and option not in HONOURED:
+                self._ignore(f"the option {option}")
+        if len(dump(new.get("payload"))) > PAYLOAD_MAX:
+            self._ignore("the limit for the size of a payload")
         now = datetime.now(timezone.utc).isoformat()
         task = {"id": f"test-{len(self._tasks) + 1}", "createdAt": now, "attempts": 0, "maxAttempts": 5, "state": "READY", **new}
         if new.get("delaySeconds") or new.get("runAt"):
@@ -246,6 +278,14 @@ def _finish(result: Coroutine[Any, Any, Any]) -> Any:
     if outcome[1]:
         raise outcome[1]
     return outcome[0]
+
+
+def _as_set(route: str, body: dict[str, Any]) -> dict[str, Any]:
+    """Returns the answer to a schedule, or to the list of an owner, that never runs."""
+    *_, queue, name = map(unquote, route.split("/"))
+    if route.startswith(OWNERS):
+        return {"owner": name, "inEffect": True, "renewAfterSeconds": 30}
+    return {"command": queue, "name": name, "timeZone": "UTC", "missed": "once", "paused": False, "runs": 0, **body}
 
 
 def _shown(job: Job, kept: LogBuffer) -> dict[str, Any]:
