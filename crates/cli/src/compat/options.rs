@@ -6,7 +6,7 @@ use clap::builder::BoolishValueParser;
 /// Options of all commands. Each one overrides its environment variable, which overrides the profile.
 #[derive(Args, Debug, Default)]
 pub(super) struct GlobalArgs {
-    /// URL of the server. Environment: CODEQ_BASE_URL, or else CODEQ_ENDPOINTS.
+    /// URL of the server. Environment: CODEQ_BASE_URL; without a profile also CODEQ_ENDPOINTS.
     #[arg(long, global = true, value_name = "URL")]
     pub(super) base_url: Option<String>,
     /// URL of the identity server. Environment: CODEQ_IAM_BASE_URL.

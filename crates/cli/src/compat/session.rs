@@ -29,7 +29,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Chooses each value from the options, the environment, the profile and codeQ's defaults, in this order.
-    /// Without CODEQ_BASE_URL, CODEQ_ENDPOINTS names the servers, and this program's variables for a token apply too.
+    /// If none names a server, CODEQ_ENDPOINTS does, and this program's variables for a token apply too.
     ///
     /// # Errors
     /// The file of profiles is not valid, or the token file cannot be read.
@@ -39,7 +39,8 @@ impl Session {
         let choose = |option: &Option<String>, name: &str, known: Option<String>| {
             option.as_deref().and_then(non_blank).or_else(|| variable(name)).or(known)
         };
-        let endpoints = match (choose(&global.base_url, "CODEQ_BASE_URL", None), variable("CODEQ_ENDPOINTS")) {
+        let base_url = choose(&global.base_url, "CODEQ_BASE_URL", non_blank(&profile.base_url));
+        let endpoints = match (base_url, variable("CODEQ_ENDPOINTS")) {
             (Some(url), _) => vec![url],
             (None, Some(urls)) => {
                 if let Some(token) = own_token()? {
@@ -47,7 +48,7 @@ impl Session {
                 }
                 urls.split(',').filter_map(non_blank).collect()
             }
-            (None, None) => vec![non_blank(&profile.base_url).unwrap_or_else(|| BASE_URL.into())],
+            (None, None) => vec![BASE_URL.into()],
         };
         let producer = choose(&global.producer_token, "CODEQ_PRODUCER_TOKEN", known.producer);
         let producer = Some(producer.unwrap_or_else(|| PRODUCER_TOKEN.into()));
