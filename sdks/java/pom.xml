@@ -214,7 +214,11 @@
               <oldVersion><file><path>${released.jar}</path></file></oldVersion>
               <newVersion><file><path>target/${project.build.finalName}.jar</path></file></newVersion>
               <parameter>
-                <excludes><exclude>codeq.shaded</exclude></excludes>
+                <excludes>
+                  <exclude>codeq.shaded</exclude>
+                  <!-- The members of an interface are public, also if programs cannot name the interface. -->
+                  <exclude>codeq.Transport$*</exclude>
+                </excludes>
                 <onlyModified>true</onlyModified>
                 <ignoreMissingOldVersion>false</ignoreMissingOldVersion>
                 <breakBuildOnBinaryIncompatibleModifications>true</breakBuildOnBinaryIncompatibleModifications>
