@@ -23,6 +23,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.Environment;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
 import org.springframework.util.StringUtils;
+import tools.jackson.databind.DeserializationFeature;
 import tools.jackson.databind.json.JsonMapper;
 
 /** Defines the beans of the starter. A {@link Codeq} or {@link Json} bean of the application replaces the one here. */
@@ -34,7 +35,12 @@ public final class CodeqAutoConfiguration {
     CodeqAutoConfiguration() {}
 
     /** The client with the worker's token. It is no {@link Codeq} bean, so the application injects the producer's. */
-    record WorkerClient(Codeq codeq) {}
+    record WorkerClient(Codeq codeq) implements AutoCloseable {
+        @Override
+        public void close() {
+            codeq.close();
+        }
+    }
 
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnMissingBean(Codeq.class)
@@ -110,7 +116,11 @@ public final class CodeqAutoConfiguration {
         @ConditionalOnMissingBean
         @ConditionalOnBean(JsonMapper.class)
         Json codeqJson(JsonMapper mapper) {
-            return Json.ofGeneric(mapper::writeValueAsString, (text, type) -> mapper.readValue(text, mapper.constructType(type)));
+            // Otherwise a primitive that is added to a record would fail all waiting tasks.
+            var reader = mapper.reader().without(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES);
+            return Json.ofGeneric(
+                    mapper::writeValueAsString,
+                    (text, type) -> reader.forType(mapper.constructType(type)).readValue(text));
         }
     }
 

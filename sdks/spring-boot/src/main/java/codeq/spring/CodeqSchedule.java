@@ -17,7 +17,7 @@ import java.lang.annotation.Target;
 @Target(ElementType.METHOD)
 @Repeatable(CodeqSchedule.List.class)
 public @interface CodeqSchedule {
-    /** Identifies the schedule within its queue. After a change of the name, the schedule with the old one remains. */
+    /** Identifies the schedule within its queue. Without {@code codeq.schedules.owner}, an earlier name remains. */
     String name();
 
     /** A cron expression with five fields, or with seconds before them. {@code "-"} deletes the schedule. */

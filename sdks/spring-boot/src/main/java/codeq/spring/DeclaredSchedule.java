@@ -4,6 +4,7 @@ import codeq.Codeq;
 import codeq.CodeqException;
 import codeq.Json;
 import codeq.NewTask;
+import codeq.Schedules.Definition;
 import codeq.Schedules.Times;
 import java.time.ZoneId;
 import java.util.function.UnaryOperator;
@@ -40,6 +41,10 @@ record DeclaredSchedule(String queue, String name, Times times, Json.Raw payload
         } catch (Exception invalid) {
             throw new IllegalArgumentException("the payload is not JSON: " + invalid.getMessage(), invalid);
         }
+    }
+
+    Definition definition() {
+        return new Definition(name, times, NewTask.of(queue, payload));
     }
 
     /** Sets the schedule. Deletes a disabled one, which would otherwise keep running as an earlier start has set it. */

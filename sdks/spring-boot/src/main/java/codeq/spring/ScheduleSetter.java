@@ -2,11 +2,14 @@ package codeq.spring;
 
 import codeq.Codeq;
 import codeq.CodeqException;
+import codeq.ScheduleKeeper;
 import codeq.TestCodeq;
 import java.time.Duration;
+import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import org.springframework.context.SmartLifecycle;
+import org.springframework.util.StringUtils;
 
 /** Sets the declared schedules at the start. If no server answers, the application starts, and a thread tries again. */
 final class ScheduleSetter implements SmartLifecycle {
@@ -17,7 +20,11 @@ final class ScheduleSetter implements SmartLifecycle {
     private final Codeq codeq;
     private final Declarations declarations;
     private final boolean isEnabled;
+    private final boolean hasServer;
+    private final String owner;
     private final Queue<DeclaredSchedule> pending = new ConcurrentLinkedQueue<>();
+    /** Null if the schedules have no owner. */
+    private volatile ScheduleKeeper keeper;
     private volatile Thread retries;
     private volatile boolean isRunning;
     private volatile IllegalStateException refusal;
@@ -25,17 +32,20 @@ final class ScheduleSetter implements SmartLifecycle {
     ScheduleSetter(Codeq codeq, Declarations declarations, CodeqProperties.Schedules properties) {
         this.codeq = codeq.within(CALL);
         this.declarations = declarations;
-        isEnabled = properties.enabled() && !(codeq instanceof TestCodeq);
+        isEnabled = properties.enabled();
+        hasServer = !(codeq instanceof TestCodeq);
+        owner = properties.owner();
     }
 
     /** Returns the number of schedules that are not set yet. */
     int pending() {
-        return pending.size();
+        return keeper == null || keeper.isAccepted() ? pending.size() : enabled().size();
     }
 
     /** Returns why the server has refused a schedule after the start, or null. */
     IllegalStateException refusal() {
-        return refusal;
+        var failure = keeper == null ? null : keeper.failure();
+        return failure != null && failure.isFinal() ? refused("the schedules of \"" + owner + "\"", failure) : refusal;
     }
 
     @Override
@@ -43,9 +53,28 @@ final class ScheduleSetter implements SmartLifecycle {
         isRunning = true;
         refusal = null;
         pending.clear();
-        if (isEnabled) {
-            pending.addAll(declarations.schedules());
+        if (isEnabled && StringUtils.hasText(owner)) {
+            declare();
+        } else if (isEnabled) {
+            setSingly();
         }
+    }
+
+    private List<DeclaredSchedule> enabled() {
+        return declarations.schedules().stream().filter(schedule -> schedule.times() != null).toList();
+    }
+
+    private void declare() {
+        keeper = codeq.schedules().keepDeclared(owner, enabled().stream().map(DeclaredSchedule::definition).toList());
+        var refused = refusal();
+        if (refused != null) {
+            keeper.close();
+            throw refused;
+        }
+    }
+
+    private void setSingly() {
+        pending.addAll(hasServer ? declarations.schedules() : enabled());
         try {
             setPending();
         } catch (CodeqException outage) {
@@ -65,12 +94,16 @@ final class ScheduleSetter implements SmartLifecycle {
                 if (!failure.isFinal() && !failure.code().equals(CodeqException.INVALID_ARGUMENT)) {
                     throw failure;
                 }
-                var advice = failure.status() == 401 || failure.status() == 403
-                        ? "; set codeq.token to a producer's token, or set codeq.schedules.enabled=false" : "";
-                throw new IllegalStateException("cannot set " + schedule + ": " + failure.getMessage() + advice, failure);
+                throw refused(schedule.toString(), failure);
             }
             pending.remove(schedule);
         }
+    }
+
+    private static IllegalStateException refused(String what, CodeqException failure) {
+        var advice = failure.status() == 401 || failure.status() == 403
+                ? "; set codeq.token to a producer's token, or set codeq.schedules.enabled=false" : "";
+        return new IllegalStateException("cannot set " + what + ": " + failure.getMessage() + advice, failure);
     }
 
     private void retry() {
@@ -95,6 +128,9 @@ final class ScheduleSetter implements SmartLifecycle {
     @Override
     public void stop() {
         isRunning = false;
+        if (keeper != null) {
+            keeper.close();
+        }
         var thread = retries;
         retries = null;
         if (thread != null) {

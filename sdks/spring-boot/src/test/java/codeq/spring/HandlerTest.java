@@ -120,6 +120,16 @@ class HandlerTest {
     }
 
     @Test
+    void aPayloadCanHaveFewerOrMoreMembers() {
+        record Options(int days, boolean dry) {}
+
+        inMemory().withBean(JsonMapper.class, () -> JsonMapper.builder().build()).run(context -> {
+            var task = context.getBean(TestCodeq.class).create("a", Map.of("days", 90, "later", true));
+            assertThat(task.payload(Options.class)).isEqualTo(new Options(90, false));
+        });
+    }
+
+    @Test
     void worksWithLazyBeansAndWithoutOptionalLibraries() {
         var absent = new FilteredClassLoader("tools.jackson", "com.fasterxml", "io.micrometer.core",
                 "org.springframework.boot.health", "org.springframework.transaction");

@@ -73,6 +73,19 @@ class OutageTest {
     }
 
     @Test
+    void anOwnerDeclaresTheSchedules() {
+        var application = application().withPropertyValues("codeq.worker.enabled=false", "codeq.schedules.owner=shop");
+        application.run(context -> {
+            assertThat(context.getBean(ScheduleSetter.class).pending()).isEqualTo(1);
+            status = 200;
+            await().atMost(LONGEST).until(() -> context.getBean(ScheduleSetter.class).pending() == 0);
+            assertThat(accepted).containsExactly("/v1/codeq/schedule-owners/shop Bearer example");
+        });
+        status = 403;
+        application.run(context -> assertThat(context).getFailure().hasStackTraceContaining("schedules of \"shop\""));
+    }
+
+    @Test
     void schedulesAreSetAfterAnOutage() {
         application().withPropertyValues("codeq.worker.enabled=false").run(context -> {
             assertThat(health(context).getStatus()).isEqualTo(Status.DOWN);
