@@ -85,13 +85,18 @@ class Case:
 
     def check(self, reply: Json, created: set[str]) -> None:
         """Compares the subject's reply with the tasks that its command has created."""
-        acknowledged = [task for task in reply.get("tasks") or [reply.get("task")] if task]
+        acknowledged = ids(reply)
         if not acknowledged and self.shows_copy and self.fate in (Fate.REQUEST_LOST, Fate.ANSWER_LOST):
             expect(not reply.get("definite"), f"{self}: expected an unknown outcome, found {reply}")
             expect(len(created) <= self.count, f"{self}: the subject created {len(created)} tasks")
         else:
             expect(len(acknowledged) == self.count, f"{self}: the reply is {reply}")
             expect_equal(sorted(created), sorted(acknowledged), f"{self}: tasks of the subject")
+
+
+def ids(reply: Json) -> list[str]:
+    """Returns the tasks that a reply to `create` or `createMany` acknowledges."""
+    return [task for task in reply.get("tasks") or [reply.get("task")] if task]
 
 
 @balanced_scenario
@@ -116,7 +121,10 @@ def copied(run: Run, kind: type[Balancer]) -> None:
         tasks |= {twin.create(run.server, original) for original in held}
         case.released.set()
         reply = subject.reply(sent)
-        created = {task["id"] for task in run.server.tasks(run.queue)} - tasks
+        created = set(ids(reply)) - tasks
+        # A count is much faster than a list. The end of the scenario compares all ids.
+        if run.server.get(f"/v1/codeq/admin/queues/{run.queue}?consistency=linearizable")["ready"] != len(tasks | created):
+            created = {task["id"] for task in run.server.tasks(run.queue)} - tasks
         case.check(reply, created)
         tasks |= created
     work(subject, run.queue, slots=10)
