@@ -2,7 +2,7 @@
 import { type BatchTask, Codeq, type Handlers, type Interruption, type Job, type PayloadOf, type Task } from "codeq";
 
 const sum = ({ numbers }: { numbers: number[] }): { at: Date } => ({ at: new Date(numbers.length) });
-const handlers = { sum };
+export const handlers = { sum };
 const codeq = new Codeq<typeof handlers>();
 const frozen = { numbers: [1, 2] } as const;
 const tasks: BatchTask<typeof handlers>[] = [{ queue: "sum", payload: frozen }];
