@@ -92,14 +92,14 @@ func (c *Client) do(ctx context.Context, call call, result any) (answer, error) 
 			return answer{}, &Error{Code: Unavailable, Message: "the request was not sent: " + err.Error(), Definite: true, cause: err}
 		}
 		var found answer
-		place, failure := c.cluster.choose(ctx, c.links, timeout())
+		place, failure := c.choose(ctx, timeout())
 		sent := time.Now()
 		if failure == nil {
 			call.timeout = timeout()
 			exchange := c.links[place].begin()
 			found, failure = c.attempt(ctx, exchange, &call, body, result)
 			maybeDone = maybeDone || exchange.isResent
-			c.cluster.record(ctx, place, failure)
+			c.noteResult(ctx, place, failure)
 		} else {
 			// The probes have tried each server.
 			tries = max(tries, len(c.endpoints))

@@ -26,6 +26,8 @@ type Client struct {
 	cluster   *cluster
 	// links has an element for each endpoint.
 	links []*link
+	// trust is nil if the next attempt needs a probe.
+	trust atomic.Pointer[trust]
 	// open ends with Close.
 	open     context.Context
 	endCalls context.CancelFunc

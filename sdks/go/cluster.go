@@ -25,11 +25,14 @@ type cluster struct {
 	// connections behind. users is the number of such clients that are open.
 	links []*link
 	users atomic.Int64
-
-	mutex sync.Mutex
 	// preferred is the index of the endpoint for the next request.
-	preferred    int
-	trustedUntil time.Time
+	preferred atomic.Int32
+}
+
+// A trust lets one client use an endpoint without a probe. It is not shared, so a new client waits for no hung node.
+type trust struct {
+	place int
+	until time.Time
 }
 
 var clusters = struct {
@@ -50,13 +53,11 @@ func clusterOf(endpoints []string) *cluster {
 	return clusters.known[key]
 }
 
-// choose returns the index of the endpoint for a request. Unless the preferred one is trusted, it probes them through
-// links, each for at most timeout. It fails if none answers.
-func (c *cluster) choose(ctx context.Context, links []*link, timeout time.Duration) (int, *Error) {
-	c.mutex.Lock()
-	first, isTrusted := c.preferred, time.Now().Before(c.trustedUntil)
-	c.mutex.Unlock()
-	if isTrusted || len(links) == 1 {
+// choose returns the index of the endpoint for a request. Unless the client trusts the preferred one, it probes them,
+// each for at most timeout. It fails if none answers.
+func (c *Client) choose(ctx context.Context, timeout time.Duration) (int, *Error) {
+	links, first, trusted := c.links, int(c.cluster.preferred.Load()), c.trust.Load()
+	if len(links) == 1 || trusted != nil && trusted.place == first && time.Now().Before(trusted.until) {
 		return first, nil
 	}
 	place, err := race(ctx, len(links), func(ctx context.Context, turn int) (int, error) {
@@ -66,9 +67,8 @@ func (c *cluster) choose(ctx context.Context, links []*link, timeout time.Durati
 	if failure := new(Error); errors.As(err, &failure) {
 		return first, failure
 	}
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.preferred, c.trustedUntil = place, time.Now().Add(trustTime)
+	c.cluster.preferred.Store(int32(place))
+	c.noteResult(ctx, place, nil)
 	return place, nil
 }
 
@@ -93,19 +93,18 @@ func probe(ctx context.Context, link *link, timeout time.Duration) error {
 	return nil
 }
 
-// record notes the result of an attempt at an endpoint. failure is nil after a success.
-func (c *cluster) record(ctx context.Context, place int, failure *Error) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
+// noteResult records the result of an attempt at an endpoint. failure is nil after a success.
+func (c *Client) noteResult(ctx context.Context, place int, failure *Error) {
 	switch {
-	case place != c.preferred:
-		// Another call has switched already.
+	case place != int(c.cluster.preferred.Load()):
+	// Another call has switched already.
 	case failure == nil || failure.isAboutAll():
-		c.trustedUntil = time.Now().Add(trustTime)
+		c.trust.Store(&trust{place, time.Now().Add(trustTime)})
 	case ctx.Err() != nil || failure.isFinal():
 		// The caller has ended the attempt, so the node may be well.
-		c.trustedUntil = time.Time{}
+		c.trust.Store(nil)
 	default:
-		c.preferred, c.trustedUntil = (place+1)%len(c.links), time.Time{}
+		c.trust.Store(nil)
+		c.cluster.preferred.CompareAndSwap(int32(place), int32((place+1)%len(c.links)))
 	}
 }

@@ -50,7 +50,7 @@ func (c *Client) Events(ctx context.Context, filter EventFilter, receive func(Ev
 	}
 	defer endCall()
 	for tries := 1; ; tries++ {
-		place, failure := c.cluster.choose(ctx, c.links, answerTimeout)
+		place, failure := c.choose(ctx, answerTimeout)
 		exchange := c.links[place].begin()
 		parameters := query{"command": filter.Queues, "type": filter.Types, "after": {filter.After}}
 		call := get("/v1/codeq/events?" + parameters.withoutEmpty().Encode())
@@ -62,7 +62,7 @@ func (c *Client) Events(ctx context.Context, filter EventFilter, receive func(Ev
 		var response *http.Response
 		if failure == nil {
 			response, failure = c.send(connection, exchange, &call, nil)
-			c.cluster.record(ctx, place, failure)
+			c.noteResult(ctx, place, failure)
 		}
 		var err error
 		if failure == nil {
@@ -70,7 +70,7 @@ func (c *Client) Events(ctx context.Context, filter EventFilter, receive func(Ev
 			err = readEvents(response.Body, &filter.After, watchdog, receive)
 			response.Body.Close()
 			if err == nil {
-				c.cluster.record(ctx, place, unanswered(ctx, exchange.url, io.ErrUnexpectedEOF, true))
+				c.noteResult(ctx, place, unanswered(ctx, exchange.url, io.ErrUnexpectedEOF, true))
 			}
 			if time.Since(opened) >= streamStable {
 				tries = 1

@@ -57,7 +57,9 @@ func TestAttemptsBeforeTheFirstPause(t *testing.T) {
 		_, err := codeq.New(codeq.Endpoints(urls...), codeq.RetryFor(each.retryFor)).Create(context.Background(), "a", nil)
 		expect(t, "the call fails", err != nil, true)
 		mutex.Lock()
-		expect(t, "servers", fmt.Sprint(asked), each.expected)
+		// A stall of a probe can change the order.
+		expect(t, "attempts", len(asked), len(strings.Fields(each.expected)))
+		expectTimely(t, fmt.Sprint("servers ", asked), fmt.Sprint(asked) == each.expected)
 		mutex.Unlock()
 	}
 }
