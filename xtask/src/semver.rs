@@ -42,9 +42,15 @@ pub(crate) fn run() -> Result<()> {
         ensure!(test.status().context("cannot run cargo")?.success(), "{test:?} failed");
         Ok(())
     };
-    let (current, baseline) = (folder.within("current"), folder.within("baseline"));
+    let current = folder.within("current");
     describe(cargo().args(["test", "--locked", "--workspace"]).current_dir(root()), &current)?;
-    describe(&mut released_cargo(&LATEST, "test", &folder.within("target"))?, &baseline)?;
+    // Like the released program, the descriptions of a release are made once.
+    let baseline = LATEST.program(None).with_file_name(format!("surface-{}", SEMVER_CHECKS.version));
+    if !baseline.exists() {
+        let made = folder.within("baseline");
+        describe(&mut released_cargo(&LATEST, "test", &folder.within("target"))?, &made)?;
+        std::fs::rename(made, &baseline)?;
+    }
 
     let mut broken = Vec::new();
     for name in CRATES {

@@ -107,7 +107,7 @@ LIBRARIES = [
     Library(
         name="codeq Java",
         language="java",
-        command="java -cp classes WithCodeq",
+        command="java -cp codeq.jar:classes WithCodeq",
         warm_up=60_000,
         backlog=20_000,
         rivals=("codeq Go",),
@@ -139,6 +139,8 @@ BUILDS = {
     "go": 'go -C "$PROGRAMS" build -o "$PWD/" ./...',
     "java": """
         rm -rf classes
-        javac -d classes -sourcepath "$CHECKOUT/sdks/java/src/main/java" "$PROGRAMS/WithCodeq.java"
+        mvn --quiet --file "$CHECKOUT/sdks/java" -Dmaven.test.skip package
+        cp "$CHECKOUT"/sdks/java/target/codeq-*.jar codeq.jar
+        javac -cp codeq.jar -d classes "$PROGRAMS/WithCodeq.java"
     """,
 }

@@ -1,6 +1,7 @@
 //! The SDKs and the commands that build, install and test them.
 
 use crate::programs::PYTHON;
+use crate::sdks::maven::with_maven;
 use crate::sdks::released::{self, Released};
 
 /// The pages of the manual that show all languages side by side: a producer and a worker.
@@ -43,20 +44,6 @@ pub(super) struct Sdk {
     pub(super) released: Released,
 }
 
-/// A step with the command `maven`. Its repository keeps the downloads of earlier runs, but not their failures.
-macro_rules! with_maven {
-    ($script:literal) => {
-        concat!(
-            r#"maven() {
-                mvn --batch-mode --no-transfer-progress --update-snapshots "-Dmaven.repo.local=$CACHE/maven" \
-                    -Dmaven.wagon.http.serviceUnavailableRetryStrategy.class=standard "$@"
-            }
-            "#,
-            $script
-        )
-    };
-}
-
 /// Each SDK needs Python, which runs the conformance scenarios.
 pub(super) const SDKS: &[Sdk] = &[
     // `cargo test` and clippy check the rest of this SDK, and the programs of the manual, as of any crate.
@@ -90,6 +77,7 @@ pub(super) const SDKS: &[Sdk] = &[
             (
                 "install",
                 "cp \"$SDK\"/target/codeq-*.jar codeq.jar
+                jar tf codeq.jar | grep -x META-INF/LICENSE
                 javac -Xlint:all -Werror -cp codeq.jar -d classes *.java \"$SDKS\"/../bench/peers/sdks/java/*.java",
             ),
             ("readme", "java -cp codeq.jar Mail.java | grep 'sent to you@example.org'"),
@@ -106,7 +94,7 @@ pub(super) const SDKS: &[Sdk] = &[
         ],
         producer: "java -cp codeq.jar:classes Producer",
         worker: "java -cp codeq.jar:classes MailWorker",
-        subject: "java -cp ../sdks/java/target/classes:../sdks/java/target/test-classes codeq.conformance.Conformance",
+        subject: "java -cp codeq.jar:../sdks/java/target/test-classes codeq.conformance.Conformance",
         released: released::JAVA,
     },
     Sdk {
@@ -160,6 +148,16 @@ pub(super) const SDKS: &[Sdk] = &[
             ("build", "python3 -m venv venv; venv/bin/pip wheel --quiet --no-deps --wheel-dir dist \"$SDK\""),
             ("install", "venv/bin/pip install --quiet --no-compile dist/*.whl"),
             ("readme", "venv/bin/python mail.py"),
+            (
+                "package",
+                "venv/bin/python -m zipfile -l dist/*.whl | grep licenses/LICENSE
+                git init --quiet repository; mkdir repository/sdks; cp -r \"$SDK\" repository/sdks
+                git -C repository add .
+                git -C repository -c user.name=test -c user.email=test@example.com commit --quiet --message test
+                url=git+file://$PWD/repository#subdirectory=sdks/python
+                venv/bin/pip install --quiet --no-compile --target from-git \"$url\"
+                PYTHONPATH=from-git python3 -c 'import codeq.testing'",
+            ),
             ("tools", "venv/bin/pip install --quiet --no-compile \"$(echo dist/*.whl)[dev]\""),
             (
                 "lint",

@@ -4,6 +4,7 @@
 //! follow, and then the tests with the last release (`released`). Languages run side by side.
 
 mod languages;
+mod maven;
 mod released;
 mod site;
 

@@ -3,6 +3,8 @@
 //! The runner and the scenarios are those of the release, because they state what it promised. Each pairing has a
 //! folder beside that of its language, whose steps have run before, and a link `release` to the released sources.
 
+use crate::sdks::maven::with_maven;
+
 /// Runs the scenarios of the release, except the given one. Many of them bound a duration, so only a timed run plays
 /// them all. Other runs play those of a list that the release has.
 macro_rules! scenarios_except {
@@ -90,7 +92,13 @@ pub(super) const JAVA: Released = Released {
         build: "javac -d classes release/sdks/java/src/{main/java/codeq,test/java/codeq/conformance}/*.java",
         subject: "java -cp classes codeq.conformance.Conformance",
     },
-    surface: None,
+    surface: Some(with_maven!(
+        r#"for module in java spring-boot; do
+            maven -f release/sdks/$module -Dmaven.test.skip install
+            jar=$(realpath release/sdks/$module/target/codeq-*.jar)
+            (cd "$SDKS/$module"; maven japicmp:cmp "-Dreleased.jar=$jar")
+        done"#
+    )),
 };
 
 pub(super) const TYPESCRIPT: Released = Released {
@@ -120,7 +128,7 @@ pub(super) const PYTHON: Released = Released {
             release/sdks/python",
         subject: "env PYTHONPATH=packages python3 release/sdks/python/conformance.py",
     },
-    surface: None,
+    surface: Some("../python/venv/bin/python \"$SDK/surface.py\" release/sdks/python/src"),
 };
 
 pub(super) const GO: Released = Released {
