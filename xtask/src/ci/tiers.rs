@@ -131,6 +131,7 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
             ("sdks", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases"),
             ("sdks", "cargo xtask sdks --renewal"),
+            ("sdks", "cd sdks/typescript && npm ci && npm run build && CODEQ_PROGRAM=$CODEQ npm run test:platforms"),
             ("newest", "CODEQ_TEST_NEWEST=1 cargo xtask sdks python"),
             ("dashboard", "CODEQ_TEST_TIMED=1 cargo xtask dashboard"),
             ("counterparts", "cargo xtask interop"),

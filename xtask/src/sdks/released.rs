@@ -113,7 +113,8 @@ pub(super) const TYPESCRIPT: Released = Released {
         build: "cd release/sdks/typescript; ln -sf \"$SDK/node_modules\" .; node_modules/.bin/tsc --noCheck",
         subject: "node release/sdks/typescript/dist/conformance.js",
     },
-    surface: None,
+    // The build has compiled the type tests.
+    surface: Some("node \"$SDK/dist/test/surface.js\" release/sdks/typescript"),
 };
 
 pub(super) const PYTHON: Released = Released {
@@ -139,5 +140,13 @@ pub(super) const GO: Released = Released {
         subject: "bin/conformance",
     },
     sdk: Pairing { build: "go build -C release/sdks/go -o \"$PWD/subject\" ./conformance", subject: "./subject" },
-    surface: None,
+    surface: Some(
+        r#"here=$PWD
+        GOBIN=$here/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
+        for package in . codeqtest codeqotel; do
+            (cd "release/sdks/go/$package"; "$here/bin/apidiff" -w "$here/old.api" .)
+            (cd "$SDK/$package"; "$here/bin/apidiff" -incompatible "$here/old.api" .)
+        done > breaks
+        if grep -v '^- Version: value changed' breaks; then exit 1; fi"#,
+    ),
 };
