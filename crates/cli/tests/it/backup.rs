@@ -377,7 +377,9 @@ fn checkpoints_of_three_nodes_are_the_same() {
     let dump = |place: usize| {
         let data = shown(&three.data(place));
         assert!(succeed(&["debug", "db", "check", "--data-dir", &data]).contains("shard 1: ok"), "it is checked");
-        succeed(&["debug", "db", "dump", "--data-dir", &data])
+        // The indexes are compared below. An election between two dumps raises them, and changes no row.
+        let dump = succeed(&["debug", "db", "dump", "--data-dir", &data]);
+        dump.split_inclusive('\n').filter(|line| !line.starts_with("-- applied index")).collect::<String>()
     };
     let triggered = succeed(&["snapshot", "trigger", "--endpoints", &three.addr(1)]);
     let indexes = |name: &str| -> Vec<String> {
