@@ -694,6 +694,46 @@ export interface components {
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
+    /** @description A schedule with its queue and its name. */
+    DeclaredSchedule: {
+      /** @description Name of the queue. */
+      command: string;
+      /** @description Cron expression. */
+      cron?: string | null;
+      /**
+       * Format: date-time
+       * @description No run is later.
+       */
+      endAt?: string | null;
+      /** @description Time between two runs. Instead of `cron`. */
+      intervalSeconds?: number | null;
+      /**
+       * @description What happens to runs that were due while the cluster was down.
+       * @enum {string|null}
+       */
+      missed?: "once" | "all" | "skip" | null;
+      /** @description Name of the schedule, which is unique in its queue. */
+      name: string;
+      /**
+       * @description What happens to a run while the task of the last one has not ended.
+       * @enum {string|null}
+       */
+      overlap?: "allow" | "skip" | null;
+      /**
+       * Format: date-time
+       * @description No run is earlier.
+       */
+      startAt?: string | null;
+      /** @description The task to create. */
+      task: components["schemas"]["ScheduledTask"];
+      /** @description Name of the time zone of `cron`. */
+      timeZone?: string | null;
+    };
+    /** @description All schedules of an owner. */
+    DeclaredSchedules: {
+      /** @description The schedules, in any order. An empty list deletes all schedules of the owner. */
+      schedules: components["schemas"]["DeclaredSchedule"][];
+    };
     /** @description A task on which another one depends. */
     Dependency: {
       /** @description Its name in the batch. */
@@ -2497,6 +2537,8 @@ export interface components {
        * @enum {string}
        */
       overlap?: "skip";
+      /** @description The owner that has declared the schedule. */
+      owner?: string;
       /** @description Whether the schedule is paused. */
       paused: boolean;
       /** @description The number of runs so far. */
@@ -2515,6 +2557,17 @@ export interface components {
        * @description When it was last changed.
        */
       updatedAt: string;
+      /** @description The parts of the request that the server has changed or ignored. */
+      warnings?: components["schemas"]["Warning"][];
+    };
+    /** @description The effect of a declaration of schedules. */
+    ScheduleDeclaration: {
+      /** @description Whether the list is in effect. If not, a later list has superseded it. */
+      inEffect: boolean;
+      /** @description The name of the owner. */
+      owner: string;
+      /** @description The time after which a running program repeats the declaration. */
+      renewAfterSeconds: number;
       /** @description The parts of the request that the server has changed or ignored. */
       warnings?: components["schemas"]["Warning"][];
     };
@@ -3545,6 +3598,8 @@ export type CreatedTask = components["schemas"]["CreatedTask"];
 export type CreatedTasks = components["schemas"]["CreatedTasks"];
 export type DeadGroup = components["schemas"]["DeadGroup"];
 export type DeadGroups = components["schemas"]["DeadGroups"];
+export type DeclaredSchedule = components["schemas"]["DeclaredSchedule"];
+export type DeclaredSchedules = components["schemas"]["DeclaredSchedules"];
 export type Dependency = components["schemas"]["Dependency"];
 export type DependsOn = components["schemas"]["DependsOn"];
 export type Depths = components["schemas"]["Depths"];
@@ -3648,6 +3703,7 @@ export type ReturnStatus = components["schemas"]["ReturnStatus"];
 export type SaveState = components["schemas"]["SaveState"];
 export type Saved = components["schemas"]["Saved"];
 export type Schedule = components["schemas"]["Schedule"];
+export type ScheduleDeclaration = components["schemas"]["ScheduleDeclaration"];
 export type SchedulePage = components["schemas"]["SchedulePage"];
 export type ScheduledTask = components["schemas"]["ScheduledTask"];
 export type Setting = components["schemas"]["Setting"];
