@@ -69,7 +69,7 @@ async fn a_task_keeps_its_trace_context() {
     let id = text(&created, "id");
     plain.post(&format!("/tasks/{id}/result"), json!({"status": "COMPLETED", "result": 1})).await.expect(200);
     check(&plain.task(id).await);
-    let listed = plain.get("/v1/codeq/tasks").await.expect(200);
+    let listed = plain.get("/v1/codeq/tasks?consistency=linearizable&wait=30s").await.expect(200);
     let tasks = listed["tasks"].as_array().expect("a list");
     assert_eq!(tasks.len(), 2);
     tasks.iter().for_each(check);
