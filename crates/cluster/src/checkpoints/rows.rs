@@ -30,7 +30,7 @@ const WANTED_MAX: usize = 10_000;
 /// The queue of requests for rows.
 #[derive(Clone)]
 pub(crate) struct Rows {
-    sender: SyncSender<RowRequest>,
+    sender: SyncSender<Option<RowRequest>>,
     /// New readers for replaced checkpoints.
     replaced: Arc<Mutex<Vec<(ShardId, Box<dyn RowReader>)>>>,
     /// The directory of the checkpoints; `None`: in memory.
@@ -59,6 +59,8 @@ impl Rows {
     /// Reads a shard's rows from its new checkpoint from now on.
     pub(crate) fn replace(&self, shard: ShardId, [single, quick, slow]: [Box<dyn RowReader>; READERS]) {
         self.replaced.lock().push((shard, single));
+        // The old file keeps its space until the thread wakes and closes it. With a full queue, it is awake.
+        let _ = self.sender.try_send(None);
         self.scans.replace(shard, quick, slow);
     }
 
@@ -76,27 +78,27 @@ impl Rows {
         key: i64,
     ) -> Result<Option<(TableId, StoredRow)>, RowsUnavailable> {
         let (reply, answer) = oneshot::channel();
-        self.sender.try_send(RowRequest { shard, tables: tables.to_vec(), key, reply }).map_err(
-            |refused| match refused {
+        self.sender.try_send(Some(RowRequest { shard, tables: tables.to_vec(), key, reply })).map_err(|refused| {
+            match refused {
                 TrySendError::Full(_) => RowsUnavailable::Overloaded,
                 TrySendError::Disconnected(_) => RowsUnavailable::NotRunning,
-            },
-        )?;
+            }
+        })?;
         answer.await.unwrap_or(Err(RowsUnavailable::NotRunning))
     }
 }
 
 fn run(
     mut readers: BTreeMap<ShardId, Box<dyn RowReader>>,
-    request: &Receiver<RowRequest>,
+    request: &Receiver<Option<RowRequest>>,
     replaced: &Mutex<Vec<(ShardId, Box<dyn RowReader>)>>,
     fail: &(dyn Fn(StorageError) + Send + Sync),
 ) {
-    while let Ok(RowRequest { shard, tables, key, reply }) = request.recv() {
-        if reply.is_closed() {
-            continue;
-        }
+    while let Ok(next) = request.recv() {
         readers.extend(replaced.lock().drain(..));
+        let Some(RowRequest { shard, tables, key, reply }) = next.filter(|next| !next.reply.is_closed()) else {
+            continue;
+        };
         let reader = readers.get_mut(&shard).expect("every shard has a checkpoint");
         let find = || -> Result<Option<(TableId, StoredRow)>, StorageError> {
             for &table in &tables {

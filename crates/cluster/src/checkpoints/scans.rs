@@ -105,8 +105,12 @@ impl Scans {
 
     /// Reads a shard's rows from its new checkpoint from now on.
     pub(crate) fn replace(&self, shard: ShardId, quick: Box<dyn RowReader>, slow: Box<dyn RowReader>) {
-        self.quick.replaced.lock().push((shard, quick));
-        self.slow.replaced.lock().push((shard, slow));
+        for (queue, reader) in [(&self.quick, quick), (&self.slow, slow)] {
+            queue.replaced.lock().push((shard, reader));
+            // An empty scan makes an idle thread close the old file, which frees its space.
+            let empty = Scan { run: Box::new(|_, _| Ok(ControlFlow::Break(()))), failed: oneshot::channel().0 };
+            let _ = queue.sender.try_send(empty);
+        }
     }
 
     /// Runs `read` and returns its answer. `read` gets all checkpoints and its time limit. Until the last call, it may
