@@ -117,10 +117,14 @@ impl Admission {
         let largest = usage.first()?.occupants.iter().map(|(kind, _)| *kind).max_by_key(|kind| sum(*kind))?;
         let total: u64 = all().map(|(_, footprint)| bytes(footprint)).sum();
         let (name, remedy) = match largest {
-            Occupant::LiveTasks => ("waiting tasks", "let workers end them, or run `codeq queue purge QUEUE`"),
-            Occupant::EndedTasks => {
-                ("ended tasks", "wait for their retention, or run `codeq task cleanup --older-than 0s`")
+            Occupant::LiveTasks => {
+                ("running and waiting tasks", "let workers end them, or run `codeq queue purge QUEUE`")
             }
+            Occupant::EndedTasks => (
+                "ended tasks",
+                "wait for their retention, or run `codeq task cleanup --older-than 0s`, with --keyed if they have \
+                 idempotency keys",
+            ),
             Occupant::DeadLetters => {
                 ("dead letters", "delete them and other ended tasks with `codeq task cleanup --older-than 0s --dead`")
             }

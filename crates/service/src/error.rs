@@ -180,7 +180,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         Rejection::StorageQuota { most } => {
             let detail = format!(
                 "the tenant has reached its quota of {most} stored bytes in this shard, which includes ended tasks; \
-                 wait for their retention, or run `codeq task cleanup --older-than 0s`"
+                 wait for their retention, or run `codeq task cleanup --older-than 0s`. If `codeq tenant storage` \
+                 shows mostly live tasks, first let them end or purge them"
             );
             Problem::new(Code::QuotaExceeded, detail).retry_after(5_000)
         }

@@ -2,6 +2,7 @@
 
 use crate::features::list::Features;
 use crate::format::codec;
+use crate::rules::lease::leased_slot;
 use crate::rules::limits::queue_refusal;
 use crate::task::store::TaskStore;
 use crate::types::admission::{
@@ -61,16 +62,15 @@ impl Capacity<'_> {
         let is_reached = |used: u64, most: u64| most > 0 && used >= most;
         let batches = self.features.observers.batches.usage();
         let waiting_bytes = batches.bytes as u64 + batches.waiting as u64 * WAITING_TASK_BYTES;
-        let Storage { live, ended, max, .. } = tenant.map(|tenant| self.stored(tenant)).unwrap_or_default();
         Pressure {
             has_most_tasks: is_reached(self.store.tasks().len() as u64, self.limits.live_tasks),
             has_most_waiting: is_reached(waiting_bytes, self.limits.batch_bytes),
-            reached_quota: max.filter(|most| live + ended >= *most),
+            reached_quota: tenant.and_then(|tenant| self.stored(tenant).reached_quota()),
             ..Pressure::default()
         }
     }
 
-    /// Returns whether the shard has what an operation would add.
+    /// Returns whether the shard has what an operation would add, or will reject it for its task.
     pub(crate) fn is_repeat(&self, op: &Op<'_>) -> bool {
         match op {
             Op::Create(create) => self.store.is_answered(create),
@@ -79,13 +79,22 @@ impl Capacity<'_> {
                 self.features.schedules.adds_nothing(set)
             }
             Op::SetOwned(owned) => owned.schedules.iter().all(|(_, set)| self.features.schedules.adds_nothing(set)),
+            Op::Edit(edit) => self.store.live(edit.tenant, edit.task).is_none_or(|slot| {
+                edit.payload.unwrap_or_default().len() <= self.store.tasks().get(slot).payload.len()
+            }),
+            Op::Save { lease, values } => leased_slot(self.store, lease).ok().is_none_or(|slot| {
+                let saved = |name: &str| Some(self.store.tasks().get(slot).reports()?.saved.get(name)?.len());
+                values.iter().all(|(name, value)| Some(value.len()) <= saved(name))
+            }),
+            Op::EndAttempt { lease, .. } => leased_slot(self.store, lease).is_err(),
             _ => false,
         }
     }
 
     pub(crate) fn stored(&self, tenant: &str) -> Storage {
         let (stored, batches) = (self.store.stored(tenant), self.features.observers.batches.usage_of(tenant));
-        Storage { live: stored.live + batches.bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..stored }
+        let bytes = batches.bytes + self.features.observers.batches.dormant_bytes().get(tenant).unwrap_or(&0);
+        Storage { live: stored.live + bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..stored }
     }
 
     pub(crate) fn usage(&self) -> ShardUsage {
@@ -93,6 +102,8 @@ impl Capacity<'_> {
         let [completed, failed, dead] = self.store.ended().ledger.totals();
         let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
         let sessions = self.store.session_usage();
+        let resident = batches.bytes as u64 + batches.tasks as u64 * TASK_BYTES;
+        let dormant = self.features.observers.batches.dormant_bytes().values().sum::<usize>() as u64;
         let both = |bytes| Footprint { memory: bytes, disk: bytes };
         ShardUsage {
             occupants: vec![
@@ -105,7 +116,7 @@ impl Capacity<'_> {
                     Footprint { memory: failed.tasks * REDRIVABLE_BYTES, disk: completed.bytes + failed.bytes },
                 ),
                 (Occupant::DeadLetters, Footprint { memory: dead.tasks * REDRIVABLE_BYTES, disk: dead.bytes }),
-                (Occupant::Batches, both(batches.bytes as u64 + batches.tasks as u64 * TASK_BYTES)),
+                (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant }),
                 (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
                 (Occupant::Schedules, both(self.features.schedules.count() as u64 * SCHEDULE_BYTES)),
                 (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
@@ -113,6 +124,7 @@ impl Capacity<'_> {
             live_tasks: tasks.len() as u64,
             retried_tasks: tasks.sizes.errors,
             waiting_tasks: batches.waiting as u64,
+            unstarted_bytes: (batches.bytes + self.features.observers.outbox.bytes) as u64 + dormant,
             is_conserving: self.store.is_conserving(),
             sessions,
         }

@@ -13,7 +13,7 @@ impl Op<'_> {
     pub fn can_repeat(&self) -> bool {
         match self {
             Op::Create(create) => create.key.is_some(),
-            Op::SetOwned(_) => true,
+            Op::SetOwned(_) | Op::Edit(_) | Op::Save { .. } | Op::EndAttempt { .. } => true,
             op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
         }
     }
@@ -28,6 +28,7 @@ impl Op<'_> {
             Op::Outbox(OutboxOp::Deliver(delivery)) if delivery.operations.iter().any(|op| is_creation(op)) => {
                 Demand::StartsTasks
             }
+            // Only its sender knows the former payload of an ended task, and demands the growth.
             Op::Redrive(_) => Demand::ReturnsTasks,
             // All items of a step are of one kind.
             Op::BulkStep(step) => {
@@ -38,7 +39,7 @@ impl Op<'_> {
             Op::Save { values, .. } => {
                 Demand::GrowsTask(values.iter().map(|(name, value)| name.len() + value.len()).sum())
             }
-            Op::Edit(edit) => edit.payload.map_or(Demand::Nothing, |payload| Demand::GrowsTask(payload.len())),
+            Op::Edit(edit) => edit.payload.map_or(Demand::Nothing, |_| Demand::GrowsPayload),
             Op::Amend(amend) => Demand::EndsTask(amend.record.len()),
             Op::EndAttempt { end, .. } => {
                 let (bytes, artifacts) = match end {

@@ -23,6 +23,10 @@ const RESERVED_DISK_BYTES: u64 = 2 * RESERVED_RESULT_BYTES as u64;
 /// The size of a task's row and index entries without its texts, in bytes. It also estimates a live task in memory.
 pub const TASK_BYTES: u64 = 160;
 
+/// The further copies of a task that its start from a batch can put on the disk at once: in the outbox, in the log and
+/// in its queue.
+const START_COPIES: u64 = 3;
+
 /// Size up to which a task may grow although memory is short, so that tasks with steps can end, in bytes.
 const SMALL_GROWTH_BYTES: usize = 1 << 10;
 
@@ -39,6 +43,8 @@ pub enum Demand {
     EndsTask(usize),
     /// It adds this number of bytes to a live task, which needs them to continue.
     GrowsTask(usize),
+    /// It gives a task a larger payload than the one with which it was admitted.
+    GrowsPayload,
     /// It stores something without which all accepted tasks can end: a log, a long error, a schedule.
     Stores,
     /// It brings ended tasks back into memory.
@@ -108,6 +114,7 @@ pub fn admit(demand: Demand, pressure: &Pressure) -> Result<(), Shortage> {
         Demand::EndsTask(bytes) => disk_for(bytes),
         Demand::GrowsTask(..=SMALL_GROWTH_BYTES) if pressure.memory == Memory::Exhausted => memory,
         Demand::GrowsTask(bytes) => memory.filter(|_| bytes > SMALL_GROWTH_BYTES).or(disk_for(bytes)),
+        Demand::GrowsPayload => disk.or(memory).or(quota),
         Demand::Stores => disk.or(memory),
         Demand::ReturnsTasks => memory,
         Demand::StartsTasks => limit(pressure.has_most_tasks),
@@ -144,7 +151,7 @@ pub enum Occupant {
     EndedTasks,
     /// Dead letters.
     DeadLetters,
-    /// The batches in memory, with their waiting tasks.
+    /// The batches in memory, and the waiting tasks of all.
     Batches,
     /// Bound idempotency keys.
     Keys,
@@ -165,6 +172,8 @@ pub struct ShardUsage {
     pub retried_tasks: u64,
     /// The number of tasks that wait in batches.
     pub waiting_tasks: u64,
+    /// The size of the tasks that have not reached their queues, also of dormant batches, in bytes.
+    pub unstarted_bytes: u64,
     /// See [`crate::Op::Conserve`].
     pub is_conserving: bool,
     /// The producer sessions.
@@ -177,7 +186,7 @@ impl ShardUsage {
         let (tasks, to_start) = (self.live_tasks + self.waiting_tasks, self.waiting_tasks * 2 * TASK_BYTES);
         Footprint {
             memory: (tasks - self.retried_tasks) * RESERVED_MEMORY_BYTES + to_start,
-            disk: tasks * RESERVED_DISK_BYTES + to_start,
+            disk: tasks * RESERVED_DISK_BYTES + to_start + self.unstarted_bytes * START_COPIES,
         }
     }
 }
@@ -185,7 +194,7 @@ impl ShardUsage {
 /// What a tenant stores in a shard, with its quota, in bytes. Each task counts [`TASK_BYTES`] beyond its texts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Storage {
-    /// Live tasks, and those that wait in running batches.
+    /// Live tasks, and those that wait in batches.
     pub live: u64,
     /// Ended tasks with their results and artifacts, including dead letters.
     pub ended: u64,
@@ -193,6 +202,13 @@ pub struct Storage {
     pub own_max: Option<u64>,
     /// The quota in force: its own, or the default for all tenants.
     pub max: Option<u64>,
+}
+
+impl Storage {
+    /// Returns the quota if the tenant has reached it.
+    pub fn reached_quota(&self) -> Option<u64> {
+        self.max.filter(|most| self.live + self.ended >= *most)
+    }
 }
 
 #[cfg(test)]
@@ -222,6 +238,7 @@ mod tests {
             (Demand::GrowsTask(256), "..M....."),
             (Demand::GrowsTask(1_024), "..M.D..."),
             (Demand::GrowsTask(1_025), ".MM.D..."),
+            (Demand::GrowsPayload, ".MMDD..Q"),
             (Demand::Stores, ".MMDD..."),
             (Demand::ReturnsTasks, ".MM....."),
             (Demand::StartsTasks, ".....T.."),

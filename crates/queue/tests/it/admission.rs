@@ -3,10 +3,10 @@
 use base::Millis;
 use base::machine::StateMachine;
 use queue::admission::{RESERVED_ERROR_BYTES, ShardUsage, Storage, TASK_BYTES};
-use queue::batches::BatchOp;
+use queue::batches::{BatchOp, NewPart};
 use queue::history::{HistoryKind, entries};
 use queue::idempotency::SessionKey;
-use queue::op::{Amend, Create, Delete, Discard, End, Redrive};
+use queue::op::{Amend, Create, Delete, Discard, Edit, End, Redrive};
 use queue::queue_policy::Quota;
 use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, Rejection, TaskId, TaskView, codec};
 
@@ -203,4 +203,50 @@ fn repeats_need_no_room() {
             assert_eq!(refusal(&shard, &new), Some(Outcome::Rejected(rejection)), "{new:?}");
         }
     }
+}
+
+/// Goal: at its quota, a tenant can replace a payload, but not by a larger one.
+#[test]
+fn only_a_larger_payload_needs_room() {
+    let mut shard = Shard::new(0);
+    let (tenant, task) = ("acme", create(&mut shard, 1).key);
+    shard.apply(&Op::SetStorageQuota { tenant, bytes: Some(1) });
+    let edit =
+        |payload| Edit { tenant, task, priority: None, schedule: None, payload, max_attempts: None, webhook: None };
+    assert_eq!(refusal(&shard, &Op::Edit(edit(Some(b"4321")))), None);
+    let refused = Some(Outcome::Rejected(Rejection::StorageQuota { most: 1 }));
+    assert_eq!(refusal(&shard, &Op::Edit(edit(Some(b"12345")))), refused);
+}
+
+/// Goal: a saved value and a result need room only the first time.
+#[test]
+fn reports_are_recognised_as_repeats() {
+    let mut shard = Shard::new(0);
+    create(&mut shard, 1);
+    let grant = claim(&mut shard, "w").expect("the task is ready");
+    let save = Op::Save { lease: lease(&grant), values: vec![("step", "1")] };
+    for op in [save, lease(&grant).end(End::complete(b"{}", ""))] {
+        let mut bytes = Vec::new();
+        codec::encode(&op, &mut bytes);
+        for expected in [false, true] {
+            let (answer, _) = shard.query(&Query::Repeats(vec![bytes.clone().into()].into()));
+            assert!(op.can_repeat() && matches!(answer, Answer::Repeats(found) if found == [expected]), "{op:?}");
+            shard.apply(&op);
+        }
+    }
+}
+
+/// Goal: a waiting task counts, and reserves room for its start, while its batch is resident, dormant and woken.
+#[test]
+fn a_dormant_batch_keeps_its_reserve() {
+    let mut shard = adopted();
+    let large = NewPart { task: Create::new("acme", "mail", &[b'1'; 10_000]), ..task("b", &["a"]) };
+    batch_steps::create(&mut shard, 1, vec![task("a", &[]), large]);
+    batch_steps::fail(&mut shard);
+    let counted = |shard: &mut Shard| (stored(shard).0 / 10_000, usage(shard).reserve().disk / 10_000);
+    assert_eq!(counted(&mut shard), (1, 3));
+    batch_steps::pass(&mut shard, HOUR);
+    assert_eq!((counted(&mut shard), batch_steps::rows(&shard, "dormant_batches")), ((1, 3), 1));
+    assert_eq!(batch_steps::with_record(&mut shard, 1, false), Outcome::Done);
+    assert_eq!(counted(&mut shard), (1, 3));
 }

@@ -246,6 +246,19 @@ async fn ended_tasks_count_for_the_quota_of_stored_bytes() {
 }
 
 #[tokio::test]
+async fn a_redrive_needs_room_for_a_larger_payload() {
+    let server = Running::open().await;
+    let client = server.client();
+    let id = client.create(json!({"command": "mail", "payload": 1})).await;
+    client.post(&format!("/tasks/{id}/cancel"), json!({})).await.expect(200);
+    put(&client, "/v1/codeq/tenants/default/storage", json!({"maxBytes": 100})).await.expect(200);
+    let path = format!("/tasks/{id}/redrive");
+    client.post(&path, json!({"payload": 22})).await.problem(429, "quota_exceeded");
+    client.post(&path, json!({"payload": 2})).await.expect(200);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn an_accepted_batch_ends_on_a_full_disk() {
     let directory = tempfile::tempdir().expect("a directory");
     let server = Running::start(settings_in(directory.path())).await;

@@ -9,18 +9,20 @@ use api::{ApiResult, Code, Problem};
 use base::Position;
 use base::rows::RowWriter;
 use cluster::Freshness;
+use queue::admission::{Demand, Pressure};
 use queue::op::{Amend, Edit, Redrive};
 use queue::policy::ATTEMPTS_MAX;
 use queue::{Payload, Rejection, State, TaskId, TaskView, record};
 
+use crate::admission::Refusal;
 use crate::caller::Caller;
 use crate::checks::{self, RequestedTime};
 use crate::error::{LegacyErrorText, after_effect, task_not_found};
-use crate::find;
 use crate::operations::{self, Cancellation};
 use crate::tasks::service::Tasks;
 use crate::wire::has_ended;
 use crate::writing::refusal;
+use crate::{find, queries};
 
 /// How many times to read the record of an ended task and try to replace it, if it changes in between.
 const RECORD_TRIES: u32 = 3;
@@ -73,6 +75,7 @@ impl Tasks {
                 return Err(already_finished("the task is completed; a completed task cannot be redriven"));
             }
             self.shards.check_running()?;
+            self.admit_payload(&task, payload).await?;
             let redrive = Redrive {
                 tenant: caller.tenant(),
                 task: id.key,
@@ -155,6 +158,7 @@ impl Tasks {
                     "only payload and maxAttempts of a dead task can be edited; a redrive sets priority and delay",
                 ));
             }
+            self.admit_payload(&task, edit.payload).await?;
             let record = &changed_record(&task, edit.payload, edit.max_attempts);
             let amend =
                 Amend { tenant: edit.tenant, task: id.key, ended_at: task.ended_at.unwrap_or_default(), record };
@@ -165,6 +169,17 @@ impl Tasks {
             }
         }
         Err(refusal(&Rejection::RecordChanged))
+    }
+
+    /// Checks that there is room for the new payload of an ended task. The shard cannot: it lacks the former one.
+    async fn admit_payload(&self, task: &TaskView, payload: Option<&[u8]>) -> ApiResult<()> {
+        if payload.unwrap_or_default().len() <= task.payload.len() {
+            return Ok(());
+        }
+        let (question, admission) = (queries::storage(task.tenant.clone()), self.shards.admission());
+        let (_, stored) = self.shards.read(task.id.shard, question, Freshness::Linearizable).await?;
+        let pressure = Pressure { reached_quota: stored.reached_quota(), ..admission.pressure().unwrap_or_default() };
+        Refusal::under(&pressure, Demand::GrowsPayload).map_or(Ok(()), |refusal| Err(admission.problem(refusal)))
     }
 
     async fn current(&self, caller: Caller<'_>, id: TaskId) -> ApiResult<(Position, Arc<TaskView>)> {

@@ -12,7 +12,7 @@ use base::rows::{Changes, Row, RowReader, RowWriter, TableId, Value};
 use base::{Index, Millis, ScheduleTime};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::header::Paging;
+use crate::features::batches::header::{Header, Paging};
 use crate::features::batches::part::Part;
 use crate::features::batches::record::{CLOSED_TABLE, DORMANT_TABLE, Page, StoredBatch, key_of};
 use crate::format::tables::{BATCH_PAGES, BATCH_REPORTS, BATCH_RESULTS};
@@ -29,6 +29,8 @@ const SLICED: [TableId; 2] = [CLOSED_TABLE, BATCH_PAGES];
 #[derive(Default)]
 pub(super) struct Archive {
     dormant: BTreeMap<BatchId, Dormant>,
+    /// The size of their waiting tasks, for each tenant that has any.
+    pub(super) dormant_bytes: BTreeMap<Arc<str>, usize>,
     /// The dormant batches that are open, by the time of their creation.
     open: BTreeSet<(ScheduleTime, BatchId)>,
     /// Reports about tasks of dormant batches. They take effect when their batch wakes.
@@ -49,11 +51,12 @@ pub(super) struct Archive {
 }
 
 /// What memory has of a dormant batch.
-#[derive(Clone, Copy)]
 struct Dormant {
     /// Its last change, which identifies its record.
     updated_at: ScheduleTime,
     created_at: ScheduleTime,
+    /// Its part of [`Archive::dormant_bytes`].
+    waiting: Option<Box<(Arc<str>, usize)>>,
 }
 
 /// A row that the checkpoint may not contain yet.
@@ -107,15 +110,19 @@ impl Archive {
 
     /// Stores a batch that can change again.
     pub(super) fn put_dormant(&mut self, batch: &Batch) {
-        let header = &batch.header;
-        let dormant = Dormant { updated_at: header.updated_at, created_at: header.created_at };
-        self.list_dormant(header.id, dormant, batch.state() == BatchState::Open);
-        self.put(DORMANT_TABLE, 0, key_of(&header.id), |row| StoredBatch::write(batch, usize::MAX, row));
+        self.list_dormant(batch);
+        self.put(DORMANT_TABLE, 0, key_of(&batch.header.id), |row| StoredBatch::write(batch, usize::MAX, row));
     }
 
-    fn list_dormant(&mut self, id: BatchId, dormant: Dormant, is_open: bool) {
-        self.dormant.insert(id, dormant);
-        self.open.extend(is_open.then_some((dormant.created_at, id)));
+    fn list_dormant(&mut self, batch: &Batch) {
+        let (header, bytes) = (&batch.header, batch.usage().bytes);
+        let waiting = (bytes > 0).then(|| Box::new((header.tenant.clone(), bytes)));
+        if waiting.is_some() {
+            *self.dormant_bytes.entry(header.tenant.clone()).or_default() += bytes;
+        }
+        let Header { id, updated_at, created_at, .. } = *header;
+        self.dormant.insert(id, Dormant { updated_at, created_at, waiting });
+        self.open.extend((batch.state() == BatchState::Open).then_some((created_at, id)));
     }
 
     /// Returns the creation times of the dormant batches that are open, ascending.
@@ -137,6 +144,10 @@ impl Archive {
     pub(super) fn take_dormant(&mut self, id: &BatchId) -> Vec<Report> {
         if let Some(dormant) = self.dormant.remove(id) {
             self.open.remove(&(dormant.created_at, *id));
+            if let Some((tenant, bytes)) = dormant.waiting.map(|waiting| *waiting) {
+                let rest = self.dormant_bytes.remove(&tenant).expect("the batch was counted") - bytes;
+                self.dormant_bytes.extend((rest > 0).then_some((tenant, rest)));
+            }
         }
         self.delete(DORMANT_TABLE, key_of(id));
         let reports = self.parked.remove(id);
@@ -269,15 +280,10 @@ impl Archive {
         Ok(archive)
     }
 
-    /// Restores the id of a dormant batch from its row.
+    /// Restores what memory has of a dormant batch from its row.
     pub(super) fn read_dormant(&mut self, r: &mut RowReader<'_>) -> Result<(), Malformed> {
-        let id = r.maybe_array()?.ok_or(Malformed)?;
-        r.text()?;
-        let updated_at = ScheduleTime(r.number()?);
-        r.maybe_bytes()?;
-        let created_at = ScheduleTime(r.added_number()?.unwrap_or_default());
-        r.added_text()?;
-        self.list_dormant(id, Dormant { updated_at, created_at }, r.added_text()? == BatchState::Open.name());
+        (0..3).try_for_each(|_| r.value().map(drop))?;
+        self.list_dormant(&Batch::decode(r.maybe_bytes()?.ok_or(Malformed)?)?);
         Ok(())
     }
 

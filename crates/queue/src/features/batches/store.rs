@@ -1,5 +1,6 @@
 //! The batches whose home is this shard, in memory and in the checkpoint.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -194,6 +195,11 @@ impl Batches {
 
     pub(crate) fn usage_of(&self, tenant: &str) -> Usage {
         self.resident.usage_of(tenant)
+    }
+
+    /// Returns the size of the waiting tasks of dormant batches, by tenant.
+    pub(crate) fn dormant_bytes(&self) -> &BTreeMap<Arc<str>, usize> {
+        &self.archive.dormant_bytes
     }
 
     /// Returns a row if the checkpoint may not contain it yet.
