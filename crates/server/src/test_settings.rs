@@ -16,7 +16,9 @@ const DEFAULTS: [(&str, &str); 5] = [
 /// Returns the sources of a test server's settings: `flags`, without their dashes, and no environment. Unless the flags
 /// say otherwise, the server keeps its data in memory and listens on a free port.
 pub fn test_inputs(mut flags: Vec<(String, String)>) -> Inputs {
-    for (name, value) in DEFAULTS {
+    // The settings are compared with the data directory, and `./data` can belong to a server for development.
+    let unused = std::env::temp_dir().join(format!("codeq-test-{}", std::process::id())).display().to_string();
+    for (name, value) in DEFAULTS.into_iter().chain([("dataDir", unused.as_str())]) {
         if !flags.iter().any(|(flag, _)| by_flag(flag).is_some_and(|given| given.name == name)) {
             flags.push((setting(name).expect("the table has it").flag(), value.to_owned()));
         }
