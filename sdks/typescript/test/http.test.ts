@@ -47,19 +47,19 @@ test("a header is sent as UTF-8", async (t) => {
   assert.equal((await codeq.batches.create([], { idempotencyKey: "ü€" })).name, "ü€");
 });
 
-test("calls beyond the limit of connections wait, and connections are used again", async () => {
+test("calls beyond the limit of connections wait, and connections are used again", async (t) => {
   const ports = new Set<number | undefined>();
   const fake = await startFake((request, response) => {
     ports.add(request.socket.remotePort);
     response.end(JSON.stringify({ id: request.url }));
   });
-  await using codeq = new Codeq({ endpoints: `${fake.url}/prefix/`, timeoutMs: Infinity });
+  t.after(fake.stop);
+  await using codeq = new Codeq({ endpoints: `${fake.url}/prefix/`, timeoutMs: Infinity, retryMs: 600_000 });
   const tasks = await Promise.all(Array.from({ length: 600 }, (_, place) => codeq.task(String(place))));
   assert(tasks.every(({ id }, place) => id === `/prefix/v1/codeq/tasks/${place}`));
   assert(ports.size <= 256, `${ports.size} connections`);
   assert.deepEqual(await codeq.request("GET", "/a b\r\nü"), { id: "/prefix/a%20b%0D%0A%C3%BC" });
   await assert.rejects(codeq.batches.create([], { idempotencyKey: "a\r\nb: c" }), { code: "invalid_field" });
-  await fake.stop();
 });
 
 test("the time limit of a call holds while a server is silent", async () => {
