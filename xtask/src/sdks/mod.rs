@@ -166,8 +166,9 @@ fn choose(languages: &[String], provide: fn(&[(&str, &str)]) -> Result<()>) -> R
 
 /// Copies the files that git tracks or would add: the SDKs, and the programs that their linters also check.
 fn copy_sdks(folder: &Path) -> Result<()> {
-    let list = ["ls-files", "--cached", "--others", "--exclude-standard", "sdks", "bench/peers/sdks", "xtask/interop"];
-    let listed = output(Command::new("git").args(list))?;
+    let list = ["ls-files", "--cached", "--others", "--exclude-standard"];
+    let paths = ["sdks", "package.json", "bench/peers/sdks", "xtask/interop"];
+    let listed = output(Command::new("git").args(list).args(paths))?;
     for file in listed.lines() {
         let to = folder.join(file);
         std::fs::create_dir_all(to.parent().context("a file is in a folder")?)?;
