@@ -323,7 +323,7 @@ impl<S: StateMachine, C: Client> Shard<S, C> {
         self.group.wants_checkpoint() || self.machine.as_ref().is_some_and(S::wants_save) || self.is_save_overdue()
     }
 
-    /// Returns whether so many committed entries wait for a save that the shard should receive no more. A follower
+    /// Returns whether the committed entries that wait for an overdue save exceed their limit. A follower
     /// acknowledges entries before it applies them, so nothing else slows a leader that saves faster.
     pub(crate) fn is_behind_with_saves(&self) -> bool {
         let bytes_max = (self.config.trailing_bytes / 8).max(self.config.message_bytes_max);
