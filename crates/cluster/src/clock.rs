@@ -1,6 +1,7 @@
 //! The clocks for a node's decisions: log entry timestamps, consensus timeouts and the age of contacts use only these.
 //! Code that only waits or measures (client timeouts, ping and write times) reads the system's clock itself.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::Thread;
@@ -21,6 +22,10 @@ pub struct Clock {
     /// The loops that use this clock.
     sleepers: Arc<Mutex<Vec<Thread>>>,
 }
+
+// The mutex hides these released traits. No panic can leave its list inconsistent.
+impl UnwindSafe for Clock {}
+impl RefUnwindSafe for Clock {}
 
 #[derive(Clone, Copy, Debug)]
 enum Source {

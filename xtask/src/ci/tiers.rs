@@ -76,6 +76,7 @@ const CLUSTERS: &[Step] = &[
 const CLIENTS: &[Step] = &[
     ("sdks", "cargo xtask sdks"),
     ("upgrade", "cargo xtask upgrade --latest"),
+    ("upgrade", "cargo xtask semver"),
     ("openapi", "cargo xtask openapi"),
     ("packages", "go -C deploy/monitoring/test test -count=1 ."),
     ("packages", "cargo xtask chart --no-containers"),
@@ -127,7 +128,6 @@ pub(super) const NIGHTLY: Tier = Tier {
             ("faults", "CODEQ_TEST_TIMED=1 cargo xtask faults --seed $SEED"),
             ("full", "cargo xtask full"),
             ("upgrade", "CODEQ_TEST_TIMED=1 cargo xtask upgrade"),
-            ("upgrade", "cargo xtask semver"),
             ("soak", "CODEQ_TEST_TIMED=1 cargo xtask soak"),
             ("sdks", "CODEQ_TEST_TIMED=1 cargo xtask sdks --all-releases"),
             ("sdks", "cargo xtask sdks --renewal"),
