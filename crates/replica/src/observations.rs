@@ -28,6 +28,8 @@ pub struct Findings {
     /// Members that are behind, each with the reason: the member itself, and those that lag in a shard that it leads,
     /// or need a snapshot of it.
     pub behind: Vec<(u64, String)>,
+    /// The disk space that the last offered snapshot needs, in bytes, if the member lacked it.
+    pub snapshot_bytes: Option<u64>,
     /// The text and the age of the alarm for a damaged checkpoint.
     pub damage: Option<(String, Millis)>,
     /// The same for the alarm that memory is near its budget.

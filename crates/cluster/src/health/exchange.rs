@@ -83,8 +83,9 @@ impl<S: StateMachine> State<S> {
             // Members of version 0.4 do not know the alarm.
             behind.insert(0, (self.me, "blocked by its disk".into()));
         }
+        let snapshot_bytes = *self.health.refused_snapshot.lock();
         Diagnosis {
-            findings: Findings { behind, damage, memory_low, memory_critical },
+            findings: Findings { behind, snapshot_bytes, damage, memory_low, memory_critical },
             alarms: Alarm::LATER.into_iter().filter_map(active).collect(),
             sync: self.health.observed.lock().disk.sync,
             memory: self.health.memory(),

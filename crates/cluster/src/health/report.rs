@@ -187,6 +187,7 @@ impl Report {
         more.put_bytes(&self.notes[..self.notes.len().min(NOTES_BYTES_MAX)]);
         more.put_option(diagnosis.sync.map(|sync| sync.0));
         more.put_option(diagnosis.memory);
+        findings.snapshot_bytes.into_iter().for_each(|needed| more.put_varint(needed));
         bytes.put_bytes(&more);
         bytes
     }
@@ -245,6 +246,7 @@ impl Report {
             if !more.is_empty() {
                 (diagnosis.sync, diagnosis.memory) = (more.option()?.map(Millis), more.option()?);
             }
+            diagnosis.findings.snapshot_bytes = (!more.is_empty()).then(|| more.varint()).transpose()?;
         }
         // Newer versions may append fields.
         let report = Report {
@@ -352,6 +354,7 @@ mod tests {
             notes: (*b"workers").into(),
         };
         let findings = Findings {
+            snapshot_bytes: Some(9),
             behind: vec![(u64::MAX, "waiting for a snapshot of shard 0".into())],
             damage: Some(("a row is damaged".into(), Millis(4))),
             memory_low: Some(("61 of 100 MiB".into(), Millis(5))),
@@ -365,7 +368,8 @@ mod tests {
         let later = [bytes.as_slice(), &[1, 2, 3]].concat();
         assert_eq!(Report::decode(&later), whole, "a newer version may append fields");
         let read = (0..bytes.len()).filter_map(|length| Report::decode(&bytes[..length]).ok());
-        let diagnosis = Diagnosis { sync: None, memory: None, ..diagnosis };
+        let findings = Findings { snapshot_bytes: None, ..diagnosis.findings };
+        let diagnosis = Diagnosis { findings, sync: None, memory: None, ..diagnosis };
         let older = (Report { measured: Measured::default(), notes: Arc::default(), ..report }, diagnosis);
         assert_eq!(read.collect::<Vec<_>>(), [older], "only the report of an older version is shorter");
         assert!(!is_late(Millis(10), Millis(5)) && is_late(Millis(11), Millis(5)));

@@ -33,6 +33,8 @@ pub(crate) struct HealthState {
     pub(crate) observed: Mutex<Observed>,
     /// Disk space at the last check.
     pub(crate) space: Mutex<Space>,
+    /// The disk space that the last offered snapshot needs, in bytes, if this node lacked it.
+    pub(crate) refused_snapshot: Mutex<Option<u64>>,
     /// Other measurements of the disk at the last check.
     pub(crate) measured: Mutex<Measured>,
     /// A member may be short of disk space: new tasks must be checked.

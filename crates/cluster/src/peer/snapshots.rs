@@ -218,7 +218,9 @@ fn take_piece<S: StateMachine>(
     let Some(snapshots) = state.checkpoints.snapshots_of(piece.shard) else { return Ok(Receipt::Refused) };
     let missing = arriving.missing(&piece);
     let space = *state.health.space.lock();
-    if piece.offset == 0 && !fits(missing, space) {
+    let lacks_space = piece.offset == 0 && !fits(missing, space);
+    *state.health.refused_snapshot.lock() = lacks_space.then_some(missing);
+    if lacks_space {
         let what = format!("it needs {} MiB of disk space, but only {} MiB are free", missing >> 20, space.free >> 20);
         return Err(transfer::refused(&piece.snapshot.meta, what));
     }

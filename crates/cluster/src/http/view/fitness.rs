@@ -19,7 +19,14 @@ impl Inspection {
             self.findings_about(id).flat_map(|(from, findings)| findings.behind.iter().map(move |one| (from, one)));
         let known = own.iter().map(|one| (self.id, one)).chain(reported).filter(|(_, (member, _))| *member == id);
         // The leader's reason is the more exact one.
-        known.min_by_key(|(from, _)| *from == id).map(|(_, (_, why))| why.clone())
+        let (_, (_, why)) = known.min_by_key(|(from, _)| *from == id)?;
+        Some(match self.members.observed.findings.get(&id).and_then(|findings| findings.snapshot_bytes) {
+            None => why.clone(),
+            Some(bytes) => format!(
+                "{why}; the snapshot needs {} MiB of free disk space there, or an empty data directory",
+                bytes.div_ceil(1 << 20)
+            ),
+        })
     }
 
     /// Why the cluster cannot rely on the member `id` although it is reachable.

@@ -146,6 +146,17 @@ fn a_late_report_does_not_make_a_member_fit() {
     assert!(inspection.is_fit(3));
 }
 
+/// Goal: an operator learns why a snapshot does not arrive. An earlier refusal does not count after a catch-up.
+#[test]
+fn a_member_without_space_for_a_snapshot_says_so() {
+    let mut inspection = cluster_of_three(2, [Some(10), Some(10)]);
+    let refused = Findings { snapshot_bytes: Some(70 << 20), ..Findings::default() };
+    report(&mut inspection, 3, refused.clone());
+    assert!(inspection.is_fit(3));
+    report(&mut inspection, 3, Findings { behind: vec![(3, "not caught up in shard 0".into())], ..refused });
+    assert!(inspection.why_behind(3).unwrap().contains("needs 70 MiB of free disk space"));
+}
+
 /// Goal: every node knows from the leader that a member needs a snapshot, also if that member is too old to say so.
 #[test]
 fn the_leader_names_the_members_that_need_a_snapshot() {
