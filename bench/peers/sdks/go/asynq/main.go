@@ -21,7 +21,7 @@ func main() {
 	redis := asynq.RedisClientOpt{Addr: "127.0.0.1:" + os.Getenv("REDIS_PORT")}
 	if os.Args[1] == "work" {
 		decode := func(_ context.Context, task *asynq.Task) error { return json.Unmarshal(task.Payload(), &payload{}) }
-		if err := asynq.NewServer(redis, asynq.Config{LogLevel: asynq.WarnLevel}).Run(asynq.HandlerFunc(decode)); err != nil {
+		if err := asynq.NewServer(redis, asynq.Config{Concurrency: 8, LogLevel: asynq.WarnLevel}).Run(asynq.HandlerFunc(decode)); err != nil {
 			log.Fatal(err)
 		}
 		return
