@@ -5,6 +5,7 @@
 //! that lacks memory, and a leader of any release can be asked.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use api::{Code, Problem};
 use cluster::Handle;
@@ -12,10 +13,8 @@ use parking_lot::Mutex;
 use queue::QueueMachine;
 use queue::admission::{Demand, Footprint, Memory, Occupant, Pressure, ShardUsage, Shortage, admit};
 
+use crate::allowance::Allowance;
 use crate::error::{LegacyErrorText, rejected};
-
-/// The disk space that results leave free for the log and for checkpoints, in bytes.
-const KEPT_FREE_BYTES: u64 = 32 << 20;
 
 /// Share of the budget from which memory is [exhausted](Memory::Exhausted), in percent.
 const EXHAUSTED_PERCENT: u64 = 90;
@@ -34,6 +33,7 @@ const DRAIN_BYTES_MAX: u64 = 64 << 20;
 pub struct Admission {
     node: Handle<QueueMachine>,
     usage: Arc<Mutex<Vec<ShardUsage>>>,
+    allowance: Arc<Mutex<Allowance>>,
 }
 
 /// A demand that was not admitted.
@@ -45,7 +45,7 @@ pub(crate) struct Refusal {
 
 impl Admission {
     pub(crate) fn new(node: Handle<QueueMachine>) -> Admission {
-        Admission { node, usage: Arc::default() }
+        Admission { node, usage: Arc::default(), allowance: Arc::default() }
     }
 
     /// Records what the shards hold, and makes the node reserve what their tasks will need.
@@ -66,13 +66,26 @@ impl Admission {
             Some(_) if is_exhausted() => Memory::Exhausted,
             Some(_) => Memory::Short,
         };
-        let disk_spare = node.lacks_room().map(|_| node.unreserved_disk_space().saturating_sub(KEPT_FREE_BYTES));
+        let disk_spare = node.lacks_room().map(|_| {
+            let total = node.disk_space().map_or(0, |(_, total)| total);
+            self.allowance.lock().left(Instant::now(), node.unreserved_disk_space(), total)
+        });
         Some(Pressure { memory, disk_spare, ..Pressure::default() }).filter(|pressure| *pressure != Pressure::default())
     }
 
     /// Returns the refusal of a demand, if there is no room for it.
     pub(crate) fn refusal(&self, demand: Demand) -> Option<Refusal> {
         Refusal::under(&self.pressure()?, demand)
+    }
+
+    /// Takes the room for a demand from `pressure` and from later requests, or returns its refusal.
+    pub(crate) fn take(&self, pressure: &mut Pressure, demand: Demand) -> Option<Refusal> {
+        let refusal = Refusal::under(pressure, demand);
+        if let (None, Some(spare)) = (refusal, &mut pressure.disk_spare) {
+            *spare -= demand.unreserved_bytes();
+            self.allowance.lock().spend(demand.unreserved_bytes());
+        }
+        refusal
     }
 
     /// Says what is full.
@@ -101,7 +114,9 @@ impl Admission {
             }
         };
         let refused = match demand {
-            Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) => format!(", and has no room for these {bytes} bytes"),
+            Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) => format!(
+                ", and has no room for these {bytes} bytes now (retry after `codeq task cleanup --older-than 0s`)"
+            ),
             _ => String::new(),
         };
         let detail = format!("{}{refused}: {advice}", self.cause(shortage));

@@ -37,6 +37,7 @@ mod writing;
 
 // What requests share.
 pub mod admission;
+mod allowance;
 pub mod artifacts;
 pub mod caller;
 pub mod checks;

@@ -39,6 +39,9 @@ const FREEZE_ROWS_MAX: usize = 256;
 /// Size from which a part of a save takes no further row, in bytes.
 const PART_BYTES_MAX: usize = 256 << 10;
 
+/// What a schedule counts beyond its request and its task, in bytes.
+const SCHEDULE_BYTES: usize = 1_000;
+
 /// The schedules of a shard.
 #[derive(Default)]
 pub(crate) struct Schedules {
@@ -49,14 +52,25 @@ pub(crate) struct Schedules {
     due: BTreeSet<DuePlace>,
     /// Schedules that have an owner, as (tenant, owner, row).
     owned: BTreeSet<(Arc<str>, Arc<str>, u64)>,
-    /// The number of schedules of each tenant that has one.
-    counts: BTreeMap<Arc<str>, usize>,
+    /// Of each tenant that has a schedule.
+    usage: BTreeMap<Arc<str>, Usage>,
     /// Rows that have changed since the last freeze.
     changed: BTreeSet<u64>,
     /// Rows that the save in progress has yet to list. They have not changed since its freeze.
     frozen: BTreeSet<u64>,
     /// Rows of that save that were copied before a change.
     copied: Changes,
+}
+
+/// The number and the size of schedules.
+#[derive(Default)]
+struct Usage {
+    count: usize,
+    bytes: usize,
+}
+
+fn stored_bytes(schedule: &TaskSchedule) -> usize {
+    SCHEDULE_BYTES + schedule.request.len() + schedule.task.len()
 }
 
 /// What a [`SetOwned`] changes.
@@ -71,8 +85,12 @@ struct Difference {
 type RefusalOfRun<'a> = &'a dyn Fn(&Create<'_>) -> Option<Rejection>;
 
 impl Schedules {
-    pub(crate) fn count(&self) -> usize {
-        self.all.len()
+    pub(crate) fn bytes(&self) -> usize {
+        self.usage.values().map(|usage| usage.bytes).sum()
+    }
+
+    pub(crate) fn bytes_of(&self, tenant: &str) -> usize {
+        self.usage.get(tenant).map_or(0, |usage| usage.bytes)
     }
 
     /// Returns whether the schedule exists, and its task would not grow.
@@ -91,7 +109,9 @@ impl Schedules {
     fn insert(&mut self, row: u64, schedule: TaskSchedule) {
         self.rows.insert(schedule.key(), row);
         self.owned.extend(schedule.owner.clone().map(|owner| (schedule.tenant.clone(), owner, row)));
-        *self.counts.entry(schedule.tenant.clone()).or_default() += 1;
+        let usage = self.usage.entry(schedule.tenant.clone()).or_default();
+        usage.count += 1;
+        usage.bytes += stored_bytes(&schedule);
         if !schedule.is_paused {
             self.due.extend(schedule.next.due().map(|time| (time, row)));
         }
@@ -127,10 +147,11 @@ impl Schedules {
         if let Some(time) = schedule.next.due() {
             self.due.remove(&(time, row));
         }
-        let count = self.counts.get_mut(&schedule.tenant).expect("each schedule is counted");
-        *count -= 1;
-        if *count == 0 {
-            self.counts.remove(&schedule.tenant);
+        let usage = self.usage.get_mut(&schedule.tenant).expect("each schedule is counted");
+        usage.count -= 1;
+        usage.bytes -= stored_bytes(&schedule);
+        if usage.count == 0 {
+            self.usage.remove(&schedule.tenant);
         }
         schedule
     }
@@ -228,7 +249,7 @@ impl Schedules {
             };
             to_set.extend(changes.then_some(place));
         }
-        let of_tenant = self.counts.get(owned.tenant).copied().unwrap_or_default();
+        let of_tenant = self.usage.get(owned.tenant).map_or(0, |usage| usage.count);
         let growth = usize::saturating_sub(added, to_delete.len());
         if of_tenant + growth > OF_TENANT_MAX || self.all.len() + growth > SCHEDULES_MAX {
             return Err(Rejection::TooManySchedules);
@@ -299,7 +320,7 @@ impl Schedules {
                 }
             }
             Err(_) => {
-                let of_tenant = self.counts.get(&new.tenant).copied().unwrap_or_default();
+                let of_tenant = self.usage.get(&new.tenant).map_or(0, |usage| usage.count);
                 if of_tenant >= of_tenant_max || self.all.len() >= all_max {
                     return Err(Rejection::TooManySchedules);
                 }

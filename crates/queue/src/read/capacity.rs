@@ -22,7 +22,6 @@ const WAITING_TASK_BYTES: u64 = 256;
 /// Estimates for the description of a shortage, in bytes.
 const KEY_BYTES: u64 = 50;
 const REDRIVABLE_BYTES: u64 = 90;
-const SCHEDULE_BYTES: u64 = 1_000;
 
 /// The limits of this node for one shard. They are not replicated. 0 means no limit.
 #[derive(Clone, Copy, Default)]
@@ -86,6 +85,12 @@ impl Capacity<'_> {
                 let saved = |name: &str| Some(self.store.tasks().get(slot).reports()?.saved.get(name)?.len());
                 values.iter().all(|(name, value)| Some(value.len()) <= saved(name))
             }),
+            Op::Log { lease, offset, text } => leased_slot(self.store, lease).ok().is_none_or(|slot| {
+                let task = self.store.tasks().get(slot);
+                let last = task.reports().and_then(|reports| reports.logs.as_ref()?.kept.last());
+                let own = last.filter(|log| task.lease().is_some_and(|held| held.index.0 == log.claim));
+                own.zip(*offset).is_some_and(|(log, offset)| offset.saturating_add(text.len() as u64) <= log.end())
+            }),
             Op::EndAttempt { lease, .. } => leased_slot(self.store, lease).is_err(),
             _ => false,
         }
@@ -94,6 +99,7 @@ impl Capacity<'_> {
     pub(crate) fn stored(&self, tenant: &str) -> Storage {
         let (stored, batches) = (self.store.stored(tenant), self.features.observers.batches.usage_of(tenant));
         let bytes = batches.bytes + self.features.observers.batches.dormant_bytes().get(tenant).unwrap_or(&0);
+        let bytes = bytes + self.features.schedules.bytes_of(tenant);
         Storage { live: stored.live + bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..stored }
     }
 
@@ -118,7 +124,7 @@ impl Capacity<'_> {
                 (Occupant::DeadLetters, Footprint { memory: dead.tasks * REDRIVABLE_BYTES, disk: dead.bytes }),
                 (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant }),
                 (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
-                (Occupant::Schedules, both(self.features.schedules.count() as u64 * SCHEDULE_BYTES)),
+                (Occupant::Schedules, both(self.features.schedules.bytes() as u64)),
                 (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
             ],
             live_tasks: tasks.len() as u64,

@@ -13,7 +13,7 @@ impl Op<'_> {
     pub fn can_repeat(&self) -> bool {
         match self {
             Op::Create(create) => create.key.is_some(),
-            Op::SetOwned(_) | Op::Edit(_) | Op::Save { .. } | Op::EndAttempt { .. } => true,
+            Op::SetOwned(_) | Op::Edit(_) | Op::Save { .. } | Op::Log { .. } | Op::EndAttempt { .. } => true,
             op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
         }
     }
@@ -34,8 +34,9 @@ impl Op<'_> {
             Op::BulkStep(step) => {
                 step.items.first().and_then(|item| codec::decode(item).ok()).map_or(Demand::Nothing, |op| op.demand())
             }
-            Op::Log { .. } | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::Stores,
-            Op::SetOwned(owned) if !owned.schedules.is_empty() => Demand::Stores,
+            Op::Log { .. } => Demand::Stores,
+            Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::GrowsPayload,
+            Op::SetOwned(owned) if !owned.schedules.is_empty() => Demand::GrowsPayload,
             Op::Save { values, .. } => {
                 Demand::GrowsTask(values.iter().map(|(name, value)| name.len() + value.len()).sum())
             }
@@ -47,7 +48,7 @@ impl Op<'_> {
                     End::Complete { result, remark, artifacts } => (result.len() + remark.len(), artifacts),
                     End::Fail { result, artifacts, .. } => (result.map_or(0, <[u8]>::len), artifacts),
                 };
-                Demand::EndsTask(bytes + artifacts.iter().filter_map(|(about, _)| about.size).sum::<u64>() as usize)
+                Demand::EndsTask(bytes + artifacts.iter().map(|(about, _)| about.stored_bytes()).sum::<usize>())
             }
             // These free room, serve admitted tasks, or store little and have limits of their own.
             Op::Claim(_)

@@ -30,10 +30,6 @@ const START_COPIES: u64 = 3;
 /// Size up to which a task may grow although memory is short, so that tasks with steps can end, in bytes.
 const SMALL_GROWTH_BYTES: usize = 1 << 10;
 
-/// On an almost full disk, a larger result is admitted if this many of its size fit. The limit shrinks with the spare
-/// space, so results cannot fill the disk.
-const RESULTS_THAT_FIT: u64 = 1_024;
-
 /// What an operation needs beyond what is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Demand {
@@ -43,9 +39,9 @@ pub enum Demand {
     EndsTask(usize),
     /// It adds this number of bytes to a live task, which needs them to continue.
     GrowsTask(usize),
-    /// It gives a task a larger payload than the one with which it was admitted.
+    /// It stores the task of a schedule, or gives a task a larger payload than the one with which it was admitted.
     GrowsPayload,
-    /// It stores something without which all accepted tasks can end: a log, a long error, a schedule.
+    /// It stores something without which all accepted tasks can end: a log, a long error.
     Stores,
     /// It brings ended tasks back into memory.
     ReturnsTasks,
@@ -57,13 +53,23 @@ pub enum Demand {
     AddsToBatch,
 }
 
+impl Demand {
+    /// Returns what it takes from [`Pressure::disk_spare`] if it is admitted, in bytes.
+    pub fn unreserved_bytes(self) -> u64 {
+        match self {
+            Demand::EndsTask(bytes) | Demand::GrowsTask(bytes) if bytes > RESERVED_RESULT_BYTES => bytes as u64,
+            _ => 0,
+        }
+    }
+}
+
 /// What is scarce for a tenant. The node that receives a request knows the first two fields, and the leader of a shard
 /// the others. The default is no pressure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
     /// The memory of the members.
     pub memory: Memory,
-    /// Set if the disks are almost full: the space that is neither used nor reserved, in bytes.
+    /// Set if the disks are almost full: what running tasks may store beyond their reserves now, in bytes.
     pub disk_spare: Option<u64>,
     /// The shard has its maximum of live tasks.
     pub has_most_tasks: bool,
@@ -103,17 +109,14 @@ pub enum Shortage {
 pub fn admit(demand: Demand, pressure: &Pressure) -> Result<(), Shortage> {
     let memory = (pressure.memory != Memory::Enough).then_some(Shortage::Memory);
     let disk = pressure.disk_spare.map(|_| Shortage::Disk);
-    let disk_for = |bytes: usize| {
-        let spare = pressure.disk_spare.filter(|_| bytes > RESERVED_RESULT_BYTES)?;
-        disk.filter(|_| bytes as u64 > spare / RESULTS_THAT_FIT)
-    };
+    let spare = disk.filter(|_| Some(demand.unreserved_bytes()) > pressure.disk_spare);
     let limit = |is_reached: bool| is_reached.then_some(Shortage::Limit(Rejection::TooManyTasks));
     let quota = pressure.reached_quota.map(|most| Shortage::Limit(Rejection::StorageQuota { most }));
     let shortage = match demand {
         Demand::Nothing => None,
-        Demand::EndsTask(bytes) => disk_for(bytes),
+        Demand::EndsTask(_) => spare,
         Demand::GrowsTask(..=SMALL_GROWTH_BYTES) if pressure.memory == Memory::Exhausted => memory,
-        Demand::GrowsTask(bytes) => memory.filter(|_| bytes > SMALL_GROWTH_BYTES).or(disk_for(bytes)),
+        Demand::GrowsTask(bytes) => memory.filter(|_| bytes > SMALL_GROWTH_BYTES).or(spare),
         Demand::GrowsPayload => disk.or(memory).or(quota),
         Demand::Stores => disk.or(memory),
         Demand::ReturnsTasks => memory,
@@ -194,7 +197,7 @@ impl ShardUsage {
 /// What a tenant stores in a shard, with its quota, in bytes. Each task counts [`TASK_BYTES`] beyond its texts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Storage {
-    /// Live tasks, and those that wait in batches.
+    /// Live tasks, batches and schedules.
     pub live: u64,
     /// Ended tasks with their results and artifacts, including dead letters.
     pub ended: u64,
@@ -223,7 +226,7 @@ mod tests {
             none,
             Pressure { memory: Memory::Short, ..none },
             Pressure { memory: Memory::Exhausted, ..none },
-            Pressure { disk_spare: Some(2 << 20), ..none },
+            Pressure { disk_spare: Some(2_048), ..none },
             Pressure { disk_spare: Some(0), ..none },
             Pressure { has_most_tasks: true, ..none },
             Pressure { has_most_waiting: true, ..none },

@@ -18,5 +18,13 @@ pub struct Artifact {
     pub size: Option<u64>,
 }
 
+impl Artifact {
+    /// Returns the size of its texts and of its content.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        let texts = self.name.len() + self.url.len() + self.content_type.as_deref().map_or(0, str::len);
+        texts + self.size.unwrap_or(0) as usize
+    }
+}
+
 /// An artifact, with its content if the shard stores it.
 pub type Upload<'a> = (Artifact, Option<&'a [u8]>);

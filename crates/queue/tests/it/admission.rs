@@ -8,6 +8,7 @@ use queue::history::{HistoryKind, entries};
 use queue::idempotency::SessionKey;
 use queue::op::{Amend, Create, Delete, Discard, Edit, End, Redrive};
 use queue::queue_policy::Quota;
+use queue::schedules::{Missed, ScheduleName, ScheduleOp, SetSchedule};
 use queue::{Answer, Op, Outcome, Payload, Query, QueueMachine, Rejection, TaskId, TaskView, codec};
 
 use crate::batch_steps::{self, DAY, adopted, request, task};
@@ -218,14 +219,32 @@ fn only_a_larger_payload_needs_room() {
     assert_eq!(refusal(&shard, &Op::Edit(edit(Some(b"12345")))), refused);
 }
 
-/// Goal: a saved value and a result need room only the first time.
+/// Goal: a schedule counts until it is removed. At the quota, it can be set again, but no other one.
+#[test]
+fn schedules_count_towards_the_quota() {
+    let mut shard = Shard::new(0);
+    let set = |name| {
+        let schedule = SetSchedule { name, rule: "{}", missed: Missed::Once, request: "{}", task: mail() };
+        Op::Schedule(ScheduleOp::Set(Box::new(schedule)))
+    };
+    shard.apply(&Op::SetStorageQuota { tenant: "acme", bytes: Some(1_000) });
+    shard.apply(&set("first"));
+    assert!(stored(&mut shard).0 > 1_000);
+    assert_eq!(refusal(&shard, &set("first")), None);
+    assert_eq!(refusal(&shard, &set("second")), Some(Outcome::Rejected(Rejection::StorageQuota { most: 1_000 })));
+    shard.apply(&Op::Schedule(ScheduleOp::Remove(ScheduleName { tenant: "acme", command: "mail", name: "first" })));
+    assert_eq!(stored(&mut shard), (0, 0));
+}
+
+/// Goal: a saved value, a log and a result need room only the first time.
 #[test]
 fn reports_are_recognised_as_repeats() {
     let mut shard = Shard::new(0);
     create(&mut shard, 1);
     let grant = claim(&mut shard, "w").expect("the task is ready");
     let save = Op::Save { lease: lease(&grant), values: vec![("step", "1")] };
-    for op in [save, lease(&grant).end(End::complete(b"{}", ""))] {
+    let log = Op::Log { lease: lease(&grant), offset: Some(0), text: "begun" };
+    for op in [save, log, lease(&grant).end(End::complete(b"{}", ""))] {
         let mut bytes = Vec::new();
         codec::encode(&op, &mut bytes);
         for expected in [false, true] {

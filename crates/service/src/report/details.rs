@@ -33,10 +33,11 @@ impl<'a> KeptDetails<'a> {
         }
         let kind = &sent.kind[..sent.kind.floor_char_boundary(TYPE_BYTES_MAX)];
         let stack = cut_middle(sent.stack, STACK_BYTES_MAX);
-        let Some(refusal) = shards.admission().refusal(demand(message.len() + stack.len())) else {
+        let (admission, demand) = (shards.admission(), demand(message.len() + stack.len()));
+        let Some(refusal) = admission.pressure().and_then(|mut pressure| admission.take(&mut pressure, demand)) else {
             return (message.into(), KeptDetails { kind, stack });
         };
-        let cause = shards.admission().cause(refusal.shortage);
+        let cause = admission.cause(refusal.shortage);
         if message.len() > RESERVED_ERROR_BYTES {
             warnings.add(field, format!("the task may keep only a part of the error, because {cause}"));
         }

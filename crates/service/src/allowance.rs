@@ -1,0 +1,56 @@
+//! How much a node lets running tasks store beyond their reserves while its disk is almost full.
+//!
+//! A result shows in the free space only after the next checkpoint, and the other nodes admit results too. So each
+//! period gets a small part of the spare space, and results cannot fill the disk.
+
+use std::time::{Duration, Instant};
+
+/// Two checkpoint intervals, by default.
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// A period gets 1/`PERIOD_PART` of the spare space.
+const PERIOD_PART: u64 = 10;
+
+/// The log and checkpoints keep 1/`KEPT_FREE_PART` of the disk, up to the maximum in bytes.
+const KEPT_FREE_PART: u64 = 10;
+const KEPT_FREE_BYTES_MAX: u64 = 32 << 20;
+
+/// What the current period has admitted.
+#[derive(Default)]
+pub(crate) struct Allowance {
+    ends: Option<Instant>,
+    spent_bytes: u64,
+}
+
+impl Allowance {
+    /// Returns what is left on a disk of `total` bytes, of which `free` are neither used nor reserved.
+    pub(crate) fn left(&mut self, now: Instant, free: u64, total: u64) -> u64 {
+        if self.ends.is_none_or(|ends| ends <= now) {
+            *self = Allowance { ends: Some(now + PERIOD), spent_bytes: 0 };
+        }
+        let spare = free.saturating_sub((total / KEPT_FREE_PART).min(KEPT_FREE_BYTES_MAX));
+        (spare / PERIOD_PART).saturating_sub(self.spent_bytes)
+    }
+
+    pub(crate) fn spend(&mut self, bytes: u64) {
+        self.spent_bytes += bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Goal: a small disk at its alarm takes one result of the largest size in a period, and keeps its last tenth.
+    #[test]
+    fn a_full_disk_takes_results_at_a_falling_rate() {
+        let (mut allowance, now) = (Allowance::default(), Instant::now());
+        assert!(allowance.left(now, 38 * MIB, 256 * MIB) > MIB);
+        allowance.spend(MIB);
+        assert!(allowance.left(now + PERIOD / 2, 38 * MIB, 256 * MIB) < MIB);
+        assert!(allowance.left(now + PERIOD, 37 * MIB, 256 * MIB) > MIB);
+        assert_eq!(allowance.left(now + PERIOD, 25 * MIB, 256 * MIB), 0);
+    }
+}
