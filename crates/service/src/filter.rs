@@ -143,6 +143,17 @@ impl FilterBuilder {
         Ok(filter)
     }
 
+    /// Returns the filter for groups of errors: of dead letters, unless it names failed tasks.
+    pub(crate) fn finish_failed(mut self) -> ApiResult<Filter> {
+        let states = self.states.get_or_insert_with(|| [State::Dead].into());
+        let has_errors = !states.is_empty() && states.iter().all(|state| matches!(state, State::Dead | State::Failed));
+        if !has_errors || self.statuses.is_some() {
+            let detail = "only dead and failed tasks have groups; set state to DEAD, FAILED or both, without status";
+            return Err(Box::new(Problem::new(Code::InvalidFilter, detail).field("state")));
+        }
+        self.finish()
+    }
+
     /// Returns the filter for dead letters.
     pub(crate) fn finish_dead(self) -> ApiResult<Filter> {
         let names_state = self.states.is_some() || self.statuses.is_some();

@@ -1,4 +1,4 @@
-//! The route that groups dead letters by error.
+//! The route that groups dead letters and failed tasks by error.
 
 use api::ApiResult;
 use api::v1::resources::DeadGroups;
@@ -17,9 +17,9 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/v1/codeq/dlq/groups", Action::List, |ctx, call, _| {
             Box::pin(get(&ctx.service.lists, call))
         })
-        .named("groupDeadLetters", "Group dead letters by error")
+        .named("groupDeadLetters", "Group dead letters or failed tasks by error")
         .of_all_tenants()
-        .query(&["filter", "groupLimit", "read"])
+        .query(&["filter", "groupStates", "groupLimit", "read"])
         .returns::<DeadGroups>(200),
     ]
 }

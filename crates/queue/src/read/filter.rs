@@ -5,11 +5,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::format::tables::{LIVE, table_of};
-use crate::read::fingerprint::fingerprint;
+use crate::format::version::{ALWAYS, Version};
+use crate::read::fingerprint;
 use crate::read::payload_filter::PayloadFilter;
 use crate::read::row::ScannedTask;
 use crate::read::text::contains;
 use crate::types::id::{TaskId, TaskKey};
+use crate::types::options::TaskMetadata;
 use crate::types::task_state::State;
 
 /// In a filter, stands for all tenants. It is not a valid name.
@@ -50,7 +52,7 @@ pub struct Filter {
     pub idempotency_key: Option<Arc<str>>,
     /// A substring of the error, in lower case.
     pub error_part: Option<Arc<str>>,
-    /// The fingerprint of the error.
+    /// The fingerprint of the error's group or variant.
     pub fingerprint: Option<u64>,
     /// The label of dead letters.
     pub dead_letter_topic: Option<Arc<str>>,
@@ -103,6 +105,11 @@ impl Filter {
         }
     }
 
+    /// Returns the first version that knows the filter's fingerprint. An older one would find no task.
+    pub fn fingerprint_since(&self) -> Version {
+        self.fingerprint.map_or(ALWAYS, fingerprint::since)
+    }
+
     /// Returns true if the filter selects tasks of all tenants.
     pub fn is_of_all(&self) -> bool {
         *self.tenant == *ALL_TENANTS
@@ -132,7 +139,10 @@ impl Filter {
             && self.error_part.as_ref().is_none_or(|part| contains(task.error, part))
             && self.dead_letter_topic.as_ref().is_none_or(|label| task.label() == Some(&**label))
             && self.labels.iter().all(|(name, value)| task.labelled(name) == Some(&**value))
-            && self.fingerprint.is_none_or(|wanted| wanted == fingerprint(task.command, task.error_type(), task.error))
+            && self.fingerprint.is_none_or(|wanted| {
+                let details = TaskMetadata::error_details(task.options.as_deref());
+                fingerprint::selects(wanted, task.command, task.error, details)
+            })
     }
 }
 

@@ -1,120 +1,150 @@
-//! The fingerprints of errors, by which dead letters are grouped. They are not part of the replicated state: the leader
+//! The fingerprints of errors, by which tasks are grouped. They are not part of the replicated state: the leader
 //! selects the tasks of a bulk operation, and its steps name them.
+//!
+//! Errors of a queue are in one *group* if they have the same type, the same innermost frames, and messages that differ
+//! only in values. The message counts also if there is a frame, so that one title describes every task that a purge of
+//! the group deletes. Each message of a group is a *variant*.
 
 use std::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
 
+use crate::format::version::{ALWAYS, V0_5, Version};
+use crate::read::coarse_fingerprint;
+use crate::read::frames::{Frame, innermost};
+use crate::read::message::pieces;
 use crate::read::summary::headline;
+use crate::types::failure::ErrorDetails;
 
-/// Number of characters of an error that its fingerprint uses.
-const FINGERPRINT_CHARS: usize = 200;
+/// The last 16 bits of each fingerprint that version 0.4 does not know. The API allows no longer fingerprints.
+const MARK: u16 = 0x0005;
 
-/// Returns the fingerprint of an error. Errors of a queue share it if they have the same type `kind`, which may be
-/// empty, and their messages differ only in numbers, ids and quoted names. Of a stack trace, only the line that names
-/// the exception counts.
-pub fn fingerprint(command: &str, kind: &str, message: &str) -> u64 {
-    let mut hasher = SipHasher24::new();
-    hasher.write(command.as_bytes());
-    hasher.write_u8(0);
-    hasher.write(pattern(headline(message)).as_bytes());
-    if !kind.is_empty() {
-        // No text contains this byte.
-        hasher.write_u8(0xff);
-        hasher.write(kind.as_bytes());
-    }
-    hasher.finish()
+/// Number of lines at the end of a program's output that count as its message.
+const OUTPUT_LINES: usize = 3;
+
+/// Returns the first version that can select tasks by `fingerprint`.
+pub(super) fn since(fingerprint: u64) -> Version {
+    if fingerprint as u16 == MARK { V0_5 } else { ALWAYS }
 }
 
-/// Returns the beginning of an error with a placeholder for each variable part.
-fn pattern(error: &str) -> String {
-    let text: Vec<char> = error.chars().take(FINGERPRINT_CHARS).flat_map(char::to_lowercase).collect();
-    let mut pattern = String::new();
-    let mut place = 0;
-    while let Some(character) = text.get(place) {
-        let after_word = place > 0 && text[place - 1].is_alphanumeric();
-        let length = quoted(&text[place..], after_word)
-            .or_else(|| if after_word { None } else { uuid(&text[place..]).or_else(|| hexadecimal(&text[place..])) })
-            .or_else(|| digits(&text[place..]));
-        match length {
-            Some(length) => {
-                pattern.push('#');
-                place += length;
-            }
-            None => {
-                pattern.push(*character);
-                place += 1;
-            }
+/// Returns whether `fingerprint` is that of the error's group, of its variant, or of its group in version 0.4.
+pub(super) fn selects(fingerprint: u64, command: &str, message: &str, details: ErrorDetails<'_>) -> bool {
+    if since(fingerprint) != ALWAYS {
+        let error = Classified::new(command, message, details);
+        if fingerprint == error.group || fingerprint == error.variant {
+            return true;
         }
     }
-    pattern
+    // This one can have the mark by chance.
+    fingerprint == coarse_fingerprint::fingerprint(command, details.kind, message)
 }
 
-/// Returns the length of a quoted part that begins here. An apostrophe within a word does not begin one.
-fn quoted(text: &[char], after_word: bool) -> Option<usize> {
-    let mark = *text.first().filter(|mark| matches!(mark, '"' | '`' | '\''))?;
-    let end = text[1..].iter().position(|character| *character == mark)?;
-    (mark != '\'' || !after_word).then_some(end + 2)
+/// An error with its fingerprints.
+pub(super) struct Classified<'a> {
+    pub(super) group: u64,
+    pub(super) variant: u64,
+    /// The part of the message that says what failed.
+    pub(super) message: &'a str,
+    pub(super) frame: Option<Frame<'a>>,
 }
 
-fn uuid(text: &[char]) -> Option<usize> {
-    let is_one = |(place, character): (usize, &char)| match place {
-        8 | 13 | 18 | 23 => *character == '-',
-        _ => character.is_ascii_hexdigit(),
-    };
-    text.get(..36).filter(|text| text.iter().enumerate().all(is_one)).map(|_| 36)
+impl<'a> Classified<'a> {
+    pub(super) fn new(command: &str, message: &'a str, details: ErrorDetails<'a>) -> Classified<'a> {
+        let ErrorDetails { kind, stack } = details;
+        let trace = if stack.is_empty() { message } else { stack };
+        // `codeq worker run` reports a program's output as the stack, and only its end as the message.
+        let is_of_program = kind.starts_with("exit status ") || kind.starts_with("ended by signal ");
+        let message = if is_of_program { message_in_output(trace) } else { headline(message) };
+        let pattern: String = pieces(message).map(|piece| if piece.is_value { "\0" } else { piece.text }).collect();
+        let (pattern, frames) = (pattern.to_lowercase(), innermost(trace));
+        let places = frames.iter().flat_map(|frame| [frame.file, frame.function, frame.line]);
+        let mut hasher = SipHasher24::new();
+        for text in [command, kind, pattern.as_str()].into_iter().chain(places) {
+            hasher.write(text.as_bytes());
+            // No text contains this byte, or the one below.
+            hasher.write_u8(0xff);
+        }
+        let group = marked(&hasher);
+        hasher.write_u8(0xfe);
+        hasher.write(message.as_bytes());
+        Classified { group, variant: marked(&hasher), message, frame: frames.first().copied() }
+    }
 }
 
-/// Returns the length of a sequence of at least eight hexadecimal digits that is not a word, with its prefix `0x`.
-fn hexadecimal(text: &[char]) -> Option<usize> {
-    let prefix = if text.starts_with(&['0', 'x']) { 2 } else { 0 };
-    let digits = text[prefix..].iter().take_while(|character| character.is_ascii_hexdigit()).count();
-    let length = prefix + digits;
-    let is_word = text.get(length).is_some_and(|next| next.is_alphanumeric());
-    (digits >= 8 && !is_word).then_some(length)
+fn marked(hasher: &SipHasher24) -> u64 {
+    (hasher.finish() << u16::BITS) | u64::from(MARK)
 }
 
-fn digits(text: &[char]) -> Option<usize> {
-    let length = text.iter().take_while(|character| character.is_ascii_digit()).count();
-    (length > 0).then_some(length)
+/// Returns the exception or the panic in the output of a program, or else its last lines.
+fn message_in_output(output: &str) -> &str {
+    let panic = output.split_once(" panicked at ").and_then(|(_, rest)| rest.lines().nth(1));
+    let text = panic.unwrap_or_else(|| headline(output)).trim();
+    text.rmatch_indices('\n').nth(OUTPUT_LINES - 1).map_or(text, |(place, _)| &text[place + 1..])
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
-    #[test]
-    fn errors_that_differ_in_numbers_ids_and_names_have_one_pattern() {
-        for (error, expected) in [
-            ("", ""),
-            ("Timeout after 30s", "timeout after #s"),
-            ("timeout after 2500s", "timeout after #s"),
-            ("no file '/tmp/a b'", "no file #"),
-            ("can't open \"x\" or `y`", "can't open # or #"),
-            ("an unclosed 'quote", "an unclosed 'quote"),
-            ("task 0193a5c0-0000-8000-8000-0000deadbeef is gone", "task # is gone"),
-            ("commit deadbeefcafe, facade", "commit #, facade"),
-            ("<Card object at 0x7f3a9c0b1d50> is 0x1f", "<card object at #> is #x#f"),
-            ("HTTP 503 from 10.0.0.17:8080", "http # from #.#.#.#:#"),
-        ] {
-            assert_eq!(pattern(error), expected);
-        }
-        let long = |end: &str| format!("{}{end}", "é ".repeat(100));
-        assert_eq!(pattern(&long("one")), pattern(&long("another")));
-        assert_eq!(fingerprint("a", "", "error 1"), fingerprint("a", "", "Error 22"));
-        assert_ne!(fingerprint("a", "", "error 1"), fingerprint("b", "", "error 1"));
+    fn group(kind: &str, message: &str, stack: &str) -> u64 {
+        Classified::new("pay", message, ErrorDetails { kind, stack }).group
+    }
+
+    fn python(function: &str, source: &str) -> String {
+        format!("Traceback (most recent call last):\n  File \"/v1/shop.py\", line 7, in {function}\n    {source}\n")
     }
 
     #[test]
-    fn the_type_and_the_exception_of_a_trace_decide() {
-        assert_eq!(fingerprint("a", "Timeout", "after 1 s"), fingerprint("a", "Timeout", "after 30 s"));
-        assert_ne!(fingerprint("a", "Http404", "failed"), fingerprint("a", "Http503", "failed"));
-        assert_ne!(fingerprint("a", "Timeout", "failed"), fingerprint("a", "", "failed"));
-        let trace = |frames, last| {
-            let frames = "  File \"/app/job.py\", line 7, in run\n    run()\n".repeat(frames);
-            fingerprint("a", "", &format!("Traceback (most recent call last):\n{frames}{last}\n"))
+    fn ten_faults_have_ten_groups() {
+        let node = |function: &str| format!("Error\n    at {function} (/app/ship.js:3:9)");
+        let groups = [
+            group("GatewayError", "payment provider answered 402", &python("pay", "raise error")),
+            group("GatewayError", "payment provider answered 503", &python("pay", "raise error")),
+            group("KeyError", "KeyError: 'card'", &python("charge", "order[name]")),
+            group("KeyError", "KeyError: 'country'", &python("tax", "order[name]")),
+            group("KeyError", "KeyError: 'rate'", &python("tax", "country['rate']")),
+            group("TypeError", "Cannot read properties of undefined (reading 'weight')", &node("ship")),
+            group("TypeError", "Cannot read properties of undefined (reading 'zip')", &node("ship")),
+            group("Error", "no label", &node("ship")),
+            group("Error", "no label", &node("print")),
+            group("RangeError", "no label", &node("print")),
+        ];
+        assert_eq!(BTreeSet::from(groups).len(), 10);
+    }
+
+    #[test]
+    fn one_fault_has_one_group_across_orders_and_deployments() {
+        let of_order = |order: u32| {
+            let stack = python("find", "raise error").replace(['1', '7'], &order.to_string());
+            group("LookupError", &format!("order {order} not found"), &stack)
         };
-        assert_ne!(trace(9, "KeyError: 'last4'"), trace(9, "ZeroDivisionError: division by zero"));
-        assert_eq!(trace(9, "KeyError: 'last4'"), trace(1, "KeyError: 'name'"));
+        assert_eq!((0..1_000).map(of_order).collect::<BTreeSet<_>>().len(), 1);
+    }
+
+    #[test]
+    fn the_log_of_a_program_does_not_decide() {
+        let of = |lines: usize, end: &str| group("exit status 1", "", &format!("{}{end}", "working\n".repeat(lines)));
+        let trace = format!("{}KeyError: no card", python("charge", "raise error"));
+        let panic = "thread 'main' panicked at src/main.rs:2:5:\nno card\nstack backtrace:\n 0: a\n 1: b";
+        for end in ["no card", trace.as_str(), panic] {
+            assert_eq!(of(200, end), of(5, end));
+            assert_ne!(of(200, end), of(200, &end.replace("card", "stock")));
+        }
+    }
+
+    #[test]
+    fn each_kind_of_fingerprint_selects_its_errors() {
+        let details = ErrorDetails::default();
+        let messages = ["HTTP 402 for 1", "HTTP 402 for 2", "HTTP 503 for 1", "timeout"];
+        let selected = |fingerprint: u64| messages.map(|message| selects(fingerprint, "pay", message, details));
+        let first = Classified::new("pay", messages[0], details);
+        assert_eq!((selected(first.variant), since(first.variant)), ([true, false, false, false], V0_5));
+        assert_eq!((selected(first.group), since(first.group)), ([true, true, false, false], V0_5));
+        assert!(!selects(first.group, "mail", messages[0], details));
+        // The fingerprint of the first message in version 0.4.0.
+        let released = 0x5958_6edd_a280_97b2;
+        assert_eq!((selected(released), since(released)), ([true, true, true, false], ALWAYS));
     }
 }

@@ -1,4 +1,4 @@
-//! Groups dead tasks by the fingerprints of their errors.
+//! Groups ended tasks by the fingerprints of their errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +7,15 @@ use base::rows::RowView;
 use base::{ScheduleTime, ShardId};
 
 use crate::read::checkpoint::Unlisted;
+use crate::read::coarse_fingerprint;
 use crate::read::filter::Filter;
-use crate::read::fingerprint::fingerprint;
+use crate::read::fingerprint::Classified;
 use crate::read::listing::{Listing, Reached};
 use crate::read::order::{Order, Search};
 use crate::types::id::TaskId;
 use crate::types::task::TaskView;
+
+pub use crate::read::variants::{Variant, Variants};
 
 /// Limit of groups. Tasks of further groups are omitted, and the answer is marked as partial.
 const GROUPS_MAX: usize = 10_000;
@@ -42,6 +45,8 @@ pub struct Group {
     pub last_at: ScheduleTime,
     /// Examples: the tasks that died last.
     pub samples: Vec<TaskId>,
+    /// The messages. A coarse grouping has none.
+    pub variants: Option<Variants>,
 }
 
 /// A grouping in progress.
@@ -50,6 +55,7 @@ pub struct Grouping {
     listing: Listing,
     groups: BTreeMap<(u64, Arc<str>), Group>,
     is_partial: bool,
+    is_coarse: bool,
 }
 
 impl Grouping {
@@ -57,7 +63,13 @@ impl Grouping {
     pub fn new(filter: Filter) -> Grouping {
         let order = Order::Finished { descending: true };
         let search = Search { filter, order, limit: PAGE, with_payload: false, with_result: false };
-        Grouping { listing: Listing::new(search, BTreeMap::new()), groups: BTreeMap::new(), is_partial: false }
+        let listing = Listing::new(search, BTreeMap::new());
+        Grouping { listing, groups: BTreeMap::new(), is_partial: false, is_coarse: false }
+    }
+
+    /// Groups the tasks by the fingerprints of version 0.4.
+    pub fn coarse(filter: Filter) -> Grouping {
+        Grouping { is_coarse: true, ..Grouping::new(filter) }
     }
 
     /// Reads tasks until all are read or `has_time` returns false.
@@ -86,8 +98,13 @@ impl Grouping {
 
     fn add(&mut self, task: &TaskView) {
         let at = task.finished_at.unwrap_or_default();
-        let error_type = task.error_details().kind;
-        let key = (fingerprint(&task.command, error_type, &task.error), task.tenant.clone());
+        let details = task.error_details();
+        let error = (!self.is_coarse).then(|| Classified::new(&task.command, &task.error, details));
+        let fingerprint = match &error {
+            Some(error) => error.group,
+            None => coarse_fingerprint::fingerprint(&task.command, details.kind, &task.error),
+        };
+        let key = (fingerprint, task.tenant.clone());
         if self.groups.len() == GROUPS_MAX && !self.groups.contains_key(&key) {
             self.is_partial = true;
             return;
@@ -96,12 +113,16 @@ impl Grouping {
             tenant: task.tenant.clone(),
             command: task.command.clone(),
             error: task.error.clone(),
-            error_type: error_type.into(),
+            error_type: details.kind.into(),
             count: 0,
             first_at: at,
             last_at: at,
             samples: Vec::new(),
+            variants: error.as_ref().map(Variants::new),
         });
+        if let (Some(variants), Some(error)) = (&mut group.variants, &error) {
+            variants.add(error);
+        }
         group.count += 1;
         group.first_at = group.first_at.min(at);
         if group.samples.len() < SAMPLES {

@@ -16,7 +16,7 @@ pub fn summary<'a>(kind: &str, message: &'a str) -> Cow<'a, str> {
 }
 
 /// Returns the line that names the exception if `message` is a trace of Python, Node.js, Java or Go, or else the whole
-/// message.
+/// message. Released fingerprints depend on the result.
 pub(crate) fn headline(message: &str) -> &str {
     if !message.contains('\n') {
         return message;

@@ -33,19 +33,19 @@ pub struct TaskAndResult<'a> {
     pub result: ResultRecord<'a>,
 }
 
-/// Dead letters, grouped by queue and error.
+/// Dead letters or failed tasks, grouped by queue and error.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(!default, deny_unknown_fields)]
 pub struct DeadGroups {
     /// The groups, the largest first.
     pub groups: Vec<DeadGroup>,
-    /// Whether the groups count only a part of the dead letters.
+    /// Whether the groups count only a part of the tasks.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
 }
 
-/// Dead letters of one queue with similar errors.
+/// Tasks of one queue that ended with the same error.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(!default, deny_unknown_fields)]
@@ -64,7 +64,19 @@ pub struct DeadGroup {
     /// The type and the message of the error in one line, if that differs from `error`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_summary: Option<Box<str>>,
-    /// The number of dead letters.
+    /// The type and the message in one line, with `<*>` for each value that differs between the tasks.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub title: String,
+    /// The application's innermost frame, if the error has a stack trace.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub location: String,
+    /// If the messages differ: the 10 most recent ones, the most frequent first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub variants: Vec<ErrorVariant>,
+    /// The number of tasks with further messages, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_count: Option<u64>,
+    /// The number of tasks.
     pub count: u64,
     /// When the first of them died.
     pub first_at: Time,
@@ -72,6 +84,19 @@ pub struct DeadGroup {
     pub last_at: Time,
     /// The ids of some of them.
     pub sample_ids: Vec<String>,
+}
+
+/// The tasks of a group that have the same message.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+#[schemars(!default, deny_unknown_fields)]
+pub struct ErrorVariant {
+    /// The value of the filter `fingerprint` that selects these tasks.
+    pub fingerprint: String,
+    /// The message in one line.
+    pub message: String,
+    /// The number of tasks.
+    pub count: u64,
 }
 
 /// The result of a deletion of ended tasks.

@@ -1,0 +1,143 @@
+//! Splits the message of an error into its fixed text and its values, such as order numbers.
+//!
+//! A status code is fixed text. Only the words before a number can show that it is one: 404 is an order number too.
+
+/// Number of pieces of a message that count: about 100 words. A limit in bytes would depend on the values.
+const PIECES_MAX: usize = 200;
+
+/// After these words, a number below 1,000 is a status code.
+const BEFORE_STATUS: [&str; 7] = ["status", "status code", "status_code", "statuscode", "exit code", "errno", "signal"];
+
+/// After these words, a number from 400 to 599 is a status code.
+const BEFORE_HTTP_STATUS: [&str; 14] = [
+    "http",
+    "http/1.1",
+    "http/2",
+    "code",
+    "error",
+    "response",
+    "answered",
+    "replied",
+    "responded",
+    "returned",
+    "answered with",
+    "replied with",
+    "responded with",
+    "failed with",
+];
+
+/// After these words, a quoted name without digits is a part of the program or of its database.
+const BEFORE_NAME: [&str; 7] =
+    ["(reading", "(setting", "attribute", "property", "module named", "column", "constraint"];
+
+/// A word, a quoted part, or any other single character.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Piece<'a> {
+    pub(super) text: &'a str,
+    /// Whether it can differ between two occurrences of one error.
+    pub(super) is_value: bool,
+}
+
+/// Returns the first pieces of a message.
+pub(super) fn pieces(message: &str) -> impl Iterator<Item = Piece<'_>> {
+    let mut place = 0;
+    let next = move || {
+        let (before, rest) = message.split_at(place);
+        let character = Piece { text: &rest[..rest.chars().next()?.len_utf8()], is_value: false };
+        let piece = quoted(before, rest).or_else(|| address(rest)).or_else(|| word(before, rest)).unwrap_or(character);
+        place += piece.text.len();
+        Some(piece)
+    };
+    std::iter::from_fn(next).take(PIECES_MAX)
+}
+
+fn quoted<'a>(before: &str, rest: &'a str) -> Option<Piece<'a>> {
+    let mark = rest.chars().next().filter(|mark| matches!(mark, '"' | '`' | '\''))?;
+    if mark == '\'' && before.ends_with(char::is_alphanumeric) {
+        return None;
+    }
+    let (inner, _) = rest[1..].split_once(mark)?;
+    let is_fixed = if has_digit(inner) {
+        // As in '402 Payment Required'.
+        let (number, reason) = inner.split_once(' ').unwrap_or((inner, ""));
+        is_status(before, number) && !has_digit(reason)
+    } else {
+        ends_with_any(before, &BEFORE_NAME)
+    };
+    Some(Piece { text: &rest[..inner.len() + 2], is_value: !is_fixed })
+}
+
+/// Reads an email address.
+fn address(rest: &str) -> Option<Piece<'_>> {
+    let text = &rest[..rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"._+-@".contains(byte)).count()];
+    (text.find('@')? > 0).then_some(Piece { text, is_value: true })
+}
+
+/// Words are ASCII, because some scripts have no spaces around a number. Fractions and times are one word.
+fn word<'a>(before: &str, rest: &'a str) -> Option<Piece<'a>> {
+    let bytes = rest.as_bytes();
+    let is_digit = |place: usize| bytes.get(place).is_some_and(u8::is_ascii_digit);
+    let belongs = |&place: &usize| match bytes[place] {
+        b'_' | b'-' => true,
+        b'.' | b',' | b':' => place > 0 && is_digit(place - 1) && is_digit(place + 1),
+        byte => byte.is_ascii_alphanumeric(),
+    };
+    let text = &rest[..(0..bytes.len()).take_while(belongs).count()];
+    let is_hexadecimal = text.len() >= 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_value = is_hexadecimal || (has_digit(text) && !is_status(before, text));
+    (!text.is_empty()).then_some(Piece { text, is_value })
+}
+
+fn has_digit(text: &str) -> bool {
+    text.bytes().any(|byte| byte.is_ascii_digit())
+}
+
+fn is_status(before: &str, word: &str) -> bool {
+    let Ok(number @ 0..1_000) = word.parse::<u16>() else { return false };
+    ends_with_any(before, &BEFORE_STATUS)
+        || ((400..600).contains(&number) && ends_with_any(before, &BEFORE_HTTP_STATUS))
+}
+
+/// Returns whether the last words of `text` are one of `phrases`, in any letter case.
+fn ends_with_any(text: &str, phrases: &[&str]) -> bool {
+    let text = text.trim_end_matches([' ', ':', '=', '(', '[', '"', '\'']);
+    phrases.iter().any(|phrase| {
+        let parts = text.split_at_checked(text.len().saturating_sub(phrase.len()));
+        parts.is_some_and(|(head, tail)| tail.eq_ignore_ascii_case(phrase) && !head.ends_with(char::is_alphanumeric))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pattern(message: &str) -> String {
+        pieces(message).map(|piece| if piece.is_value { "#" } else { piece.text }).collect()
+    }
+
+    #[test]
+    fn values_are_masked_and_status_codes_stay() {
+        for (message, expected) in [
+            ("", ""),
+            ("order 404 not found after 1.5s, balance -3.", "order # not found after #, balance #."),
+            ("KeyError: 404", "KeyError: #"),
+            ("provider answered 402 for order 402", "provider answered 402 for order #"),
+            ("HTTP 503 from 10.0.0.17:8080", "HTTP 503 from #"),
+            ("[Errno 2] no file '/tmp/a b'", "[Errno 2] no file #"),
+            (r#"{"status": 429, "id": 429}"#, "{#: 429, #: #}"),
+            ("Client error '402 Payment Required' for 'x'", "Client error '402 Payment Required' for #"),
+            ("undefined (reading 'zip'), (reading '17')", "undefined (reading 'zip'), (reading #)"),
+            ("can't mail ada.l@example.com about ch_3Nx or deadbeef", "can't mail # about # or #"),
+            ("task 0193a5c0-0000-8000-8000-0000deadbeef is 'gone", "task # is 'gone"),
+            ("订单404失败 'é'", "订单#失败 #"),
+        ] {
+            assert_eq!(pattern(message), expected);
+        }
+    }
+
+    #[test]
+    fn the_limit_does_not_depend_on_the_values() {
+        let long = |order: u32| pattern(&format!("{order}{}", " a".repeat(PIECES_MAX)));
+        assert_eq!((long(1).len(), long(1)), (PIECES_MAX, long(1_000_000)));
+    }
+}
