@@ -77,8 +77,8 @@ pub(crate) struct SetArgs {
     /// seconds.
     #[arg(long, value_name = "EXPRESSION", required_unless_present = "every", conflicts_with = "every")]
     cron: Option<String>,
-    /// Time between two runs, for example 15m. The runs are at its multiples since 1970 in UTC, such as each quarter of
-    /// an hour.
+    /// Time between two runs, for example 15m. It counts from --start-at. Without a start, the runs are at its
+    /// multiples since 1970 in UTC, such as each quarter of an hour.
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::duration)]
     every: Option<Duration>,
     /// Time zone of the cron expression, for example Europe/Berlin.
@@ -90,10 +90,10 @@ pub(crate) struct SetArgs {
     /// What to do with a run while the task of the last one has not ended.
     #[arg(long, value_parser = ["allow", "skip"], default_value = "allow")]
     overlap: String,
-    /// Time before which the schedule does not run (RFC 3339).
+    /// Time before which the schedule does not run: RFC 3339, or a date such as 2027-02-01 for its 00:00 in UTC.
     #[arg(long, value_name = "TIME", value_parser = time)]
     start_at: Option<SystemTime>,
-    /// Time after which the schedule does not run (RFC 3339).
+    /// Time after which the schedule does not run, in the same forms.
     #[arg(long, value_name = "TIME", value_parser = time)]
     end_at: Option<SystemTime>,
     #[command(flatten)]
@@ -178,7 +178,8 @@ async fn set(client: Client, args: &SetArgs) -> Result<(), CommandError> {
 }
 
 fn time(text: &str) -> Result<SystemTime, &'static str> {
-    let ms = api::time::parse(text).ok_or("a time has the form 2026-01-31T23:59:59Z")?;
+    let ms = api::time::parse(text).or_else(|| api::time::parse(&format!("{text}T00:00:00Z")));
+    let ms = ms.ok_or("a time has the form 2026-01-31T23:59:59Z or 2026-01-31")?;
     Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms))
 }
 

@@ -146,6 +146,8 @@ fn nothing_is_dropped_in_silence() {
     fails(&target, &["import", &file], "incomplete");
     write(&whole.replace(r#""payload":"1""#, r#""payload":"{""#));
     fails(&target, &["import", &file], "line 2");
+    write(&whole.lines().filter(|line| !line.contains(r#""queue":"part""#)).collect::<Vec<_>>().join("\n"));
+    fails(&target, &["import", &file], "is 1, but the export wrote 2");
     assert!(tasks(&target, "mail").is_empty());
     write(&whole.replace(r#""maxAttempts":5"#, r#""expiresAt":"2020-01-01T00:00:00Z""#));
     assert!(run(&target, &["import", &file]).contains("expired: 1"));
@@ -153,6 +155,27 @@ fn nothing_is_dropped_in_silence() {
     assert_eq!((&moved["state"], &moved["maxAttempts"]), (&json!("READY"), &json!(2)));
     source.stop();
     target.stop();
+}
+
+/// Goal: an interval counts from a date, also after a move. In a file of version 0.4, which has no counts, it keeps the
+/// multiples since 1970. Blank lines do not matter.
+#[test]
+fn intervals_keep_their_times() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let file = folder.path().join("tasks.jsonl").display().to_string();
+    let server = MemoryServer::start(&[]);
+    run(&server, &["schedule", "set", "report", "often", "--every", "7d", "--start-at", "2100-02-01"]);
+    run(&server, &["export", &file]);
+    let whole = std::fs::read_to_string(&file).expect("the file exists");
+    let (uncounted, _) = whole.split_once(r#","counts":"#).expect("it has counts");
+    let older = uncounted.replace(r#","countsFromStart":true"#, "") + "}";
+    for (text, first) in [(whole, "2100-02-01T00:00:00.000Z"), (older, "2100-02-04T00:00:00.000Z")] {
+        run(&server, &["schedule", "delete", "report", "often"]);
+        std::fs::write(&file, text + "\n \r\n").expect("the file can be written");
+        run(&server, &["import", &file]);
+        assert_eq!(server.json(&["schedule", "get", "report", "often"])["nextRuns"][0]["at"], first);
+    }
+    server.stop();
 }
 
 /// Goal: `--purge` removes what prevents the deletion of a queue, in this queue only, and not while a task is leased.

@@ -269,3 +269,23 @@ async fn a_tenant_has_many_schedules() {
     until("each schedule has run", created, |created| *created >= Some(COUNT as u64)).await;
     server.stop().await;
 }
+
+/// Goal: a declared interval counts from its start, also if no multiple since 1970 lies before its end.
+#[tokio::test]
+async fn a_declared_interval_counts_from_its_start() {
+    let server = Running::open().await;
+    let client = server.client();
+    let start = "2100-02-01T09:00:00.000Z";
+    let schedule = json!({
+        "command": "report", "name": "x", "intervalSeconds": 86_400, "startAt": start, "endAt": start,
+        "task": {"payload": 1},
+    });
+    let body = json!({"schedules": [schedule]}).to_string();
+    for _ in 0..2 {
+        let answer = client.send("PUT", "/v1/codeq/schedule-owners/shop", Some(body.as_bytes())).await.expect(200);
+        assert_eq!(answer.get("warnings"), None);
+        let stored = get(&client, "report/x").await;
+        assert_eq!((&stored["nextRuns"][0]["at"], &stored["countsFromStart"]), (&json!(start), &json!(true)));
+    }
+    server.stop().await;
+}

@@ -19,6 +19,7 @@ use crate::caller::Caller;
 use crate::checks::no_unknown_field;
 use crate::error::{MapField, invalid_body};
 use crate::operations::{self, Proposal};
+use crate::schedules::origin::{depends_on_stored, rule_to_store};
 use crate::schedules::problem::invalid;
 use crate::schedules::request::ScheduleFields;
 use crate::schedules::service::{NewSchedule, ScheduleRef, Schedules};
@@ -93,7 +94,7 @@ impl Schedules {
         }
         let (_, decision) = self.shards.submit(self.home(declare), &operations::declare(declare)).await?;
         match decision {
-            Ok(()) => self.set_parts(declare, parts).await.map_err(|why| incomplete(&why)),
+            Ok(()) => self.set_parts(caller, declare, parts).await.map_err(|why| incomplete(&why)),
             Err(Rejection::RecordChanged) => Ok(false),
             Err(rejection) => Err(refusal(&rejection)),
         }
@@ -111,13 +112,19 @@ impl Schedules {
     }
 
     /// Gives each shard its part. Returns false if another list has superseded this one meanwhile.
-    async fn set_parts(&self, declare: Declare<'_>, parts: Vec<SetOwned<'_>>) -> ApiResult<bool> {
+    async fn set_parts(&self, caller: Caller<'_>, declare: Declare<'_>, parts: Vec<SetOwned<'_>>) -> ApiResult<bool> {
         for (shard, part) in self.shards.all().zip(parts) {
             let has_webhook = part.schedules.iter().any(|(_, set)| !set.task.webhook.is_empty());
-            let part = operations::set_owned(part);
-            if !self.differs(shard, &part).await? {
+            if !self.differs(shard, &operations::set_owned(part.clone())).await? {
                 continue;
             }
+            let rules = self.rules_to_store(caller, &part).await?;
+            // The digests remain those of the request, so that its repeats find no difference.
+            let mut schedules = Vec::new();
+            for ((digest, set), rule) in part.schedules.into_iter().zip(&rules) {
+                schedules.push((digest, SetSchedule { rule, ..set }));
+            }
+            let part = operations::set_owned(SetOwned { schedules, ..part });
             if !self.is_in_effect(declare).await? {
                 return Ok(false);
             }
@@ -127,6 +134,16 @@ impl Schedules {
             apply(&self.shards, shard, &part).await?;
         }
         Ok(true)
+    }
+
+    async fn rules_to_store(&self, caller: Caller<'_>, part: &SetOwned<'_>) -> ApiResult<Vec<String>> {
+        let mut rules = Vec::new();
+        for (_, set) in &part.schedules {
+            let of = self.named(caller, set.task.command, set.name)?;
+            let found = if depends_on_stored(set) { self.find(of, Freshness::Linearizable).await?.1 } else { None };
+            rules.push(rule_to_store(&self.shards, set, found.as_ref().map(|(stored, _)| stored), caller.warnings)?);
+        }
+        Ok(rules)
     }
 
     /// Returns the shard that decides for an owner.

@@ -2,6 +2,7 @@
 
 mod cron;
 mod declaration;
+mod origin;
 mod problem;
 mod request;
 pub mod rule;

@@ -40,9 +40,7 @@ pub(super) fn read<'a>(caller: Caller<'_>, command: &'a str, body: &ScheduleBody
         return Err(Box::new(Problem::new(Code::PayloadTooLarge, detail).field("task")));
     }
     task.command = Some(Text(command.into()));
-    let since = rule.since();
-    let rule = serde_json::to_string(&rule).expect("texts and numbers are JSON values");
-    Ok(ScheduleFields { rule, since, missed, json, task })
+    Ok(ScheduleFields { rule: rule.encode(), since: rule.since(), missed, json, task })
 }
 
 fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText> {
@@ -60,7 +58,7 @@ fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText
         let malformed = || invalid(field, format!("{field} must be a time such as 2026-01-31T23:59:59Z"));
         text.as_deref().map(|text| api::time::parse(text).ok_or_else(malformed)).transpose()
     };
-    Ok(RuleText {
+    let rule = RuleText {
         cron,
         interval_ms: interval.map(|ms| ms.0).or(body.interval.map(|Seconds(ms)| ms.max(0) as u64)),
         time_zone: time_zone.or(own_zone).unwrap_or("UTC").to_owned(),
@@ -71,7 +69,9 @@ fn read_rule(body: &ScheduleBody<'_>, warnings: &Warnings) -> ApiResult<RuleText
             Some("skip") => true,
             Some(_) => return Err(invalid("overlap", "overlap must be allow or skip")),
         },
-    })
+        counts_from_start: false,
+    };
+    Ok(RuleText { counts_from_start: rule.starts_between_multiples(), ..rule })
 }
 
 fn parse_task<'a>(caller: Caller<'_>, json: &'a str) -> ApiResult<CreateBody<'a>> {

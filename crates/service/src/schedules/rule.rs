@@ -43,6 +43,9 @@ pub(crate) struct RuleText {
     /// See [`Timetable::skips_overlap`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) skips_overlap: bool,
+    /// Whether the interval counts from the start and not from the Unix epoch. Set only if that changes the slots.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) counts_from_start: bool,
 }
 
 /// The slots of a cron expression or an interval.
@@ -55,14 +58,25 @@ pub struct Rule {
 #[derive(Debug)]
 enum When {
     Cron(Box<Cron>),
-    Every(Every),
+    /// The multiples of an interval since a time.
+    Every(Every, ScheduleTime),
 }
 
 impl RuleText {
-    /// Returns the first version that can read the rule.
+    /// Returns the first version that can read the rule in its oldest form, which counts from the Unix epoch.
     pub(crate) fn since(&self) -> Version {
-        let RuleText { cron: _, interval_ms: _, time_zone: _, start_ms, end_ms, skips_overlap } = self;
+        let RuleText { cron: _, interval_ms: _, time_zone: _, start_ms, end_ms, skips_overlap, counts_from_start: _ } =
+            self;
         if start_ms.is_some() || end_ms.is_some() || *skips_overlap { TIMETABLE_SINCE } else { ALWAYS }
+    }
+
+    /// Returns whether the rule has an interval, and a start that is not one of its multiples.
+    pub(super) fn starts_between_multiples(&self) -> bool {
+        self.start_ms.zip(self.interval_ms).is_some_and(|(start, interval)| !start.is_multiple_of(interval))
+    }
+
+    pub(super) fn encode(&self) -> String {
+        serde_json::to_string(self).expect("texts and numbers are JSON values")
     }
 
     /// Parses the rule.
@@ -75,9 +89,12 @@ impl RuleText {
             invalid("timeZone", format!("unknown time zone {name:?}; use a name such as Europe/Berlin or UTC"))
         };
         let zone = TimeZone::get(&self.time_zone).map_err(unknown)?;
+        let origin = ScheduleTime(self.start_ms.filter(|_| self.counts_from_start).unwrap_or(0));
         let when = match (&self.cron, self.interval_ms) {
             (Some(text), None) => When::Cron(Box::new(cron::parse(text)?)),
-            (None, Some(ms)) if (INTERVAL.0..=INTERVAL.1).contains(&Millis(ms)) => When::Every(Every(Millis(ms))),
+            (None, Some(ms)) if (INTERVAL.0..=INTERVAL.1).contains(&Millis(ms)) => {
+                When::Every(Every(Millis(ms)), origin)
+            }
             (None, Some(_)) => {
                 return Err(invalid("intervalSeconds", "intervalSeconds must be from 1 to 31622400"));
             }
@@ -128,14 +145,19 @@ fn time(zoned: &ZonedDateTime) -> Option<ScheduleTime> {
 impl Slots for Rule {
     fn after(&self, after: ScheduleTime) -> Option<ScheduleTime> {
         match &self.when {
-            When::Every(every) => every.after(after),
+            When::Every(_, origin) if after < *origin => Some(*origin),
+            When::Every(every, origin) => {
+                every.after(ScheduleTime(after.0 - origin.0))?.0.checked_add(origin.0).map(ScheduleTime)
+            }
             When::Cron(cron) => time(&cron.find_next_occurrence(&self.zoned(after)?, false).ok()?),
         }
     }
 
     fn until(&self, until: ScheduleTime) -> Option<ScheduleTime> {
         match &self.when {
-            When::Every(every) => every.until(until),
+            When::Every(every, origin) => {
+                every.until(ScheduleTime(until.0.checked_sub(origin.0)?)).map(|slot| ScheduleTime(origin.0 + slot.0))
+            }
             // The library's search backwards finds other slots than the one forwards in an hour that clocks repeat.
             When::Cron(_) => last_slot(|time| self.after(time), until),
         }
@@ -218,6 +240,21 @@ mod tests {
             "2026-10-24T23:30:00Z",
             &["2026-10-25T02:00:00+02:00", "2026-10-25T02:00:00+01:00", "2026-10-25T03:00:00+01:00"],
         );
+    }
+
+    /// Goal: "every second Monday" can be set, and a rule of version 0.4 keeps its slots.
+    #[test]
+    fn an_interval_counts_from_its_start() {
+        let [start, second] = ["2027-02-01T09:00:00Z", "2027-02-15T09:00:00Z"].map(time_of);
+        let stored = |more: &str| {
+            let text = format!(r#"{{"intervalMs":1209600000,"timeZone":"UTC","startMs":{}{more}}}"#, start.0);
+            Rule::stored(&text).expect("it is valid")
+        };
+        assert_eq!(stored("").after(ScheduleTime(0)), Some(time_of("2027-02-11T00:00:00Z")));
+        let times = stored(r#","countsFromStart":true"#);
+        assert_eq!([ScheduleTime(0), start].map(|at| times.after(at)), [Some(start), Some(second)]);
+        let until = [start.0 - 1, start.0, second.0 - 1, second.0].map(|ms| times.until(ScheduleTime(ms)));
+        assert_eq!(until, [None, Some(start), Some(start), Some(second)]);
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::cursor::PageRequest;
 use crate::error::MapField;
 use crate::reading::{Consistency, Observed, ReadOptions, after_write};
 use crate::room::Rooms;
+use crate::schedules::origin::rule_to_store;
 use crate::schedules::problem::invalid;
 use crate::schedules::request::{self, ScheduleFields};
 use crate::schedules::view::to_api;
@@ -56,7 +57,7 @@ pub struct StoredSchedule {
 }
 
 /// A schedule, with the reason why the state machine would refuse its task now.
-type Found = (TaskSchedule, Option<Rejection>);
+pub(super) type Found = (TaskSchedule, Option<Rejection>);
 
 impl Schedules {
     pub(crate) fn new(shared: &SharedState, shards: &Shards) -> Schedules {
@@ -119,6 +120,8 @@ impl Schedules {
         }
         self.check_policy(caller, of.shard, &set.task).await?;
         let (_, known) = self.find(of, Freshness::Linearizable).await?;
+        let rule = rule_to_store(&self.shards, &set, known.as_ref().map(|(stored, _)| stored), caller.warnings)?;
+        let set = SetSchedule { rule: &rule, ..set };
         // Every version applies the first form, so a cluster with few schedules can still go back to an older one.
         let (position, schedule) = match self.change(of, ScheduleOp::Set(Box::new(set.clone()))).await {
             Err(problem) if problem.code == Code::TooManySchedules => {
@@ -225,7 +228,7 @@ impl Schedules {
         Ok((position, self.describe(&found.ok_or_else(not_found)?)))
     }
 
-    async fn find(&self, of: ScheduleRef<'_>, freshness: Freshness) -> ApiResult<(Position, Option<Found>)> {
+    pub(super) async fn find(&self, of: ScheduleRef<'_>, freshness: Freshness) -> ApiResult<(Position, Option<Found>)> {
         let ScheduleName { tenant, command, name } = of.name;
         let (command, name) = (Some(command.into()), Some(name.into()));
         let query = SchedulesOf { tenant: tenant.into(), command, name, after: None, limit: 1 };

@@ -30,6 +30,7 @@ pub(super) fn to_api(schedule: &TaskSchedule, blocked: Option<Box<Problem>>) -> 
         overlap: text.skips_overlap.then_some("skip"),
         start_at: text.start_ms.map(ScheduleTime).map(wire::time),
         end_at: text.end_ms.map(ScheduleTime).map(wire::time),
+        counts_from_start: text.counts_from_start,
         paused: schedule.is_paused,
         task: serde_json::from_str(&schedule.request).expect("the task was valid JSON when it arrived"),
         next_runs: rule

@@ -122,6 +122,7 @@ impl Export<'_> {
                 paused: schedule.paused,
                 task: JsonText(schedule.task.clone()),
                 rule: copy(members, &RULE),
+                counts_from_start: schedule.counts_from_start,
             }))?;
         }
         self.check_unchanged(&queues).await?;

@@ -9,6 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use api::time::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -28,7 +29,35 @@ pub(super) enum Line {
     Task(Task),
     Policy { queue: String, policy: Fields },
     Schedule(Schedule),
-    End,
+    // The files of version 0.4 have no counts.
+    End { counts: Option<LineCounts> },
+}
+
+/// The number of lines of each type between `begin` and `end`.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct LineCounts {
+    pauses: u64,
+    tasks: u64,
+    policies: u64,
+    schedules: u64,
+}
+
+impl LineCounts {
+    fn add(&mut self, line: &Line) {
+        match line {
+            Line::Begin { .. } => {}
+            Line::Pause { .. } => self.pauses += 1,
+            Line::Task(_) => self.tasks += 1,
+            Line::Policy { .. } => self.policies += 1,
+            Line::Schedule(_) => self.schedules += 1,
+            // Another export can follow in the same file.
+            Line::End { .. } => *self = LineCounts::default(),
+        }
+    }
+
+    fn named(self) -> [(&'static str, u64); 4] {
+        [("pauses", self.pauses), ("tasks", self.tasks), ("policies", self.policies), ("schedules", self.schedules)]
+    }
 }
 
 /// A task to create.
@@ -56,6 +85,19 @@ pub(super) struct Schedule {
     pub(super) task: JsonText,
     /// The other fields of the schedule.
     pub(super) rule: Fields,
+    /// Whether the interval counts from `startAt` and not from the Unix epoch.
+    #[serde(rename = "countsFromStart", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) counts_from_start: bool,
+}
+
+impl Schedule {
+    /// Returns the first run of an interval that counts from the Unix epoch although it has a start. A new schedule
+    /// with this start has the same runs.
+    pub(super) fn first_multiple(&self) -> Option<Time> {
+        let start = api::time::parse(self.rule.get("startAt")?.as_str()?)?;
+        let interval_ms = (self.rule.get("intervalSeconds")?.as_f64()? * 1_000.0).round() as u64;
+        start.checked_next_multiple_of(interval_ms).filter(|_| !self.counts_from_start).map(Time)
+    }
 }
 
 /// A JSON value that the file contains as a string.
@@ -78,33 +120,39 @@ impl From<JsonText> for String {
 }
 
 /// Writes a file.
-pub(super) struct Writer(BufWriter<File>);
+pub(super) struct Writer {
+    file: BufWriter<File>,
+    counts: LineCounts,
+}
 
 impl Writer {
     /// Begins a new file, which only its owner can read.
     pub(super) fn create(path: &Path) -> anyhow::Result<Writer> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        let mut writer = Writer(BufWriter::new(file.with_context(|| format!("cannot create {}", path.display()))?));
+        let file = BufWriter::new(file.with_context(|| format!("cannot create {}", path.display()))?);
+        let mut writer = Writer { file, counts: LineCounts::default() };
         writer.write(&Line::Begin { format: FORMAT })?;
         Ok(writer)
     }
 
     pub(super) fn write(&mut self, line: &Line) -> anyhow::Result<()> {
-        serde_json::to_writer(&mut self.0, line).context("cannot write the file")?;
-        self.0.write_all(b"\n").context("cannot write the file")
+        self.counts.add(line);
+        serde_json::to_writer(&mut self.file, line).context("cannot write the file")?;
+        self.file.write_all(b"\n").context("cannot write the file")
     }
 
     /// Marks the file as complete, and makes it durable.
     pub(super) fn finish(mut self) -> anyhow::Result<()> {
-        self.write(&Line::End)?;
-        self.0.flush().and_then(|()| self.0.get_ref().sync_all()).context("cannot write the file")
+        self.write(&Line::End { counts: Some(self.counts) })?;
+        self.file.flush().and_then(|()| self.file.get_ref().sync_all()).context("cannot write the file")
     }
 }
 
-/// Returns the lines of a file.
+/// Returns the lines of a file, except blank ones.
 pub(super) fn read(path: &Path) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Line>>> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
-    Ok((1_u64..).zip(BufReader::new(file).lines()).map(move |(number, text)| {
+    let lines = (1_u64..).zip(BufReader::new(file).lines());
+    Ok(lines.filter(|(_, text)| !text.as_ref().is_ok_and(|text| text.trim().is_empty())).map(move |(number, text)| {
         let line = text.map_err(anyhow::Error::from).and_then(|text| Ok(serde_json::from_str(&text)?));
         line.with_context(|| format!("line {number} of {} is not a line of an export", path.display()))
     }))
@@ -120,7 +168,21 @@ pub(super) fn check(path: &Path) -> anyhow::Result<()> {
         Some(Line::Begin { format }) => bail!("{name} has format {format}; use the program that exported it"),
         _ => bail!("{name} is not the file of an export"),
     }
-    let last = lines.try_fold(None, |_, line| line.map(Some))?;
-    ensure!(matches!(last, Some(Line::End)), "{name} is incomplete: its last line is missing; export again");
+    let (mut counts, mut has_ended) = (LineCounts::default(), false);
+    for line in lines {
+        let line = line?;
+        if let Line::End { counts: Some(exported) } = &line {
+            for ((kind, found), (_, exported)) in counts.named().into_iter().zip(exported.named()) {
+                ensure!(
+                    found == exported,
+                    "the number of {kind} in {name} is {found}, but the export wrote {exported}; export again, or \
+                     correct the counts in the last line if you have edited the file"
+                );
+            }
+        }
+        counts.add(&line);
+        has_ended = matches!(line, Line::End { .. });
+    }
+    ensure!(has_ended, "{name} is incomplete: its last line is missing; export again");
     Ok(())
 }

@@ -98,7 +98,7 @@ impl Import<'_> {
                 self.create_pending().await?;
             }
             match line {
-                Line::Begin { .. } | Line::End => {}
+                Line::Begin { .. } | Line::End { .. } => {}
                 Line::Task(task) => self.pending.push(task),
                 Line::Pause { queue, reason } => {
                     let path = format!("/v1/codeq/queues/{}/pause", path_segment(&queue));
@@ -150,9 +150,11 @@ impl Import<'_> {
     }
 
     async fn set_schedule(&mut self, schedule: &Schedule) -> Result<(), CommandError> {
-        let Schedule { queue, name, paused, task, rule } = schedule;
+        let Schedule { queue, name, paused, task, .. } = schedule;
+        let mut rule = schedule.rule.clone();
+        rule.extend(schedule.first_multiple().map(|start| ("startAt".to_owned(), json!(start))));
         let path = format!("/v1/codeq/schedules/{}/{}", path_segment(queue), path_segment(name));
-        self.put(&path, &ScheduleBody { task: &task.0, rule }).await?;
+        self.put(&path, &ScheduleBody { task: &task.0, rule: &rule }).await?;
         if *paused {
             self.client.pause_schedule(queue, name).await?;
         }
