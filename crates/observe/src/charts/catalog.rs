@@ -97,12 +97,23 @@ impl Catalog {
         self.tenants.admit(tenants, TENANTS_MAX, &mut self.last_id, now);
     }
 
-    /// Returns the series of a tenant that may have had no events. A new one takes only a free place.
-    pub(super) fn find_or_add_tenant(&mut self, tenant: &Subject) -> Option<Series> {
-        if self.find(tenant).is_none() && self.tenants.series.len() < TENANTS_MAX {
-            self.tenants.add(tenant, &mut self.last_id, 0);
-        }
-        self.find(tenant)
+    /// Returns the series of a subject that may have had no events. A new one takes only a free place.
+    pub(super) fn find_or_add(&mut self, subject: &Subject) -> Option<Series> {
+        self.find(subject).or_else(|| {
+            let (group, series_max) =
+                if subject.is_queue() { (&mut self.queues, QUEUES_MAX) } else { (&mut self.tenants, TENANTS_MAX) };
+            if group.series.len() >= series_max {
+                return None;
+            }
+            group.add(subject, &mut self.last_id, 0);
+            group.series.get(subject).copied()
+        })
+    }
+
+    /// Notes that the tasks of `subject` were not recorded, because it has no series.
+    pub(super) fn note_missing(&mut self, subject: &Subject, now: u64) {
+        let group = if subject.is_queue() { &mut self.queues } else { &mut self.tenants };
+        group.crowded_at = now;
     }
 
     /// Notes that the events of some queues were not counted.

@@ -85,9 +85,14 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Records a period that has just ended, and the backlogs at its end. Never waits.
-    pub(crate) fn record(&mut self, period: Period, backlogs: Vec<(Subject, Backlog)>) {
-        let is_dropped = self.sender.try_send(self.observation(period, backlogs)).is_err();
+    /// Records a period that has just ended, and the backlogs at its end, as in [`Observation`]. Never waits.
+    pub(crate) fn record(
+        &mut self,
+        period: Period,
+        backlogs: Vec<(Subject, Backlog)>,
+        census: Vec<(Subject, Backlog)>,
+    ) {
+        let is_dropped = self.sender.try_send(Observation { backlogs, census, ..self.observation(period) }).is_err();
         if is_dropped && !self.is_dropping {
             tracing::warn!(event = "charts.behind", "the disk is too slow for the charts; they get a gap");
         }
@@ -97,12 +102,13 @@ impl Recorder {
     /// Records the last period before a stop.
     pub(crate) async fn record_last(&self, period: Period) {
         // The writer has ended only if it has panicked, which is logged.
-        let _ = self.sender.send(self.observation(period, Vec::new())).await;
+        let _ = self.sender.send(self.observation(period)).await;
     }
 
-    fn observation(&self, period: Period, backlogs: Vec<(Subject, Backlog)>) -> Observation {
+    fn observation(&self, period: Period) -> Observation {
         // Periods end near the borders of intervals. Their middle is clearly inside of one.
-        Observation { at: self.clock.wall().0.saturating_sub(period.observed_ms / 2), period, backlogs }
+        let at = self.clock.wall().0.saturating_sub(period.observed_ms / 2);
+        Observation { at, period, backlogs: Vec::new(), census: Vec::new() }
     }
 }
 

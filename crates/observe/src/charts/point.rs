@@ -11,7 +11,7 @@ pub struct Point {
     pub observed_ms: u64,
     /// What happened in that time.
     pub activity: Activity,
-    /// The tasks at the end. Only the tier `DayByMinute` has it.
+    /// The highest number of tasks in each state. In the tier `DayByMinute`: the tasks at the end.
     pub backlog: Option<Backlog>,
 }
 
@@ -20,7 +20,16 @@ impl Point {
     pub(super) fn add(&mut self, later: &Point) {
         self.observed_ms += later.observed_ms;
         self.activity.add(&later.activity);
-        self.backlog = later.backlog.or(self.backlog);
+        if let Some(backlog) = &later.backlog {
+            self.raise_backlog(backlog);
+        }
+    }
+
+    /// Keeps the higher number of tasks in each state.
+    pub(super) fn raise_backlog(&mut self, seen: &Backlog) {
+        for (highest, count) in self.backlog.get_or_insert_default().tasks.iter_mut().zip(seen.tasks) {
+            *highest = count.max(*highest);
+        }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -17,7 +17,7 @@ pub enum Tier {
     Week = 3,
     /// 30 days by 4 hours.
     Month = 4,
-    /// A day by minute, with the backlog. Only tenants have it.
+    /// A day by minute, with the backlog at the end of each. Only tenants have it.
     DayByMinute = 5,
 }
 

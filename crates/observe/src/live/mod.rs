@@ -229,7 +229,8 @@ impl Figures {
                 match self.recent.take() {
                     Some(period) => {
                         let backlogs = self.sample(&period);
-                        self.charts.record(period, backlogs);
+                        let census = if ends_points { self.queues.census() } else { Vec::new() };
+                        self.charts.record(period, backlogs, census);
                     }
                     // A node without a leader still shows its tasks.
                     None if !self.node.is_ready() => drop(self.sample(&Period::default())),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base::ShardId;
 use queue::outcome::{QueueStats, Totals};
 
-use crate::activity::Backlog;
+use crate::activity::{Backlog, Subject};
 use crate::live::alarms::{Alarm, AlarmState};
 
 /// Maximum number of queues in the copy. Empty queues leave it to make room.
@@ -218,11 +218,13 @@ pub enum Order {
     Out,
     /// By the time since which a task is ready. Queues without a ready task come last.
     Oldest,
+    /// Most work first: ready, retrying and leased tasks, and those that ended in the last 10 seconds.
+    Busy,
 }
 
 impl Order {
     /// All orders with their names in the API.
-    pub const NAMES: [(Order, &'static str); 8] = [
+    pub const NAMES: [(Order, &'static str); 9] = [
         (Order::Command, "command"),
         (Order::Ready, "-ready"),
         (Order::Delayed, "-delayed"),
@@ -231,6 +233,7 @@ impl Order {
         (Order::In, "-in"),
         (Order::Out, "-out"),
         (Order::Oldest, "oldest"),
+        (Order::Busy, "-busy"),
     ];
 
     /// Returns the order with this name.
@@ -250,6 +253,7 @@ impl Order {
                 Order::Dead => depth.dead,
                 Order::In => queue.rates()[0],
                 Order::Out => queue.rates()[1],
+                Order::Busy => depth.ready_total() + depth.retrying + depth.leased + queue.rates()[1],
                 Order::Oldest => queue.stats.oldest_ready.map_or(0, |since| u64::MAX - since.0),
             }
     }
@@ -320,6 +324,23 @@ impl Queues {
     /// Returns all tenants with their queues.
     pub fn tenants(&self) -> impl Iterator<Item = (&Arc<str>, &OfTenant)> {
         self.tenants.iter()
+    }
+
+    /// Returns the backlog of all tenants together, and of each tenant and queue that has live tasks.
+    pub(crate) fn census(&self) -> Vec<(Subject, Backlog)> {
+        let all = self.tenants.values().map(OfTenant::backlog).fold(Backlog::default(), Backlog::plus);
+        let mut census = vec![(Subject::default(), all)];
+        let no_command = Arc::<str>::default();
+        for (tenant, own) in &self.tenants {
+            let queues = own.queues.iter().map(|(command, queue)| (command, tasks_of(&queue.stats)));
+            for (command, tasks) in queues.chain([(&no_command, own.tasks)]) {
+                if !matches!(tasks, [0, 0, 0, 0, _]) {
+                    let subject = Subject { tenant: tenant.clone(), command: command.clone() };
+                    census.push((subject, Backlog { tasks, ..Backlog::default() }));
+                }
+            }
+        }
+        census
     }
 
     /// Whether queues are missing in the copy because there are too many.
@@ -515,6 +536,9 @@ mod tests {
         queues.look(1, 0, false);
         let tenant = queues.tenant("acme").expect("it has queues");
         assert_eq!((tenant.tasks[0], tenant.ready_queues, tenant.len()), (10, 2, 3));
+        let census = queues.census();
+        let ready: Vec<_> = census.iter().map(|(of, backlog)| (&*of.tenant, &*of.command, backlog.tasks[0])).collect();
+        assert_eq!(ready, [("", "", 10), ("acme", "new", 7), ("acme", "old", 3), ("acme", "", 10)]);
         // A backup without the new queues was restored.
         queues.begin_listing(SHARD);
         queues.take(SHARD, stats("old", 1, 900), true, 0);
@@ -538,6 +562,7 @@ mod tests {
         for (order, expected) in [
             (Order::Command, ["D", "a", "b", "c"]),
             (Order::Ready, ["c", "a", "b", "D"]),
+            (Order::Busy, ["c", "a", "b", "D"]),
             (Order::In, ["b", "a", "c", "D"]),
             (Order::Oldest, ["c", "a", "b", "D"]),
         ] {

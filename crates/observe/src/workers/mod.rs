@@ -36,6 +36,9 @@ const AGENT_MAX: usize = 100;
 /// Maximum number of further runs that a node keeps for one name. It forgets those with the oldest claims.
 const OTHER_RUNS_MAX: usize = 100;
 
+/// Maximum number of queues of earlier claims that a node keeps for one worker. It forgets the oldest ones.
+const OTHER_COMMANDS_MAX: usize = 100;
+
 /// An instance of a worker at a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Worker {
@@ -48,6 +51,10 @@ pub struct Worker {
     /// The queues that its last claim named. Empty: any queue.
     #[serde(rename = "c", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub commands: BTreeSet<String>,
+    /// Without an instance, one record stands for many processes. These are the further queues of their claims, with
+    /// the time at which they left `commands`, oldest first.
+    #[serde(rename = "q", default, skip_serializing_if = "Vec::is_empty")]
+    pub other_commands: Vec<(String, u64)>,
     /// The time of the last claim, in milliseconds since the Unix epoch. 0: there was none.
     #[serde(rename = "l")]
     pub claimed_at: u64,
@@ -79,6 +86,26 @@ impl Worker {
     /// The runs that have used this name.
     pub fn runs(&self) -> impl Iterator<Item = &str> {
         self.other_runs.iter().map(|(run, _)| run).chain([&self.run]).map(String::as_str).filter(|run| !run.is_empty())
+    }
+
+    /// Notes the queues of a claim. Returns false if earlier ones are forgotten for lack of room.
+    fn on_claim_from(&mut self, commands: &[&str], now: u64) -> bool {
+        if self.commands.len() != commands.len() || !commands.iter().all(|command| self.commands.contains(*command)) {
+            let named = commands.iter().map(|command| (*command).to_owned()).collect();
+            let previous = std::mem::replace(&mut self.commands, named);
+            if self.instance.is_empty() && self.is_listed(now) {
+                self.other_commands.extend(previous.into_iter().map(|command| (command, now)));
+            }
+            // A claim of any queue covers all earlier ones.
+            self.other_commands.retain(|(other, _)| !commands.is_empty() && !self.commands.contains(other));
+        }
+        // The claim of a stream can wait for hours.
+        if self.waiting == 0 {
+            self.other_commands.retain(|(_, at)| now.saturating_sub(*at) < KEPT_MS);
+        }
+        let excess = self.other_commands.len().saturating_sub(OTHER_COMMANDS_MAX);
+        self.other_commands.drain(..excess);
+        excess == 0
     }
 
     fn on_claim_of(&mut self, run: &str, now: u64) {
@@ -139,16 +166,15 @@ impl Workers {
     /// Records a claim of the queues `commands`, or of any queue if there are none.
     pub fn on_claim(&self, process: Process<'_>, agent: &str, profile: Profile<'_>, commands: &[&str]) {
         self.update(process, |worker| {
-            worker.on_claim_of(profile.run, now());
+            let now = now();
+            if !worker.on_claim_from(commands, now) {
+                self.incomplete_until.fetch_max(now + KEPT_MS, Ordering::Relaxed);
+            }
+            worker.on_claim_of(profile.run, now);
             let agent = &agent[..agent.floor_char_boundary(AGENT_MAX)];
             agent.clone_into(&mut worker.agent);
             profile.host.clone_into(&mut worker.host);
             worker.slots = profile.slots;
-            if worker.commands.len() != commands.len()
-                || !commands.iter().all(|command| worker.commands.contains(*command))
-            {
-                worker.commands = commands.iter().map(|command| (*command).to_owned()).collect();
-            }
         });
     }
 
@@ -183,7 +209,7 @@ impl Workers {
         listed.map(|(name, worker)| (name.to_string(), worker.clone())).collect()
     }
 
-    /// Whether this node has forgotten workers that it would still list.
+    /// Whether this node has forgotten workers, or queues of workers, that it would still list.
     pub fn is_incomplete(&self) -> bool {
         now() < self.incomplete_until.load(Ordering::Relaxed)
     }
@@ -219,7 +245,7 @@ impl Workers {
             return change(worker);
         }
         if all.values().flat_map(HashMap::values).map(HashMap::len).sum::<usize>() >= WORKERS_MAX {
-            self.incomplete_until.store(forget(&mut all) + KEPT_MS, Ordering::Relaxed);
+            self.incomplete_until.fetch_max(forget(&mut all) + KEPT_MS, Ordering::Relaxed);
         }
         let of_name = all.entry(tenant.clone()).or_default().entry(name.clone()).or_default();
         change(of_name.entry(instance.into()).or_insert(Worker { instance: instance.into(), ..Worker::default() }));
@@ -287,6 +313,22 @@ mod tests {
         assert_eq!(Vec::from_iter(worker.runs()), ["c"]);
         (0..=OTHER_RUNS_MAX).for_each(|run| worker.on_claim_of(&run.to_string(), 2 + KEPT_MS));
         assert_eq!((worker.runs().count(), worker.runs().next()), (OTHER_RUNS_MAX + 1, Some("0")));
+    }
+
+    /// Goal: a worker without an instance keeps the queues of its claims, for an hour and up to a limit.
+    #[test]
+    fn a_worker_without_an_instance_has_all_its_recent_queues() {
+        let (workers, tenant, name): (Workers, Arc<str>, Arc<str>) = (Workers::default(), "acme".into(), "w".into());
+        let claim = |queue: &str| workers.on_claim(process(&tenant, &name), "", Profile::default(), &[queue]);
+        for queue in ["a", "b", "a", "c"] {
+            claim(queue);
+        }
+        let (_, mut worker) = told(&workers.notes(), "acme").remove(0);
+        assert_eq!(Vec::from_iter(worker.other_commands.iter().map(|(queue, _)| queue.as_str())), ["b", "a"]);
+        assert!(worker.on_claim_from(&["c"], now() + 2 * KEPT_MS));
+        assert!(worker.other_commands.is_empty() && !workers.is_incomplete());
+        (0..OTHER_COMMANDS_MAX).for_each(|number| claim(&number.to_string()));
+        assert_eq!((workers.of("acme")[0].1.other_commands.len(), workers.is_incomplete()), (OTHER_COMMANDS_MAX, true));
     }
 
     /// Goal: a worker is listed with its latest claim, also at other members, and only for its tenant.

@@ -1,6 +1,8 @@
 //! Converts the charts of this node to their shapes in the API.
 
-use api::v1::dashboard::chart::{Chart, ChartPercentiles, ChartPoint, ChartRange, MissingHistory, MissingReason};
+use api::v1::dashboard::chart::{
+    Chart, ChartBacklog, ChartPercentiles, ChartPoint, ChartRange, MissingHistory, MissingReason,
+};
 use observe::activity::Event;
 use observe::charts::{self, Loss, Point, Tier};
 
@@ -35,7 +37,7 @@ pub(super) fn chart_to_api(node: String, tier: Tier, chart: &charts::Chart) -> C
     }
 }
 
-fn point_to_api(at: u64, Point { observed_ms, activity, .. }: &Point) -> ChartPoint {
+fn point_to_api(at: u64, Point { observed_ms, activity, backlog }: &Point) -> ChartPoint {
     let percentiles = |[p50, p95, p99]: [Option<u64>; 3]| Some(ChartPercentiles { p50: p50?, p95: p95?, p99: p99? });
     ChartPoint {
         at,
@@ -50,5 +52,9 @@ fn point_to_api(at: u64, Point { observed_ms, activity, .. }: &Point) -> ChartPo
         expired: activity.count(Event::Expired),
         wait_ms: percentiles(activity.waiting_times()),
         run_ms: percentiles(activity.run_times()),
+        backlog: backlog.map(|backlog| {
+            let [ready, delayed, retrying, leased, _] = backlog.tasks;
+            ChartBacklog { ready, delayed, retrying, leased }
+        }),
     }
 }

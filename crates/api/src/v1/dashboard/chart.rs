@@ -60,6 +60,23 @@ pub struct ChartPoint {
     /// The time from the last claim to the end of a task. Absent if no leased task ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run_ms: Option<ChartPercentiles>,
+    /// The live tasks. Absent if the node did not count them in the interval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<ChartBacklog>,
+}
+
+/// The highest number of tasks in each state during an interval. The node counts them every 5 seconds.
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct ChartBacklog {
+    /// Ready tasks.
+    pub ready: u64,
+    /// Delayed tasks, including `retrying`.
+    pub delayed: u64,
+    /// The delayed tasks that wait for their next attempt.
+    pub retrying: u64,
+    /// Leased tasks.
+    pub leased: u64,
 }
 
 /// Percentiles of durations. Each differs by at most an eighth from the exact value.

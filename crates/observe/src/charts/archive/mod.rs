@@ -1,8 +1,8 @@
 //! The points of all series: those in the file, plus the additions since the last write.
 //!
-//! - A series has a point only for intervals with events, so a quiet queue costs nothing.
+//! - A series has a point only for intervals with events or live tasks, so an unused queue costs nothing.
 //! - The series of all tenants has a point for each interval that the node observed. Where it has none, every chart has
-//!   a gap. Where it has one, a series without a point had no events.
+//!   a gap. Where it has one, a series without a point had no events. Likewise for the backlog of a point.
 //! - Events and the observed time are written in one transaction, so a crash leaves a gap and no wrong rate.
 //! - No error of the file stops the node.
 
@@ -22,7 +22,7 @@ use crate::charts::tier::{MINUTE_MS, Tier};
 /// Time between two writes while there are events, in milliseconds.
 const SAVE_MS: u64 = MINUTE_MS;
 
-/// Time between two writes without events, which only record that the node runs.
+/// Time between two writes without events, which only record the backlogs and that the node runs.
 const IDLE_SAVE_MS: u64 = 15 * MINUTE_MS;
 
 /// Maximum size of the file after a write. Beyond it, the oldest points are removed.
@@ -41,6 +41,8 @@ pub(super) struct Observation {
     pub(super) period: Period,
     /// The tasks of tenants at the end of the period.
     pub(super) backlogs: Vec<(Subject, Backlog)>,
+    /// Every few seconds: the tasks of all tenants together, and of every subject that has live ones. Otherwise empty.
+    pub(super) census: Vec<(Subject, Backlog)>,
 }
 
 /// The activity of a subject in a range of time.
@@ -124,7 +126,7 @@ impl Archive {
     }
 
     /// Adds an observation, and writes the file if that is due.
-    pub(super) fn record(&mut self, Observation { at, period, backlogs }: &Observation) {
+    pub(super) fn record(&mut self, Observation { at, period, backlogs, census }: &Observation) {
         let now = *at;
         period.deleted.iter().for_each(|queue| self.catalog.remove_queue(queue));
         let active = period.activities.iter().map(|(subject, activity)| (subject, activity.events.iter().sum()));
@@ -142,12 +144,22 @@ impl Archive {
             }
         }
         for (tenant, backlog) in backlogs {
-            if let Some(series) = self.catalog.find_or_add_tenant(tenant) {
+            if let Some(series) = self.catalog.find_or_add(tenant) {
                 self.unsaved_point(Tier::DayByMinute, series, now).backlog = Some(*backlog);
             }
         }
+        for (subject, backlog) in census {
+            let Some(series) = self.catalog.find_or_add(subject) else {
+                self.catalog.note_missing(subject, now);
+                continue;
+            };
+            for tier in Tier::ALL.into_iter().filter(|tier| *tier != Tier::DayByMinute) {
+                self.unsaved_point(tier, series, now).raise_backlog(backlog);
+            }
+        }
         self.has_unsaved_events |= !period.activities.is_empty() || !period.deleted.is_empty();
-        if now.abs_diff(self.saved_at) >= if self.has_unsaved_events { SAVE_MS } else { IDLE_SAVE_MS } {
+        let is_busy = self.has_unsaved_events || self.unsaved.len() > UNSAVED_MAX;
+        if now.abs_diff(self.saved_at) >= if is_busy { SAVE_MS } else { IDLE_SAVE_MS } {
             self.save(now);
         }
     }
@@ -191,7 +203,11 @@ impl Archive {
     fn point(&self, key: PointKey) -> Result<Option<Point>, StorageError> {
         let mut point = self.file.point(key, |bytes| Point::decode(bytes).ok())?;
         if let Some(later) = self.unsaved.get(&key) {
-            point.get_or_insert_default().add(later);
+            let sum = point.get_or_insert_default();
+            sum.add(later);
+            if key.tier == Tier::DayByMinute as u8 {
+                sum.backlog = later.backlog.or(sum.backlog);
+            }
         }
         Ok(point)
     }
@@ -219,9 +235,11 @@ impl Archive {
             self.catalog.incomplete_until(subject) + if series.is_some() { 0 } else { tier.interval_ms() };
         let mut points = Vec::new();
         for end in tier.ends(now).filter(|end| *end > known_after) {
-            let Some(Point { observed_ms, .. }) = self.point(key(tier, OF_ALL, end))? else { continue };
+            let Some(of_all) = self.point(key(tier, OF_ALL, end))? else { continue };
             let own = series.map(|series| self.point(key(tier, series, end))).transpose()?.flatten();
-            points.push((end, Point { observed_ms, ..own.unwrap_or_default() }));
+            let own = own.unwrap_or_default();
+            let backlog = of_all.backlog.map(|_| own.backlog.unwrap_or_default());
+            points.push((end, Point { observed_ms: of_all.observed_ms, backlog, ..own }));
         }
         Ok(points)
     }

@@ -36,7 +36,7 @@ fn claims(count: u64, waited_ms: u64) -> Activity {
 
 fn second(at: u64, activities: impl IntoIterator<Item = (Subject, Activity)>) -> Observation {
     let period = Period { observed_ms: 1_000, activities: activities.into_iter().collect(), ..Period::default() };
-    Observation { at, period, backlogs: Vec::new() }
+    Observation { at, period, backlogs: Vec::new(), census: Vec::new() }
 }
 
 fn mail(at: u64, count: u64) -> Observation {
@@ -106,6 +106,38 @@ fn an_idle_node_writes_four_times_an_hour() {
     let minutes = archive.minutes(&queue(""), START + 58 * MINUTE_MS, START + HOUR_MS).expect("it can be read");
     let ready: Vec<_> = minutes.iter().map(|(_, point)| point.backlog.map(|backlog| backlog.tasks[0])).collect();
     assert_eq!(ready, [Some(5), Some(5)], "the minute that has not ended is left out");
+}
+
+/// A census in which each of these queues has `ready` tasks.
+fn counted(at: u64, commands: &[&str], ready: u64) -> Observation {
+    let subjects = commands.iter().copied().map(queue).chain([Subject::default()]);
+    let backlog = Backlog { tasks: [ready, 0, 0, 0, 0], ..Backlog::default() };
+    Observation { census: subjects.map(|subject| (subject, backlog)).collect(), ..second(at, []) }
+}
+
+/// Goal: a point has the highest backlog of its interval, also without events. Without a census, it has none.
+#[test]
+fn the_backlog_is_kept_for_days() {
+    let mut archive = Archive::open(&Data::Memory, START);
+    archive.record(&second(START, []));
+    for (after, ready) in [(DAY_MS, 55_000), (DAY_MS + MINUTE_MS, 9), (2 * DAY_MS, 9)] {
+        archive.record(&counted(START + after, &["mail"], ready));
+    }
+    let now = START + 3 * DAY_MS;
+    archive.record(&counted(now, &["sms"], 1));
+    let month = chart(&mut archive, "mail", Tier::Month, now);
+    let ready = |point: &Point| point.backlog.map(|backlog| backlog.tasks[0]);
+    let points: Vec<_> = month.points.iter().map(|(_, point)| ready(point)).collect();
+    assert_eq!((points, ready(&month.total)), (vec![None, Some(55_000), Some(9), Some(0)], Some(55_000)));
+}
+
+#[test]
+fn a_backlog_without_a_series_is_reported_as_missing() {
+    let mut archive = Archive::open(&Data::Memory, START);
+    archive.record(&many(START, QUEUES_MAX));
+    archive.record(&counted(START, &["mail"], 7));
+    let hour = chart(&mut archive, "mail", Tier::Hour, START);
+    assert_eq!((hour.points.len(), hour.loss), (0, Some((START, Loss::Queues(QUEUES_MAX as u64)))));
 }
 
 /// Goal: one slow second does not decide the percentiles of a range.
