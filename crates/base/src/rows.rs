@@ -55,6 +55,36 @@ pub struct Index {
     pub present: Option<&'static str>,
 }
 
+/// The characters that follow a marker in a column of text, or null without that marker.
+///
+/// It can stand for a column in [`Index::group`] and [`Index::present`], written as `COLUMN: LENGTH after MARKER`. So
+/// existing rows get an index without a change. [`RowView::groups`] does not list the groups of such an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Excerpt<'a> {
+    /// The name of the column.
+    pub column: &'a str,
+    /// The text after whose first occurrence the excerpt begins.
+    pub marker: &'a str,
+    /// Maximum number of characters.
+    pub length: usize,
+}
+
+impl<'a> Excerpt<'a> {
+    /// Parses a term of an index. `None` if it is the name of a column.
+    pub fn parse(term: &'a str) -> Option<Excerpt<'a>> {
+        let (column, rest) = term.split_once(": ")?;
+        let (length, marker) = rest.split_once(" after ")?;
+        Some(Excerpt { column, marker, length: length.parse().ok()? })
+    }
+
+    /// Returns the excerpt of a value of its column.
+    pub fn of(self, value: Value<'_>) -> Value<'_> {
+        let Value::Text(text) = value else { return Value::Null };
+        let Some((_, rest)) = text.split_once(self.marker) else { return Value::Null };
+        Value::Text(rest.char_indices().nth(self.length).map_or(rest, |(end, _)| &rest[..end]))
+    }
+}
+
 impl Table {
     /// Returns the number of columns in the first version of the table. Added columns follow them.
     pub fn original_columns(&self) -> usize {

@@ -6,7 +6,8 @@ use std::ops::ControlFlow;
 
 use crate::codec::{Malformed, Reader, Write};
 use crate::rows::{
-    Change, Changes, Projection, Row, RowSource, RowView, RowWriter, Scan, Schema, Table, TableId, Unreadable, Value,
+    Change, Changes, Excerpt, Projection, Row, RowSource, RowView, RowWriter, Scan, Schema, Table, TableId, Unreadable,
+    Value,
 };
 
 /// Rows by table, slice and key.
@@ -138,8 +139,12 @@ impl StoreLook<'_> {
         if let Some((index, group)) = scan.index {
             let index = &table.indexes[index];
             let mut expected = group.reader();
-            let same = |name: &&str| values[table.column(name)] == expected.value().expect("as long as the group");
-            let is_there = |name: &str| values[table.column(name)] != Value::Null;
+            let value_of = |term: &str| match Excerpt::parse(term) {
+                Some(excerpt) => excerpt.of(values[table.column(excerpt.column)]),
+                None => values[table.column(term)],
+            };
+            let same = |term: &&str| value_of(term) == expected.value().expect("as long as the group");
+            let is_there = |term: &str| value_of(term) != Value::Null;
             if !index.group.iter().all(same) || !index.present.is_none_or(is_there) {
                 return None;
             }

@@ -177,3 +177,32 @@ fn a_file_without_indexes_gets_them() {
     let scan = Scan { table: 0, slice: 1, index: Some((2, Row(&ann))), after: None, descending: true, wanted: ALL };
     assert!(!seen(&mut *reader, &scan, 9).is_empty());
 }
+
+/// Goal: both kinds of checkpoint find rows by an excerpt. A file with such an index can be scrubbed and copied.
+#[test]
+fn an_excerpt_selects_rows() {
+    const CODE: &str = "text: 2 after it's ";
+    const INDEXES: &[Index] = &[Index { name: "code", group: &[CODE], order: None, present: Some(CODE) }];
+    const BY_CODE: Schema = Schema { tables: &[Table { indexes: INDEXES, ..SCHEMA.tables[0] }], views: &[] };
+    let mut changes = Changes::default();
+    for (key, text) in (0..).zip(["", "äb", "é it's äbc", "it's ä", "it's xy it's äb", "it's äb"]) {
+        changes.put(0, 1, key, |row| {
+            (0..3).for_each(|_| row.value(Value::Null));
+            row.maybe_text(text);
+        });
+    }
+    let folder = Folder::new("look-excerpt");
+    let mut file = SqliteCheckpoint::open(&folder.file(), BY_CODE).expect("it opens");
+    let mut memory = MemoryCheckpoint::new(BY_CODE);
+    let code = row(&[Value::Text("äb")]);
+    let scan = Scan { table: 0, slice: 1, index: Some((0, Row(&code))), after: None, descending: true, wanted: ALL };
+    for checkpoint in [&mut file as &mut dyn Checkpoint, &mut memory] {
+        checkpoint.write(&changes).expect("it is written");
+        checkpoint.commit(&meta(2)).expect("it is written");
+        let mut reader = checkpoint.reader().expect("it opens");
+        reader.begin().expect("it begins");
+        assert_eq!(seen(&mut *reader, &scan, 9).iter().map(|(_, key, _)| *key).collect::<Vec<_>>(), [5, 2]);
+        assert!(checkpoint.snapshots().scrub(Default::default()).is_ok());
+        assert!(checkpoint.snapshots().pin().and_then(|pinned| pinned.copy(&Changes::default())).is_ok());
+    }
+}

@@ -21,7 +21,7 @@ use crate::checkpoint::sqlite::look::counts;
 use crate::checkpoint::sqlite::pages::{Kind, PAGE, Pages, Record, Sink, Tree, first_page};
 use crate::checkpoint::sqlite::pin::Pin;
 use crate::checkpoint::sqlite::verify::verify_structure;
-use crate::checkpoint::sqlite::{Condition, NEVER_POISONED, encode, error, index_name, name, wrong_checksum};
+use crate::checkpoint::sqlite::{Condition, NEVER_POISONED, encode, error, index_name, name, terms, wrong_checksum};
 
 /// Bytes that the thread of a pass hands to the reader at once.
 const CHUNK: usize = 32 * PAGE;
@@ -259,8 +259,9 @@ impl Writer<'_, '_> {
         let Pin { path, schema, .. } = &*self.content.pin;
         let failed = error(path, "copy");
         let table_name = name(schema, table, slice);
-        let columns: Vec<&str> = index.group.iter().copied().chain(index.order).chain(["key"]).collect();
-        let only = index.present.map(|column| format!(" WHERE {column} IS NOT NULL")).unwrap_or_default();
+        let mut columns = terms::values(index, "");
+        columns.push("key".into());
+        let only = terms::presence(index, "").map(|condition| format!(" WHERE {condition}")).unwrap_or_default();
         let (list, index) = (columns.join(", "), index_name(&table_name, index));
         let sql = format!("SELECT {list} FROM {table_name} INDEXED BY {index}{only} ORDER BY {list}");
         let mut statement = self.connection.prepare(&sql).map_err(&failed)?;

@@ -34,6 +34,7 @@ mod salvage;
 mod scan;
 mod scrub;
 mod snapshot;
+mod terms;
 mod verify;
 mod write;
 
@@ -827,10 +828,9 @@ fn table_with(schema: &Schema, table: TableId, slice: u32, columns: usize) -> St
 fn make_indexes(connection: &Connection, schema: &Schema, table: TableId, slice: u32) -> rusqlite::Result<()> {
     let table_name = name(schema, table, slice);
     schema.tables[usize::from(table)].indexes.iter().try_for_each(|index| {
-        let columns: Vec<&str> = index.group.iter().copied().chain(index.order).collect();
-        let only = index.present.map(|column| format!(" WHERE {column} IS NOT NULL")).unwrap_or_default();
+        let columns = terms::values(index, "").join(", ");
+        let only = terms::presence(index, "").map(|condition| format!(" WHERE {condition}")).unwrap_or_default();
         let index = index_name(&table_name, index);
-        let columns = columns.join(", ");
         connection.execute_batch(&format!("CREATE INDEX IF NOT EXISTS {index} ON {table_name} ({columns}){only}"))
     })
 }

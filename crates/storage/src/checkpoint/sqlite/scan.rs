@@ -7,7 +7,7 @@ use rusqlite::Statement;
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::in_place::InPlace;
-use crate::checkpoint::sqlite::{SqliteReader, error, index_name, name, read_row, value};
+use crate::checkpoint::sqlite::{SqliteReader, error, index_name, name, read_row, terms, value};
 
 impl RowView for SqliteReader {
     type Error = StorageError;
@@ -105,8 +105,8 @@ impl RowView for SqliteReader {
         let by = index.map(|index| format!(" INDEXED BY {}", index_name(&table_name, index))).unwrap_or_default();
         let mut conditions: Vec<String> = Vec::new();
         if let Some(index) = index {
-            conditions.extend(index.group.iter().map(|column| format!("{column} = ?")));
-            conditions.extend(index.present.map(|column| format!("{column} IS NOT NULL")));
+            conditions.extend(index.group.iter().map(|term| format!("{} = ?", terms::value(term, ""))));
+            conditions.extend(terms::presence(index, ""));
         }
         let (than, direction) = if scan.descending { ("<", "DESC") } else { (">", "ASC") };
         if scan.after.is_some() {

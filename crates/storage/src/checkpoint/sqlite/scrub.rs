@@ -11,7 +11,7 @@ use rusqlite::{Connection, OptionalExtension};
 
 use crate::StorageError;
 use crate::checkpoint::sqlite::{
-    Condition, check_tables, encode, error, index_name, name, open_read_only, read_meta, wrong_checksum,
+    Condition, check_tables, encode, error, index_name, name, open_read_only, read_meta, terms, wrong_checksum,
 };
 use crate::checkpoint::{ScrubCursor, Scrubbed};
 
@@ -95,14 +95,14 @@ impl Step<'_> {
 
 /// Returns a query for the first row between two keys that `index` should contain and does not.
 fn first_missing(table: &str, index: &RowIndex) -> String {
-    let columns = index.group.iter().copied().chain(index.order);
-    let same: String = columns.map(|column| format!(" AND entry.{column} IS stored.{column}")).collect();
-    let present = |of: &str| index.present.map(|column| format!(" AND {of}.{column} IS NOT NULL")).unwrap_or_default();
+    let pairs = terms::values(index, "entry.").into_iter().zip(terms::values(index, "stored."));
+    let same: String = pairs.map(|(entry, stored)| format!(" AND {entry} IS {stored}")).collect();
+    let present = |of| terms::presence(index, of).map(|condition| format!(" AND {condition}")).unwrap_or_default();
     format!(
         "SELECT key FROM {table} AS stored NOT INDEXED WHERE key BETWEEN ? AND ?{} AND NOT EXISTS
          (SELECT 1 FROM {table} AS entry INDEXED BY {} WHERE entry.key = stored.key{same}{}) LIMIT 1",
-        present("stored"),
+        present("stored."),
         index_name(table, index),
-        present("entry"),
+        present("entry."),
     )
 }
