@@ -6,7 +6,7 @@ use auth::Action;
 use hyper::Method;
 use queue::listing::Order;
 use service::filter::bad;
-use service::lists::{Include, Lists, TaskList};
+use service::lists::{Include, Lists, NamedStates, TaskList};
 
 use crate::call::Call;
 use crate::reads::{list_id, next_page, page_request, read_options, with_state};
@@ -64,6 +64,7 @@ pub(crate) fn routes() -> Vec<Route> {
 async fn list(lists: &Lists, call: &Call, kind: &Kind) -> ApiResult<Reply> {
     let mut list = TaskList {
         conditions: lists.conditions(call.caller()),
+        states: NamedStates::default(),
         is_of_dead: kind.is_of_dead,
         order: kind.orders[0].0,
         include: Include::default(),
@@ -74,6 +75,7 @@ async fn list(lists: &Lists, call: &Call, kind: &Kind) -> ApiResult<Reply> {
                 let known = kind.orders.iter().find(|(_, known)| *known == value);
                 list.order = known.ok_or_else(|| bad(name, value, kind.order_names))?.0;
             }
+            "state" => list.conditions.add(name, list.states.note(value))?,
             "include" => list.include = read_include(value)?,
             _ => list.conditions.add(name, value)?,
         }

@@ -2,14 +2,16 @@
 
 use std::borrow::Cow;
 
-use api::ApiResult;
 use api::v1::resources::TaskAndResult;
 use api::v1::task::Task;
+use api::{ApiResult, Code, Problem};
 use auth::Action;
 use base::Millis;
 use hyper::Method;
+use queue::listing::Reference;
 use service::filter::bad;
-use service::tasks::{Tasks, Wait, WaitFor};
+use service::lists::waiting_to_api;
+use service::tasks::{Referenced, Tasks, Wait, WaitFor};
 use service::wire;
 
 use crate::call::Call;
@@ -41,15 +43,35 @@ async fn get_task(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
         Some("change") => WaitFor::Change,
         Some(other) => return Err(bad("waitFor", other, "finished or change")),
     };
-    let wait = Wait { up_to: call.wait(seconds(call.query("waitSeconds"))), until };
-    let found = tasks.read(call.caller(), id, wait, &options).await?;
+    let up_to = call.wait(seconds(call.query("waitSeconds")));
+    let (id, up_to) = match Reference::parse(id) {
+        None => (Cow::Borrowed(id), up_to),
+        // Boxed, because few reads need it.
+        Some(reference) => match Box::pin(tasks.resolve(call.caller(), reference, up_to, &options)).await? {
+            Referenced::Started { id, wait } => (Cow::Owned(id.to_string()), wait),
+            Referenced::Waiting(found) => {
+                let task = wire::visible_to(&call.principal, waiting_to_api(&found.value, None));
+                return Ok(with_state(Reply::of(200, &task), found.as_ref()));
+            }
+        },
+    };
+    let found = tasks.read(call.caller(), &id, Wait { up_to, until }, &options).await?;
     Ok(with_state(Reply::of(200, &wire::visible_to(&call.principal, wire::task(&found.value))), &found))
 }
 
 async fn get_result(tasks: &Tasks, call: &Call, id: &str) -> ApiResult<Reply> {
-    let found = tasks
-        .read_ended(call.caller(), id, call.wait(seconds(call.query("waitSeconds"))), &read_options(call)?)
-        .await?;
+    let (wait, options) = (call.wait(seconds(call.query("waitSeconds"))), read_options(call)?);
+    let (id, wait) = match Reference::parse(id) {
+        None => (Cow::Borrowed(id), wait),
+        Some(reference) => match Box::pin(tasks.resolve(call.caller(), reference, wait, &options)).await? {
+            Referenced::Started { id, wait } => (Cow::Owned(id.to_string()), wait),
+            Referenced::Waiting(_) => {
+                let detail = "the task waits in its batch; set waitSeconds to wait for its result";
+                return Err(Box::new(Problem::new(Code::ResultNotFound, detail).error("result not found")));
+            }
+        },
+    };
+    let found = tasks.read_ended(call.caller(), &id, wait, &options).await?;
     let body = TaskAndResult {
         task: wire::visible_to(&call.principal, wire::task(&found.value)),
         result: wire::result(&found.value),

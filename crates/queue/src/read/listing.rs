@@ -4,6 +4,8 @@
 //! previous page. Each source returns its rows by increasing *rank*. A task that exists during the whole listing and
 //! keeps its rank is therefore on exactly one page, regardless of changes to other tasks. A task that moves to another
 //! table keeps its rank. Rows that no index can exclude are read and skipped within the time limit.
+//!
+//! On request, the tasks that wait in batches follow the last of the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -15,8 +17,12 @@ use base::{ShardId, Stamps};
 use crate::format::record;
 use crate::format::tables::{COMPLETED, DEAD, FAILED, LIVE, PAYLOADS, TABLES, table_of};
 use crate::read::checkpoint::{ShardReader, Unlisted, id_of, row};
+use crate::read::family::Family;
+use crate::read::filter::Filter;
 use crate::read::order::{KEY_END, Order, Place, Search};
 use crate::read::row::{ScannedTask, scanned_columns};
+use crate::read::waiting_list::{WaitingPlace, Walk};
+use crate::read::waiting_task::WaitingTask;
 use crate::types::id::TaskId;
 use crate::types::options::TaskMetadata;
 use crate::types::task::{PRIORITIES, Payload, TaskView};
@@ -53,19 +59,31 @@ pub enum Reached {
 #[derive(Clone, Debug)]
 pub struct Listing {
     search: Search,
+    family: Option<Family>,
+    /// The waiting tasks, if the list has them.
+    pub waiting: Option<WaitingTasks>,
     /// The positions at which the list continues. A missing shard begins at the start.
     pub places: BTreeMap<ShardId, Place>,
     /// The tasks found, in order.
     pub found: Vec<TaskView>,
     /// Length of the previews, in bytes. 0: none are read.
     preview_bytes: usize,
-    /// The beginning of the payload of each task found.
+    /// The beginning of the payload of each task found, and then of each waiting one.
     pub previews: Vec<Vec<u8>>,
     /// The size of the tasks found, and the size after which the page ends.
     pub bytes: usize,
     bytes_max: usize,
     /// The number of tasks that were compared with the filter. Those of other tenants and queues stay secret.
     pub scanned: u64,
+}
+
+/// The end of a list: the tasks that wait in batches.
+#[derive(Clone, Debug, Default)]
+pub struct WaitingTasks {
+    /// Where the list continues. `None` while other tasks are left.
+    pub place: Option<WaitingPlace>,
+    /// The tasks found, in order.
+    pub found: Vec<WaitingTask>,
 }
 
 /// The large parts of a task, which a scan does not read.
@@ -103,6 +121,8 @@ impl Listing {
         }
         Listing {
             search,
+            family: None,
+            waiting: None,
             places,
             found: Vec::new(),
             preview_bytes: 0,
@@ -119,6 +139,18 @@ impl Listing {
         Listing { preview_bytes: bytes, ..self }
     }
 
+    /// Uses indexes for the batch in the filter, if its family is known.
+    #[must_use]
+    pub fn with_family(self, family: Option<Family>) -> Listing {
+        Listing { family, ..self }
+    }
+
+    /// Also lists waiting tasks, and only these if the previous page has ended at `place`. Needs all shards.
+    #[must_use]
+    pub fn with_waiting(self, place: Option<WaitingPlace>) -> Listing {
+        Listing { waiting: Some(WaitingTasks { place, found: Vec::new() }), ..self }
+    }
+
     /// Ends the page after `bytes_max` instead of [`PAGE_BYTES_MAX`].
     #[must_use]
     pub fn with_bytes_max(self, bytes_max: usize) -> Listing {
@@ -132,12 +164,62 @@ impl Listing {
     /// The rows cannot be read, or a row is damaged.
     pub fn read<L: RowView + ?Sized>(
         &mut self,
-        looks: Vec<(ShardId, &mut L)>,
+        mut looks: Vec<(ShardId, &mut L)>,
+        has_time: &dyn Fn() -> bool,
+    ) -> Result<Reached, Unlisted<L::Error>> {
+        let place = self.waiting.as_ref().and_then(|waiting| waiting.place);
+        if place.is_none() {
+            let reached = self.read_started(&mut looks, has_time)?;
+            if reached != Reached::End || self.waiting.is_none() {
+                return Ok(reached);
+            }
+        }
+        let (filter, family) =
+            (Filter { states: [State::Ready].into(), ..self.search.filter.clone() }, self.family.clone());
+        let (shards, place) = (looks.into_iter().collect(), place.unwrap_or_default());
+        let mut walk = Walk { shards, filter: &filter, family: family.as_ref(), place, scanned: 0, has_time };
+        let is_at_end = walk.read(&mut |task| self.take_waiting(task))?;
+        self.scanned += walk.scanned;
+        self.waiting.get_or_insert_default().place = Some(walk.place);
+        Ok(match (is_at_end, self.is_full()) {
+            (true, _) => Reached::End,
+            (false, true) => Reached::Full,
+            (false, false) => Reached::OutOfTime,
+        })
+    }
+
+    fn is_full(&self) -> bool {
+        let waiting = self.waiting.as_ref().map_or(0, |waiting| waiting.found.len());
+        self.found.len() + waiting >= self.search.limit || self.bytes >= self.bytes_max
+    }
+
+    /// Adds a waiting task to the page, unless that is full.
+    fn take_waiting(&mut self, mut waiting: WaitingTask) -> bool {
+        if self.is_full() {
+            return false;
+        }
+        let task = &mut waiting.task;
+        if let (true, Payload::Resident(bytes)) = (self.preview_bytes > 0, &task.payload) {
+            self.previews.push(bytes[..bytes.len().min(self.preview_bytes)].to_vec());
+        }
+        if !self.search.with_payload {
+            task.payload = Payload::Stored(task.payload.len() as u32);
+        }
+        self.bytes += task.payload.resident_bytes() as usize + task.options.as_deref().map_or(0, TaskMetadata::size);
+        self.waiting.get_or_insert_default().found.push(waiting);
+        true
+    }
+
+    /// Reads the tasks that have entered their queues.
+    fn read_started<L: RowView + ?Sized>(
+        &mut self,
+        looks: &mut [(ShardId, &mut L)],
         has_time: &dyn Fn() -> bool,
     ) -> Result<Reached, Unlisted<L::Error>> {
         let mut shards = Vec::new();
         let mut sources = Vec::new();
-        for (place, (id, look)) in looks.into_iter().enumerate() {
+        for (place, (id, look)) in looks.iter_mut().enumerate() {
+            let (id, look) = (*id, &mut **look);
             let mut shard = ShardReader { id, look, clocks: Stamps::default(), epochs: Vec::new(), keys: (0, KEY_END) };
             shard.read_state()?;
             shard.find_keys(&self.search)?;
@@ -175,7 +257,7 @@ impl Listing {
                 Some(((frontier.map(|at| (at.order, source.shard, at.key)), has_rows), source))
             });
             let Some((_, source)) = behind.min_by_key(|(frontier, _)| *frontier) else { return Ok(Reached::End) };
-            let is_full = self.found.len() >= self.search.limit || self.bytes >= self.bytes_max;
+            let is_full = self.is_full();
             let shard = &mut shards[source.shard];
             match source.found.pop_front() {
                 // This check is slow for large payloads, so it happens for one task at a time.
@@ -368,6 +450,10 @@ impl Listing {
                     continue;
                 }
                 let mut groups_help = true;
+                // Few tasks are leased or have a given key, and other indexes find them.
+                let is_leased = table == LIVE && filter.states.is_disjoint(&[State::Ready, State::Delayed].into());
+                let family = self.family.as_ref().filter(|_| !is_leased && filter.idempotency_key.is_none());
+                let of_family = family.map(Family::groups);
                 for slice in shard.slices(table, filter)? {
                     if let Some(ids) = ids {
                         for id in ids {
@@ -377,6 +463,8 @@ impl Listing {
                         }
                     } else if let Order::Finished { .. } = order {
                         sources.push(source(table, slice, Some(("finished", Vec::new())), 0));
+                    } else if let Some(groups) = &of_family {
+                        sources.extend(groups.iter().map(|group| source(table, slice, Some(group.clone()), 0)));
                     } else if let Some(groups) = shard.groups(filter, table, slice, &mut groups_help)? {
                         let name = if filter.idempotency_key.is_some() { "key" } else { "queue" };
                         sources.extend(groups.into_iter().map(|group| source(table, slice, Some((name, group)), 0)));

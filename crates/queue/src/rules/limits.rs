@@ -8,10 +8,14 @@ use crate::types::rejection::Rejection;
 /// Refuses a task that would exceed the limits of its queue or the quota of its tenant. A task that returns to its
 /// queue after an attempt is never refused.
 pub(crate) fn check_limits(store: &TaskStore, queue: u32) -> Result<(), Rejection> {
+    if is_full(store, queue) { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
+}
+
+/// Returns whether a queue has its maximum of ready and delayed tasks.
+pub(crate) fn is_full(store: &TaskStore, queue: u32) -> bool {
     let most = store.queue_policy(queue).and_then(|own| own.limits.pending);
     let entry = store.tasks().queue(queue);
-    let is_full = most.is_some_and(|most| entry.ready() as u64 + entry.delayed.len() >= most);
-    if is_full { Err(Rejection::QueueFull) } else { store.check_quota(queue) }
+    most.is_some_and(|most| entry.ready() as u64 + entry.delayed.len() >= most)
 }
 
 /// Refuses a payload that is too large for its queue.

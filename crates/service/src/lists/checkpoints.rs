@@ -10,7 +10,7 @@ use api::ApiResult;
 use base::ShardId;
 use cluster::{Readers, RowReader, StorageError, Time, Unavailable};
 use queue::TaskView;
-use queue::listing::{Listing, PAGE_BYTES_MAX, Place, Reached, Unlisted};
+use queue::listing::{Listing, PAGE_BYTES_MAX, Place, Reached, Unlisted, WaitingTasks};
 use queue::search::Filter;
 
 use crate::error::{damaged, rows_unavailable, unavailable};
@@ -25,6 +25,7 @@ pub(crate) type Rows<'a> = Vec<(ShardId, &'a mut (dyn RowReader + 'static))>;
 /// The tasks that one search has found.
 pub(crate) struct Matches {
     pub(crate) tasks: Vec<TaskView>,
+    pub(crate) waiting: WaitingTasks,
     /// The beginnings of their payloads, if the search reads them.
     pub(crate) previews: Vec<Vec<u8>>,
     /// Where the next search continues.
@@ -64,7 +65,8 @@ pub(crate) async fn search_visible(
             }
             let (tasks, previews) = (std::mem::take(&mut listing.found), std::mem::take(&mut listing.previews));
             let (places, scanned, bytes) = (listing.places.clone(), listing.scanned, listing.bytes);
-            Ok(Some(Matches { tasks, previews, places, reached, scanned, bytes }))
+            let waiting = listing.waiting.as_mut().map(std::mem::take).unwrap_or_default();
+            Ok(Some(Matches { tasks, waiting, previews, places, reached, scanned, bytes }))
         })
     };
     // The room is reserved only now, because a client chooses how long it waits for a state.

@@ -7,7 +7,7 @@ use api::{ApiResult, Code, Problem};
 use auth::Principal;
 use config::settings::Names;
 use queue::groups::Grouping;
-use queue::listing::{Listing, Order, Reached, Search, decode_places, encode_places};
+use queue::listing::{Listing, Order, Reached, Search, WaitingTask};
 use queue::search::Filter;
 use queue::{State, TaskView};
 
@@ -15,6 +15,8 @@ use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::filter::FilterBuilder;
 use crate::lists::checkpoints::{scan, search};
+use crate::lists::family::family;
+use crate::lists::waiting::{Cursor, NamedStates, waiting_to_api};
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::room::Rooms;
 use crate::shards::Shards;
@@ -39,6 +41,8 @@ pub struct Lists {
 pub struct TaskList {
     /// The conditions that its tasks meet.
     pub conditions: FilterBuilder,
+    /// Whether it has the tasks that wait in batches.
+    pub states: NamedStates,
     /// Whether it has only dead letters.
     pub is_of_dead: bool,
     /// Its order.
@@ -61,6 +65,7 @@ pub struct Include {
 /// A page of tasks.
 pub struct FoundTasks {
     tasks: Vec<TaskView>,
+    waiting: Vec<WaitingTask>,
     previews: Vec<String>,
     next_cursor: Option<String>,
     is_partial: bool,
@@ -70,8 +75,10 @@ pub struct FoundTasks {
 impl FoundTasks {
     /// Returns the page as the API shows it to `principal`.
     pub fn to_api(&self, principal: &Principal) -> TaskPage<'_> {
-        let listed = |(index, task): (usize, _)| wire::listed(task, self.previews.get(index).map(String::as_str));
-        let tasks = self.tasks.iter().enumerate().map(listed).map(|task| wire::visible_to(principal, task)).collect();
+        let preview = |index: usize| self.previews.get(index).map(String::as_str);
+        let started = self.tasks.iter().enumerate().map(|(index, task)| wire::listed(task, preview(index)));
+        let waiting = (self.tasks.len()..).zip(&self.waiting).map(|(index, task)| waiting_to_api(task, preview(index)));
+        let tasks = started.chain(waiting).map(|task| wire::visible_to(principal, task)).collect();
         TaskPage { tasks, next_cursor: self.next_cursor.clone(), partial: self.is_partial, scanned: Some(self.scanned) }
     }
 }
@@ -94,11 +101,12 @@ impl Lists {
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<FoundTasks>> {
-        let TaskList { conditions, is_of_dead, order, include } = list;
+        let TaskList { conditions, states, is_of_dead, order, include } = list;
         let conditions = conditions.visible_to(caller)?;
-        let filter = if is_of_dead { conditions.finish_dead()? } else { conditions.finish()? };
+        let mut filter = if is_of_dead { conditions.finish_dead()? } else { conditions.finish()? };
+        let has_waiting = states.apply(&mut filter, order)?;
         check_order(order, &filter)?;
-        let places = page.start(decode_places)?.unwrap_or_default();
+        let start = page.start(Cursor::decode)?.unwrap_or_default();
         let reading = options.reading(&self.shards, Consistency::Stale)?;
         let query = Search {
             filter: filter.clone(),
@@ -107,13 +115,23 @@ impl Lists {
             with_payload: include.payload,
             with_result: include.result,
         };
-        let listing = Listing::new(query, places).with_previews(if include.preview { PREVIEW_BYTES } else { 0 });
+        let family = family(&self.shards, &reading, &filter).await?;
+        let mut listing = Listing::new(query, start.places)
+            .with_previews(if include.preview { PREVIEW_BYTES } else { 0 })
+            .with_family(family);
+        if has_waiting {
+            listing = listing.with_waiting(start.waiting);
+            // From here on the filter only selects shards, and any of them can be the home of a batch.
+            filter.commands = None;
+        }
         let preview = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).chars().take(PREVIEW_CHARS).collect();
         Ok(search(&self.shards, &reading, &filter, listing, Some(&self.rooms.responses)).await?.map(|found| {
+            let next = Cursor { places: found.places, waiting: found.waiting.place };
             FoundTasks {
                 tasks: found.tasks,
+                waiting: found.waiting.found,
                 previews: found.previews.iter().map(preview).collect(),
-                next_cursor: (found.reached != Reached::End).then(|| page.cursor_at(&encode_places(&found.places))),
+                next_cursor: (found.reached != Reached::End).then(|| page.cursor_at(&next.encode())),
                 is_partial: found.reached == Reached::OutOfTime,
                 scanned: found.scanned,
             }

@@ -8,18 +8,38 @@ use crate::json::Text;
 use crate::json_enum;
 use crate::v1::limits::QUEUE_NAME_PATTERN;
 
-/// The text of a task's id.
+/// Length of a task's id, and maximum length of the reference of a waiting task.
+const ID_BYTES: usize = 36;
+const REFERENCE_BYTES_MAX: usize = 47;
+
+/// The text of a task's id, or of the reference of a waiting task. Zeros fill the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
 #[schemars(inline, description = "")]
-pub struct Id(#[schemars(with = "String")] pub [u8; 36]);
+pub struct Id(#[schemars(with = "String")] [u8; REFERENCE_BYTES_MAX]);
 
 impl Id {
+    /// Takes the text of an id.
+    #[inline]
+    pub fn new(text: [u8; ID_BYTES]) -> Id {
+        let mut bytes = [0; REFERENCE_BYTES_MAX];
+        bytes[..ID_BYTES].copy_from_slice(&text);
+        Id(bytes)
+    }
+
+    /// Takes the text of an id or of a reference. `None` if it has the length of neither.
+    pub fn of_text(text: &str) -> Option<Id> {
+        let mut bytes = [0; REFERENCE_BYTES_MAX];
+        bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
+        (text.len() >= ID_BYTES).then_some(Id(bytes))
+    }
+
     /// Returns the text.
     ///
     /// # Panics
     /// The bytes are not the text of an id.
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).expect("hexadecimal digits")
+        let length = ID_BYTES + self.0[ID_BYTES..].iter().take_while(|byte| **byte != 0).count();
+        std::str::from_utf8(&self.0[..length]).expect("hexadecimal digits")
     }
 }
 
@@ -31,17 +51,13 @@ impl Serialize for Id {
 
 impl<'de> Deserialize<'de> for Id {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Id, D::Error> {
-        Text::deserialize(deserializer)?
-            .as_bytes()
-            .try_into()
-            .map(Id)
-            .map_err(|_| D::Error::custom("expected a task ID"))
+        Id::of_text(&Text::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("expected a task ID"))
     }
 }
 
 impl Default for Id {
     fn default() -> Id {
-        Id(*b"00000000-0000-0000-0000-000000000000")
+        Id::new(*b"00000000-0000-0000-0000-000000000000")
     }
 }
 
@@ -69,6 +85,8 @@ json_enum! {
         Dead = "DEAD",
         /// A client has cancelled it, or it has expired.
         Cancelled = "CANCELLED",
+        /// It waits in its batch. Only clients that ask for this state, or read a reference, receive it.
+        Waiting = "WAITING",
     }
 }
 
@@ -76,7 +94,7 @@ json_enum! {
     /// The state of a task in codeQ's terms.
     #[derive(Default)]
     pub enum Status {
-        /// Delayed or ready.
+        /// Waiting, delayed or ready.
         #[default]
         Pending = "PENDING",
         /// Leased.
@@ -101,7 +119,7 @@ json_enum! {
         InProgressSet = "INPROG_SET",
         /// Dead.
         DeadSet = "DLQ_SET",
-        /// Completed, failed or cancelled.
+        /// Waiting, completed, failed or cancelled.
         None = "NONE",
     }
 }
@@ -120,7 +138,7 @@ impl State {
     /// Returns codeQ's status.
     pub const fn status(self) -> Status {
         match self {
-            State::Delayed | State::Ready => Status::Pending,
+            State::Waiting | State::Delayed | State::Ready => Status::Pending,
             State::Leased => Status::InProgress,
             State::Completed => Status::Completed,
             State::Failed | State::Dead | State::Cancelled => Status::Failed,
@@ -134,7 +152,7 @@ impl State {
             State::Ready => Location::PendingList,
             State::Leased => Location::InProgressSet,
             State::Dead => Location::DeadSet,
-            State::Completed | State::Failed | State::Cancelled => Location::None,
+            State::Waiting | State::Completed | State::Failed | State::Cancelled => Location::None,
         }
     }
 }

@@ -6,6 +6,6 @@ mod record;
 mod result;
 
 pub use fields::{Id, Location, PayloadEncoding, QueueName, State, Status};
-pub use options::{Backoff, BackoffPolicy, Dependency, IdempotencyMode, Labels, TaskOptions};
+pub use options::{Backoff, BackoffPolicy, Dependency, IdempotencyMode, Labels, TaskOptions, Waiting};
 pub use record::Task;
 pub use result::{Artifact, ResultRecord, ResultStatus};

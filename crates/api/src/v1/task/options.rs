@@ -18,6 +18,14 @@ pub struct TaskOptions<'a> {
     /// The batch that the task belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_id: Option<&'a str>,
+    /// The task that has added this one to its batch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_task_id: Option<&'a str>,
+    /// What a task in the state `WAITING` waits for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    #[schemars(!skip_deserializing)]
+    pub waiting: Option<Box<Waiting<'a>>>,
     /// Delays between the attempts. Absent members have the values of the queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(skip_deserializing)]
@@ -74,6 +82,25 @@ pub struct TaskOptions<'a> {
     /// The token may not read payloads, so `payload` is null, and results and saved state are absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub redacted: bool,
+}
+
+/// What a task waits for in its batch.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(deny_unknown_fields)]
+pub struct Waiting<'a> {
+    /// The name of the task in its batch.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub name: &'a str,
+    /// The limit that keeps it out of its queue: `maxPending`, `maxTasks` or `maxBytes`. If absent, it waits for tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<&'a str>,
+    /// The references of the tasks on which it depends, including those that have ended.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub depends_on: Vec<String>,
+    /// It depends on all other tasks of its batch.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub depends_on_all: bool,
 }
 
 /// The delays between attempts.

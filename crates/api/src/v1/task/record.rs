@@ -13,7 +13,7 @@ use crate::v1::task::options::TaskOptions;
 #[serde(rename_all = "camelCase", default)]
 #[schemars(!default, deny_unknown_fields)]
 pub struct Task<'a, StateName = State> {
-    /// The id.
+    /// The id. A waiting task has its reference instead: the id of its batch, a dot, and its number.
     pub id: Id,
     /// The name of the queue.
     pub command: &'a str,
@@ -51,7 +51,7 @@ pub struct Task<'a, StateName = State> {
     /// The number of deliveries so far.
     #[serde(skip_serializing_if = "is_zero")]
     pub attempts: u32,
-    /// The maximum number of deliveries.
+    /// The maximum number of deliveries. 0 for a waiting task that leaves it to its queue.
     pub max_attempts: u32,
     /// The error with which the task ended.
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -231,7 +231,7 @@ mod tests {
         let time = is_full.then_some(Time(1_767_225_600_123));
         let raw = is_full.then_some(RawJson(b"{\"a\" : 1.50}"));
         Task {
-            id: Id(*b"7b06e441-4628-8000-8000-000000030000"),
+            id: Id::new(*b"7b06e441-4628-8000-8000-000000030000"),
             command: text,
             payload: raw,
             priority: is_full.into(),

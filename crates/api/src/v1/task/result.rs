@@ -99,7 +99,7 @@ mod tests {
         for is_full in [true, false] {
             let artifact = Artifact { name: "a", url: "/a", content_type: Some("text/plain"), size: Some(3) };
             let record = ResultRecord {
-                task_id: Id(*b"7b06e441-4628-8000-8000-000000030000"),
+                task_id: Id::new(*b"7b06e441-4628-8000-8000-000000030000"),
                 status: ResultStatus::Failed,
                 result: is_full.then_some(RawJson(b"[1, 2]")),
                 error: if is_full { "a \"text\"" } else { "" },
