@@ -10,9 +10,10 @@ use base::{Millis, ScheduleTime, ShardId};
 use cluster::Freshness;
 use futures_util::future::join_all;
 use observe::metrics::Metrics;
-use queue::State;
 use queue::batches::record::Found;
-use queue::batches::{BatchDuties, BatchId, BatchOf, BatchOp, PartView, batch_text, home_of};
+use queue::batches::{BatchDuties, BatchId, BatchLimits, BatchOf, BatchOp, BatchView, batch_text, home_of};
+use queue::version::V0_5;
+use queue::{State, TaskId};
 use service::batches::stored;
 use service::find::{self, Search};
 use service::shards::Shards;
@@ -52,9 +53,11 @@ impl Duty for BatchWaking {
                 age = duties
                     .oldest_not_ended
                     .map_or(age, |created_at| age.max(shards.now().max(created_at) - created_at));
+                // The node refuses these while a member is older. The next turn repeats them.
                 if duties.is_legacy && duties.resident > 0 {
-                    // The node refuses this while a member is older. The next turn repeats it.
                     let _ = shards.submit(shard, &operations::batch(BatchOp::Adopt)).await;
+                } else if !duties.is_legacy && !duties.is_current && shards.node().behind(V0_5).is_none() {
+                    let _ = shards.submit(shard, &operations::batch(BatchOp::AdoptReruns)).await;
                 }
                 let waking = duties.to_wake.iter().map(|id| stored::wake(shards, *id, Freshness::STALE));
                 has_woken |= join_all(waking).await.iter().any(Result::is_ok);
@@ -127,7 +130,7 @@ async fn review_shard(shards: &Shards, shard: ShardId) -> bool {
     }
 }
 
-/// Lets an idle batch expire, unless one of its tasks still exists and can be redriven.
+/// Lets an idle batch expire, unless its parent needs it or one of its tasks can continue it.
 async fn review(shards: &Shards, id: BatchId) -> ApiResult<()> {
     let of = BatchOf { id, from: 0, limit: 0 };
     let (_, Some(found)) = stored::find(shards, &of, Freshness::STALE, None).await? else { return Ok(()) };
@@ -137,7 +140,12 @@ async fn review(shards: &Shards, id: BatchId) -> ApiResult<()> {
         Found::Closed(_) => return Ok(()),
     };
     let batch = found.view(&of);
-    if batch.counts.failed + batch.counts.dead + batch.counts.cancelled > 0 && can_be_redriven(shards, id).await? {
+    if let Some(id) = batch.parent
+        && unclosed(shards, &BatchOf { id, from: 0, limit: 0 }).await?.is_some()
+    {
+        return Ok(());
+    }
+    if is_calling_back(shards, &batch).await? || can_be_redriven(shards, id).await? {
         return Ok(());
     }
     let expire = BatchOp::Expire { id, updated_at: batch.updated_at, record };
@@ -155,29 +163,55 @@ async fn review(shards: &Shards, id: BatchId) -> ApiResult<()> {
     Ok(())
 }
 
-/// Returns whether a task of the batch that has not completed still exists, or such a child batch can still change.
-async fn can_be_redriven(shards: &Shards, id: BatchId) -> ApiResult<bool> {
-    let mut of = BatchOf { id, from: 0, limit: REVIEWED_PER_READ };
-    while let (_, Some(found)) = stored::find(shards, &of, Freshness::STALE, None).await? {
-        let batch = found.view(&of);
-        for part in batch.tasks.iter().filter(|part| part.state != Some(State::Completed)) {
-            if exists(shards, &batch.tenant, part).await? {
-                return Ok(true);
-            }
+/// Returns a batch that is resident or dormant.
+async fn unclosed(shards: &Shards, of: &BatchOf) -> ApiResult<Option<BatchView>> {
+    let (_, found) = stored::find(shards, of, Freshness::STALE, None).await?;
+    Ok(found.filter(|found| !matches!(found, Found::Closed(_))).map(|found| found.view(of)))
+}
+
+/// Returns whether a callback task can still read the results that the expiry of the batch would delete.
+async fn is_calling_back(shards: &Shards, batch: &BatchView) -> ApiResult<bool> {
+    // The expiry cancels such a batch, which then waits for its callback tasks.
+    if !batch.is_sealed || batch.counts.waiting > 0 {
+        return Ok(false);
+    }
+    for (_, task) in &batch.called {
+        if is_unfinished(shards, &batch.tenant, *task).await? {
+            return Ok(true);
         }
-        let Some(last) = batch.tasks.last() else { break };
-        of.from = last.number + 1;
     }
     Ok(false)
 }
 
-async fn exists(shards: &Shards, tenant: &Arc<str>, part: &PartView) -> ApiResult<bool> {
-    if let Some(id) = part.child {
-        let (_, child) = stored::find(shards, &BatchOf { id, from: 0, limit: 0 }, Freshness::STALE, None).await?;
-        return Ok(matches!(child, Some(Found::Resident(_) | Found::Dormant(_))));
+/// Returns whether the batch or a child batch needs a task that still exists, or such a child has changed recently.
+async fn can_be_redriven(shards: &Shards, outermost: BatchId) -> ApiResult<bool> {
+    let mut unread = vec![(outermost, 0)];
+    while let Some((id, from)) = unread.pop() {
+        let Some(batch) = unclosed(shards, &BatchOf { id, from, limit: REVIEWED_PER_READ }).await? else { continue };
+        if id != outermost && shards.now() < batch.updated_at + BatchLimits::DEFAULT.kept_for {
+            return Ok(true);
+        }
+        if batch.counts.failed + batch.counts.dead + batch.counts.cancelled == 0 {
+            continue;
+        }
+        unread.extend(batch.tasks.last().map(|last| (id, last.number + 1)));
+        for part in &batch.tasks {
+            if part.state == Some(State::Completed) || part.standing.is_left_out() {
+                continue;
+            }
+            unread.extend(part.child.map(|child| (child, 0)));
+            if is_unfinished(shards, &batch.tenant, part.task).await? {
+                return Ok(true);
+            }
+        }
     }
-    let Some(id) = part.task else { return Ok(false) };
+    Ok(false)
+}
+
+/// Returns whether a task exists and has not completed.
+async fn is_unfinished(shards: &Shards, tenant: &Arc<str>, task: Option<TaskId>) -> ApiResult<bool> {
+    let Some(id) = task else { return Ok(false) };
     let question = queries::task(tenant.clone(), id, false);
     let search = Search { tenant, id, question, freshness: Freshness::Linearizable, wait: None };
-    Ok(find::without_payload(shards, &search).await?.1.is_some())
+    Ok(find::without_payload(shards, &search).await?.1.is_some_and(|task| task.state != State::Completed))
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde_json::value::RawValue;
 
-use crate::json::Text;
+use crate::json::{Int, Text};
 use crate::v1::limits::{BATCH_TASKS_MAX, NAME_BYTES_MAX};
 use crate::v1::requests::CallbackTask;
 use crate::v1::task::Labels;
@@ -23,6 +23,41 @@ json_object! {
         #[schemars(with = "Option<IfFailed>")]
         if_failed: Text<'a> = "ifFailed",
     }
+}
+
+json_object! {
+    /// What identifies a task that a running task adds.
+    pub struct ChildBody<'a> {
+        /// Only for the children of a task. Identifies this one in all attempts. Without it, the content does.
+        #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+        key: Text<'a> = "key",
+        /// Only for the children of a task. The number of equal tasks before this one, for a list that takes several
+        /// requests. The default counts those in this request.
+        #[schemars(range(min = 0))]
+        occurrence: Int = "occurrence",
+    }
+}
+
+json_object! {
+    /// Selects a task of a batch.
+    #[schemars(rename = "BatchTaskChoice", deny_unknown_fields)]
+    pub struct PartChoiceBody<'a> {
+        /// The name or the number of the task.
+        #[schemars(with = "PartChoice")]
+        task: &'a RawValue = "task",
+        ..unknown
+    }
+}
+
+/// The name or the number of a task in its batch.
+#[derive(Debug, serde::Deserialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(rename = "NameOrNumber")]
+pub enum PartChoice {
+    /// The name.
+    Name(String),
+    /// The number.
+    Number(u32),
 }
 
 json_object! {
@@ -83,7 +118,8 @@ json_object! {
     pub struct ChildrenBody<'a> {
         /// Lease token.
         lease_token: Text<'a> = "leaseToken",
-        /// Identifies the request among those of this task, in all its attempts. Without it, the content does.
+        /// Identifies the request among those of this task, in all its attempts. A later request with this key has no
+        /// effect. Without it, each child is recognised on its own.
         #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
         key: Text<'a> = "key",
         /// Tasks for the same batch.
@@ -92,6 +128,9 @@ json_object! {
         /// A child batch, which cannot be open.
         #[schemars(with = "Option<BatchBody<'a>>")]
         batch: &'a RawValue = "batch",
+        /// Identifies the child batch. A later request with this key adds the tasks that it lacks.
+        #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
+        batch_key: Text<'a> = "batchKey",
         ..unknown
     }
 }
@@ -105,6 +144,9 @@ pub struct BatchTask {
     /// Its place in the batch.
     #[schemars(flatten)]
     pub part: PartBody<'static>,
+    /// What identifies it as the child of a task.
+    #[schemars(flatten)]
+    pub child: ChildBody<'static>,
 }
 
 /// A dependency: the name of a task, or an object.

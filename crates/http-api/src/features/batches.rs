@@ -1,15 +1,14 @@
 //! Routes of batches.
 
 use api::v1::resources::{Batch, BatchPage, BatchResultPage, BatchTaskPage};
-use api::v1::{AddTasksBody, BatchBody, ChildrenBody, NoBody};
+use api::v1::{AddTasksBody, BatchBody, ChildrenBody, NoBody, PartChoiceBody};
 use api::{ApiResult, Code};
 use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use queue::batches::listing::BatchFilter;
-use service::batches::{Batches, Submission, add_condition};
+use service::batches::{Batches, MemberQuery, ResultQuery, Submission, add_condition};
 use service::checks::no_unknown_field;
-use service::filter::unknown_parameter;
 
 use crate::call::Call;
 use crate::context::Context;
@@ -45,13 +44,13 @@ pub(crate) fn routes() -> Vec<Route> {
             Box::pin(list_tasks(&ctx.service.batches, call, id))
         })
         .named("listBatchTasks", "List the tasks of a batch")
-        .query(&["page", "read"])
+        .query(&["batchTasks", "page", "read"])
         .returns::<BatchTaskPage>(200),
         Route::new(Method::GET, "/v1/codeq/batches/{id}/results", Action::Read, |ctx, call, id| {
             Box::pin(list_results(&ctx.service.batches, call, id))
         })
         .named("listBatchResults", "List the results of the tasks of a batch")
-        .query(&["page", "read"])
+        .query(&["batchResults", "page", "read"])
         .returns::<BatchResultPage>(200),
         Route::new(Method::POST, "/v1/codeq/batches/{id}/tasks", Action::Manage, |ctx, call, id| {
             Box::pin(add(&ctx.service.batches, call, id))
@@ -67,6 +66,20 @@ pub(crate) fn routes() -> Vec<Route> {
         .named("cancelBatch", "Cancel a batch with its tasks")
         .audited("batch")
         .may_take::<NoBody<'_>>()
+        .returns::<Batch>(200),
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/rerun", Action::Administer, |ctx, call, id| {
+            Box::pin(rerun(&ctx.service.batches, call, id))
+        })
+        .named("rerunBatch", "Run a task of a batch again, with all that follows from it")
+        .audited("batch")
+        .takes::<PartChoiceBody<'_>>()
+        .returns::<Batch>(200),
+        Route::new(Method::POST, "/v1/codeq/batches/{id}/skip", Action::Administer, |ctx, call, id| {
+            Box::pin(skip(&ctx.service.batches, call, id))
+        })
+        .named("skipBatchTask", "Continue a batch without one of its tasks")
+        .audited("batch")
+        .takes::<PartChoiceBody<'_>>()
         .returns::<Batch>(200),
         Route::new(Method::POST, "/v1/codeq/tasks/{id}/children", Action::Complete, |ctx, call, id| {
             Box::pin(add_children(ctx, call, id))
@@ -123,6 +136,20 @@ async fn cancel(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
     Ok(Reply::of(200, &batch).at(position))
 }
 
+async fn rerun(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
+    let body: PartChoiceBody<'_> = call.required_json()?;
+    check_parameters(call)?;
+    let (position, batch) = batches.rerun(call.caller(), id, &body).await?;
+    Ok(Reply::of(200, &batch).at(position))
+}
+
+async fn skip(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
+    let body: PartChoiceBody<'_> = call.required_json()?;
+    check_parameters(call)?;
+    let (position, batch) = batches.skip(call.caller(), id, &body).await?;
+    Ok(Reply::of(200, &batch).at(position))
+}
+
 async fn get(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
     Ok(reply(&batches.read(call.caller(), id, &only_read_options(call)?).await?))
 }
@@ -130,16 +157,18 @@ async fn get(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
 async fn list_tasks(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
     let mut list = list_id(call, "/v1/codeq/batches/tasks");
     list.parameter("id", id);
-    let page = page_request(call, list, |name, _| Err(unknown_parameter(name)))?;
-    let found = batches.tasks(call.caller(), id, &page, &read_options(call)?).await?;
+    let mut query = MemberQuery::default();
+    let page = page_request(call, list, |name, value| query.add(name, value))?;
+    let found = batches.tasks(call.caller(), id, &query, &page, &read_options(call)?).await?;
     Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
 }
 
 async fn list_results(batches: &Batches, call: &Call, id: &str) -> ApiResult<Reply> {
     let mut list = list_id(call, "/v1/codeq/batches/results");
     list.parameter("id", id);
-    let page = page_request(call, list, |name, _| Err(unknown_parameter(name)))?;
-    let found = batches.results(call.caller(), id, &page, &read_options(call)?).await?;
+    let mut query = ResultQuery::default();
+    let page = page_request(call, list, |name, value| query.add(name, value))?;
+    let found = batches.results(call.caller(), id, &query, &page, &read_options(call)?).await?;
     Ok(reply(&found).link(next_page(call, found.value.next_cursor.as_deref())))
 }
 

@@ -7,7 +7,12 @@ use base::{Index, ScheduleTime, ShardId};
 
 use crate::format::create::{decode_creation, encoded_creation};
 use crate::format::fields::{flag, id as read_id, put_id};
-use crate::types::batches::{AddTasks, BatchId, BatchOp, Description, IfFailed, NewPart, Parent, Report, When};
+use crate::types::batch_children::{ChildMatch, Identity, Recognition};
+use crate::types::batches::{
+    AddTasks, Addition, BatchId, BatchOp, Description, Held, IfFailed, NewPart, Parent, PartRun, PartView, Report,
+    Rerun, RoomLimit, When,
+};
+use crate::types::create::Create;
 use crate::types::id::TaskId;
 use crate::types::task_state::State;
 
@@ -63,6 +68,99 @@ pub(crate) fn if_failed(r: &mut Reader<'_>) -> Result<IfFailed, Malformed> {
     IfFailed::NAMES.get(usize::from(r.u8()?)).map(|(if_failed, _)| *if_failed).ok_or(Malformed)
 }
 
+pub(crate) fn room_limit(r: &mut Reader<'_>) -> Result<RoomLimit, Malformed> {
+    RoomLimit::NAMES.get(usize::from(r.u8()?)).map(|(limit, _)| *limit).ok_or(Malformed)
+}
+
+pub(crate) fn maybe_number(r: &mut Reader<'_>) -> Result<Option<u32>, Malformed> {
+    r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)
+}
+
+pub(crate) fn put_maybe_run(run: Option<PartRun>, bytes: &mut Vec<u8>) {
+    bytes.put_option(run.map(|run| run.number.into()));
+    run.iter().for_each(|run| bytes.put_varint(run.run.into()));
+}
+
+pub(crate) fn maybe_run(r: &mut Reader<'_>) -> Result<Option<PartRun>, Malformed> {
+    maybe_number(r)?.map(|number| Ok(PartRun { number, run: r.narrow()? })).transpose()
+}
+
+/// Precedes fields that version 0.4 does not have, in a place where that version has a flag.
+pub(crate) const MORE: u8 = 2;
+
+/// Reads the next byte if it is `marker`. Returns whether it is.
+pub(crate) fn has_marker(marker: u8, r: &mut Reader<'_>) -> bool {
+    r.rest().first() == Some(&marker) && r.u8().is_ok()
+}
+
+impl Identity {
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(&self.key);
+        bytes.put_u64(self.content);
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Identity, Malformed> {
+        Ok(Identity { key: r.array()?, content: r.u64()? })
+    }
+}
+
+impl Recognition {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_varint(self.run.into());
+        bytes.put_u64(self.attempt);
+        bytes.put_varint(self.tasks.len() as u64);
+        self.tasks.iter().for_each(|task| task.encode(bytes));
+        put_flag(self.keeps_equals, bytes);
+        match &self.batch {
+            None => bytes.put_u8(0),
+            Some(ChildMatch::Key(identity)) => {
+                bytes.put_u8(1);
+                identity.encode(bytes);
+            }
+            Some(ChildMatch::Content { frame, whole }) => {
+                bytes.put_u8(2);
+                bytes.extend_from_slice(frame);
+                whole.encode(bytes);
+            }
+        }
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Recognition, Malformed> {
+        Ok(Recognition {
+            run: r.narrow()?,
+            attempt: r.u64()?,
+            tasks: list(r, Identity::decode)?,
+            keeps_equals: flag(r)?,
+            batch: match r.u8()? {
+                0 => None,
+                1 => Some(ChildMatch::Key(Identity::decode(r)?)),
+                2 => Some(ChildMatch::Content { frame: r.array()?, whole: Identity::decode(r)? }),
+                _ => return Err(Malformed),
+            },
+        })
+    }
+}
+
+impl Addition {
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        let (id, kind) = match self {
+            Addition::Done { id, has_discarded } => (id, u8::from(*has_discarded)),
+            Addition::Dormant(id) => (id, 2),
+        };
+        bytes.extend_from_slice(id);
+        bytes.put_u8(kind);
+    }
+
+    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Addition, Malformed> {
+        let id = r.array()?;
+        match r.u8()? {
+            kind @ (0 | 1) => Ok(Addition::Done { id, has_discarded: kind == 1 }),
+            2 => Ok(Addition::Dormant(id)),
+            _ => Err(Malformed),
+        }
+    }
+}
+
 impl Description {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_bytes(self.name.as_bytes());
@@ -82,19 +180,24 @@ impl Report {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.id);
         bytes.put_varint(u64::from(self.number));
+        if self.run > 0 || self.tenant.is_some() {
+            bytes.put_u8(MORE);
+            bytes.put_varint(self.run.into());
+            put_flag(self.tenant.is_some(), bytes);
+            self.tenant.iter().for_each(|tenant| bytes.put_bytes(tenant.as_bytes()));
+        }
         put_maybe_id(self.task.as_ref(), bytes);
         bytes.put_option(self.state.map(|state| state as u64));
         put_result(self.result.as_ref(), bytes);
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Report, Malformed> {
-        Ok(Report {
-            id: r.array()?,
-            number: r.narrow()?,
-            task: maybe_id(r)?,
-            state: named(&State::NAMES, r)?,
-            result: result(r)?,
-        })
+        let mut report = Report { id: r.array()?, number: r.narrow()?, ..Report::default() };
+        if has_marker(MORE, r) {
+            report.run = r.narrow()?;
+            report.tenant = if flag(r)? { Some(r.text()?.into()) } else { None };
+        }
+        Ok(Report { task: maybe_id(r)?, state: named(&State::NAMES, r)?, result: result(r)?, ..report })
     }
 }
 
@@ -108,6 +211,13 @@ const WAKE: u8 = 5;
 const EXPIRE: u8 = 6;
 /// Like [`ADD_IF_ABSENT`], followed by the other fields that version 0.3 does not have.
 const ADD_EXTENDED: u8 = 7;
+/// Like [`ADD_EXTENDED`], followed by [`AddTasks::recognition`].
+const ADD_CHILDREN: u8 = 8;
+const ADOPT_RERUNS: u8 = 9;
+const HELD: u8 = 10;
+const WITHDRAW: u8 = 11;
+const RERUN: u8 = 12;
+const SKIP: u8 = 13;
 
 fn put_part(part: &NewPart<'_>, bytes: &mut Vec<u8>) {
     bytes.put_bytes(part.name.as_bytes());
@@ -131,8 +241,10 @@ fn part<'a>(r: &mut Reader<'a>) -> Result<NewPart<'a>, Malformed> {
 
 impl<'a> AddTasks<'a> {
     fn encode(&self, bytes: &mut Vec<u8>) {
-        let AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks, description, parent } = self;
+        let AddTasks { tenant, id, is_new, absent_at, key, body, is_sealed, tasks, description, parent, recognition } =
+            self;
         let kind = match (self.is_extended(), *absent_at) {
+            _ if recognition.is_some() => ADD_CHILDREN,
             (true, _) => ADD_EXTENDED,
             (false, Index(0)) => ADD,
             (false, _) => ADD_IF_ABSENT,
@@ -147,7 +259,7 @@ impl<'a> AddTasks<'a> {
         if kind != ADD {
             bytes.put_varint(absent_at.0);
         }
-        if kind == ADD_EXTENDED {
+        if kind >= ADD_EXTENDED {
             description.encode(bytes);
             put_maybe_batch(parent.as_ref().map(|parent| &parent.batch), bytes);
             parent.iter().for_each(|parent| bytes.put_varint(u64::from(parent.number)));
@@ -156,6 +268,7 @@ impl<'a> AddTasks<'a> {
                 bytes.put_option(part.after_all.map(|if_failed| if_failed as u64));
             }
         }
+        recognition.iter().for_each(|recognition| recognition.encode(bytes));
     }
 
     fn decode(kind: u8, r: &mut Reader<'a>) -> Result<AddTasks<'a>, Malformed> {
@@ -170,7 +283,7 @@ impl<'a> AddTasks<'a> {
             absent_at: Index(if kind == ADD { 0 } else { r.varint()? }),
             ..AddTasks::default()
         };
-        if kind == ADD_EXTENDED {
+        if kind >= ADD_EXTENDED {
             add.description = Description::decode(r)?;
             add.parent = maybe_batch(r)?.map(|batch| Ok(Parent { batch, number: r.narrow()? })).transpose()?;
             for part in &mut add.tasks {
@@ -179,6 +292,9 @@ impl<'a> AddTasks<'a> {
                 }
                 part.after_all = named(&IfFailed::NAMES, r)?;
             }
+        }
+        if kind == ADD_CHILDREN {
+            add.recognition = Some(Box::new(Recognition::decode(r)?));
         }
         Ok(add)
     }
@@ -204,22 +320,67 @@ impl<'a> BatchOp<'a> {
                 bytes.put_varint(updated_at.0);
                 bytes.put_bytes(record);
             }
+            BatchOp::AdoptReruns => bytes.put_u8(ADOPT_RERUNS),
+            BatchOp::Held(held) => {
+                bytes.put_u8(HELD);
+                bytes.extend_from_slice(&held.id);
+                bytes.put_varint(held.number.into());
+                bytes.put_u8(held.limit as u8);
+                bytes.put_varint(held.bytes.into());
+            }
+            BatchOp::Withdraw { id, number } => {
+                bytes.put_u8(WITHDRAW);
+                bytes.extend_from_slice(id);
+                bytes.put_varint(u64::from(*number));
+            }
+            BatchOp::Rerun(Rerun { tenant, id, definitions, from }) => {
+                bytes.put_u8(RERUN);
+                bytes.put_bytes(tenant.as_bytes());
+                bytes.extend_from_slice(id);
+                bytes.put_varint(definitions.len() as u64);
+                for (number, task) in definitions {
+                    bytes.put_varint(u64::from(*number));
+                    bytes.put_bytes(&encoded_creation(task));
+                }
+                put_maybe_run(*from, bytes);
+            }
+            BatchOp::Skip { tenant, id, number } => {
+                bytes.put_u8(SKIP);
+                bytes.put_bytes(tenant.as_bytes());
+                bytes.extend_from_slice(id);
+                bytes.put_varint(u64::from(*number));
+            }
         }
     }
 
     /// Reads only the tenant of an operation. Those of the server have none.
     pub(crate) fn tenant(r: &mut Reader<'a>) -> Option<&'a str> {
-        if matches!(r.u8().ok()?, ADD | ADD_IF_ABSENT | ADD_EXTENDED | CANCEL) { r.text().ok() } else { None }
+        match r.u8().ok()? {
+            ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN | CANCEL | RERUN | SKIP => r.text().ok(),
+            _ => None,
+        }
     }
 
     pub(crate) fn decode(r: &mut Reader<'a>) -> Result<BatchOp<'a>, Malformed> {
         Ok(match r.u8()? {
-            kind @ (ADD | ADD_IF_ABSENT | ADD_EXTENDED) => BatchOp::Add(AddTasks::decode(kind, r)?),
+            kind @ (ADD | ADD_IF_ABSENT | ADD_EXTENDED | ADD_CHILDREN) => BatchOp::Add(AddTasks::decode(kind, r)?),
             CANCEL => BatchOp::Cancel { tenant: r.text()?, id: r.array()? },
             REPORT => BatchOp::Report(Report::decode(r)?),
             ADOPT => BatchOp::Adopt,
             WAKE => BatchOp::Wake { id: r.array()?, updated_at: ScheduleTime(r.varint()?), record: r.bytes()? },
             EXPIRE => BatchOp::Expire { id: r.array()?, updated_at: ScheduleTime(r.varint()?), record: r.bytes()? },
+            ADOPT_RERUNS => BatchOp::AdoptReruns,
+            HELD => {
+                BatchOp::Held(Held { id: r.array()?, number: r.narrow()?, limit: room_limit(r)?, bytes: r.narrow()? })
+            }
+            WITHDRAW => BatchOp::Withdraw { id: r.array()?, number: r.narrow()? },
+            RERUN => BatchOp::Rerun(Rerun {
+                tenant: r.text()?,
+                id: r.array()?,
+                definitions: list(r, |r| Ok((r.narrow::<u32>()?, decode_creation(r.bytes()?)?)))?,
+                from: maybe_run(r)?,
+            }),
+            SKIP => BatchOp::Skip { tenant: r.text()?, id: r.array()?, number: r.narrow()? },
             _ => return Err(Malformed),
         })
     }
@@ -229,5 +390,12 @@ impl NewPart<'_> {
     /// Returns the size with which the task counts towards the limits while it waits.
     pub fn bytes(&self) -> usize {
         encoded_creation(&self.task).len()
+    }
+}
+
+impl PartView {
+    /// Returns the task in [`PartView::definition`].
+    pub fn creation(&self) -> Option<Create<'_>> {
+        decode_creation(self.definition.as_deref()?).ok()
     }
 }

@@ -12,6 +12,12 @@ pub const DEPENDENCIES_MAX: usize = 100;
 /// omitted. One result of the default maximum size fits.
 pub const RESULTS_BYTES_MAX: usize = 1 << 20;
 
+/// Maximum number of queues that a batch names as lacking room.
+pub const HOLDS_SHOWN_MAX: usize = 100;
+
+/// Maximum number of nested adding tasks among whose children a dependency is sought, if several tasks have its name.
+pub const SCOPES_MAX: usize = 32;
+
 /// The limits that tests make small. All replicas of a shard must use the same ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimits {

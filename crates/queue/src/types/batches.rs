@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::{Index, ScheduleTime, ShardId};
 
+use crate::types::batch_children::Recognition;
 use crate::types::create::Create;
 use crate::types::history::Actor;
 use crate::types::id::TaskId;
@@ -69,7 +70,7 @@ pub enum IfFailed {
     /// It waits until that task is redriven and completes.
     #[default]
     Wait,
-    /// It is cancelled for good.
+    /// It is cancelled, until that task is redriven or skipped.
     Cancel,
     /// It starts nevertheless.
     Run,
@@ -145,7 +146,7 @@ pub enum BatchOp<'a> {
     },
     /// Tells a batch about a change of one of its tasks.
     Report(Report),
-    /// Replaces the rules of version 0.3 by the current ones, for good. Proposed when no member has that version.
+    /// Replaces the rules of version 0.3 by those of 0.4, for good. Proposed when no member has that version.
     Adopt,
     /// Returns a dormant batch to memory.
     Wake {
@@ -166,6 +167,134 @@ pub enum BatchOp<'a> {
         /// As in [`BatchOp::Wake`]. Empty for a resident batch.
         record: &'a [u8],
     },
+    /// Replaces all earlier rules by those of version 0.5, for good. The following operations need them.
+    AdoptReruns,
+    /// Tells a batch that one of its tasks waits for room in its queue.
+    Held(Held),
+    /// Asks the shard of a queue to drop a task that waits for room. Has no effect on any other task.
+    Withdraw {
+        /// The batch.
+        id: BatchId,
+        /// The number of the task in the batch.
+        number: u32,
+    },
+    /// Prepares tasks to run again, or runs one again.
+    Rerun(Rerun<'a>),
+    /// Lets a batch continue without a task that waits or has ended without completing.
+    Skip {
+        /// The tenant.
+        tenant: &'a str,
+        /// The batch.
+        id: BatchId,
+        /// The number of the task in the batch.
+        number: u32,
+    },
+}
+
+/// A limit for which a task of a batch waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RoomLimit {
+    /// The delayed and ready tasks of its queue.
+    Pending,
+    /// The live tasks of its tenant.
+    Tasks,
+    /// The size of their payloads.
+    Bytes,
+}
+
+impl RoomLimit {
+    /// All values in the order of the variants, with their names in the API.
+    pub const NAMES: [(RoomLimit, &'static str); 3] =
+        [(RoomLimit::Pending, "maxPending"), (RoomLimit::Tasks, "maxTasks"), (RoomLimit::Bytes, "maxBytes")];
+
+    /// Returns the name in the API.
+    pub fn name(self) -> &'static str {
+        Self::NAMES[self as usize].1
+    }
+}
+
+/// A task that waits for room in the shard of its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Held {
+    /// The batch.
+    pub id: BatchId,
+    /// The number of the task in the batch.
+    pub number: u32,
+    /// The limit that is reached.
+    pub limit: RoomLimit,
+    /// The size of its creation.
+    pub bytes: u32,
+}
+
+/// One run of a task of a batch. Each run is a task with its own id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartRun {
+    /// The number of the task in the batch.
+    pub number: u32,
+    /// The number of its earlier runs.
+    pub run: u32,
+}
+
+/// A part of a request to run a task again. Its definitions can fill several operations, and the last one has `from`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Rerun<'a> {
+    /// The tenant.
+    pub tenant: &'a str,
+    /// The batch.
+    pub id: BatchId,
+    /// The tasks that the batch must be able to create again, by their numbers.
+    pub definitions: Vec<(u32, Create<'a>)>,
+    /// The ended run to discard, with all that follows from it.
+    pub from: Option<PartRun>,
+}
+
+/// Whether the current run of a task counts for its batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// It counts.
+    #[default]
+    Counted,
+    /// `ifFailed` has cancelled it. It waits again when that failure is gone.
+    Blocked,
+    /// It runs with inputs that have changed. When it has ended, it waits again.
+    Outdated,
+    /// Its inputs have changed, but the batch lacks its definition. It counts as a failure.
+    Lost,
+    /// The batch continues without it.
+    Skipped,
+    /// The run that has added it was discarded.
+    Superseded,
+}
+
+impl Standing {
+    /// All values in the order of the variants.
+    pub const ALL: [Standing; 6] = [
+        Standing::Counted,
+        Standing::Blocked,
+        Standing::Outdated,
+        Standing::Lost,
+        Standing::Skipped,
+        Standing::Superseded,
+    ];
+
+    /// Returns whether the batch can succeed without the task.
+    pub fn is_left_out(self) -> bool {
+        matches!(self, Standing::Skipped | Standing::Superseded)
+    }
+}
+
+/// The outcome of a request with [`AddTasks::recognition`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Addition {
+    /// The batch has the children.
+    Done {
+        /// The batch that has the tasks.
+        id: BatchId,
+        /// A key belongs to other content, so that some of the request had no effect.
+        has_discarded: bool,
+    },
+    /// Nothing has changed. This child batch must wake first, because it may be the one in the request.
+    Dormant(BatchId),
 }
 
 /// New tasks of a batch. If the request is repeated, it has no further effect.
@@ -193,6 +322,8 @@ pub struct AddTasks<'a> {
     /// The running task that sends the request. It adds to its own batch even if that is sealed. A new batch becomes a
     /// child of that batch, whose home it must have.
     pub parent: Option<Parent>,
+    /// With `parent`, identifies each child on its own.
+    pub recognition: Option<Box<Recognition>>,
 }
 
 impl AddTasks<'_> {
@@ -247,7 +378,7 @@ pub struct NewPart<'a> {
 }
 
 /// A change of a task of a batch, or of a child batch.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Report {
     /// The batch.
     pub id: BatchId,
@@ -257,14 +388,24 @@ pub struct Report {
     pub task: Option<TaskId>,
     /// The state in which it ended. `None`: it is in its queue, or leased.
     pub state: Option<State>,
-    /// The result, if other tasks can need it.
+    /// The result, if other tasks can need it, or the error of a task that has not completed.
     pub result: Option<Arc<[u8]>>,
+    /// The run of the task. For a child batch, the number of later requests that have extended it.
+    pub run: u32,
+    /// The tenant of a redriven task, with which the home can cancel it after its batch has closed.
+    pub tenant: Option<Arc<str>>,
+}
+
+impl Report {
+    /// The `number` in a report to a child batch about its parent. With a `state`, the parent cancels it; without one,
+    /// the parent has closed. Unlike a request, a report waits until a dormant batch wakes.
+    pub const OF_PARENT: u32 = u32::MAX;
 }
 
 /// The number of tasks of a batch by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Tasks that wait for others.
+    /// Tasks that wait for others, or for room in their queues.
     pub waiting: u64,
     /// Tasks that have started.
     pub active: u64,
@@ -312,12 +453,45 @@ pub struct BatchView {
     pub shards: BTreeSet<ShardId>,
     /// The callback tasks that have started, with their ids if they are known.
     pub called: Vec<(When, Option<TaskId>)>,
+    /// What the batch records under the rules of version 0.5.
+    pub progress: Option<BatchProgress>,
     /// Some of the tasks.
     pub tasks: Vec<PartView>,
     /// The creation time.
     pub created_at: ScheduleTime,
     /// The time of the last change.
     pub updated_at: ScheduleTime,
+}
+
+/// The fields of a [`BatchView`] that version 0.4 does not have.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BatchProgress {
+    /// The number of skipped tasks, which are in no other count.
+    pub skipped: u64,
+    /// The queues in which tasks wait for room, each with the limit and the number of tasks. At most
+    /// [`HOLDS_SHOWN_MAX`](crate::batches::HOLDS_SHOWN_MAX).
+    pub held_by: Vec<(Arc<str>, RoomLimit, u64)>,
+    /// All callback tasks.
+    pub callbacks: Vec<CallbackView>,
+    /// The number of the last task that depends on all. Its result is that of the batch.
+    pub final_task: Option<u32>,
+    /// The time at which the batch has ended.
+    pub ended_at: Option<ScheduleTime>,
+}
+
+/// A callback task. [`BatchView::called`] has it as soon as it has started.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CallbackView {
+    /// Its condition.
+    pub when: When,
+    /// Its number in the batch.
+    pub number: u32,
+    /// The number of its earlier runs.
+    pub run: u32,
+    /// As in [`PartView::command`].
+    pub command: Arc<str>,
+    /// The state in which it ended.
+    pub state: Option<State>,
 }
 
 /// A task of a batch as clients see it.
@@ -341,8 +515,30 @@ pub struct PartView {
     pub child: Option<BatchId>,
     /// The state in which it ended.
     pub state: Option<State>,
-    /// Where the home stores its result until the batch closes.
+    /// Where the home stores its result, or else its error, until the batch closes.
     pub result: Option<StoredResult>,
+    /// Its queue. Empty for a child batch, and for a task that has started before version 0.5.
+    pub command: Arc<str>,
+    /// The shard of its queue.
+    pub shard: ShardId,
+    /// The number of the task that has added it.
+    pub parent: Option<u32>,
+    /// Whether it is the first of a request that a task has sent before version 0.5.
+    pub has_unknown_parent: bool,
+    /// The number of its earlier runs.
+    pub run: u32,
+    /// Whether its current run counts.
+    pub standing: Standing,
+    /// The limit for which it waits. It has not started then.
+    pub held: Option<RoomLimit>,
+    /// If it depends on all: the number of parts that the batch had at its start. 0 if that is unknown.
+    pub horizon: u32,
+    /// Its encoded creation, while it waits for other tasks or may have to run again.
+    pub definition: Option<Arc<[u8]>>,
+    /// The time at which it has entered its queue.
+    pub started_at: Option<ScheduleTime>,
+    /// The time at which it has ended.
+    pub ended_at: Option<ScheduleTime>,
 }
 
 /// Selects a batch and some of its tasks.
@@ -361,6 +557,8 @@ pub struct BatchOf {
 pub struct BatchDuties {
     /// Whether the shard still needs [`BatchOp::Adopt`].
     pub is_legacy: bool,
+    /// Whether the shard has applied [`BatchOp::AdoptReruns`].
+    pub is_current: bool,
     /// The number of batches in memory.
     pub resident: usize,
     /// The number of batches that have not ended.

@@ -155,6 +155,19 @@ pub struct BatchPart {
     /// The ids of the batches that contain the batch, the outermost first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<Box<str>>,
+    /// The task enters its queue only if that has room. Set under the rules of version 0.5, except for callback tasks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_room: bool,
+    /// The number of earlier tasks that the batch has created for this number and discarded.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub run: u32,
+    /// The id of the task that has added it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent: Option<Box<str>>,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 /// An ended task on which another one depends.
@@ -168,10 +181,16 @@ pub struct Dependency {
     /// The name of the state in which it has ended, unless it has completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Box<str>>,
+    /// The batch continues without it.
+    #[serde(default, rename = "skipped", skip_serializing_if = "std::ops::Not::not")]
+    pub is_skipped: bool,
+    /// The id of the child batch for which it stands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child: Option<Box<str>>,
     /// A copy of its result, as JSON. Only under the rules of version 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<str>>,
-    /// Where the home of the batch stores its result. `None` if the result is too large.
+    /// Where the home of the batch stores its result, or with `failure` its error. `None` if that is too large.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored: Option<StoredResult>,
     /// The stored result, after the server has read it for a response.

@@ -11,6 +11,14 @@ use crate::support::{INFO, Shard, claim, lease};
 
 pub(crate) const DAY: Millis = Millis(24 * 3_600_000);
 
+/// Returns a shard with the newest rules.
+pub(crate) fn current() -> Shard {
+    let mut shard = Shard::new(1_767_225_600_000);
+    assert_eq!(shard.apply(&Op::Batch(BatchOp::AdoptReruns)), Outcome::Done);
+    shard
+}
+
+/// Returns a shard with the rules of version 0.4.
 pub(crate) fn adopted() -> Shard {
     let mut shard = Shard::new(1_767_225_600_000);
     assert_eq!(shard.apply(&Op::Batch(BatchOp::Adopt)), Outcome::Done);

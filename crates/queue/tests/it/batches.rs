@@ -143,7 +143,7 @@ fn a_cancellation_reaches_redriven_tasks() {
     let failed = fail(&mut shard);
     redrive(&mut shard, failed);
     // The report of a redrive in another shard would still be under way.
-    let outdated = Report { id: id(1), number: 0, task: Some(failed), state: Some(State::Failed), result: None };
+    let outdated = Report { id: id(1), number: 0, task: Some(failed), state: Some(State::Failed), ..Report::default() };
     shard.apply(&Op::Batch(BatchOp::Report(outdated)));
     for _ in 0..2 {
         shard.apply(&Op::Batch(BatchOp::Cancel { tenant: "acme", id: id(1) }));

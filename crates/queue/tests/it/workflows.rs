@@ -21,16 +21,16 @@ use crate::batch_steps::{
 };
 use crate::support::{Shard, claim, lease};
 
-fn after_all(if_failed: IfFailed) -> NewPart<'static> {
+pub(crate) fn after_all(if_failed: IfFailed) -> NewPart<'static> {
     NewPart { after_all: Some(if_failed), ..task("all", &[]) }
 }
 
-fn after(name: &'static str, on: &'static str, if_failed: IfFailed) -> NewPart<'static> {
+pub(crate) fn after(name: &'static str, on: &'static str, if_failed: IfFailed) -> NewPart<'static> {
     NewPart { depends_on: vec![DependsOn { name: on, if_failed }], ..task(name, &[]) }
 }
 
 /// The request of a running task for more tasks in its batch, or for the child batch `child`.
-fn children<'a>(parent: &Grant, key: u8, child: Option<u64>, tasks: Vec<NewPart<'a>>) -> AddTasks<'a> {
+pub(crate) fn children<'a>(parent: &Grant, key: u8, child: Option<u64>, tasks: Vec<NewPart<'a>>) -> AddTasks<'a> {
     let part = parent.task.options.as_ref().and_then(|options| options.batch.as_ref()).expect("it is in a batch");
     let parent = Parent { batch: batch_id(&part.id).expect("the id is valid"), number: part.number };
     let (id, is_new) = (child.map_or(parent.batch, id), child.is_some());
@@ -38,23 +38,23 @@ fn children<'a>(parent: &Grant, key: u8, child: Option<u64>, tasks: Vec<NewPart<
     AddTasks { tenant: "acme", id, is_new, is_sealed: is_new, key, tasks, parent, ..AddTasks::default() }
 }
 
-fn finish(shard: &mut Shard, grant: &Grant) {
+pub(crate) fn finish(shard: &mut Shard, grant: &Grant) {
     shard.apply(&lease(grant).end(End::complete(b"1", "")));
     send(shard);
 }
 
-fn state(shard: &Shard, number: u64) -> BatchState {
+pub(crate) fn state(shard: &Shard, number: u64) -> BatchState {
     view(shard, number).expect("the batch exists").state
 }
 
 /// The state of each task: `None` while it waits, `Ready` while it runs.
-fn states(shard: &Shard, number: u64) -> Vec<Option<State>> {
+pub(crate) fn states(shard: &Shard, number: u64) -> Vec<Option<State>> {
     let tasks = view(shard, number).expect("the batch exists").tasks.into_iter();
     tasks.map(|task| task.state.or(task.has_started.then_some(State::Ready))).collect()
 }
 
 /// Proposes the entries for which the state machine asks at once, and delivers the outbox after each.
-fn catch_up(shard: &mut Shard) {
+pub(crate) fn catch_up(shard: &mut Shard) {
     send(shard);
     while shard.machine.next_due().overdue {
         shard.tick();

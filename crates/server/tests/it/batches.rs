@@ -154,7 +154,7 @@ async fn with_shards(shards: u16) -> Running {
 }
 
 /// Claims the next task of a queue and fails it. Returns its id.
-async fn fail(client: &Client, command: &str) -> String {
+pub(crate) async fn fail(client: &Client, command: &str) -> String {
     let task = client.post("/tasks/claim", json!({"commands": [command], "waitSeconds": 30})).await.expect(200);
     let body = json!({"status": "FAILED", "error": "no", "leaseToken": task["leaseToken"]});
     client.post(&format!("/tasks/{}/result", text(&task, "id")), body).await.expect(200);
@@ -318,8 +318,7 @@ async fn limits_are_named() {
     server.stop().await;
 }
 
-/// Goal: a batch learns what the policy of a queue changes, and that a retry cannot help if the queue is too small for
-/// it.
+/// Goal: a batch learns what the policy of a queue changes, and which of its limits holds tasks back.
 #[tokio::test]
 async fn the_policy_of_a_queue_is_named() {
     let server = Running::open().await;
@@ -327,10 +326,13 @@ async fn the_policy_of_a_queue_is_named() {
     let policy = json!({"maxAttempts": 2, "limits": {"maxPending": 2}}).to_string();
     client.send("PUT", "/v1/codeq/admin/topics/small", Some(policy.as_bytes())).await.expect(201);
     let task = json!({"command": "small", "payload": 1});
-    client.post("/batches", json!({"tasks": [task, task, task]})).await.problem(400, "batch_too_large");
     let eager = json!({"command": "small", "payload": 1, "maxAttempts": 9});
     let batch = client.post("/batches", json!({"tasks": [task, eager]})).await.expect(201);
     assert_eq!(batch["warnings"][0]["field"], "tasks[1].maxAttempts");
-    client.post("/batches", json!({"tasks": [task]})).await.problem(429, "queue_full");
+    let held = client.post("/batches", json!({"tasks": [task, task, task]})).await.expect(201);
+    let held_by = json!([{"command": "small", "limit": "maxPending", "tasks": 3}]);
+    assert_eq!(until_counts(&client, &held, 3, 0).await["heldBy"], held_by);
+    let first = &show(&client, &held, "/tasks?include=payload").await["tasks"][0];
+    assert_eq!(json!([first["state"], first["heldBy"], first["payload"]]), json!(["WAITING", "maxPending", 1]));
     server.stop().await;
 }

@@ -13,22 +13,22 @@ fn roomy(mut settings: Settings) -> Settings {
     settings
 }
 
-fn task(command: &str) -> Value {
+pub(crate) fn task(command: &str) -> Value {
     json!({"command": command, "payload": 1})
 }
 
 /// Returns `object` with the members of `more`.
-fn with(mut object: Value, more: &Value) -> Value {
+pub(crate) fn with(mut object: Value, more: &Value) -> Value {
     object.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
     object
 }
 
-async fn claim(client: &Client, command: &str) -> Value {
+pub(crate) async fn claim(client: &Client, command: &str) -> Value {
     client.post("/tasks/claim", json!({"commands": [command], "waitSeconds": 30})).await.expect(200)
 }
 
 /// Sends a request about a claimed task.
-async fn report(client: &Client, task: &Value, verb: &str, body: Value) -> crate::client::Response {
+pub(crate) async fn report(client: &Client, task: &Value, verb: &str, body: Value) -> crate::client::Response {
     client
         .post(&format!("/tasks/{}/{verb}", text(task, "id")), with(body, &json!({"leaseToken": task["leaseToken"]})))
         .await
@@ -40,7 +40,7 @@ async fn list(client: &Client, query: &str) -> Vec<String> {
 }
 
 /// Reads all pages of the list `member` of a batch.
-async fn all(client: &Client, batch: &Value, member: &str) -> Vec<Value> {
+pub(crate) async fn all(client: &Client, batch: &Value, member: &str) -> Vec<Value> {
     let (mut found, mut cursor) = (Vec::new(), String::new());
     loop {
         let page = show(client, batch, &format!("/{member}?limit=300{cursor}")).await;
@@ -84,6 +84,8 @@ async fn a_task_adds_its_children_once() {
     assert_eq!(numbers, [&json!(0), &json!(1), &json!(2), &Value::Null, &json!(3)]);
     assert_eq!(results[3]["childBatchId"], branch["batchId"]);
     assert_eq!(list(&client, "").await.len(), 2);
+    assert_eq!(list(&client, "outermost=true").await, ["tree"]);
+    assert_eq!(grown["warnings"][0]["field"], "key");
     assert_eq!(list(&client, &format!("parentId={}&state=SUCCEEDED", text(&batch, "batchId"))).await, ["branch"]);
     client.until_metric("codeq_batches_open", 1.0).await;
     server.stop().await;
@@ -171,6 +173,7 @@ async fn a_batch_is_redriven_with_its_children() {
     for _ in 0..2 {
         assert!(work(&client, "work", &json!({})).await["batchId"].is_string());
     }
+    assert_eq!(work(&client, "cleanup", &json!({})).await["dependsOn"][0].get("state"), None);
     until("the batch ends", || show(&client, &batch, ""), |shown| shown["state"] == "SUCCEEDED").await;
     assert_eq!(client.depths("work").await, [0; 4]);
     let cancelled = client.post("/batches", json!({"open": true})).await.expect(201);
@@ -243,7 +246,7 @@ async fn the_next_attempt_receives_the_saved_state() {
     server.stop().await;
 }
 
-/// Goal: the tasks of a request fill their queue, and its repetition still gets the answer that they are stored.
+/// Goal: the tasks of a request fill their queue, and its repetition adds none. A further task waits for room.
 #[tokio::test]
 async fn a_full_queue_accepts_a_repetition() {
     let server = Running::open().await;
@@ -255,11 +258,12 @@ async fn a_full_queue_accepts_a_repetition() {
     for _ in 0..2 {
         assert_eq!(report(&client, &root, "children", children.clone()).await.expect(200)["counts"]["active"], 3);
     }
-    report(&client, &root, "children", json!({"tasks": [task("leaf")]})).await.problem(429, "queue_full");
+    let batch = report(&client, &root, "children", json!({"tasks": [task("leaf")]})).await.expect(200);
+    until("the task waits", || show(&client, &batch, ""), |shown| shown["counts"]["waiting"] == 1).await;
     server.stop().await;
 }
 
-/// Goal: a callback task learns why it cannot add tasks, although its batch is closed.
+/// Goal: a callback task learns why it cannot add tasks, although its batch has ended.
 #[tokio::test]
 async fn a_callback_task_adds_no_children() {
     let server = Running::open().await;

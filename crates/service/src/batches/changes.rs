@@ -1,22 +1,32 @@
-//! Adds tasks to a batch and cancels it. Both return after the change has reached the queues of all its tasks, so that
-//! a later request of the client finds it there.
+//! Submits the changes of a batch. A request returns after its change has reached the queues of all tasks, so that a
+//! later request of the client finds it there.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::{ApiResult, Code, Problem};
 use base::{Index, Millis, Position, ShardId};
 use cluster::{Freshness, Unavailable};
 use queue::batches::record::Found;
-use queue::batches::{AddTasks, BatchId, BatchOp, BatchView, batch_text, home_of};
+use queue::batches::{AddTasks, Addition, BatchId, BatchOp, BatchView, batch_text, home_of};
 use queue::outbox::Mark;
+use queue::version::{ALWAYS, V0_4, V0_5, Version};
 use queue::{Rejection, TaskId};
 
 use crate::batches::stored::{TRIES_MAX, find, not_found, page, summary_of, wake};
 use crate::error::unavailable;
 use crate::reading::after_write;
 use crate::shards::{Applied, Shards};
+use crate::warnings::Warnings;
 use crate::writing::refusal;
 use crate::{operations, queries};
+
+/// How often, and at which interval, the first request to a shard asks whether the versions of all members are known.
+const VERSION_TRIES_MAX: usize = 40;
+const VERSION_INTERVAL: Duration = Duration::from_millis(50);
+
+const DISCARDED: &str = "an earlier request of this task has used a key for other content, or for a child batch that \
+                         can no longer change; the new content was not added";
 
 /// A change of one batch.
 pub(super) struct Change<'a> {
@@ -26,13 +36,21 @@ pub(super) struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Creates the batch, or adds tasks to it.
-    pub(super) async fn add(&self, mut request: AddTasks<'_>) -> ApiResult<(Position, BatchView)> {
+    /// Creates the batch, or adds tasks to it. `rules` is the result of [`Change::adopt`].
+    pub(super) async fn add(
+        &self,
+        mut request: AddTasks<'_>,
+        mut rules: Version,
+        warnings: &Warnings,
+    ) -> ApiResult<(Position, BatchView)> {
+        if rules < V0_5 && request.recognition.take().is_some() {
+            request.body = [0; 16];
+        }
         // An outdated state costs one more try, because the state machine checks `absent_at`.
         let mut freshness = Freshness::STALE;
         for _ in 0..TRIES_MAX {
             // The parent of a child batch remembers the request.
-            if self.adopt(freshness).await? && request.is_new && request.parent.is_none() {
+            if rules >= V0_4 && request.is_new && request.parent.is_none() {
                 match self.find(freshness).await? {
                     (position, Some(closed @ Found::Closed(_))) => {
                         return self.repeat(position, &closed, &request).await;
@@ -40,8 +58,16 @@ impl Change<'_> {
                     (position, _) => request.absent_at = position.index.max(Index(1)),
                 }
             }
-            match self.submit(BatchOp::Add(request.clone())).await? {
-                (position, Ok(())) => return self.delivered(position, false).await,
+            let applied = self.shards.submit(self.home(), &operations::add_to_batch(request.clone())).await?;
+            match applied {
+                (position, Ok(None)) => return self.delivered(position, false).await,
+                (position, Ok(Some(Addition::Done { id, has_discarded }))) => {
+                    if has_discarded {
+                        warnings.add("key", DISCARDED);
+                    }
+                    return Change { id, ..*self }.delivered(position, false).await;
+                }
+                (position, Ok(Some(Addition::Dormant(id)))) => wake(self.shards, id, self.at_least(position)).await?,
                 (_, Err(Rejection::RecordChanged)) => {}
                 // The report of the redrive of the parent task wakes its batch.
                 (_, Err(rejection)) if request.parent.is_some() => return Err(refusal(&rejection)),
@@ -53,6 +79,7 @@ impl Change<'_> {
                 (_, Err(rejection)) => return Err(refusal(&rejection)),
             }
             freshness = Freshness::Linearizable;
+            rules = self.adopt(freshness).await?;
         }
         Err(unavailable(Unavailable::Overloaded))
     }
@@ -70,6 +97,25 @@ impl Change<'_> {
                         _ => Err(not_found()),
                     };
                 }
+                (_, Err(rejection)) => return Err(refusal(&rejection)),
+            }
+        }
+        Err(unavailable(Unavailable::Overloaded))
+    }
+
+    /// Applies a rerun or a skip that the caller has checked against the batch.
+    pub(super) async fn repair(&self, op: BatchOp<'_>) -> ApiResult<Position> {
+        self.adopt(Freshness::STALE).await?;
+        for _ in 0..TRIES_MAX {
+            match self.submit(op.clone()).await? {
+                (position, Ok(())) => return Ok(position),
+                (position, Err(Rejection::BatchDormant)) => self.wake(position).await?,
+                (_, Err(Rejection::NoBatch)) => {
+                    let detail = "the batch has ended for good, so it cannot change; create another one";
+                    return Err(Box::new(Problem::new(Code::BatchSealed, detail)));
+                }
+                // The batch has changed since the check, so a repeated request gets the reason.
+                (_, Err(Rejection::RecordChanged)) => break,
                 (_, Err(rejection)) => return Err(refusal(&rejection)),
             }
         }
@@ -121,15 +167,27 @@ impl Change<'_> {
         Ok((position, found.filter(|found| found.view(&of).tenant == *self.tenant)))
     }
 
-    /// Lets the home follow the current rules, unless a member is too old for them. Returns whether it follows them.
-    async fn adopt(&self, freshness: Freshness) -> ApiResult<bool> {
+    /// Lets the home follow the newest rules that all members know. Returns their version.
+    pub(super) async fn adopt(&self, freshness: Freshness) -> ApiResult<Version> {
         let (_, duties) = self.shards.read(self.home(), queries::batch_duties(), freshness).await?;
-        if !duties.is_legacy {
-            return Ok(true);
+        let is_unused = duties.is_legacy && duties.resident == 0;
+        for _ in 0..VERSION_TRIES_MAX {
+            if duties.is_current || self.is_adopted(BatchOp::AdoptReruns).await? {
+                return Ok(V0_5);
+            }
+            if !is_unused || self.shards.node().older(V0_5).is_some() {
+                return Ok(if !duties.is_legacy || self.is_adopted(BatchOp::Adopt).await? { V0_4 } else { ALWAYS });
+            }
+            // A member of a new cluster has not reported its version yet. That is no reason for older rules.
+            tokio::time::sleep(VERSION_INTERVAL).await;
         }
-        match self.submit(BatchOp::Adopt).await {
+        Err(self.shards.versions().not_executed(V0_5, Unavailable::Upgrading))
+    }
+
+    /// Proposes newer rules. Returns false if a member may be too old for them.
+    async fn is_adopted(&self, adoption: BatchOp<'_>) -> ApiResult<bool> {
+        match self.submit(adoption).await {
             Err(problem) if problem.code == Code::UpgradeInProgress => Ok(false),
-            // A rejection means that the home follows the rules already.
             submitted => submitted.map(|_| true),
         }
     }
@@ -160,7 +218,11 @@ impl Change<'_> {
     }
 
     /// Waits until the change at `position` has reached the queues, and returns the batch.
-    async fn delivered(&self, position: Position, is_cancellation: bool) -> ApiResult<(Position, BatchView)> {
+    pub(super) async fn delivered(
+        &self,
+        position: Position,
+        is_cancellation: bool,
+    ) -> ApiResult<(Position, BatchView)> {
         let view = self.wait_for_queues(self.at_least(position), is_cancellation).await.map_err(|why| {
             let detail = format!(
                 "batch {} has stored the change and will pass it on, but it has not reached all queues yet: {}",

@@ -1,19 +1,20 @@
 //! Lets a running task add tasks or a child batch to its own batch.
 //!
-//! The key of a request results from the id of the task, so the same request of a later attempt has no further effect.
+//! The keys of a request and of its children result from the id of the task, so a later attempt adds only what is new.
 
-use api::v1::limits::NAME_BYTES_MAX;
 use api::v1::resources::Batch;
 use api::v1::{BatchBody, ChildrenBody};
 use api::{ApiResult, Code, Problem};
 use base::Position;
 use data_encoding::HEXLOWER;
-use queue::batches::{AddTasks, Parent, batch_id, home_of, new_id};
+use queue::batches::{AddTasks, Parent, Recognition, batch_id, home_of, new_id};
+use queue::version::V0_5;
 use queue::{TaskView, idempotency};
 use serde_json::value::RawValue;
 
 use crate::batches::changes::Change;
-use crate::batches::members::{parse_batch, parse_tasks, parsed_bytes};
+use crate::batches::identities::{Children, check_key, shortened};
+use crate::batches::members::{check_count, parse_batch, parse_tasks, parsed_bytes};
 use crate::batches::service::{Batches, digest};
 use crate::caller::Caller;
 use crate::checks::no_unknown_field;
@@ -48,30 +49,66 @@ impl Batches {
         body: &ChildrenBody<'_>,
         trace: &TraceContext,
     ) -> ApiResult<(Position, Batch)> {
-        let request = |content: &[&[&RawValue]]| {
-            let key = request_key(task, body.key.as_deref(), content)?;
-            ApiResult::Ok(AddTasks { id: parent.batch, key, parent: Some(parent), ..AddTasks::default() })
+        let locate = |problem: Box<Problem>| if body.batch.is_some() { problem.map_field("batch") } else { problem };
+        let batch_key = body.batch_key.as_deref().map(|key| check_key("batchKey", key)).transpose()?;
+        let child = body.batch.map(read_child).transpose().map_err(locate)?;
+        let tasks = match (&body.tasks, &child) {
+            (Some(_), None) if batch_key.is_some() => {
+                return Err(invalid_body("batchKey requires batch").map_field("batchKey"));
+            }
+            (Some(tasks), None) => tasks.as_slice(),
+            (None, Some(child)) => child.tasks.as_deref().unwrap_or_default(),
+            _ => return Err(invalid_body("the request must have either tasks or batch")),
         };
-        match (&body.tasks, body.batch) {
-            (Some(tasks), None) => {
-                let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
-                self.add_members(caller, request(&[tasks])?, &parse_tasks(caller, tasks)?, trace).await
-            }
-            (None, Some(json)) => {
-                let child = read_child(json).map_err(|problem| problem.map_field("batch"))?;
-                let tasks = child.tasks.as_deref().unwrap_or_default();
-                let _room = self.rooms.batches.reserve(parsed_bytes(tasks)).await?;
-                let (members, description) =
-                    parse_batch(caller, &child).map_err(|problem| problem.map_field("batch"))?;
-                let name = serde_json::value::to_raw_value(&description.name).expect("a text is JSON");
-                let request = request(&[tasks, &[&name], child.labels.as_slice(), child.callbacks.as_slice()])?;
-                let id = new_id(home_of(&parent.batch), request.key);
-                let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };
-                self.add_members(caller, request, &members, trace).await
-            }
-            _ => Err(invalid_body("the request must have either tasks or batch")),
+        check_count(tasks).map_err(locate)?;
+        let copied: usize = tasks.iter().map(|json| json.get().len()).sum();
+        let _room = self.rooms.batches.reserve(parsed_bytes(tasks) + copied).await?;
+        let id = task.id.to_string();
+        let children = Children::read(&id, tasks).map_err(locate)?;
+        if children.has_keys || batch_key.is_some() {
+            self.shards.versions().require(V0_5)?;
+        } else if let Some(member) = self.shards.node().older(V0_5).filter(|_| task.attempts > 1) {
+            let detail = format!("a request that differs from an earlier one adds all its tasks, because {member}");
+            caller.warnings.add("tasks", detail);
         }
+        let request = AddTasks {
+            id: parent.batch,
+            key: request_key(task, body, tasks, child.as_ref())?,
+            body: children.digest(child.as_ref()),
+            parent: Some(parent),
+            recognition: Some(Box::new(recognition(task, body, &children, child.as_ref()))),
+            ..AddTasks::default()
+        };
+        let Some(child) = child else {
+            let members = parse_tasks(caller, &children.tasks())?;
+            return self.add_members(caller, request, &members, trace).await;
+        };
+        let child = BatchBody { tasks: Some(children.tasks()), ..child };
+        let (members, description) = parse_batch(caller, &child).map_err(locate)?;
+        let id = new_id(home_of(&parent.batch), request.key);
+        let request = AddTasks { id, is_new: true, is_sealed: true, description, ..request };
+        self.add_members(caller, request, &members, trace).await
     }
+}
+
+fn recognition(
+    task: &TaskView,
+    body: &ChildrenBody<'_>,
+    children: &Children<'_>,
+    child: Option<&BatchBody<'_>>,
+) -> Recognition {
+    let run = task.options.as_ref().and_then(|options| options.batch.as_ref()).map_or(0, |part| part.run);
+    let batch_key = body.batch_key.as_deref();
+    let is_marked = batch_key.is_some() || children.has_keys || children.has_occurrences;
+    // Requests with different keys can have equal tasks on purpose, as the parts of a list from an SDK of 0.4 do.
+    if body.key.is_some() && !is_marked {
+        return Recognition { run, ..Recognition::default() };
+    }
+    // The number of an attempt repeats after a redrive, and a lease token is optional.
+    let claim = format!("{} {}", task.attempts, task.updated_at.0);
+    let attempt = shortened(idempotency::scope_digest("", "attempt", body.lease_token.as_deref().unwrap_or(&claim)));
+    let batch = child.map(|child| children.child_match(child, batch_key));
+    Recognition { run, attempt, tasks: children.identities.clone(), keeps_equals: !is_marked && child.is_none(), batch }
 }
 
 fn parent_of(task: &TaskView) -> ApiResult<Parent> {
@@ -92,16 +129,23 @@ fn read_child(json: &RawValue) -> ApiResult<BatchBody<'_>> {
     Ok(child)
 }
 
-/// Identifies a request of a task by its own key, or else by its `content`: lists whose order does not count.
-fn request_key(task: &TaskView, own: Option<&str>, content: &[&[&RawValue]]) -> ApiResult<[u8; 16]> {
-    let name = match own {
-        Some(key) if !(1..=NAME_BYTES_MAX).contains(&key.len()) => {
-            let detail = format!("key must have 1 to {NAME_BYTES_MAX} bytes");
-            return Err(Box::new(Problem::new(Code::InvalidField, detail).field("key")));
-        }
+/// Identifies a whole request by its own key, or else by its bytes. Batches have the keys that version 0.4 recorded.
+fn request_key(
+    task: &TaskView,
+    body: &ChildrenBody<'_>,
+    tasks: &[&RawValue],
+    child: Option<&BatchBody<'_>>,
+) -> ApiResult<[u8; 16]> {
+    let mut lists = vec![sorted_digests(tasks)];
+    if let Some(child) = child {
+        let name = serde_json::value::to_raw_value(child.name.as_deref().unwrap_or_default()).expect("a text is JSON");
+        lists.push(sorted_digests(&[&*name]));
+        lists.extend([child.labels, child.callbacks].map(|json| sorted_digests(json.as_slice())));
+    }
+    let name = match body.key.as_deref() {
         // Tasks and a child batch have different numbers of lists, so they can have the same key.
-        Some(key) => format!("{} {key}", content.len()),
-        None => content.iter().map(|list| sorted_digests(list) + ";").collect(),
+        Some(key) => format!("{} {}", lists.len(), check_key("key", key)?),
+        None => format!("{};{}", lists.join(";"), body.batch_key.as_deref().unwrap_or_default()),
     };
     Ok(idempotency::scope_digest(&task.tenant, &task.id.to_string(), &name))
 }

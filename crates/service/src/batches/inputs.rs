@@ -1,4 +1,4 @@
-//! Reads the results of the tasks on which a task depends. The task contains only references to them.
+//! Reads the results and errors of the tasks on which a task depends. The task contains only references to them.
 
 use std::sync::Arc;
 
@@ -31,25 +31,30 @@ pub(crate) async fn with_inputs(shards: &Shards, view: Arc<TaskView>) -> ApiResu
     {
         for on in part.depends_on.iter_mut().filter(|on| on.stored.is_some()) {
             let Ok(task) = on.task_id.parse() else { continue };
+            let ended = Ended { batch, task, has_completed: on.failure.is_none(), stored: on.stored };
             // Few tasks have inputs, so the futures of all others stay small.
-            on.loaded = Box::pin(result_of(shards, &view.tenant, &batch, task, on.stored)).await?;
+            on.loaded = Box::pin(output_of(shards, &view.tenant, ended)).await?;
         }
     }
     Ok(Arc::new(view))
 }
 
-/// Returns the result of the completed task `id`: the copy that its batch has stored, or else its own.
-pub(super) async fn result_of(
-    shards: &Shards,
-    tenant: &Arc<str>,
-    batch: &BatchId,
-    id: TaskId,
-    stored: Option<StoredResult>,
-) -> ApiResult<Option<Arc<str>>> {
+/// An ended task of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct Ended {
+    pub(super) batch: BatchId,
+    pub(super) task: TaskId,
+    pub(super) has_completed: bool,
+    pub(super) stored: Option<StoredResult>,
+}
+
+/// Returns the result of a completed task or the error of another one: the copy in its batch, or else its own.
+pub(super) async fn output_of(shards: &Shards, tenant: &Arc<str>, ended: Ended) -> ApiResult<Option<Arc<str>>> {
+    let Ended { batch, task: id, has_completed, stored } = ended;
     if let Some(stored) = stored {
         // A result never changes, so any state that has it will do.
         for freshness in [Freshness::STALE, Freshness::Linearizable] {
-            if let Some(result) = stored_result(shards, batch, stored, freshness).await? {
+            if let Some(result) = stored_result(shards, &batch, stored, freshness).await? {
                 return Ok(Some(result));
             }
         }
@@ -58,7 +63,10 @@ pub(super) async fn result_of(
     let question = queries::task(tenant.clone(), id, false);
     let search = Search { tenant, id, question, freshness: Freshness::Linearizable, wait: None };
     let (_, task) = lookup::without_payload(shards, &search).await?;
-    let task = task.filter(|task| task.state == State::Completed);
+    let task = task.filter(|task| (task.state == State::Completed) == has_completed);
+    if !has_completed {
+        return Ok(task.map(|task| task.error.clone()).filter(|error| !error.is_empty()));
+    }
     Ok(task.and_then(|task| str::from_utf8(task.result.as_deref()?).ok().map(Into::into)))
 }
 

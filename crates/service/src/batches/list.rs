@@ -33,6 +33,7 @@ pub fn add_condition(filter: &mut BatchFilter, name: &str, value: &str) -> ApiRe
         "search" => once(&mut filter.name_part, name, value.to_lowercase().into()),
         "label" => put_label(&mut filter.labels, value),
         "parentId" => once(&mut filter.parent, name, batch_id(value).ok_or_else(|| expected("the id of a batch"))?),
+        "outermost" => once(&mut filter.is_outermost, name, value.parse().map_err(|_| expected("true or false"))?),
         _ => Err(unknown_parameter(name)),
     }
 }

@@ -33,12 +33,17 @@ pub(super) struct Member<'a> {
     field: String,
 }
 
-/// Parses the field `tasks`.
-pub(super) fn parse_tasks<'a>(caller: Caller<'_>, tasks: &[&'a RawValue]) -> ApiResult<Vec<Member<'a>>> {
+pub(super) fn check_count(tasks: &[&RawValue]) -> ApiResult<()> {
     if tasks.len() > BATCH_TASKS_MAX {
         let detail = format!("a request adds at most {BATCH_TASKS_MAX} tasks to a batch; add further ones in parts");
         return Err(Box::new(Problem { detail, ..*batch_too_large(BATCH_TASKS_MAX) }));
     }
+    Ok(())
+}
+
+/// Parses the field `tasks`.
+pub(super) fn parse_tasks<'a>(caller: Caller<'_>, tasks: &[&'a RawValue]) -> ApiResult<Vec<Member<'a>>> {
+    check_count(tasks)?;
     let (mut members, mut dependencies) = (Vec::with_capacity(tasks.len()), 0);
     for (index, json) in tasks.iter().enumerate() {
         let member = Member::parse(caller, json, None, format!("tasks[{index}]"))?;
@@ -184,10 +189,12 @@ pub(super) struct Admission<'a> {
     pub(super) parts: &'a [NewPart<'a>],
     /// The policy of queues without their own.
     pub(super) general: &'a Policy,
+    /// The tasks wait for `maxPending` and for the quota of live tasks. Before version 0.5, these refuse the request.
+    pub(super) waits_for_room: bool,
 }
 
 impl Admission<'_> {
-    /// Refuses tasks that the cluster or their queues would refuse now. Tasks that start later do not wait for room.
+    /// Refuses tasks that the cluster or their queues would refuse now.
     pub(super) async fn check(&self, shards: &Shards) -> ApiResult<()> {
         shards.admit(Demand::AddsToBatch)?;
         let mut by_queue: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -200,8 +207,11 @@ impl Admission<'_> {
             if let (_, Some(rejection)) = shards.read(shard, question, Freshness::STALE).await? {
                 return Err(refusal(&rejection));
             }
-            let (_, quota) = shards.read(shard, queries::quota(self.caller.tenant().clone()), Freshness::STALE).await?;
-            quota.check_task().map_err(|rejection| refusal(&rejection))?;
+            if !self.waits_for_room {
+                let (_, quota) =
+                    shards.read(shard, queries::quota(self.caller.tenant().clone()), Freshness::STALE).await?;
+                quota.check_task().map_err(|rejection| refusal(&rejection))?;
+            }
             let question = queries::queue(self.caller.tenant().clone(), command.into());
             let (_, queue) = shards.read(shard, question, Freshness::STALE).await?;
             self.check_policy(&queue, &indexes)?;
@@ -227,7 +237,7 @@ impl Admission<'_> {
             }
             starting += u64::from(part.when.is_none() && part.depends_on.is_empty() && part.after_all.is_none());
         }
-        let Some(most) = limits.pending.filter(|_| starting > 0) else { return Ok(()) };
+        let Some(most) = limits.pending.filter(|_| starting > 0 && !self.waits_for_room) else { return Ok(()) };
         if starting > most {
             let detail = format!(
                 "the request starts {starting} tasks in the queue {}, whose policy allows {most} waiting tasks \

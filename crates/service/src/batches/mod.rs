@@ -3,19 +3,25 @@
 //! The state machine keeps only resident batches in memory ([`queue::batches`]), so the service reads the others from
 //! the checkpoint and returns them to the state machine when they must change.
 //!
-//! Reading order: `service` has the requests of producers and `children` those of running tasks, `members` checks
-//! their tasks, `changes` applies them, and `stored` finds a batch. `reads` and `list` return batches in the shapes of
-//! `resources`, and `inputs` resolves the results on which a task depends.
+//! Reading order: `service` has the requests of producers, `children` those of running tasks, with their `identities`,
+//! and `reruns` those of operators. `members` checks their tasks, `changes` applies them, and `stored` finds a batch.
+//! `reads`, `items` and `list` return batches in the shapes of `resources`, `inputs` resolves the results on which a
+//! task depends, and `bars` says whether a task may be redriven.
 
+pub mod bars;
 mod changes;
 mod children;
+mod identities;
 pub(crate) mod inputs;
+mod items;
 mod list;
 mod members;
 mod reads;
+mod reruns;
 mod resources;
 mod service;
 pub mod stored;
 
+pub use items::{MemberQuery, ResultQuery};
 pub use list::add_condition;
 pub use service::{Batches, Submission};

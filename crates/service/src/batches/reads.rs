@@ -2,43 +2,50 @@
 
 use std::pin::pin;
 
-use api::v1::resources::{Batch, BatchMember, BatchResult, BatchResultPage, BatchTaskPage};
+use api::v1::resources::{Batch, BatchResultPage, BatchTaskPage};
 use api::{ApiResult, Code, Problem};
 use auth::Action;
 use base::codec::{Reader, Write};
 use cluster::Freshness;
 use futures_util::{StreamExt, stream};
-use queue::State;
-use queue::batches::record::Found;
-use queue::batches::{BatchOf, BatchView, PartView, batch_text, home_of};
-use serde_json::value::RawValue;
+use queue::batches::{BatchOf, BatchView, PartView, Standing, batch_text, home_of};
 
-use crate::batches::inputs::result_of;
-use crate::batches::resources::{batch_to_api, part_to_api};
+use crate::batches::items::{Item, MemberQuery, ResultQuery};
+use crate::batches::resources::batch_to_api;
 use crate::batches::service::Batches;
-use crate::batches::stored::{self, not_found, summary_of};
+use crate::batches::stored::{self, TASKS_PER_READ, not_found, summary_of};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::reading::{Consistency, Observed, ReadOptions};
-use crate::room::UNCOUNTED_MAX;
+use crate::room::{Reservation, UNCOUNTED_MAX};
 use crate::sight::has_task_in;
 
-/// Size of the results after which a page ends, in bytes.
+/// Size of the results, payloads and errors after which a page ends, in bytes.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 
-/// Number of results that a request reads at a time.
-const CONCURRENT_READS: usize = 16;
+/// Number of items that a request reads at a time.
+pub(super) const CONCURRENT_READS: usize = 16;
 
-/// The memory that a page of results reserves: for itself, and for the results that it has read beyond its end.
-const RESULTS_BYTES: usize = 2 * PAGE_BYTES_MAX;
+/// The memory that a page reserves: for itself, and for the items that it has read beyond its end.
+const RESERVED_BYTES: usize = 2 * PAGE_BYTES_MAX;
 
-/// The results of the first tasks of a page.
-#[derive(Default)]
-struct Results {
-    results: Vec<BatchResult>,
-    /// The number of tasks that were read, also those without a result.
-    parts: usize,
-    bytes: usize,
+/// Number of further reads after which a page ends although it is not full.
+const READS_PER_PAGE_MAX: usize = 20;
+
+/// A batch with the tasks of a page.
+struct Selection {
+    batch: BatchView,
+    /// The number at which the search continues after all of them.
+    next: Option<u32>,
+}
+
+impl Selection {
+    /// Returns the cursor of the page after the first `count` tasks.
+    fn cursor_after(&self, count: usize, page: &PageRequest) -> Option<String> {
+        let mut place = Vec::new();
+        place.put_u32(self.batch.tasks.get(count).map(|next| next.number).or(self.next)?);
+        Some(page.cursor_at(&place))
+    }
 }
 
 impl Batches {
@@ -62,82 +69,84 @@ impl Batches {
         &self,
         caller: Caller<'_>,
         id: &str,
+        query: &MemberQuery,
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<BatchTaskPage>> {
-        Ok(self.page(caller, id, page, options).await?.map(|batch| BatchTaskPage {
-            tasks: batch.tasks.iter().take(page.limit).map(part_to_api).collect(),
-            next_cursor: batch.tasks.get(page.limit).map(|next| cursor_at(page, next)),
-        }))
+        if query.with_payload {
+            caller.principal.check(Action::ReadPayloads)?;
+        }
+        let selects = |part: &PartView| query.selects(part);
+        let Observed { value: found, positions, age, .. } = self.select(caller, id, &selects, page, options).await?;
+        let reads = || self.items(&found.batch).map(|item| item.member(caller, query)).collect::<Vec<_>>();
+        let (tasks, room) = self.read_within_room(reads).await?;
+        let next_cursor = found.cursor_after(tasks.len(), page);
+        Ok(Observed { value: BatchTaskPage { tasks, next_cursor }, positions, age, room })
     }
 
-    /// Lists the ended tasks of a batch with their results, without those that follow all.
+    /// Lists the ended tasks of a batch with their results.
     pub async fn results(
         &self,
         caller: Caller<'_>,
         id: &str,
+        query: &ResultQuery,
         page: &PageRequest,
         options: &ReadOptions,
     ) -> ApiResult<Observed<BatchResultPage>> {
         let caller = Caller { action: Action::ReadPayloads, ..caller };
         caller.principal.check(caller.action)?;
-        let Observed { value: batch, positions, age, .. } = self.page(caller, id, page, options).await?;
-        let parts = &batch.tasks[..batch.tasks.len().min(page.limit)];
-        let read = |bytes_max, at_once| self.results_of(&batch, parts, bytes_max, at_once);
-        let if_small = async { Ok(Some(read(UNCOUNTED_MAX, 1).await?).filter(|found| found.bytes < UNCOUNTED_MAX)) };
-        let whole = read(PAGE_BYTES_MAX, CONCURRENT_READS);
-        let (Results { results, parts, .. }, room) = self.rooms.responses.read(RESULTS_BYTES, if_small, whole).await?;
-        let next_cursor = batch.tasks.get(parts).map(|next| cursor_at(page, next));
+        let selects = |part: &PartView| query.selects(part);
+        let Observed { value: found, positions, age, .. } = self.select(caller, id, &selects, page, options).await?;
+        let reads = || self.items(&found.batch).map(|item| item.result(query)).collect::<Vec<_>>();
+        let (results, room) = self.read_within_room(reads).await?;
+        let next_cursor = found.cursor_after(results.len(), page);
         Ok(Observed { value: BatchResultPage { results, next_cursor }, positions, age, room })
     }
 
-    /// Reads the results of `parts`, `at_once` at a time, until they have `bytes_max`.
-    async fn results_of(
-        &self,
-        batch: &BatchView,
-        parts: &[PartView],
-        bytes_max: usize,
-        at_once: usize,
-    ) -> ApiResult<Results> {
-        let reads: Vec<_> = parts.iter().map(|part| self.result(batch, part)).collect();
-        let mut reads = pin!(stream::iter(reads).buffered(at_once));
-        let mut all = Results::default();
-        while all.bytes < bytes_max
-            && let Some(found) = reads.next().await.transpose()?
-        {
-            all.bytes += found.as_ref().and_then(|found| found.result.as_ref()).map_or(0, |result| result.get().len());
-            all.results.extend(found);
-            all.parts += 1;
-        }
-        Ok(all)
+    pub(super) fn items<'a>(&'a self, batch: &'a BatchView) -> impl Iterator<Item = Item<'a>> {
+        batch.tasks.iter().map(move |part| Item { shards: &self.shards, batch, part })
     }
 
-    async fn result(&self, batch: &BatchView, part: &PartView) -> ApiResult<Option<BatchResult>> {
-        if part.state.is_none() || part.follows_all {
-            return Ok(None);
-        }
-        let completed = part.task.filter(|_| part.state == Some(State::Completed));
-        let result = match completed {
-            Some(task) => result_of(&self.shards, &batch.tenant, &batch.id, task, part.result).await?,
-            None => None,
+    /// Reads the first items of a page, as many as fit.
+    async fn read_within_room<T, F>(&self, reads: impl Fn() -> Vec<F>) -> ApiResult<(Vec<T>, Reservation)>
+    where
+        F: Future<Output = ApiResult<(T, usize)>>,
+    {
+        let if_small = async {
+            let (items, bytes) = read_up_to(reads(), UNCOUNTED_MAX, 1).await?;
+            ApiResult::Ok((bytes < UNCOUNTED_MAX).then_some(items))
         };
-        let result = result.and_then(|result| RawValue::from_string(result.to_string()).ok());
-        let result_omitted = completed.is_some() && result.is_none();
-        let BatchMember { number, name, state, task_id, child_batch_id, .. } = part_to_api(part);
-        Ok(Some(BatchResult { number, name, state, task_id, child_batch_id, result, result_omitted }))
+        let whole = async { ApiResult::Ok(read_up_to(reads(), PAGE_BYTES_MAX, CONCURRENT_READS).await?.0) };
+        self.rooms.responses.read(RESERVED_BYTES, if_small, whole).await
     }
 
-    /// Returns the batch with the tasks of a page, and with the next one.
-    async fn page(
+    /// Finds the tasks of a page. No page has those that are superseded.
+    async fn select(
         &self,
         caller: Caller<'_>,
         id: &str,
+        selects: &(dyn Fn(&PartView) -> bool + Sync),
         page: &PageRequest,
         options: &ReadOptions,
-    ) -> ApiResult<Observed<BatchView>> {
+    ) -> ApiResult<Observed<Selection>> {
         let id = self.read_id(id)?;
         let from = page.start(|bytes| Reader::new(bytes).u32())?.unwrap_or(0);
-        self.view(caller, &BatchOf { id, from, limit: page.limit + 1 }, options).await
+        let mut of = BatchOf { id, from, limit: page.limit + 1 };
+        let mut found = self.view(caller, &of, options).await?;
+        let (mut read, mut tasks, mut reads) = (std::mem::take(&mut found.value.tasks), Vec::new(), 0);
+        let unread = loop {
+            let unread = read.get(of.limit - 1).map(|last| last.number + 1);
+            tasks.extend(read.into_iter().filter(|part| part.standing != Standing::Superseded && selects(part)));
+            let Some(from) = unread.filter(|_| tasks.len() <= page.limit && reads < READS_PER_PAGE_MAX) else {
+                break unread;
+            };
+            of = BatchOf { id, from, limit: TASKS_PER_READ };
+            read = stored::read(&self.shards, &of, Freshness::STALE).await?.ok_or_else(not_found)?.tasks;
+            reads += 1;
+        };
+        let next = tasks.get(page.limit).map(|next: &PartView| next.number).or(unread);
+        tasks.truncate(page.limit);
+        Ok(found.map(|batch| Selection { batch: BatchView { tasks, ..batch }, next }))
     }
 
     async fn view(&self, caller: Caller<'_>, of: &BatchOf, options: &ReadOptions) -> ApiResult<Observed<BatchView>> {
@@ -145,7 +154,7 @@ impl Batches {
         self.shards.check_running()?;
         let (position, found) = stored::find(&self.shards, of, reading.freshness(home_of(&of.id)), None).await?;
         let found = found.ok_or_else(not_found)?;
-        let mut batch = stored::view(&self.shards, &found, of).await?;
+        let batch = stored::view(&self.shards, &found, of).await?;
         if batch.tenant != *caller.tenant() {
             return Err(not_found());
         }
@@ -153,10 +162,6 @@ impl Batches {
             && !self.has_task_around(caller, &batch).await?
         {
             return Err(refusal);
-        }
-        if matches!(found, Found::Closed(_)) {
-            // It has deleted its copies of the results.
-            batch.tasks.iter_mut().for_each(|part| part.result = None);
         }
         reading.observed(position, batch)
     }
@@ -173,8 +178,18 @@ impl Batches {
     }
 }
 
-fn cursor_at(page: &PageRequest, next: &PartView) -> String {
-    let mut place = Vec::new();
-    place.put_u32(next.number);
-    page.cursor_at(&place)
+/// Runs `reads`, `at_once` at a time, until their items have `bytes_max`. Returns the items and their size.
+pub(super) async fn read_up_to<T, F>(reads: Vec<F>, bytes_max: usize, at_once: usize) -> ApiResult<(Vec<T>, usize)>
+where
+    F: Future<Output = ApiResult<(T, usize)>>,
+{
+    let mut reads = pin!(stream::iter(reads).buffered(at_once));
+    let (mut items, mut bytes) = (Vec::new(), 0);
+    while bytes < bytes_max
+        && let Some((item, size)) = reads.next().await.transpose()?
+    {
+        items.push(item);
+        bytes += size;
+    }
+    Ok((items, bytes))
 }

@@ -6,10 +6,12 @@ use api::ApiResult;
 use api::v1::resources::Batch;
 use api::v1::{AddTasksBody, BatchBody};
 use base::{Position, ShardId};
+use cluster::Freshness;
 use config::settings::Settings;
 use queue::batches::{AddTasks, BatchId, batch_id, batch_text, home_of, new_id};
 use queue::idempotency;
 use queue::op::ReadyAt;
+use queue::version::V0_5;
 
 use crate::batch_queues::BatchQueues;
 use crate::batches::changes::Change;
@@ -112,10 +114,12 @@ impl Batches {
     ) -> ApiResult<(Position, Batch)> {
         let parts = members.iter().map(|member| member.check(&self.creator, caller, trace));
         let parts = parts.collect::<ApiResult<Vec<_>>>()?;
-        let admission = Admission { caller, members, parts: &parts, general: &self.settings.policy };
         self.shards.check_running()?;
         let tenant = caller.tenant();
         let change = Change { shards: &self.shards, tenant, id: request.id };
+        let rules = change.adopt(Freshness::STALE).await?;
+        let (general, waits_for_room) = (&self.settings.policy, rules >= V0_5);
+        let admission = Admission { caller, members, parts: &parts, general, waits_for_room };
         // A batch frees its memory only when it ends, so a request that only seals it needs no room.
         if (request.is_new || !parts.is_empty())
             && let Err(refusal) = admission.check(&self.shards).await
@@ -129,7 +133,8 @@ impl Batches {
                 self.creator.webhooks().prepare(part.shard).await;
             }
         }
-        let (position, batch) = change.add(AddTasks { tenant, tasks: parts, ..request }).await?;
+        let (position, batch) =
+            change.add(AddTasks { tenant, tasks: parts, ..request }, rules, caller.warnings).await?;
         Ok((position, batch_to_api(&batch)))
     }
 

@@ -18,6 +18,9 @@ use crate::{operations, queries};
 /// Number of tries of a read or a change whose batch moves between memory and the checkpoint meanwhile.
 pub(super) const TRIES_MAX: usize = 5;
 
+/// Number of tasks that a search in a batch reads at a time.
+pub(super) const TASKS_PER_READ: usize = 1_000;
+
 /// Selects a batch without its tasks.
 pub(super) fn summary_of(id: BatchId) -> BatchOf {
     BatchOf { id, from: 0, limit: 0 }
@@ -50,6 +53,15 @@ pub async fn find(
     }
 }
 
+/// Finds a batch of any tenant, and returns it with the tasks that `of` selects.
+///
+/// # Errors
+/// The shard or the checkpoint is not available.
+pub async fn read(shards: &Shards, of: &BatchOf, freshness: Freshness) -> ApiResult<Option<BatchView>> {
+    let (_, Some(found)) = find(shards, of, freshness, None).await? else { return Ok(None) };
+    view(shards, &found, of).await.map(Some)
+}
+
 /// Returns a batch with the tasks that `of` selects, which can be in the pages of a closed batch.
 pub(super) async fn view(shards: &Shards, found: &Found, of: &BatchOf) -> ApiResult<BatchView> {
     let mut view = found.view(of);
@@ -61,6 +73,8 @@ pub(super) async fn view(shards: &Shards, found: &Found, of: &BatchOf) -> ApiRes
             }
             view.tasks.extend(page(shards, of.id, number).await?.tasks(&rest));
         }
+        // It has deleted its copies of the results.
+        view.tasks.iter_mut().for_each(|part| part.result = None);
     }
     Ok(view)
 }

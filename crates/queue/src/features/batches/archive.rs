@@ -31,6 +31,8 @@ pub(super) struct Archive {
     dormant: BTreeMap<BatchId, Dormant>,
     /// The size of their waiting tasks, for each tenant that has any.
     pub(super) dormant_bytes: BTreeMap<Arc<str>, usize>,
+    /// The same for their results and errors.
+    pub(super) copied_bytes: BTreeMap<Arc<str>, usize>,
     /// The dormant batches that are open, by the time of their creation.
     open: BTreeSet<(ScheduleTime, BatchId)>,
     /// Reports about tasks of dormant batches. They take effect when their batch wakes.
@@ -55,8 +57,8 @@ struct Dormant {
     /// Its last change, which identifies its record.
     updated_at: ScheduleTime,
     created_at: ScheduleTime,
-    /// Its part of [`Archive::dormant_bytes`].
-    waiting: Option<Box<(Arc<str>, usize)>>,
+    /// Its tenant, with its parts of [`Archive::dormant_bytes`] and [`Archive::copied_bytes`].
+    sizes: Option<Box<(Arc<str>, [usize; 2])>>,
 }
 
 /// A row that the checkpoint may not contain yet.
@@ -108,20 +110,26 @@ impl Archive {
         StoredResult { key: self.next_result, number, bytes: result.len() as u32 }
     }
 
+    pub(super) fn delete_result(&mut self, result: StoredResult) {
+        self.delete(BATCH_RESULTS, result.key as i64);
+    }
+
     /// Stores a batch that can change again.
     pub(super) fn put_dormant(&mut self, batch: &Batch) {
         self.list_dormant(batch);
-        self.put(DORMANT_TABLE, 0, key_of(&batch.header.id), |row| StoredBatch::write(batch, usize::MAX, row));
+        self.put(DORMANT_TABLE, 0, key_of(&batch.header.id), |row| StoredBatch::write(batch, None, row));
     }
 
     fn list_dormant(&mut self, batch: &Batch) {
-        let (header, bytes) = (&batch.header, batch.usage().bytes);
-        let waiting = (bytes > 0).then(|| Box::new((header.tenant.clone(), bytes)));
-        if waiting.is_some() {
-            *self.dormant_bytes.entry(header.tenant.clone()).or_default() += bytes;
+        let (header, sizes) = (&batch.header, [batch.sums().bytes, batch.sums().copied_bytes]);
+        for (sums, bytes) in [&mut self.dormant_bytes, &mut self.copied_bytes].into_iter().zip(sizes) {
+            if bytes > 0 {
+                *sums.entry(header.tenant.clone()).or_default() += bytes;
+            }
         }
+        let sizes = (sizes != [0; 2]).then(|| Box::new((header.tenant.clone(), sizes)));
         let Header { id, updated_at, created_at, .. } = *header;
-        self.dormant.insert(id, Dormant { updated_at, created_at, waiting });
+        self.dormant.insert(id, Dormant { updated_at, created_at, sizes });
         self.open.extend((batch.state() == BatchState::Open).then_some((created_at, id)));
     }
 
@@ -144,9 +152,11 @@ impl Archive {
     pub(super) fn take_dormant(&mut self, id: &BatchId) -> Vec<Report> {
         if let Some(dormant) = self.dormant.remove(id) {
             self.open.remove(&(dormant.created_at, *id));
-            if let Some((tenant, bytes)) = dormant.waiting.map(|waiting| *waiting) {
-                let rest = self.dormant_bytes.remove(&tenant).expect("the batch was counted") - bytes;
-                self.dormant_bytes.extend((rest > 0).then_some((tenant, rest)));
+            if let Some((tenant, sizes)) = dormant.sizes.map(|sizes| *sizes) {
+                for (sums, bytes) in [&mut self.dormant_bytes, &mut self.copied_bytes].into_iter().zip(sizes) {
+                    let rest = sums.remove(&tenant).unwrap_or(0) - bytes;
+                    sums.extend((rest > 0).then(|| (tenant.clone(), rest)));
+                }
             }
         }
         self.delete(DORMANT_TABLE, key_of(id));
@@ -177,7 +187,7 @@ impl Archive {
             self.next_slice += 1;
         }
         let slice = self.next_slice - 1;
-        self.put(CLOSED_TABLE, slice, key_of(&batch.header.id), |row| StoredBatch::write(batch, page_len, row));
+        self.put(CLOSED_TABLE, slice, key_of(&batch.header.id), |row| StoredBatch::write(batch, Some(page_len), row));
         let latest = self.creations.entry(group_of(&batch.header.id)).or_default();
         *latest = batch.header.created_in.max(*latest);
         slice
@@ -189,7 +199,7 @@ impl Archive {
             let (table, key) = BatchRow::Page(*id, (first / paging.page_len) as u32).place();
             self.put(table, paging.slice, key, |row| Page::write(id, first, parts, row));
         }
-        parts.iter().filter_map(Part::stored_result).for_each(|result| self.delete(BATCH_RESULTS, result.key as i64));
+        parts.iter().filter_map(Part::stored_result).for_each(|result| self.delete_result(result));
     }
 
     /// Returns false if no batch with this id was created after the entry `after` and has closed since.

@@ -4,21 +4,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::ShardId;
+use base::{ScheduleTime, ShardId};
 
 use crate::features::batches::header::Header;
-use crate::features::batches::part::{HeldResult, Part, PartSums, Stage};
+use crate::features::batches::names::{Names, Scope};
+use crate::features::batches::part::{Asker, HeldResult, Part, PartSums, Recognised, Stage};
 use crate::features::batches::usage::Usage;
-use crate::format::create::encoded_creation;
-use crate::types::batches::{AddTasks, BatchState, IfFailed, NewPart, Report};
+use crate::format::create::{encoded_creation, plain_creation};
+use crate::types::batches::{AddTasks, BatchState, IfFailed, Report, RoomLimit, Standing};
 use crate::types::options::StoredResult;
 use crate::types::rejection::Rejection;
+use crate::types::task_state::State;
 
 pub(super) struct Batch {
     pub(super) header: Header,
     parts: Vec<Part>,
     // The following fields result from the parts.
-    names: BTreeMap<Arc<str>, u32>,
+    names: Names,
+    /// The parts by the keys of their identities.
+    identities: BTreeMap<[u8; 16], u32>,
+    /// Pairs of a task and a part that it has added.
+    children: BTreeSet<(u32, u32)>,
+    /// The names of the queues, which the parts share.
+    commands: BTreeSet<Arc<str>>,
+    /// The number of tasks that wait for room, by queue and limit.
+    holds: BTreeMap<(Arc<str>, RoomLimit), u64>,
     /// The digests of the requests that have added parts, by their keys.
     requests: BTreeMap<[u8; 16], [u8; 16]>,
     /// By task, the tasks that depend on it, ascending.
@@ -27,19 +37,25 @@ pub(super) struct Batch {
     after_all: Vec<u32>,
     shards: BTreeSet<ShardId>,
     sums: PartSums,
-    /// The parts that may no longer have to wait. Each entry stands for a part and for the later ones of its source.
+    /// The parts that may need a decision. Each entry stands for a part and for the later ones of its source.
     candidates: BTreeSet<(u32, Source)>,
     /// Parts that have changed since the last call of [`Batch::take_changed`].
     changed: BTreeSet<u32>,
     /// Operations for other shards and batches, since the last call of [`Batch::take_operations`].
     operations: Vec<(ShardId, Arc<[u8]>)>,
+    /// The results that parts have given up since the last call of [`Batch::take_freed`].
+    freed: Vec<StoredResult>,
 }
 
 /// A sequence of candidates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
-    /// The dependents of the part with this number, which has ended.
+pub(super) enum Source {
+    /// The dependents of the part with this number.
     Dependents(u32),
+    /// The parts that the task with this number has added.
+    Children(u32),
+    /// Only the part with this number.
+    One(u32),
     /// All parts. The checkpoint does not contain the candidates.
     All,
 }
@@ -51,7 +67,11 @@ impl Batch {
             candidates: header.details.is_behind.then_some((0, Source::All)).into_iter().collect(),
             header,
             parts: Vec::new(),
-            names: BTreeMap::new(),
+            names: Names::default(),
+            identities: BTreeMap::new(),
+            children: BTreeSet::new(),
+            commands: BTreeSet::new(),
+            holds: BTreeMap::new(),
             requests: BTreeMap::new(),
             dependents: BTreeMap::new(),
             callbacks: Vec::new(),
@@ -60,6 +80,7 @@ impl Batch {
             sums: PartSums::default(),
             changed: BTreeSet::new(),
             operations: Vec::new(),
+            freed: Vec::new(),
         }
     }
 
@@ -90,6 +111,20 @@ impl Batch {
         &self.shards
     }
 
+    pub(super) fn holds(&self) -> &BTreeMap<(Arc<str>, RoomLimit), u64> {
+        &self.holds
+    }
+
+    pub(super) fn has_dependents(&self, number: u32) -> bool {
+        self.dependents.contains_key(&number)
+    }
+
+    /// Returns the part whose identity has this key, by its number.
+    pub(super) fn recognise(&self, key: &[u8; 16]) -> Option<(u32, Recognised)> {
+        let number = *self.identities.get(key)?;
+        Some((number, *self.part(number).tracking.recognised.as_deref()?))
+    }
+
     /// Returns the number of tasks and child batches, without callback tasks.
     pub(super) fn tasks(&self) -> usize {
         self.parts.len() - self.callbacks.len()
@@ -102,6 +137,8 @@ impl Batch {
             tasks: self.parts.len(),
             waiting: self.sums.counts.waiting as usize,
             bytes: self.sums.bytes,
+            held_bytes: self.sums.held_bytes,
+            copied_bytes: self.sums.copied_bytes,
         }
     }
 
@@ -134,7 +171,24 @@ impl Batch {
         self.sums.counts.active == 0 && self.sums.starting == 0 && !self.header.details.is_behind
     }
 
-    /// Whether nothing can change the batch any more: no task waits, and none can be redriven.
+    /// Whether the batch has succeeded or was cancelled, and none of its callback tasks can still read its results.
+    pub(super) fn is_finished(&self) -> bool {
+        let can_read = |number: &u32| match self.part(*number).stage {
+            Stage::Live(_) => true,
+            Stage::Ended { task: Some(_), state: State::Failed | State::Dead, .. } => {
+                !self.header.details.waives_callbacks
+            }
+            _ => false,
+        };
+        self.is_idle() && self.is_settled() && !self.callbacks.iter().any(can_read)
+    }
+
+    /// Whether the batch has succeeded or was cancelled.
+    pub(super) fn is_settled(&self) -> bool {
+        matches!(self.state(), BatchState::Succeeded | BatchState::Cancelled)
+    }
+
+    /// Whether the rules of version 0.4 close the batch: no task waits, and none can be redriven.
     pub(super) fn can_close(&self) -> bool {
         self.header.is_sealed && self.is_idle() && self.sums.counts.waiting == 0 && self.sums.redrivable == 0
     }
@@ -177,15 +231,17 @@ impl Batch {
         let part = self.parts.get(number as usize).ok_or(Rejection::NoBatch)?;
         match part.stage {
             _ if self.header.is_cancelled || part.when.is_some() => Err(Rejection::BatchSealed),
-            Stage::Started | Stage::Live(_) => Ok(()),
+            Stage::Started | Stage::Held(..) | Stage::Live(_) => Ok(()),
             _ => Err(Rejection::ParentEnded),
         }
     }
 
-    /// Whether a report is about a part of this batch. It can be about an expired batch that had the same id.
+    /// Whether a report is about a part of this batch. It can be about a discarded run, or about an expired batch
+    /// that had the same id.
     pub(super) fn expects(&self, report: &Report) -> bool {
         self.parts.get(report.number as usize).is_some_and(|part| match part.stage {
-            Stage::Started => true,
+            _ if part.tracking.run != report.run || part.is_uncounted() => false,
+            Stage::Started | Stage::Held(..) => true,
             _ if part.has_completed() => false,
             _ => part.task() == report.task && (part.task().is_some() || part.child().is_some()),
         })
@@ -195,6 +251,13 @@ impl Batch {
     pub(super) fn needs_result(&self, number: u32) -> bool {
         let part = self.part(number);
         !part.name.is_empty() || (!self.after_all.is_empty() && part.when.is_none() && !part.follows_all)
+    }
+
+    /// Whether the batch has a task that reads all results, or the producer of part `number` can still add one.
+    pub(super) fn has_reader(&self, number: u32) -> bool {
+        let parent = self.parts.get(number as usize).and_then(|part| part.tracking.parent);
+        let can_grow = !self.header.is_sealed || parent.is_some_and(|parent| !self.part(parent.number).has_completed());
+        can_grow || !self.after_all.is_empty() || !self.callbacks.is_empty()
     }
 
     /// Moves the results out of memory. `store` receives those that are needed, with the numbers of their tasks.
@@ -207,27 +270,40 @@ impl Batch {
         }
     }
 
-    /// Converts new tasks. Each can depend on tasks of the batch and on tasks before it.
-    pub(super) fn parts_of(&self, tasks: &[NewPart<'_>]) -> Result<Vec<Part>, Rejection> {
+    /// Converts the tasks of a request that the batch lacks. Each can depend on its tasks and on those before it.
+    pub(super) fn parts_of(&self, request: &AddTasks<'_>, scope: Scope) -> Result<Vec<Part>, Rejection> {
         let mut names: BTreeMap<&str, u32> = BTreeMap::new();
-        let mut parts = Vec::with_capacity(tasks.len());
-        for (place, new) in (0..).zip(tasks) {
-            let number = |name: &str| names.get(name).or_else(|| self.names.get(name)).copied();
+        let mut parts = Vec::with_capacity(request.tasks.len());
+        let recognition = request.recognition.as_deref();
+        let (asker, keeps_equals) = (Asker::of(request), recognition.is_some_and(|all| all.keeps_equals));
+        let is_other_child = |known: Asker| keeps_equals && known.attempt == asker.attempt && known != asker;
+        // A child batch keeps the callback tasks of its first request.
+        let is_extension = recognition.is_some() && !self.header.requests.is_empty();
+        for (place, new) in (0_u32..).zip(&request.tasks) {
+            let identity = recognition.and_then(|recognition| recognition.tasks.get(place as usize)).copied();
+            let known = identity.and_then(|identity| self.recognise(&identity.key)).map(|(_, known)| known.asker);
+            if known.is_some_and(|known| !is_other_child(known)) || (is_extension && new.when.is_some()) {
+                continue;
+            }
+            let number = |name: &str| names.get(name).copied().or_else(|| self.names.find(name, scope, &self.parts));
             let depends_on: Option<BTreeMap<u32, IfFailed>> =
                 new.depends_on.iter().map(|on| Some((number(on.name)?, on.if_failed))).collect();
             let depends_on = depends_on.ok_or(Rejection::UnknownDependency { place })?;
-            if number(new.name).is_some() {
-                return Err(Rejection::DuplicateName { place });
-            }
             let mut part = Part {
                 depends_on: depends_on.into_iter().collect(),
                 after_all: new.after_all,
                 when: new.when,
                 ..Part::new(new.shard, Stage::Waiting(encoded_creation(&new.task).into()))
             };
+            part.tracking.parent = scope;
+            part.tracking.recognised =
+                identity.filter(|_| known.is_none()).map(|identity| Box::new(Recognised { identity, asker }));
             if !new.name.is_empty() {
-                names.insert(new.name, self.parts.len() as u32 + place);
                 part.name = new.name.into();
+                let earlier = names.insert(new.name, (self.parts.len() + parts.len()) as u32);
+                if earlier.is_some() || self.names.is_taken(&part.name, scope) {
+                    return Err(Rejection::DuplicateName { place });
+                }
             }
             parts.push(part);
         }
@@ -243,8 +319,12 @@ impl Batch {
     /// Adds a part from a checkpoint.
     pub(super) fn restore(&mut self, mut part: Part) {
         let number = self.parts.len() as u32;
-        if !part.name.is_empty() {
-            self.names.insert(part.name.clone(), number);
+        self.names.insert(number, &part);
+        self.identities.extend(part.tracking.recognised.as_ref().map(|known| (known.identity.key, number)));
+        self.children.extend(part.tracking.parent.map(|parent| (parent.number, number)));
+        part.tracking.command = shared(&mut self.commands, &part.tracking.command);
+        if let Some(hold) = part.hold() {
+            *self.holds.entry(hold).or_default() += 1;
         }
         part.follows_all = part.after_all.is_some() || part.depends_on.iter().any(|(on, _)| self.part(*on).follows_all);
         part.depends_on.iter().for_each(|(on, _)| self.dependents.entry(*on).or_default().push(number));
@@ -258,28 +338,75 @@ impl Batch {
 
     /// Changes the stage of a part. If it has ended, its dependents become candidates.
     pub(super) fn enter(&mut self, number: u32, stage: Stage) {
-        let part = &mut self.parts[number as usize];
-        self.sums.subtract(part);
-        part.stage = stage;
-        self.sums.add(part);
-        self.changed.insert(number);
-        if part.ending().is_some() && !self.header.is_cancelled {
-            self.add_candidate_after(number, Source::Dependents(number));
+        if self.header.details.is_current {
+            self.track(number, &stage);
+        }
+        self.change(number, |part| part.stage = stage);
+        if self.part(number).ending().is_some() {
+            self.reconsider(Source::Dependents(number));
         }
     }
 
-    /// Removes and returns the first part that may no longer have to wait.
+    /// Records the queue and the times of a part that is about to enter `stage`, and frees the result that it gives up.
+    fn track(&mut self, number: u32, stage: &Stage) {
+        let (part, now) = (&mut self.parts[number as usize], self.header.updated_at);
+        let kept =
+            if let Stage::Ended { result: Some(HeldResult::Stored(kept)), .. } = stage { Some(*kept) } else { None };
+        self.freed.extend(part.stored_result().filter(|result| Some(*result) != kept));
+        if let Stage::Waiting(task) = &part.stage {
+            let command = plain_creation(task).expect("it was encoded here").command;
+            part.tracking.command = shared(&mut self.commands, command);
+        }
+        let tracking = &mut part.tracking;
+        match (&part.stage, stage) {
+            (Stage::Ended { .. }, Stage::Ended { .. }) => {}
+            (_, Stage::Ended { .. }) => tracking.ended_at = now,
+            (_, Stage::ChildRuns) => tracking.ended_at = ScheduleTime(0),
+            (_, Stage::Live(_)) => (tracking.started_at, tracking.ended_at) = (now, ScheduleTime(0)),
+            _ => (tracking.started_at, tracking.ended_at) = (ScheduleTime(0), ScheduleTime(0)),
+        }
+    }
+
+    /// Changes a part, and updates the sums and the indexes. A new stage needs [`Batch::enter`].
+    pub(super) fn change(&mut self, number: u32, act: impl FnOnce(&mut Part)) {
+        let part = &mut self.parts[number as usize];
+        self.sums.subtract(part);
+        if let Some(hold) = part.hold() {
+            let rest = self.holds.remove(&hold).expect("the task was counted") - 1;
+            self.holds.extend((rest > 0).then_some((hold, rest)));
+        }
+        act(part);
+        self.sums.add(part);
+        if let Some(hold) = part.hold() {
+            *self.holds.entry(hold).or_default() += 1;
+        }
+        if part.tracking.standing == Standing::Superseded {
+            self.names.remove(part);
+        }
+        self.changed.insert(number);
+    }
+
+    /// Makes parts candidates, unless the batch is cancelled.
+    pub(super) fn reconsider(&mut self, source: Source) {
+        if !self.header.is_cancelled {
+            self.add_candidate_from(0, source);
+        }
+    }
+
+    /// Removes and returns the first part that may need a decision.
     pub(super) fn next_candidate(&mut self) -> Option<u32> {
         let (number, source) = self.candidates.pop_first()?;
-        self.add_candidate_after(number, source);
+        self.add_candidate_from(number + 1, source);
         Some(number).filter(|number| (*number as usize) < self.parts.len())
     }
 
-    fn add_candidate_after(&mut self, last: u32, source: Source) {
+    fn add_candidate_from(&mut self, first: u32, source: Source) {
         let next = match source {
-            Source::All => Some(last + 1).filter(|next| (*next as usize) < self.parts.len()),
+            Source::All => Some(first).filter(|next| (*next as usize) < self.parts.len()),
+            Source::One(number) => Some(number).filter(|number| *number >= first),
+            Source::Children(of) => self.children.range((of, first)..=(of, u32::MAX)).next().map(|(_, child)| *child),
             Source::Dependents(of) => self.dependents.get(&of).and_then(|dependents| {
-                dependents.get(dependents.partition_point(|dependent| *dependent <= last)).copied()
+                dependents.get(dependents.partition_point(|dependent| *dependent < first)).copied()
             }),
         };
         self.candidates.extend(next.map(|next| (next, source)));
@@ -303,7 +430,21 @@ impl Batch {
         std::mem::take(&mut self.changed)
     }
 
+    pub(super) fn take_freed(&mut self) -> Vec<StoredResult> {
+        std::mem::take(&mut self.freed)
+    }
+
     pub(super) fn take_operations(&mut self) -> Vec<(ShardId, Arc<[u8]>)> {
         std::mem::take(&mut self.operations)
     }
+}
+
+/// Returns the copy of `name` in `names`, after adding it if necessary.
+fn shared(names: &mut BTreeSet<Arc<str>>, name: &str) -> Arc<str> {
+    if let Some(known) = names.get(name) {
+        return known.clone();
+    }
+    let name: Arc<str> = name.into();
+    names.insert(name.clone());
+    name
 }

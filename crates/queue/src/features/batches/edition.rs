@@ -1,6 +1,15 @@
-//! The differences between the rules of version 0.3 and the current ones.
+//! The differences between the rules of versions 0.3, 0.4 and 0.5.
 
 use crate::types::batch_limits::RESULTS_BYTES_MAX;
+
+/// The version whose rules a shard follows. Checkpoints contain the numbers.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Edition {
+    #[default]
+    V0_3 = 0,
+    V0_4 = 1,
+    V0_5 = 2,
+}
 
 /// The rules under which a batch changes.
 #[derive(Clone, Copy)]
@@ -25,6 +34,9 @@ pub(super) struct Rules {
     pub(super) cancelled_can_succeed: bool,
     /// A report has no effect unless it matches its part.
     pub(super) checks_reports: bool,
+    /// The rules of version 0.5: tasks run again ([`super::runs`]), wait for room and know their parents, and a batch
+    /// closes only after its callback tasks and its parent.
+    pub(super) reruns: bool,
 }
 
 impl Rules {
@@ -40,10 +52,13 @@ impl Rules {
         cancels_redriven: false,
         cancelled_can_succeed: true,
         checks_reports: false,
+        reruns: false,
     };
 
-    /// Returns the rules from then on.
-    pub(super) fn current(step: usize) -> Rules {
+    pub(super) fn of(edition: Edition, step: usize) -> Rules {
+        if edition == Edition::V0_3 {
+            return Rules::LEGACY;
+        }
         Rules {
             step,
             results_bytes_max: RESULTS_BYTES_MAX,
@@ -55,6 +70,7 @@ impl Rules {
             cancels_redriven: true,
             cancelled_can_succeed: false,
             checks_reports: true,
+            reruns: edition == Edition::V0_5,
         }
     }
 }

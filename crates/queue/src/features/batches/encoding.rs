@@ -1,19 +1,24 @@
 //! The bytes of a batch and of its tasks in the checkpoint.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use base::codec::{Malformed, Reader, Write};
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
 use crate::features::batches::header::{Details, Header, Paging};
-use crate::features::batches::part::{HeldResult, Origin, Part, Request, Stage};
+use crate::features::batches::part::{Asker, HeldResult, Origin, Part, Recognised, Request, Stage, Tracking};
 use crate::format::batches::{
-    if_failed, list, maybe_batch, maybe_id, named, put_flag, put_maybe_batch, put_maybe_id, put_result, result,
+    MORE, has_marker, if_failed, list, maybe_batch, maybe_id, maybe_number, maybe_run, named, put_flag,
+    put_maybe_batch, put_maybe_id, put_maybe_run, put_result, result, room_limit,
 };
 use crate::format::create::decode_creation;
 use crate::format::fields::{flag, id as read_id, put_id};
-use crate::types::batches::{BatchState, BatchView, Counts, Description, IfFailed, When};
+use crate::types::batch_children::Identity;
+use crate::types::batches::{
+    BatchProgress, BatchState, BatchView, CallbackView, Counts, Description, IfFailed, Standing, When,
+};
 use crate::types::options::StoredResult;
 use crate::types::task_state::State;
 
@@ -26,9 +31,61 @@ const ENDED_WITH_STORED: u8 = 4;
 const CHILD_RUNS: u8 = 5;
 /// Precedes the stage, with the fields that version 0.3 does not have.
 const EXTRAS: u8 = 6;
+const HELD: u8 = 7;
+/// Precedes the stage, with the fields that version 0.4 does not have.
+const TRACKING: u8 = 8;
+
+impl Tracking {
+    fn encode(&self, definition: Option<&Arc<[u8]>>, bytes: &mut Vec<u8>) {
+        bytes.put_bytes(self.command.as_bytes());
+        put_maybe_run(self.parent, bytes);
+        put_flag(self.recognised.is_some(), bytes);
+        if let Some(Recognised { identity, asker }) = self.recognised.as_deref() {
+            identity.encode(bytes);
+            bytes.put_u64(asker.attempt);
+            bytes.put_u64(asker.request);
+        }
+        bytes.put_u8(self.standing as u8);
+        for number in [self.run, self.revocations, self.basis, self.horizon] {
+            bytes.put_varint(number.into());
+        }
+        bytes.put_varint(self.started_at.0);
+        bytes.put_varint(self.ended_at.0);
+        put_result(definition, bytes);
+    }
+
+    /// Decodes the fields of part `number`.
+    fn decode(number: u32, r: &mut Reader<'_>) -> Result<Tracking, Malformed> {
+        let tracking = Tracking {
+            command: r.text()?.into(),
+            parent: maybe_run(r)?,
+            recognised: match flag(r)? {
+                true => Some(Box::new(Recognised {
+                    identity: Identity::decode(r)?,
+                    asker: Asker { attempt: r.u64()?, request: r.u64()? },
+                })),
+                false => None,
+            },
+            standing: *Standing::ALL.get(usize::from(r.u8()?)).ok_or(Malformed)?,
+            run: r.narrow()?,
+            revocations: r.narrow()?,
+            basis: r.narrow()?,
+            horizon: r.narrow()?,
+            started_at: ScheduleTime(r.varint()?),
+            ended_at: ScheduleTime(r.varint()?),
+            definition: result(r)?,
+        };
+        tracking.definition.as_deref().map(decode_creation).transpose()?;
+        if tracking.parent.is_some_and(|parent| parent.number >= number) { Err(Malformed) } else { Ok(tracking) }
+    }
+}
 
 impl Part {
     pub(super) fn encode(&self) -> Vec<u8> {
+        self.encode_with(self.tracking.definition.as_ref())
+    }
+
+    fn encode_with(&self, definition: Option<&Arc<[u8]>>) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_bytes(self.name.as_bytes());
         bytes.put_varint(self.depends_on.len() as u64);
@@ -36,12 +93,20 @@ impl Part {
         bytes.put_option(self.when.map(|when| when as u64));
         bytes.put_u16(self.shard.0);
         self.put_extras(&mut bytes);
+        if self.tracking != Tracking::default() {
+            bytes.put_u8(TRACKING);
+            self.tracking.encode(definition, &mut bytes);
+        }
         match &self.stage {
             Stage::Waiting(task) => {
                 bytes.put_u8(WAITING);
                 bytes.put_bytes(task);
             }
             Stage::Started => bytes.put_u8(STARTED),
+            Stage::Held(limit, size) => {
+                bytes.extend([HELD, *limit as u8]);
+                bytes.put_varint(u64::from(*size));
+            }
             Stage::ChildRuns => bytes.put_u8(CHILD_RUNS),
             Stage::Live(task) => {
                 bytes.put_u8(LIVE);
@@ -104,12 +169,13 @@ impl Part {
         if !name.is_empty() {
             part.name = name.into();
         }
-        let mut kind = r.u8()?;
-        if kind == EXTRAS {
+        if has_marker(EXTRAS, r) {
             part.read_extras(r)?;
-            kind = r.u8()?;
         }
-        part.stage = read_stage(kind, number, r)?;
+        if has_marker(TRACKING, r) {
+            part.tracking = Tracking::decode(number, r)?;
+        }
+        part.stage = read_stage(r.u8()?, number, r)?;
         Ok(part)
     }
 }
@@ -122,6 +188,7 @@ fn read_stage(kind: u8, number: u32, r: &mut Reader<'_>) -> Result<Stage, Malfor
             Stage::Waiting(task.into())
         }
         STARTED => Stage::Started,
+        HELD => Stage::Held(room_limit(r)?, r.narrow()?),
         LIVE => Stage::Live(read_id(r)?),
         CHILD_RUNS => Stage::ChildRuns,
         ENDED | ENDED_WITH_STORED => {
@@ -137,9 +204,9 @@ fn read_stage(kind: u8, number: u32, r: &mut Reader<'_>) -> Result<Stage, Malfor
     })
 }
 
-/// Encodes consecutive parts.
-pub(super) fn put_parts(parts: &[Part], bytes: &mut Vec<u8>) {
-    parts.iter().for_each(|part| bytes.extend(part.encode()));
+/// Encodes consecutive parts of a closed batch. They never run again, so they lose their definitions.
+pub(super) fn put_closed_parts(parts: &[Part], bytes: &mut Vec<u8>) {
+    parts.iter().for_each(|part| bytes.extend(part.encode_with(None)));
 }
 
 /// Decodes the rest of `r` as parts, of which the first has the number `first`.
@@ -166,13 +233,19 @@ pub(super) fn read_requests(bytes: &[u8]) -> Result<VecDeque<Request>, Malformed
 
 impl Details {
     pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
-        let Details { description, ancestors, number, is_behind, cancelling, paging } = self;
+        let Details { description, ancestors, number, is_behind, cancelling, paging, .. } = self;
         description.encode(bytes);
         bytes.put_varint(ancestors.len() as u64);
         bytes.extend(ancestors.iter().flatten());
         bytes.put_varint(u64::from(*number));
         put_flag(*is_behind, bytes);
         bytes.put_option(cancelling.map(u64::from));
+        if self.is_current {
+            bytes.put_u8(MORE);
+            bytes.put_varint(self.run.into());
+            put_flag(self.waives_callbacks, bytes);
+            bytes.put_option(self.ended_at.map(|time| time.0));
+        }
         put_flag(paging.is_some(), bytes);
         if let Some(Paging { slice, page_len }) = paging {
             bytes.put_varint(u64::from(*slice));
@@ -181,14 +254,22 @@ impl Details {
     }
 
     pub(super) fn decode(r: &mut Reader<'_>) -> Result<Details, Malformed> {
-        Ok(Details {
+        let mut details = Details {
             description: Description::decode(r)?,
             ancestors: list(r, Reader::array)?,
             number: r.narrow()?,
             is_behind: flag(r)?,
-            cancelling: r.option()?.map(u32::try_from).transpose().map_err(|_| Malformed)?,
-            paging: if flag(r)? { Some(Paging { slice: r.narrow()?, page_len: r.narrow()? }) } else { None },
-        })
+            cancelling: maybe_number(r)?,
+            is_current: has_marker(MORE, r),
+            ..Details::default()
+        };
+        if details.is_current {
+            details.run = r.narrow()?;
+            details.waives_callbacks = flag(r)?;
+            details.ended_at = r.option()?.map(ScheduleTime);
+        }
+        details.paging = if flag(r)? { Some(Paging { slice: r.narrow()?, page_len: r.narrow()? }) } else { None };
+        Ok(details)
     }
 }
 
@@ -196,17 +277,12 @@ impl Details {
 const DETAILS: u8 = u8::MAX;
 
 fn read_details(r: &mut Reader<'_>) -> Result<Details, Malformed> {
-    let mut ahead = *r;
-    if ahead.u8() != Ok(DETAILS) {
-        return Ok(Details::default());
-    }
-    *r = ahead;
-    Details::decode(r)
+    if has_marker(DETAILS, r) { Details::decode(r) } else { Ok(Details::default()) }
 }
 
 impl Batch {
-    /// Returns the record of a batch that leaves memory, with its first `parts_max` parts.
-    pub(super) fn encode(&self, parts_max: usize) -> Vec<u8> {
+    /// Returns the record of a batch that leaves memory. That of a closed one has its first `page_len` parts.
+    pub(super) fn encode(&self, page_len: Option<usize>) -> Vec<u8> {
         let header = &self.header;
         let mut bytes = header.id.to_vec();
         bytes.put_bytes(header.tenant.as_bytes());
@@ -219,7 +295,10 @@ impl Batch {
         }
         bytes.put_u8(DETAILS);
         header.details.encode(&mut bytes);
-        put_parts(&self.parts()[..parts_max.min(self.parts().len())], &mut bytes);
+        match page_len {
+            Some(page_len) => put_closed_parts(&self.parts()[..page_len.min(self.parts().len())], &mut bytes),
+            None => self.parts().iter().for_each(|part| bytes.extend(part.encode())),
+        }
         bytes
     }
 
@@ -265,6 +344,7 @@ impl BatchView {
         }
         bytes.put_varint(self.created_at.0);
         bytes.put_varint(self.updated_at.0);
+        self.progress.iter().for_each(|progress| progress.encode(&mut bytes));
         bytes
     }
 
@@ -293,6 +373,47 @@ impl BatchView {
             tasks: Vec::new(),
             created_at: ScheduleTime(r.varint()?),
             updated_at: ScheduleTime(r.varint()?),
+            progress: if r.is_empty() { None } else { Some(BatchProgress::decode(r)?) },
+        })
+    }
+}
+
+impl BatchProgress {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_varint(self.skipped);
+        bytes.put_varint(self.held_by.len() as u64);
+        for (command, limit, tasks) in &self.held_by {
+            bytes.put_bytes(command.as_bytes());
+            bytes.put_u8(*limit as u8);
+            bytes.put_varint(*tasks);
+        }
+        bytes.put_varint(self.callbacks.len() as u64);
+        for callback in &self.callbacks {
+            bytes.put_option(Some(callback.when as u64));
+            bytes.put_varint(callback.number.into());
+            bytes.put_varint(callback.run.into());
+            bytes.put_bytes(callback.command.as_bytes());
+            bytes.put_option(callback.state.map(|state| state as u64));
+        }
+        bytes.put_option(self.final_task.map(u64::from));
+        bytes.put_option(self.ended_at.map(|time| time.0));
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<BatchProgress, Malformed> {
+        Ok(BatchProgress {
+            skipped: r.varint()?,
+            held_by: list(r, |r| Ok((Arc::<str>::from(r.text()?), room_limit(r)?, r.varint()?)))?,
+            callbacks: list(r, |r| {
+                Ok(CallbackView {
+                    when: named(&When::NAMES, r)?.ok_or(Malformed)?,
+                    number: r.narrow()?,
+                    run: r.narrow()?,
+                    command: r.text()?.into(),
+                    state: named(&State::NAMES, r)?,
+                })
+            })?,
+            final_task: maybe_number(r)?,
+            ended_at: r.option()?.map(ScheduleTime),
         })
     }
 }

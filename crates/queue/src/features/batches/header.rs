@@ -38,6 +38,13 @@ pub(super) struct Details {
     /// The first part that a cancellation has not reached yet.
     pub(super) cancelling: Option<u32>,
     pub(super) paging: Option<Paging>,
+    /// It has changed under the rules of version 0.5. Only then do its rows have the fields of that version.
+    pub(super) is_current: bool,
+    /// The number of requests that have extended this child batch.
+    pub(super) run: u32,
+    /// A request has cancelled it since the last change of a callback task, so failed ones do not keep it from closing.
+    pub(super) waives_callbacks: bool,
+    pub(super) ended_at: Option<ScheduleTime>,
 }
 
 /// Where a closed batch stores the parts that are still in memory.

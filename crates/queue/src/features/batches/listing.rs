@@ -34,6 +34,8 @@ pub struct BatchFilter {
     pub labels: BTreeSet<(Box<str>, Box<str>)>,
     /// The batch of which it is a child.
     pub parent: Option<BatchId>,
+    /// Whether it has no parent.
+    pub is_outermost: Option<bool>,
 }
 
 impl BatchFilter {
@@ -44,6 +46,7 @@ impl BatchFilter {
             && self.name_part.as_ref().is_none_or(|part| known.name.to_lowercase().contains(&**part))
             && self.labels.iter().all(|(name, value)| known.labels.get(name) == Some(value))
             && self.parent.is_none_or(|parent| batch.parent == Some(parent))
+            && self.is_outermost.is_none_or(|is_outermost| is_outermost == batch.parent.is_none())
     }
 
     /// Returns the tables that can have matching batches.

@@ -12,7 +12,7 @@
 //! later entries continue. A closed batch leaves memory in pages of that size.
 //!
 //! The home stores a result once. The tasks that depend on it contain a reference, which the server resolves when it
-//! returns such a task.
+//! returns such a task. A batch deletes its results when it closes, and a child batch closes after its parent.
 //!
 //! # States
 //!
@@ -35,24 +35,30 @@
 //! | ended | succeeded, failed or cancelled. A cancellation seals the batch, and clients see it at once |
 //! | resident | in memory, within the limits of its tenant |
 //! | dormant | in the checkpoint, until an entry carries it back |
-//! | closed | in the checkpoint for `kept_for`, and then deleted. No task waits, and none can be redriven |
+//! | closed | in the checkpoint for `kept_for`, and then deleted. No task can change it or needs its results |
 //! | idle | open or ended, and only a request or a redrive can change it |
 //! | behind | resident, with a change that needs further steps. Such a batch is not idle |
 //!
-//! Reading order: `part`, `header`, `batch` (their state), `rules` (which task starts when), `update` (the operations),
-//! `store`, `resident`, `archive`, `record`, `listing`, `view`, `usage`, `encoding`, `edition`, `legacy`.
+//! Reading order: `part`, `header`, `batch`, `names` (their state), `rules` (which task starts when), `runs` (which one
+//! runs again), `update`, `children` (the operations), `store`, `resident`, `archive`, `record`, `listing`, `view`,
+//! `bars`, `plan`, `usage`, `encoding`, `edition`, `legacy`.
 
 pub(crate) mod archive;
+pub(crate) mod bars;
 pub(crate) mod batch;
+pub(crate) mod children;
 pub(crate) mod edition;
 pub(crate) mod encoding;
 pub(crate) mod header;
 pub(crate) mod legacy;
 pub mod listing;
+pub(crate) mod names;
 pub(crate) mod part;
+pub(crate) mod plan;
 pub mod record;
 pub(crate) mod resident;
 pub(crate) mod rules;
+pub(crate) mod runs;
 pub(crate) mod store;
 pub(crate) mod update;
 pub(crate) mod usage;

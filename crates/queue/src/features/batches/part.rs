@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use base::ShardId;
+use base::{ScheduleTime, ShardId};
 
-use crate::types::batches::{BatchId, Counts, IfFailed, When};
+use crate::types::batch_children::Identity;
+use crate::types::batches::{AddTasks, BatchId, Counts, IfFailed, PartRun, RoomLimit, Standing, When};
 use crate::types::id::TaskId;
 use crate::types::options::StoredResult;
 use crate::types::task_state::State;
@@ -28,6 +29,52 @@ pub(super) struct Part {
     pub(super) shard: ShardId,
     pub(super) stage: Stage,
     pub(super) origin: Option<Box<Origin>>,
+    pub(super) tracking: Tracking,
+}
+
+/// The fields of a part that version 0.4 does not have. Under its rules they keep their defaults.
+#[derive(Default, PartialEq)]
+pub(super) struct Tracking {
+    /// Its queue. Set when it first stops waiting.
+    pub(super) command: Arc<str>,
+    /// The run of the task that has added it.
+    pub(super) parent: Option<PartRun>,
+    pub(super) recognised: Option<Box<Recognised>>,
+    /// The number of its discarded runs. For a child batch, the number of requests that have extended it.
+    pub(super) run: u32,
+    pub(super) standing: Standing,
+    /// How often an end of it has lost its validity.
+    pub(super) revocations: u32,
+    /// The value of `Batch::basis_of` at its start.
+    pub(super) basis: u32,
+    /// For a task that depends on all, the number of parts at its start. It does not depend on later ones.
+    pub(super) horizon: u32,
+    /// Its creation, if it no longer waits but may have to run again.
+    pub(super) definition: Option<Arc<[u8]>>,
+    /// When the batch has learned that it is in its queue, and that it has ended. 0 before that.
+    pub(super) started_at: ScheduleTime,
+    pub(super) ended_at: ScheduleTime,
+}
+
+/// What a later request of its parent recognises a part by.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Recognised {
+    pub(super) identity: Identity,
+    pub(super) asker: Asker,
+}
+
+/// The last attempt that has asked for a part, and its first request for it, as digests.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Asker {
+    pub(super) attempt: u64,
+    pub(super) request: u64,
+}
+
+impl Asker {
+    pub(super) fn of(request: &AddTasks<'_>) -> Asker {
+        let attempt = request.recognition.as_ref().map_or(0, |recognition| recognition.attempt);
+        Asker { attempt, request: u128::from_be_bytes(request.body) as u64 }
+    }
 }
 
 /// The request that has added a part. Only the first part of each request has it.
@@ -42,6 +89,8 @@ pub(super) enum Stage {
     Waiting(Arc<[u8]>),
     /// The shard of its queue has not reported it yet.
     Started,
+    /// The shard of its queue keeps its creation, which has this size, until there is room.
+    Held(RoomLimit, u32),
     /// In its queue, or leased.
     Live(TaskId),
     /// A child batch that has not ended.
@@ -53,7 +102,7 @@ pub(super) enum Stage {
     },
 }
 
-/// A result that a batch holds for other tasks.
+/// A result that a batch holds for other tasks, or the error of a task that has not completed.
 pub(super) enum HeldResult {
     /// In memory, under the rules of version 0.3.
     Inline(Arc<[u8]>),
@@ -72,6 +121,7 @@ impl Part {
             shard,
             stage,
             origin: None,
+            tracking: Tracking::default(),
         }
     }
 
@@ -90,7 +140,7 @@ impl Part {
 
     pub(super) fn task(&self) -> Option<TaskId> {
         match &self.stage {
-            Stage::Waiting(_) | Stage::Started | Stage::ChildRuns => None,
+            Stage::Waiting(_) | Stage::Started | Stage::Held(..) | Stage::ChildRuns => None,
             Stage::Live(task) => Some(*task),
             Stage::Ended { task, .. } => *task,
         }
@@ -104,10 +154,29 @@ impl Part {
         if let Stage::Ended { result: Some(HeldResult::Stored(stored)), .. } = self.stage { Some(stored) } else { None }
     }
 
+    pub(super) fn is_skipped(&self) -> bool {
+        self.tracking.standing == Standing::Skipped
+    }
+
+    /// Whether the batch counts it in no state. A part that is left out counts as active until it has stopped.
+    pub(super) fn is_uncounted(&self) -> bool {
+        self.tracking.standing.is_left_out() && self.ending().is_some()
+    }
+
+    /// Returns its creation, if the batch has it.
+    pub(super) fn definition(&self) -> Option<&Arc<[u8]>> {
+        if let Stage::Waiting(task) = &self.stage { Some(task) } else { self.tracking.definition.as_ref() }
+    }
+
+    /// Returns its queue and the limit, if it waits for room.
+    pub(super) fn hold(&self) -> Option<(Arc<str>, RoomLimit)> {
+        if let Stage::Held(limit, _) = self.stage { Some((self.tracking.command.clone(), limit)) } else { None }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         match &self.stage {
             Stage::Waiting(bytes) | Stage::Ended { result: Some(HeldResult::Inline(bytes)), .. } => bytes.len(),
-            _ => 0,
+            _ => self.tracking.definition.as_ref().map_or(0, |task| task.len()),
         }
     }
 }
@@ -123,8 +192,18 @@ pub(super) struct PartSums {
     pub(super) redrivable: usize,
     /// Tasks and callback tasks in [`Stage::Started`].
     pub(super) starting: usize,
-    /// The size of the waiting tasks, and of the results in memory.
+    /// The size of the definitions, and of the results in memory.
     pub(super) bytes: usize,
+    /// The size of the results and errors in the checkpoint.
+    pub(super) copied_bytes: usize,
+    /// The number and the size of the tasks in [`Stage::Held`]. Here they count as active.
+    pub(super) held: usize,
+    pub(super) held_bytes: usize,
+    pub(super) skipped: usize,
+    /// Tasks that no longer wait, but may have to run again.
+    pub(super) provisional: usize,
+    /// The recognisable tasks that this child batch has received from the task in its parent.
+    pub(super) given: usize,
 }
 
 impl PartSums {
@@ -140,9 +219,17 @@ impl PartSums {
         let change = |sum: &mut usize, by: usize| *sum = sum.wrapping_add_signed(sign * by as isize);
         change(&mut self.starting, usize::from(matches!(part.stage, Stage::Started)));
         change(&mut self.bytes, part.bytes());
-        if part.when.is_some() {
+        change(&mut self.copied_bytes, part.stored_result().map_or(0, |stored| stored.bytes as usize));
+        change(&mut self.given, usize::from(part.tracking.recognised.is_some() && part.tracking.parent.is_none()));
+        change(&mut self.skipped, usize::from(part.is_skipped() && part.is_uncounted()));
+        if part.when.is_some() || part.is_uncounted() {
             return;
         }
+        if let Stage::Held(_, bytes) = part.stage {
+            change(&mut self.held, 1);
+            change(&mut self.held_bytes, bytes as usize);
+        }
+        change(&mut self.provisional, usize::from(part.tracking.definition.is_some()));
         let exists = part.task().is_some() || part.child().is_some();
         change(&mut self.redrivable, usize::from(exists && !part.has_completed()));
         let awaited = (!part.follows_all).then_some(&mut self.awaited);
@@ -156,7 +243,7 @@ impl PartSums {
 fn count_of<'a>(counts: &'a mut Counts, stage: &Stage) -> &'a mut u64 {
     match stage {
         Stage::Waiting(_) => &mut counts.waiting,
-        Stage::Started | Stage::Live(_) | Stage::ChildRuns => &mut counts.active,
+        Stage::Started | Stage::Held(..) | Stage::Live(_) | Stage::ChildRuns => &mut counts.active,
         Stage::Ended { state: State::Completed, .. } => &mut counts.completed,
         Stage::Ended { state: State::Failed, .. } => &mut counts.failed,
         Stage::Ended { state: State::Dead, .. } => &mut counts.dead,

@@ -7,7 +7,7 @@ use base::codec::{Malformed, Reader};
 use base::rows::{Row, RowWriter, TableId, Value};
 
 use crate::features::batches::batch::Batch;
-use crate::features::batches::encoding::{put_parts, read_parts};
+use crate::features::batches::encoding::{put_closed_parts, read_parts};
 use crate::features::batches::part::Part;
 use crate::features::batches::view::views;
 use crate::format::tables::{BATCH_PAGES, BATCH_RESULTS, CLOSED_BATCHES, DORMANT_BATCHES};
@@ -110,7 +110,8 @@ pub struct StoredBatch {
 }
 
 impl StoredBatch {
-    pub(super) fn write(batch: &Batch, page_len: usize, row: &mut RowWriter<'_>) {
+    /// `page_len` is that of a closed batch.
+    pub(super) fn write(batch: &Batch, page_len: Option<usize>, row: &mut RowWriter<'_>) {
         row.value(Value::Blob(&batch.header.id));
         row.text(&batch.header.tenant);
         row.number(batch.header.updated_at.0);
@@ -171,7 +172,7 @@ pub struct Page {
 impl Page {
     pub(super) fn write(id: &BatchId, first: usize, parts: &[Part], row: &mut RowWriter<'_>) {
         let mut bytes = Vec::new();
-        put_parts(parts, &mut bytes);
+        put_closed_parts(parts, &mut bytes);
         row.value(Value::Blob(id));
         row.number(first as u64);
         row.value(Value::Blob(&bytes));

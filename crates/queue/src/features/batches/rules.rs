@@ -1,5 +1,5 @@
 //! Which tasks of a batch start, which are cancelled, and which callback tasks are due. A task starts when its stage
-//! changes from [`Stage::Waiting`] to [`Stage::Started`], which happens once, also for callback tasks.
+//! changes from [`Stage::Waiting`] to [`Stage::Started`], which happens once in each of its [runs](super::runs).
 //!
 //! After each change, the batch takes a *step*: it decides on waiting tasks in the order of their numbers, and last on
 //! those that depend on all. A step that reaches its limit leaves the batch *behind*. Changes then take no step, and
@@ -7,10 +7,12 @@
 
 use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Rules;
-use crate::features::batches::part::{HeldResult, Origin, Part, Stage};
+use crate::features::batches::part::{HeldResult, Origin, Part, Stage, Tracking};
 use crate::format::codec::encoded;
 use crate::format::create::{decode_creation, encoded_creation};
-use crate::types::batches::{AddTasks, BatchOp, BatchState, CANCELLED, IfFailed, Report, When, batch_text, home_of};
+use crate::types::batches::{
+    AddTasks, BatchOp, BatchState, CANCELLED, Held, IfFailed, Report, Standing, When, batch_text, home_of,
+};
 use crate::types::create::Create;
 use crate::types::op::Op;
 use crate::types::options::{BatchPart, Dependency, TaskMetadata};
@@ -64,13 +66,18 @@ impl Batch {
     }
 
     /// Adds the part that stands for the child batch that `request` creates.
-    pub(super) fn add_child(&mut self, request: &AddTasks<'_>) {
+    pub(super) fn add_child(&mut self, request: &AddTasks<'_>, tracking: Tracking) {
         let origin = Origin { request: (request.key, request.body), child: Some(request.id) };
-        self.append(Part { origin: Some(Box::new(origin)), ..Part::new(home_of(&request.id), Stage::ChildRuns) });
+        let part = Part::new(home_of(&request.id), Stage::ChildRuns);
+        self.append(Part { origin: Some(Box::new(origin)), tracking, ..part });
     }
 
     /// Cancels the batch. Tasks that have started are cancelled in their queues, the others do not start.
     pub(super) fn cancel(&mut self, rules: Rules) {
+        self.header.details.waives_callbacks = rules.reruns;
+        if rules.reruns && self.state() == BatchState::Succeeded {
+            return;
+        }
         (self.header.is_sealed, self.header.is_cancelled) = (true, true);
         self.forget_candidates();
         // A repetition must not send a cancellation that is under way back to its start.
@@ -80,7 +87,7 @@ impl Batch {
         self.follow_change(rules);
     }
 
-    fn cancel_part(&mut self, number: u32, rules: Rules) {
+    pub(super) fn cancel_part(&mut self, number: u32, rules: Rules) {
         let part = self.part(number);
         match part.stage {
             _ if part.when.is_some() => {}
@@ -90,8 +97,30 @@ impl Batch {
             Stage::Ended { .. } if rules.cancels_redriven && !part.has_completed() => {
                 self.send_cancellation(number);
             }
+            Stage::Held(..) => self.withdraw(number),
             // A started task is cancelled when it is reported.
             Stage::Started | Stage::Ended { .. } => {}
+        }
+    }
+
+    /// Takes back a task that waits for room. It is in transit until its shard reports it as dropped or as created.
+    fn withdraw(&mut self, number: u32) {
+        self.send(self.part(number).shard, encoded(&Op::Batch(BatchOp::Withdraw { id: self.header.id, number })));
+        self.enter(number, Stage::Started);
+    }
+
+    /// Whether a part must not run.
+    fn is_unwanted(&self, number: u32) -> bool {
+        let part = self.part(number);
+        part.when.is_none() && (self.header.is_cancelled || part.tracking.standing.is_left_out())
+    }
+
+    /// Notes that a started task waits for room.
+    pub(super) fn hold(&mut self, held: Held) {
+        match self.parts().get(held.number as usize).map(|part| &part.stage) {
+            Some(Stage::Started | Stage::Held(..)) if self.is_unwanted(held.number) => self.withdraw(held.number),
+            Some(Stage::Started | Stage::Held(..)) => self.enter(held.number, Stage::Held(held.limit, held.bytes)),
+            _ => {}
         }
     }
 
@@ -103,6 +132,11 @@ impl Batch {
         let (part, tenant) = (self.part(number), &*self.header.tenant);
         let (shard, cancel) = match (part.task(), part.child()) {
             (Some(task), _) => (task.shard, Op::Cancel { tenant, task: task.key, reason: CANCELLED, force: false }),
+            (None, Some(id)) if self.header.details.is_current => {
+                let report =
+                    Report { id, number: Report::OF_PARENT, state: Some(State::Cancelled), ..Report::default() };
+                (home_of(&id), Op::Batch(BatchOp::Report(report)))
+            }
             (None, Some(id)) => (home_of(&id), Op::Batch(BatchOp::Cancel { tenant, id })),
             (None, None) => return,
         };
@@ -114,19 +148,29 @@ impl Batch {
     pub(super) fn apply_report(&mut self, report: &Report, result: Option<HeldResult>, rules: Rules) {
         let number = report.number;
         let Some(part) = self.parts().get(number as usize) else { return };
-        let (counts, is_child) = (part.when.is_none(), part.child().is_some());
+        let (before, is_child) = (part.ending(), part.child().is_some());
+        let counts = part.when.is_none() && part.tracking.standing == Standing::Counted;
         // A child batch that has failed can be dormant, and then does not receive a cancellation.
         let has_missed_cancellation =
             matches!(part.stage, Stage::Started) || (is_child && part.ending() == Some(State::Failed));
-        self.header.has_died |= counts && matches!(report.state, Some(State::Failed | State::Dead));
+        let has_died = counts && matches!(report.state, Some(State::Failed | State::Dead));
+        self.header.has_died |= has_died;
         let stage = match (report.task, report.state) {
             (Some(task), None) => Stage::Live(task),
             (None, None) if is_child => Stage::ChildRuns,
             (task, state) => Stage::Ended { task, state: state.unwrap_or(State::Failed), result },
         };
         self.enter(number, stage);
-        if self.header.is_cancelled && counts && has_missed_cancellation && self.part(number).ending().is_none() {
+        if self.is_unwanted(number) && (has_missed_cancellation || rules.reruns) && self.part(number).ending().is_none()
+        {
             self.send_cancellation(number);
+        }
+        if rules.reruns {
+            self.follow_report(number, before);
+            let died = self.callbacks().iter().copied().find(|callback| self.part(*callback).when == Some(When::Died));
+            if let Some(callback) = died.filter(|_| has_died) {
+                self.start(callback, Some(number), rules);
+            }
         }
         self.follow_change(rules);
     }
@@ -144,12 +188,13 @@ impl Batch {
     pub(super) fn report_to_parent(&mut self) {
         let details = &self.header.details;
         if let Some(&id) = details.ancestors.last() {
-            let report = Report { id, number: details.number, task: None, state: self.ending(), result: None };
+            let report =
+                Report { id, number: details.number, state: self.ending(), run: details.run, ..Report::default() };
             self.send(home_of(&id), encoded(&Op::Batch(BatchOp::Report(report))));
         }
     }
 
-    fn follow_change(&mut self, rules: Rules) {
+    pub(super) fn follow_change(&mut self, rules: Rules) {
         if self.header.details.is_behind { self.call_back(rules) } else { self.step(rules) }
     }
 
@@ -167,25 +212,35 @@ impl Batch {
             return true;
         }
         while let Some(number) = self.next_candidate() {
-            if self.part(number).after_all.is_none() && self.decide(number, rules) {
+            if self.review(number, rules) || (self.part(number).after_all.is_none() && self.decide(number, rules)) {
                 return true;
             }
         }
         (0..self.after_all().len()).any(|place| self.decide(self.after_all()[place], rules))
     }
 
-    /// Starts or cancels a waiting task if its dependencies say so. Returns whether it has done either.
+    /// Starts or cancels a waiting task, or lets a blocked one wait again, if its dependencies say so. Returns whether
+    /// the task has changed.
     fn decide(&mut self, number: u32, rules: Rules) -> bool {
         let part = self.part(number);
-        if !part.is_waiting() || part.when.is_some() {
+        let is_blocked = part.tracking.standing == Standing::Blocked && !self.header.is_cancelled;
+        if !(part.is_waiting() || is_blocked) || part.when.is_some() {
             return false;
         }
         let of_each = part.depends_on.iter().map(|(on, if_failed)| self.verdict_of(*on, *if_failed));
         let of_all = part.after_all.map(|if_failed| self.verdict_of_all(if_failed));
-        match of_each.chain(of_all).max().unwrap_or(Verdict::Start) {
-            Verdict::Start => self.start(number, rules),
+        let verdict = of_each.chain(of_all).max().unwrap_or(Verdict::Start);
+        match verdict {
+            Verdict::Cancel if is_blocked => return false,
+            Verdict::Start | Verdict::Wait if is_blocked => self.wait_again(number),
+            Verdict::Start => self.start(number, None, rules),
             Verdict::Wait => return false,
-            Verdict::Cancel => self.end_unstarted(number),
+            Verdict::Cancel => {
+                if rules.reruns {
+                    self.block(number);
+                }
+                self.end_unstarted(number);
+            }
         }
         true
     }
@@ -194,6 +249,7 @@ impl Batch {
         match self.part(on).ending() {
             None => Verdict::Wait,
             Some(State::Completed) => Verdict::Start,
+            Some(_) if self.part(on).is_skipped() => Verdict::Start,
             Some(_) => Verdict::after_failure(if_failed),
         }
     }
@@ -201,7 +257,9 @@ impl Batch {
     /// The caller has decided on all other tasks, so those that still wait do so for a redrive.
     fn verdict_of_all(&self, if_failed: IfFailed) -> Verdict {
         let awaited = self.sums().awaited;
-        let has_failure = awaited.failed + awaited.dead + awaited.cancelled > 0;
+        // A task can also wait for one that is superseded, and so is in no count.
+        let is_stuck = awaited.active == 0 && awaited.waiting > 0;
+        let has_failure = awaited.failed + awaited.dead + awaited.cancelled > 0 || is_stuck;
         let so_far = if has_failure { Verdict::after_failure(if_failed) } else { Verdict::Start };
         let is_complete = self.header.is_sealed && awaited.active == 0;
         if is_complete { so_far } else { so_far.max(Verdict::Wait) }
@@ -210,6 +268,7 @@ impl Batch {
     fn call_back(&mut self, rules: Rules) {
         for place in 0..self.callbacks().len() {
             let number = self.callbacks()[place];
+            self.review_callback(number);
             let is_due = match self.part(number).when {
                 Some(When::Ended) => self.has_ended(),
                 Some(When::Succeeded) if self.header.is_cancelled && !rules.cancelled_can_succeed => false,
@@ -217,29 +276,34 @@ impl Batch {
                 Some(When::Died) | None => self.header.has_died,
             };
             if is_due {
-                self.start(number, rules);
+                self.start(number, None, rules);
             }
         }
     }
 
-    /// Sends the creation of a part, unless it has started before.
-    fn start(&mut self, number: u32, rules: Rules) {
+    /// Sends the creation of a part, unless it has started before. `cause`: the failed task of the callback `died`.
+    fn start(&mut self, number: u32, cause: Option<u32>, rules: Rules) {
         let part = self.part(number);
         let Stage::Waiting(task) = &part.stage else { return };
-        let (shard, creation) = (part.shard, encoded_creation(&self.creation(number, task, rules)));
+        let (shard, creation) = (part.shard, encoded_creation(&self.creation(number, task, cause, rules)));
         self.send(shard, creation);
+        if rules.reruns {
+            self.note_basis(number);
+        }
         self.enter(number, Stage::Started);
     }
 
     /// Returns the creation of a part, with its place in the batch and with the tasks on which it depends.
-    fn creation<'a>(&self, number: u32, task: &'a [u8], rules: Rules) -> Create<'a> {
+    fn creation<'a>(&self, number: u32, task: &'a [u8], cause: Option<u32>, rules: Rules) -> Create<'a> {
         let part = self.part(number);
         let mut left = rules.results_bytes_max;
-        let dependency = |(on, _): &(u32, IfFailed)| {
-            let on = self.part(*on);
+        let dependency = |on: u32| {
+            let on = self.part(on);
             let task_id = on.task().map(|task| task.to_string()).unwrap_or_default().into();
             let failure = on.ending().filter(|state| *state != State::Completed).map(|state| state.name().into());
             let mut dependency = Dependency { name: (*on.name).into(), task_id, failure, ..Dependency::default() };
+            dependency.is_skipped = on.is_skipped();
+            dependency.child = on.child().map(|id| batch_text(&id).into());
             match &on.stage {
                 Stage::Ended { result: Some(HeldResult::Inline(result)), .. } if result.len() <= left => {
                     dependency.result = str::from_utf8(result).ok().map(Into::into);
@@ -252,13 +316,19 @@ impl Batch {
             left -= dependency.result_bytes();
             dependency
         };
+        let waits_for_room = rules.reruns && part.when.is_none();
+        let parent = part.tracking.parent.and_then(|parent| self.part(parent.number).task());
         let batch = Some(Box::new(BatchPart {
             id: batch_text(&self.header.id).into(),
             number,
             has_name: !rules.stores_results && !part.name.is_empty(),
             is_admitted: rules.admits_once,
-            reports_result: rules.stores_results && self.needs_result(number),
-            depends_on: part.depends_on.iter().map(dependency).collect(),
+            // The task itself can add one that reads its result.
+            reports_result: waits_for_room || (rules.stores_results && self.needs_result(number)),
+            depends_on: part.depends_on.iter().map(|(on, _)| *on).chain(cause).map(dependency).collect(),
+            waits_for_room,
+            run: part.tracking.run,
+            parent: parent.map(|task| task.to_string().into()),
             ancestors: self.header.details.ancestors.iter().map(|id| batch_text(id).into()).collect(),
         }));
         let create = decode_creation(task).expect("it was encoded here");

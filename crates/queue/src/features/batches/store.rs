@@ -11,7 +11,7 @@ use base::{Index, Millis, ScheduleTime, Stamps};
 
 use crate::features::batches::archive::Archive;
 use crate::features::batches::batch::Batch;
-use crate::features::batches::edition::Rules;
+use crate::features::batches::edition::{Edition, Rules};
 use crate::features::batches::header::Paging;
 use crate::features::batches::legacy;
 use crate::features::batches::part::Part;
@@ -24,8 +24,9 @@ use crate::format::tables::{BATCH_REPORTS, DORMANT_BATCHES};
 use crate::state::ids::TaskIds;
 use crate::task::context::Context;
 use crate::types::batch_limits::{BatchLimit, BatchLimits};
-use crate::types::batches::{AddTasks, BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located};
+use crate::types::batches::{AddTasks, BatchDuties, BatchId, BatchOf, BatchRow, IdlePage, Located, Report};
 use crate::types::rejection::Rejection;
+use crate::types::task_state::State;
 
 /// Maximum number of batches that become dormant at the start of an entry.
 const DORMANT_PER_ENTRY: usize = 100;
@@ -49,8 +50,9 @@ pub(crate) struct Batches {
     pub(super) resident: Resident,
     pub(super) archive: Archive,
     pub(crate) limits: BatchLimits,
-    /// The shard has left the rules of version 0.3.
-    has_adopted: bool,
+    edition: Edition,
+    /// Child batches that must learn that their parent has closed. Empty between operations.
+    pub(super) released: Vec<BatchId>,
     /// A report has begun to wait for a dormant batch.
     pub(super) has_news: bool,
     /// Batches whose last start or cancellation has reached its queue.
@@ -82,7 +84,7 @@ impl Batches {
     }
 
     pub(super) fn rules(&self) -> Rules {
-        if self.has_adopted { Rules::current(self.limits.step) } else { Rules::LEGACY }
+        Rules::of(self.edition, self.limits.step)
     }
 
     /// Returns the row of a batch in memory. `None` if the batch is closed or does not exist.
@@ -118,6 +120,56 @@ impl Batches {
         limit.map_or(Ok(()), |limit| Err(Rejection::BatchLimit(limit)))
     }
 
+    /// Checks the limits for further definitions of a batch.
+    pub(super) fn check_bytes(&self, batch: &Batch, bytes: usize) -> Result<(), Rejection> {
+        let of_batch = (batch.sums().bytes + bytes > self.limits.bytes).then_some(BatchLimit::Bytes);
+        let of_tenant =
+            self.usage_of(&batch.header.tenant).exceeded_by(Usage { bytes, ..Usage::default() }, &self.limits);
+        of_batch.or(of_tenant).map_or(Ok(()), |limit| Err(Rejection::BatchLimit(limit)))
+    }
+
+    /// Whether the batch stores the result or the error in a report that it expects.
+    pub(super) fn keeps_result(&self, batch: &Batch, report: &Report) -> bool {
+        match report.state {
+            _ if !self.rules().reruns => batch.needs_result(report.number),
+            Some(State::Completed) => {
+                batch.needs_result(report.number) || batch.has_reader(report.number) || self.has_outer_reader(batch)
+            }
+            _ => !batch.header.is_cancelled,
+        }
+    }
+
+    /// Whether a batch that contains `batch` may read its results.
+    fn has_outer_reader(&self, batch: &Batch) -> bool {
+        let Some(id) = batch.header.details.ancestors.last() else { return false };
+        match self.resident.row_of(id).map(|row| self.resident.get(row)) {
+            Some(parent) => parent.has_reader(batch.header.details.number) || self.has_outer_reader(parent),
+            None => self.archive.dormant(id).is_some(),
+        }
+    }
+
+    /// Whether `batch` has a parent that is not closed.
+    pub(super) fn has_parent(&self, batch: &Batch) -> bool {
+        let parent = batch.header.details.ancestors.last();
+        parent.is_some_and(|id| self.resident.row_of(id).is_some() || self.archive.dormant(id).is_some())
+    }
+
+    /// Whether one entry can carry the batch, so that it can become dormant.
+    fn is_small(&self, batch: &Batch) -> bool {
+        batch.sums().bytes <= self.limits.dormant_bytes && batch.tasks() <= self.limits.dormant_tasks
+    }
+
+    /// A finished child batch waits for its parent, dormant. If it is too large for that, it waits only for a reader.
+    pub(super) fn can_close(&self, row: u64) -> bool {
+        let batch = self.resident.get(row);
+        let is_needed = || if self.is_small(batch) { self.has_parent(batch) } else { self.has_outer_reader(batch) };
+        match self.edition {
+            Edition::V0_3 => false,
+            Edition::V0_4 => batch.can_close(),
+            Edition::V0_5 => batch.is_finished() && !is_needed(),
+        }
+    }
+
     /// Closes a batch. If it has more than one page of parts, later entries move the others out of memory.
     pub(super) fn close(&mut self, row: u64, now: ScheduleTime) {
         let mut batch = self.resident.take(row);
@@ -132,6 +184,11 @@ impl Batches {
         let paging = batch.header.details.paging.expect("the batch is closed");
         let first = batch.parts().len().saturating_sub(1) / paging.page_len * paging.page_len;
         self.archive.put_page(&batch.header.id, paging, first, &batch.parts()[first..]);
+        if self.rules().reruns {
+            // A failed child batch of an expired parent expires too, and a report would postpone that.
+            let is_finished = |part: &&Part| batch.header.is_cancelled || part.ending() != Some(State::Failed);
+            self.released.extend(batch.parts()[first..].iter().filter(is_finished).filter_map(Part::child));
+        }
         batch.header.updated_at = now;
         self.resident.shrink(row, batch, first)
     }
@@ -140,11 +197,18 @@ impl Batches {
         self.resident.closed().next().map(|(_, batch)| batch.header.updated_at + PAGE_INTERVAL)
     }
 
+    /// Leaves all earlier rules in the entry `index`. Each batch follows with its next change.
+    pub(super) fn adopt_reruns(&mut self, index: Index, now: ScheduleTime) {
+        self.adopt(index, now);
+        self.edition = Edition::V0_5;
+    }
+
     /// Leaves the rules of version 0.3 in the entry `index`.
     pub(super) fn adopt(&mut self, index: Index, now: ScheduleTime) {
-        if std::mem::replace(&mut self.has_adopted, true) {
+        if self.edition != Edition::V0_3 {
             return;
         }
+        self.edition = Edition::V0_4;
         for row in self.resident.rows() {
             let can_close = self.resident.change(row, |batch| {
                 let id = batch.header.id;
@@ -202,6 +266,15 @@ impl Batches {
         &self.archive.dormant_bytes
     }
 
+    /// Returns the size of the results and errors that resident and dormant batches keep in the checkpoint.
+    pub(crate) fn copied_bytes(&self) -> u64 {
+        (self.usage().copied_bytes + self.archive.copied_bytes.values().sum::<usize>()) as u64
+    }
+
+    pub(crate) fn copied_bytes_of(&self, tenant: &str) -> u64 {
+        (self.usage_of(tenant).copied_bytes + self.archive.copied_bytes.get(tenant).unwrap_or(&0)) as u64
+    }
+
     /// Returns a row if the checkpoint may not contain it yet.
     pub(crate) fn unsaved(&self, row: BatchRow) -> Option<Arc<[u8]>> {
         let (table, key) = row.place();
@@ -222,7 +295,8 @@ impl Batches {
 
     pub(crate) fn duties(&self, applied: Index, now: ScheduleTime) -> BatchDuties {
         BatchDuties {
-            is_legacy: !self.has_adopted,
+            is_legacy: self.edition == Edition::V0_3,
+            is_current: self.edition == Edition::V0_5,
             resident: self.resident.usage().batches,
             not_ended: self.resident.not_ended().len() + self.archive.not_ended().len(),
             oldest_not_ended: self.resident.not_ended().take(1).chain(self.archive.not_ended().take(1)).min(),
@@ -263,9 +337,6 @@ impl Batches {
     }
 }
 
-/// The first byte of [`ShardRow::batches`].
-const COUNTERS_FORMAT: u8 = 1;
-
 impl Feature for Batches {
     fn is_untouched(&self) -> bool {
         self.resident.usage().batches == 0 && self.archive.is_empty()
@@ -274,8 +345,8 @@ impl Feature for Batches {
     fn save(&mut self, changes: &mut Changes, shard_row: &mut ShardRow) {
         self.resident.save(changes);
         self.archive.save(changes);
-        if self.has_adopted {
-            self.archive.encode(shard_row.batches.insert(vec![COUNTERS_FORMAT]));
+        if self.edition != Edition::V0_3 {
+            self.archive.encode(shard_row.batches.insert(vec![self.edition as u8]));
         }
     }
 
@@ -283,10 +354,9 @@ impl Feature for Batches {
         ShardRow::read(rows, |row| {
             let Some(bytes) = row.batches else { return Ok(()) };
             let mut r = Reader::new(&bytes);
-            if r.u8()? != COUNTERS_FORMAT {
-                return Err(Malformed);
-            }
-            self.has_adopted = true;
+            let number = r.u8()?;
+            let edition = [Edition::V0_4, Edition::V0_5].into_iter().find(|edition| *edition as u8 == number);
+            self.edition = edition.ok_or(Malformed)?;
             self.archive = Archive::decode(&mut r)?;
             Ok(())
         })?;
@@ -313,10 +383,7 @@ impl Feature for Batches {
         }
         self.archive.drop_slices(now, self.limits.kept_for);
         let idle = self.resident.idle().take_while(|(changed, _)| *changed + self.limits.idle_for <= now);
-        let small = idle.filter(|(_, row)| {
-            let batch = self.resident.get(*row);
-            batch.sums().bytes <= self.limits.dormant_bytes && batch.tasks() <= self.limits.dormant_tasks
-        });
+        let small = idle.filter(|(_, row)| self.is_small(self.resident.get(*row)));
         let rows: Vec<u64> = small.map(|(_, row)| row).take(DORMANT_PER_ENTRY).collect();
         for row in rows {
             self.archive.put_dormant(&self.resident.remove(row));

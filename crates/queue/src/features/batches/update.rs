@@ -1,18 +1,21 @@
 //! The operations on the batches of a shard, and the reports about their tasks.
 
+use std::sync::Arc;
+
 use base::{Index, ScheduleTime, ShardId};
 
 use crate::features::batches::batch::Batch;
 use crate::features::batches::edition::Rules;
 use crate::features::batches::header::Header;
 use crate::features::batches::legacy;
-use crate::features::batches::part::{HeldResult, Part, Stage};
+use crate::features::batches::part::{HeldResult, Part};
 use crate::features::batches::store::Batches;
 use crate::features::outbox::Outbox;
 use crate::format::codec;
+use crate::format::create::encoded_creation;
 use crate::task::context::Context;
-use crate::types::batch_limits::{BatchLimit, RESULTS_BYTES_MAX};
-use crate::types::batches::{AddTasks, BatchId, BatchOp, Parent, Report, batch_id, home_of};
+use crate::types::batch_limits::RESULTS_BYTES_MAX;
+use crate::types::batches::{AddTasks, BatchId, BatchOp, CANCELLED, Held, PartRun, Report, Rerun, batch_id, home_of};
 use crate::types::op::Op;
 use crate::types::options::{BatchPart, TaskMetadata};
 use crate::types::outcome::Outcome;
@@ -22,13 +25,13 @@ use crate::types::task_state::State;
 
 /// The batches of a shard while an entry changes them.
 pub(crate) struct BatchUpdate<'a> {
-    batches: &'a mut Batches,
+    pub(super) batches: &'a mut Batches,
     /// Receives the operations for the shards of queues and of other batches.
     outbox: &'a mut Outbox,
-    shard: ShardId,
+    pub(super) shard: ShardId,
     /// The index of the entry.
-    index: Index,
-    now: ScheduleTime,
+    pub(super) index: Index,
+    pub(super) now: ScheduleTime,
 }
 
 impl<'a> BatchUpdate<'a> {
@@ -41,7 +44,18 @@ impl<'a> BatchUpdate<'a> {
             BatchOp::Add(request) if request.is_extended() && !self.batches.rules().accepts_extended => {
                 return Err(Rejection::RecordChanged);
             }
-            BatchOp::Add(request @ AddTasks { parent: Some(parent), .. }) => self.add_children(request, *parent)?,
+            BatchOp::Add(AddTasks { recognition: Some(_), .. })
+            | BatchOp::Held(_)
+            | BatchOp::Rerun(_)
+            | BatchOp::Skip { .. }
+                if !self.batches.rules().reruns =>
+            {
+                return Err(Rejection::RecordChanged);
+            }
+            BatchOp::Add(request @ AddTasks { parent: Some(parent), .. }) => {
+                let addition = self.add_children(request, *parent)?;
+                return Ok(if request.recognition.is_some() { Outcome::Added(addition) } else { Outcome::Done });
+            }
             BatchOp::Add(request) => self.add_tasks(request)?,
             BatchOp::Cancel { tenant, id } => {
                 let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
@@ -54,6 +68,12 @@ impl<'a> BatchUpdate<'a> {
             BatchOp::Adopt => self.batches.adopt(self.index, self.now),
             BatchOp::Wake { id, updated_at, record } => self.wake_batch(id, *updated_at, record)?,
             BatchOp::Expire { id, updated_at, record } => self.expire_batch(id, *updated_at, record)?,
+            BatchOp::AdoptReruns => self.batches.adopt_reruns(self.index, self.now),
+            BatchOp::Held(held) => self.apply_held(*held),
+            // It concerns the held tasks of a shard, not its batches.
+            BatchOp::Withdraw { .. } => {}
+            BatchOp::Rerun(rerun) => self.rerun(rerun)?,
+            BatchOp::Skip { tenant, id, number } => self.skip(tenant, id, *number)?,
         }
         Ok(Outcome::Done)
     }
@@ -70,7 +90,7 @@ impl<'a> BatchUpdate<'a> {
             None => {}
         }
         let mut new = Batch::new(Header::new(id, tenant, self.now));
-        let parts = known.map_or(&new, |row| batches.resident.get(row)).parts_of(tasks)?;
+        let parts = known.map_or(&new, |row| batches.resident.get(row)).parts_of(request, None)?;
         if !batches.rules().archives {
             let bytes: usize = tasks.iter().map(|new| new.task.payload.len()).sum();
             legacy::make_room(&mut batches.resident, tenant, known, parts.len(), bytes + self.outbox.bytes)?;
@@ -84,72 +104,73 @@ impl<'a> BatchUpdate<'a> {
         Ok(())
     }
 
-    /// Adds the tasks of a running task to its batch, or to a new child batch.
-    fn add_children(&mut self, request: &AddTasks<'_>, parent: Parent) -> Result<(), Rejection> {
-        let row = self.batches.find(request.tenant, &parent.batch)?.ok_or(Rejection::NoBatch)?;
+    fn rerun(&mut self, rerun: &Rerun<'_>) -> Result<(), Rejection> {
+        let row = self.batches.find(rerun.tenant, &rerun.id)?.ok_or(Rejection::NoBatch)?;
         let batch = self.batches.resident.get(row);
-        if batch.knows(request)? {
-            return Ok(());
+        let started = |number: u32| batch.parts().get(number as usize).filter(|part| part.takes_definition());
+        let wanted = rerun.definitions.iter().filter(|(number, _)| started(*number).is_some());
+        let definitions: Vec<(u32, Arc<[u8]>)> =
+            wanted.map(|(number, task)| (*number, encoded_creation(task).into())).collect();
+        let can_run = |from: PartRun| {
+            let is_given = definitions.iter().any(|(number, _)| *number == from.number);
+            let ended = started(from.number).filter(|part| part.tracking.run == from.run && part.ending().is_some());
+            ended.is_some_and(|part| is_given || part.definition().is_some())
+        };
+        if batch.is_settled() || !rerun.from.is_none_or(can_run) {
+            return Err(Rejection::RecordChanged);
         }
-        batch.check_parent(parent.number)?;
-        if request.is_new {
-            return self.add_child_batch(request, row);
-        }
-        let parts = batch.parts_of(&request.tasks)?;
-        self.batches.check_limits(request.tenant, Some(row), &parts)?;
-        self.change_batch(row, |batch, rules| batch.add(request, parts, rules));
+        self.batches.check_bytes(batch, definitions.iter().map(|(_, task)| task.len()).sum())?;
+        self.change_batch(row, |batch, rules| batch.rerun(definitions, rerun.from.map(|from| from.number), rules));
         Ok(())
     }
 
-    fn add_child_batch(&mut self, request: &AddTasks<'_>, parent_row: u64) -> Result<(), Rejection> {
-        let batches = &mut self.batches;
-        if batches.find(request.tenant, &request.id) != Ok(None) {
-            return Err(Rejection::BatchConflict);
+    fn skip(&mut self, tenant: &str, id: &BatchId, number: u32) -> Result<(), Rejection> {
+        let row = self.batches.find(tenant, id)?.ok_or(Rejection::NoBatch)?;
+        let batch = self.batches.resident.get(row);
+        if batch.is_settled() || !batch.parts().get(number as usize).is_some_and(Part::can_be_skipped) {
+            return Err(Rejection::RecordChanged);
         }
-        let parent = batches.resident.get(parent_row);
-        let mut header = Header { created_in: self.index, ..Header::new(request.id, request.tenant, self.now) };
-        header.details.description = request.description.clone();
-        header.details.ancestors = [&parent.header.details.ancestors[..], &[parent.header.id]].concat();
-        header.details.number = parent.parts().len() as u32;
-        if header.details.ancestors.len() > batches.limits.depth {
-            return Err(Rejection::BatchLimit(BatchLimit::Depth));
-        }
-        let child = Batch::new(header);
-        let parts = child.parts_of(&request.tasks)?;
-        batches.check_limits(request.tenant, Some(parent_row), &[Part::new(self.shard, Stage::ChildRuns)])?;
-        batches.check_limits(request.tenant, None, &parts)?;
-        let row = batches.resident.insert(child);
-        self.change_batch(parent_row, |parent, _| parent.add_child(request));
-        self.change_batch(row, |child, rules| child.add(request, parts, rules));
+        self.change_batch(row, |batch, rules| batch.skip(number, rules));
         Ok(())
     }
 
-    /// Takes the next step of one batch that is behind.
+    /// Tells child batches that their parent has closed.
+    fn release_children(&mut self) {
+        while let Some(id) = self.batches.released.pop() {
+            let report = Report { id, number: Report::OF_PARENT, ..Report::default() };
+            self.outbox.send(self.shard, codec::encoded(&Op::Batch(BatchOp::Report(report))).into());
+        }
+    }
+
+    /// Releases the children in a page that has just left memory, and takes the next step of a batch that is behind.
     pub(crate) fn take_step(&mut self) {
+        self.release_children();
         if let Some(row) = next_step(self.batches, self.outbox) {
             self.change_batch(row, Batch::step);
         }
     }
 
     /// Changes a batch, sends the resulting operations to its queues and to its parent, and closes it if it can.
-    fn change_batch(&mut self, row: u64, act: impl FnOnce(&mut Batch, Rules)) {
+    pub(super) fn change_batch(&mut self, row: u64, act: impl FnOnce(&mut Batch, Rules)) {
         let batches = &mut self.batches;
         let (now, rules) = (self.now, batches.rules());
-        let can_close = batches.resident.change(row, |batch| {
-            let (was_in_transit, ending) = (batch.in_transit() > 0, batch.ending());
+        batches.resident.change(row, |batch| {
+            let (was_in_transit, before) = (batch.in_transit() > 0, (batch.ending(), batch.header.details.run));
+            (batch.header.updated_at, batch.header.details.is_current) = (now, rules.reruns);
             act(batch, rules);
-            batch.header.updated_at = now;
-            if batch.ending() != ending {
+            if (batch.ending(), batch.header.details.run) != before {
+                batch.header.details.ended_at = (rules.reruns && batch.has_ended()).then_some(now);
                 batch.report_to_parent();
             }
+            batch.take_freed().into_iter().for_each(|result| batches.archive.delete_result(result));
             batch.take_operations().into_iter().for_each(|(shard, operation)| self.outbox.send(shard, operation));
             if was_in_transit && batch.in_transit() == 0 {
                 batches.delivered.push(batch.header.id);
             }
-            batch.can_close()
         });
-        if can_close && rules.archives {
+        if batches.can_close(row) {
             batches.close(row, now);
+            self.release_children();
         }
     }
 
@@ -180,12 +201,16 @@ impl<'a> BatchUpdate<'a> {
         if !is_old || !self.batches.rules().archives || self.batches.archive.has_reports(id) {
             return Err(Rejection::RecordChanged);
         }
-        let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_idle();
+        let is_needed = |batch: &Batch| self.batches.rules().reruns && self.batches.has_parent(batch);
+        let is_expected = |batch: &Batch| batch.header.updated_at == updated_at && batch.is_idle() && !is_needed(batch);
         let row = match self.batches.resident.row_of(id) {
             Some(row) if is_expected(self.batches.resident.get(row)) => row,
             Some(_) => return Err(Rejection::RecordChanged),
             None => {
                 let batch = self.dormant_batch(id, updated_at, record)?;
+                if is_needed(&batch) {
+                    return Err(Rejection::RecordChanged);
+                }
                 self.batches.archive.take_dormant(id);
                 self.batches.resident.insert(batch)
             }
@@ -193,6 +218,7 @@ impl<'a> BatchUpdate<'a> {
         let batch = self.batches.resident.get(row);
         if batch.header.is_sealed && batch.sums().counts.waiting == 0 {
             self.batches.close(row, now);
+            self.release_children();
         } else {
             self.change_batch(row, Batch::cancel);
         }
@@ -206,21 +232,58 @@ impl<'a> BatchUpdate<'a> {
             if batches.archive.dormant(&report.id).is_some() {
                 batches.archive.park(report);
                 batches.has_news = true;
+            } else if let Some(tenant) = &report.tenant {
+                self.cancel_stray(tenant, report);
             }
             return;
         };
         let (batch, rules) = (batches.resident.get(row), batches.rules());
+        if rules.reruns && report.number == Report::OF_PARENT {
+            // A second cancellation would take steps again, which the parent would answer with a third.
+            let cancels = report.state.is_some() && !batch.header.is_cancelled;
+            return self.change_batch(row, if cancels { Batch::cancel } else { Batch::follow_change });
+        }
         if rules.checks_reports && !batch.expects(report) {
-            return;
+            let tenant = batch.header.tenant.clone();
+            return self.cancel_stray(&tenant, report);
         }
         let result = if rules.stores_results {
-            let result = report.result.as_ref().filter(|_| batch.needs_result(report.number));
+            let result = report.result.as_ref().filter(|_| batches.keeps_result(batch, report));
             result.map(|result| HeldResult::Stored(batches.archive.put_result(&report.id, report.number, result)))
         } else {
             let result = report.result.clone();
             result.filter(|result| legacy::has_room_for(&batches.resident, result.len())).map(HeldResult::Inline)
         };
         self.change_batch(row, |batch, rules| batch.apply_report(report, result, rules));
+    }
+
+    /// Cancels a task that is live although its batch no longer counts it.
+    fn cancel_stray(&mut self, tenant: &str, report: &Report) {
+        if let Some(task) = report.task.filter(|_| report.state.is_none() && self.batches.rules().reruns) {
+            let cancel = Op::Cancel { tenant, task: task.key, reason: CANCELLED, force: false };
+            self.outbox.send(task.shard, codec::encoded(&cancel).into());
+        }
+    }
+
+    /// A batch with a started task is resident.
+    fn apply_held(&mut self, held: Held) {
+        if let Some(row) = self.batches.resident.row_of(&held.id) {
+            self.change_batch(row, |batch, _| batch.hold(held));
+        }
+    }
+
+    /// Reports to its batch that a task waits for room.
+    pub(crate) fn report_held(&mut self, held: Held) {
+        let home = home_of(&held.id);
+        if home == self.shard {
+            return self.apply_held(held);
+        }
+        self.outbox.send(home, codec::encoded(&Op::Batch(BatchOp::Held(held))).into());
+    }
+
+    /// Reports to its batch that a task that waited for room will not be created.
+    pub(crate) fn report_withdrawal(&mut self, id: BatchId, part: &BatchPart) {
+        self.send_report(Report { state: Some(State::Cancelled), ..report_about(id, part) });
     }
 
     /// Passes a report to its batch.
@@ -233,13 +296,13 @@ impl<'a> BatchUpdate<'a> {
     }
 
     /// Reports to its batch the outcome of a creation that the batch has sent.
-    pub(crate) fn report_creation(&mut self, id: BatchId, number: u32, outcome: &Result<Outcome, Rejection>) {
+    pub(crate) fn report_creation(&mut self, id: BatchId, part: &BatchPart, outcome: &Result<Outcome, Rejection>) {
         let (task, state) = match outcome {
             Ok(Outcome::Created(created)) => (Some(created.id), None),
             // The shard has too many queues, or version 0.3 finds the payload too large.
             _ => (None, Some(State::Failed)),
         };
-        self.send_report(Report { id, number, task, state, result: None });
+        self.send_report(Report { task, state, ..report_about(id, part) });
     }
 
     /// Reports a change of a task to its batch, if it has one. `state`: the state in which the task has ended.
@@ -251,9 +314,19 @@ impl<'a> BatchUpdate<'a> {
             true => bytes <= RESULTS_BYTES_MAX,
             false => part.has_name && bytes <= Rules::LEGACY.results_bytes_max && self.outbox.bytes < legacy::BYTES_MAX,
         };
-        let result = view.result.clone().filter(|result| state == Some(State::Completed) && is_wanted(result.len()));
-        self.send_report(Report { id, number: part.number, task: Some(view.id), state, result });
+        let has_error = part.waits_for_room && state == Some(view.state) && !view.error.is_empty();
+        let result = match state {
+            Some(State::Completed) => view.result.clone(),
+            _ => has_error.then(|| view.error.as_bytes().into()),
+        };
+        let result = result.filter(|result| is_wanted(result.len()));
+        let tenant = (part.waits_for_room && state.is_none()).then(|| view.tenant.clone());
+        self.send_report(Report { task: Some(view.id), state, result, tenant, ..report_about(id, part) });
     }
+}
+
+fn report_about(id: BatchId, part: &BatchPart) -> Report {
+    Report { id, number: part.number, run: part.run, ..Report::default() }
 }
 
 /// Returns the row of the batch that takes a step in the next entry. Steps wait while the outbox is long, so that a

@@ -12,8 +12,12 @@ pub(crate) struct Usage {
     pub(crate) tasks: usize,
     /// Those tasks that have not started.
     pub(crate) waiting: usize,
-    /// The size of the waiting tasks, and of the results in memory.
+    /// The size of the waiting tasks, of those that may run again, and of the results in memory.
     pub(crate) bytes: usize,
+    /// The size of the tasks that wait for room in the shards of their queues.
+    pub(super) held_bytes: usize,
+    /// The size of the results and errors in the checkpoint.
+    pub(super) copied_bytes: usize,
 }
 
 impl Usage {
@@ -23,6 +27,8 @@ impl Usage {
         self.tasks += other.tasks;
         self.waiting += other.waiting;
         self.bytes += other.bytes;
+        self.held_bytes += other.held_bytes;
+        self.copied_bytes += other.copied_bytes;
     }
 
     pub(super) fn subtract(&mut self, other: Usage) {
@@ -31,6 +37,8 @@ impl Usage {
         self.tasks -= other.tasks;
         self.waiting -= other.waiting;
         self.bytes -= other.bytes;
+        self.held_bytes -= other.held_bytes;
+        self.copied_bytes -= other.copied_bytes;
     }
 
     /// Returns the limit that a tenant with this usage exceeds by adding `more`. A woken batch can take a tenant above
@@ -41,7 +49,7 @@ impl Usage {
             Some(BatchLimit::TenantBatches)
         } else if exceeds(self.tasks, more.tasks, limits.tenant_tasks) {
             Some(BatchLimit::TenantTasks)
-        } else if exceeds(self.bytes, more.bytes, limits.tenant_bytes) {
+        } else if exceeds(self.bytes + self.held_bytes, more.bytes, limits.tenant_bytes) {
             Some(BatchLimit::TenantBytes)
         } else {
             None

@@ -1,0 +1,208 @@
+//! Adds the children of a running task, unless an earlier request of the task has added them.
+//!
+//! A child batch without a key is registered under one of its tasks, its *anchor*. A request that has all its tasks
+//! therefore finds it without a search, however many child batches the task has.
+
+use crate::features::batches::batch::{Batch, Source};
+use crate::features::batches::header::Header;
+use crate::features::batches::names::Scope;
+use crate::features::batches::part::{Asker, Part, Recognised, Stage, Tracking};
+use crate::features::batches::update::BatchUpdate;
+use crate::types::batch_children::{ChildMatch, Identity, Recognition};
+use crate::types::batch_limits::BatchLimit;
+use crate::types::batches::{AddTasks, Addition, BatchId, Parent, PartRun, Standing};
+use crate::types::rejection::Rejection;
+
+/// Maximum number of child batches whose tasks are compared with those of a request. It has the anchors of several only
+/// if they overlap.
+const COMPARED_MAX: usize = 4;
+
+/// A child batch that may be the one in a request.
+#[derive(Clone, Copy)]
+struct Candidate {
+    id: BatchId,
+    /// Its number in its parent.
+    number: u32,
+    recognised: Recognised,
+}
+
+/// Returns the keys under which the child batch of a request can be registered, and the digest of its content.
+fn anchors(recognition: &Recognition) -> (Vec<[u8; 16]>, u64) {
+    match recognition.batch {
+        None => (Vec::new(), 0),
+        Some(ChildMatch::Key(identity)) => (vec![identity.key], identity.content),
+        Some(ChildMatch::Content { frame, whole }) => {
+            let anchor = |task: &Identity| (u128::from_be_bytes(frame) ^ u128::from_be_bytes(task.key)).to_be_bytes();
+            (recognition.tasks.iter().map(anchor).chain([whole.key]).collect(), whole.content)
+        }
+    }
+}
+
+impl Batch {
+    fn candidate(&self, key: &[u8; 16]) -> Option<Candidate> {
+        let (number, recognised) = self.recognise(key)?;
+        Some(Candidate { id: self.part(number).child()?, number, recognised })
+    }
+
+    /// Returns for each task that the batch has already whether its content is the same.
+    fn compare(&self, tasks: &[Identity]) -> impl Iterator<Item = bool> {
+        tasks.iter().filter_map(|task| Some(self.recognise(&task.key)?.1.identity == *task))
+    }
+
+    /// Records that an attempt has asked for a child batch with this content.
+    fn claim(&mut self, child: Candidate, content: u64, asker: Asker) {
+        let identity = Identity { content, ..child.recognised.identity };
+        self.change(child.number, |part| part.tracking.recognised = Some(Box::new(Recognised { identity, asker })));
+    }
+
+    /// Records that this attempt has asked for the tasks of a request that earlier attempts have added.
+    fn claim_tasks(&mut self, request: &AddTasks<'_>) {
+        let Some(recognition) = request.recognition.as_deref().filter(|all| all.keeps_equals) else { return };
+        let asker = Asker::of(request);
+        for task in &recognition.tasks {
+            if let Some((number, known)) = self.recognise(&task.key)
+                && known.asker.attempt != asker.attempt
+            {
+                self.change(number, |part| part.tracking.recognised = Some(Box::new(Recognised { asker, ..known })));
+            }
+        }
+    }
+}
+
+impl BatchUpdate<'_> {
+    /// Adds the tasks of a running task to its batch, or to a child batch.
+    pub(super) fn add_children(&mut self, request: &AddTasks<'_>, parent: Parent) -> Result<Addition, Rejection> {
+        let row = self.batches.find(request.tenant, &parent.batch)?.ok_or(Rejection::NoBatch)?;
+        if let Some(repeat) = self.find_repeat(request, row)? {
+            return Ok(repeat);
+        }
+        let (batch, recognition) = (self.batches.resident.get(row), request.recognition.as_deref());
+        batch.check_parent(parent.number)?;
+        let adder = PartRun { number: parent.number, run: batch.part(parent.number).tracking.run };
+        if recognition.is_some_and(|recognition| recognition.run != adder.run) {
+            return Err(Rejection::ParentEnded);
+        }
+        let scope = self.batches.rules().reruns.then_some(adder);
+        if request.is_new {
+            return match self.extend_child_batch(request, row)? {
+                Some(addition) => Ok(addition),
+                None => self.add_child_batch(request, row, scope),
+            };
+        }
+        let has_discarded = recognition.is_some_and(|known| batch.compare(&known.tasks).any(|is_same| !is_same));
+        // An outdated task must be able to end, but its children would be superseded at once.
+        if !batch.is_discarded(adder) {
+            let parts = batch.parts_of(request, scope)?;
+            self.batches.check_limits(request.tenant, Some(row), &parts)?;
+            self.change_batch(row, |batch, rules| {
+                batch.claim_tasks(request);
+                batch.add(request, parts, rules);
+            });
+        }
+        Ok(Addition::Done { id: request.id, has_discarded })
+    }
+
+    /// Answers a request that has taken effect as a whole.
+    fn find_repeat(&mut self, request: &AddTasks<'_>, row: u64) -> Result<Option<Addition>, Rejection> {
+        let batch = self.batches.resident.get(row);
+        let Some(recognition) = request.recognition.as_deref() else {
+            return Ok(batch.knows(request)?.then_some(Addition::Done { id: request.id, has_discarded: false }));
+        };
+        let (keys, content) = anchors(recognition);
+        let is_equal = |child: &Candidate| child.recognised.identity.content == content;
+        let equal = keys.iter().filter_map(|key| batch.candidate(key)).find(is_equal);
+        if let (Some(child), Some(ChildMatch::Content { .. })) = (equal, recognition.batch) {
+            self.change_batch(row, |batch, _| batch.claim(child, content, Asker::of(request)));
+            return Ok(Some(Addition::Done { id: child.id, has_discarded: false }));
+        }
+        let Some(body) = batch.request(&request.key) else { return Ok(None) };
+        // Version 0.4 has recorded zeros instead of a digest.
+        let has_discarded = ![request.body, [0; 16]].contains(body);
+        self.change_batch(row, |batch, _| batch.claim_tasks(request));
+        Ok(Some(Addition::Done { id: request.id, has_discarded }))
+    }
+
+    /// Adds the missing tasks to the child batch of an earlier request. `None` if no child batch matches.
+    fn extend_child_batch(&mut self, request: &AddTasks<'_>, parent_row: u64) -> Result<Option<Addition>, Rejection> {
+        let Some(recognition) = request.recognition.as_deref() else { return Ok(None) };
+        let (resident, (keys, content)) = (&self.batches.resident, anchors(recognition));
+        let (parent, has_key) = (resident.get(parent_row), matches!(recognition.batch, Some(ChildMatch::Key(_))));
+        let is_unclaimed = |child: &Candidate| has_key || child.recognised.asker.attempt != recognition.attempt;
+        let candidates = keys.iter().filter_map(|key| parent.candidate(key)).filter(is_unclaimed);
+        let mut found = None;
+        for child in candidates.take(COMPARED_MAX) {
+            if self.batches.archive.dormant(&child.id).is_some() {
+                return Ok(Some(Addition::Dormant(child.id)));
+            }
+            let counts = parent.part(child.number).tracking.standing == Standing::Counted;
+            let row = resident.row_of(&child.id).filter(|row| counts && !resident.get(*row).header.is_cancelled);
+            let is_contained =
+                |batch: &Batch| batch.compare(&recognition.tasks).filter(|same| *same).count() == batch.sums().given;
+            if has_key || row.is_some_and(|row| is_contained(resident.get(row))) {
+                found = Some((child, row));
+                break;
+            }
+        }
+        let Some((child, row)) = found else { return Ok(None) };
+        let Some(row) = row else { return Ok(Some(Addition::Done { id: child.id, has_discarded: true })) };
+        let kept = if has_key { child.recognised.identity.content } else { content };
+        let has_discarded = kept != content || resident.get(row).compare(&recognition.tasks).any(|is_same| !is_same);
+        let parts = resident.get(row).parts_of(request, None)?;
+        if !parts.is_empty() {
+            self.batches.check_limits(request.tenant, Some(row), &parts)?;
+            // A report would come too late: the task can complete before it, and its batch would end.
+            self.change_batch(parent_row, |parent, rules| {
+                parent.claim(child, kept, Asker::of(request));
+                parent.reopen_child(child.number, rules);
+            });
+            self.change_batch(row, |batch, rules| {
+                batch.header.details.run += 1;
+                batch.outdate_finals(|_| true);
+                batch.add(&AddTasks { key: request.key, body: request.body, ..AddTasks::default() }, parts, rules);
+            });
+        }
+        Ok(Some(Addition::Done { id: child.id, has_discarded }))
+    }
+
+    fn add_child_batch(
+        &mut self,
+        request: &AddTasks<'_>,
+        parent_row: u64,
+        scope: Scope,
+    ) -> Result<Addition, Rejection> {
+        let batches = &mut self.batches;
+        if batches.find(request.tenant, &request.id) != Ok(None) {
+            return Err(Rejection::BatchConflict);
+        }
+        let parent = batches.resident.get(parent_row);
+        let number = parent.parts().len() as u32;
+        let mut header = Header { created_in: self.index, ..Header::new(request.id, request.tenant, self.now) };
+        header.details.description = request.description.clone();
+        header.details.ancestors = [&parent.header.details.ancestors[..], &[parent.header.id]].concat();
+        header.details.number = number;
+        if header.details.ancestors.len() > batches.limits.depth {
+            return Err(Rejection::BatchLimit(BatchLimit::Depth));
+        }
+        let recognised = request.recognition.as_deref().and_then(|recognition| {
+            let (keys, content) = anchors(recognition);
+            let key = keys.into_iter().find(|key| parent.recognise(key).is_none())?;
+            Some(Box::new(Recognised { identity: Identity { key, content }, asker: Asker::of(request) }))
+        });
+        let started_at = scope.and(Some(self.now)).unwrap_or_default();
+        let is_discarded = scope.is_some_and(|adder| parent.is_discarded(adder));
+        let child = Batch::new(header);
+        let parts = if is_discarded { Vec::new() } else { child.parts_of(request, None)? };
+        batches.check_limits(request.tenant, Some(parent_row), &[Part::new(self.shard, Stage::ChildRuns)])?;
+        batches.check_limits(request.tenant, None, &parts)?;
+        let row = batches.resident.insert(child);
+        self.change_batch(parent_row, |parent, rules| {
+            parent.add_child(request, Tracking { parent: scope, recognised, started_at, ..Tracking::default() });
+            if is_discarded {
+                parent.reconsider(Source::One(number));
+                parent.follow_change(rules);
+            }
+        });
+        self.change_batch(row, |child, rules| child.add(request, parts, rules));
+        Ok(Addition::Done { id: request.id, has_discarded: false })
+    }
+}

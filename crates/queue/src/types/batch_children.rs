@@ -1,0 +1,40 @@
+//! How a batch recognises the children that an earlier request of the same task has added.
+
+/// What identifies the children in a request of a running task.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recognition {
+    /// The run of the task in its batch.
+    pub run: u32,
+    /// A digest that differs between the attempts of the task.
+    pub attempt: u64,
+    /// The identities of the tasks in their order, without callback tasks. Empty if only the key of the request counts.
+    pub tasks: Vec<Identity>,
+    /// A task is new if another request of this attempt has the same identity, because the client has not numbered its
+    /// equal tasks. The requests can be parts of one list.
+    pub keeps_equals: bool,
+    /// How to find the child batch. `None` for tasks, or if only the key of the request counts.
+    pub batch: Option<ChildMatch>,
+}
+
+/// Identifies a child among those of its task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Identity {
+    /// A digest of the adding task's id, and of the child's key or else its content.
+    pub key: [u8; 16],
+    /// A digest of the content, which reveals a key that is used for other content.
+    pub content: u64,
+}
+
+/// How a request finds the child batch of an earlier one, which then receives the tasks that it lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChildMatch {
+    /// By its key. The content is that of the name, the labels and the callbacks.
+    Key(Identity),
+    /// It has the same content, or it comes from another attempt and only lacks tasks.
+    Content {
+        /// A digest of the name, the labels and the callbacks.
+        frame: [u8; 16],
+        /// The digests of the whole batch.
+        whole: Identity,
+    },
+}

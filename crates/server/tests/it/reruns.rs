@@ -1,0 +1,160 @@
+//! Work that a batch repeats: the children of retried tasks, reruns and skips, and the results that they need.
+
+use base::Millis;
+use harness::until;
+use serde_json::{Value, json};
+
+use crate::batches::{fail, show, work};
+use crate::client::{Client, Response, text};
+use crate::server::{Running, settings};
+use crate::workflows::{all, claim, report, task, with};
+
+async fn repair(client: &Client, batch: &Value, verb: &str, task: Value) -> Response {
+    client.post(&format!("/batches/{}/{verb}", text(batch, "batchId")), json!({"task": task})).await
+}
+
+async fn complete(client: &Client, task: &Value) {
+    report(client, task, "result", json!({"status": "COMPLETED", "result": {}})).await.expect(200);
+}
+
+/// A task whose queue has its name.
+fn step(name: &str, depends_on: &[&str]) -> Value {
+    with(task(name), &json!({"name": name, "dependsOn": depends_on}))
+}
+
+/// Goal: a retry that finds one more row adds only that, to the same batch or to its child batch. Equal tasks in the
+/// parts of a list are all added, also if the first attempt has sent only one part.
+#[tokio::test]
+async fn a_retry_adds_only_its_new_children() {
+    let server = Running::open().await;
+    let client = server.client();
+    client.post("/batches", json!({"tasks": [task("root")]})).await.expect(201);
+    for count in [20, 21, 21] {
+        let root = claim(&client, "root").await;
+        let rows = |queue: &str| (0..count).map(|n| json!({"command": queue, "payload": n})).collect::<Vec<_>>();
+        let mut bodies = vec![
+            json!({"tasks": rows("plain")}),
+            json!({"batch": {"tasks": rows("nested")}}),
+            json!({"batchKey": "k", "batch": {"tasks": rows("keyed")}}),
+            json!({"tasks": vec![task("equal"); 20]}),
+        ];
+        bodies.extend((count == 21).then(|| json!({"tasks": [task("equal")]})));
+        for body in bodies.iter().chain(&bodies) {
+            assert_eq!(report(&client, &root, "children", body.clone()).await.expect(200).get("warnings"), None);
+        }
+        let own = json!({"tasks": [{"command": "own", "payload": count, "key": "k"}]});
+        assert_eq!(report(&client, &root, "children", own).await.expect(200)["warnings"].is_array(), count == 21);
+        report(&client, &root, "abandon", json!({})).await.expect(200);
+    }
+    for (queue, tasks) in [("plain", 21), ("nested", 21), ("keyed", 21), ("equal", 21), ("own", 1)] {
+        assert_eq!(client.depths(queue).await.iter().sum::<u64>(), tasks, "{queue}");
+    }
+    server.stop().await;
+}
+
+/// Goal: two tasks use the same name for their children, which find their own siblings and name their parents.
+#[tokio::test]
+async fn each_task_has_its_own_names() {
+    let server = Running::open().await;
+    let client = server.client();
+    let batch = client.post("/batches", json!({"tasks": [step("a", &[]), step("b", &[])]})).await.expect(201);
+    for queue in ["a", "b"] {
+        let parent = claim(&client, queue).await;
+        for child in [step("get", &[]), step("put", &["get", "a"])] {
+            report(&client, &parent, "children", json!({"tasks": [child]})).await.expect(200);
+        }
+    }
+    let first = show(&client, &batch, "/tasks?state=WAITING&limit=1").await;
+    let query = format!("/tasks?state=WAITING&include=payload&cursor={}", text(&first, "nextCursor"));
+    let expected = json!([{
+        "number": 5, "name": "put", "state": "WAITING", "dependsOn": [0, 4], "command": "put", "parent": 1, "payload": 1
+    }]);
+    assert_eq!(show(&client, &batch, &query).await["tasks"], expected);
+    repair(&client, &batch, "skip", json!("put")).await.problem(400, "invalid_field");
+    server.stop().await;
+}
+
+/// Goal: a callback reads the result of a child batch after the tasks were deleted.
+#[tokio::test]
+async fn results_outlast_their_tasks() {
+    let settings = settings();
+    let (clock, retention) = (settings.node.clock.clone(), settings.policy.retention.completed);
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let body = json!({"tasks": [task("root")], "callbacks": {"succeeded": task("last")}});
+    let batch = client.post("/batches", body).await.expect(201);
+    let root = claim(&client, "root").await;
+    let tasks = json!([task("leaf"), with(task("sum"), &json!({"dependsOnAll": true}))]);
+    let child = report(&client, &root, "children", json!({"batch": {"tasks": tasks}})).await.expect(200);
+    report(&client, &root, "children", json!({"batch": {}})).await.expect(200);
+    complete(&client, &root).await;
+    work(&client, "leaf", &json!({"n": 100})).await;
+    let sum = format!("/v1/codeq/tasks/{}", text(&work(&client, "sum", &json!({"n": 101})).await, "id"));
+    until("the batch calls back", || show(&client, &batch, ""), |shown| shown["called"][0]["taskId"].is_string()).await;
+    clock.advance(Millis(2 * retention.0));
+    client.create(task("other")).await;
+    until("the task is deleted", async || client.get(&sum).await.status, |status| *status == 404).await;
+
+    let outer = &show(&client, &batch, "/results?include=children").await["results"];
+    assert_eq!(json!([outer[0]["result"], outer[1]["result"]["n"], outer[2]["noResult"]]), json!([{}, 101, true]));
+    let inner = &show(&client, &child, "/results?include=final").await["results"];
+    assert_eq!(json!([inner[0]["result"]["n"], inner[1]["result"]["n"]]), json!([100, 101]));
+    fail(&client, "last").await;
+    until("the callback fails", || show(&client, &batch, ""), |shown| shown["callbacks"][0]["state"] == "FAILED").await;
+    server.stop().await;
+}
+
+/// Goal: a failure is named everywhere. A rerun repeats a completed task with its dependents, and a skip lets the batch
+/// succeed. Each refusal has its code.
+#[tokio::test]
+async fn an_operator_reruns_and_skips_tasks() {
+    let server = Running::open().await;
+    let client = server.client();
+    let tasks = [step("a", &[]), step("b", &["a"]), step("c", &["b"]), step("d", &["c"])];
+    let batch = client.post("/batches", json!({"tasks": tasks, "callbacks": {"died": task("died")}})).await.expect(201);
+    for verb in ["rerun", "skip"] {
+        repair(&client, &batch, verb, json!("a")).await.problem(409, "not_finished");
+        repair(&client, &batch, verb, json!(9)).await.problem(404, "task_not_found");
+        repair(&client, &batch, verb, json!(-1)).await.problem(400, "invalid_body");
+    }
+    for queue in ["a", "b"] {
+        work(&client, queue, &json!({"n": 1})).await;
+    }
+    let failed = fail(&client, "c").await;
+    let cause = json!([{"name": "c", "taskId": failed, "state": "FAILED", "error": "no"}]);
+    assert_eq!(work(&client, "died", &json!({})).await["dependsOn"], cause);
+    for list in ["tasks", "results"] {
+        assert_eq!(all(&client, &batch, list).await[2]["error"], "no");
+    }
+    repair(&client, &batch, "skip", json!("a")).await.problem(409, "already_finished");
+
+    assert_eq!(repair(&client, &batch, "rerun", json!("a")).await.expect(200)["counts"]["waiting"], 3);
+    work(&client, "a", &json!({"n": 2})).await;
+    assert_eq!(work(&client, "b", &json!({})).await["dependsOn"][0]["result"]["n"], 2);
+    assert_ne!(fail(&client, "c").await, failed);
+    until("the batch fails", || show(&client, &batch, ""), |shown| shown["state"] == "FAILED").await;
+    for _ in 0..2 {
+        assert_eq!(repair(&client, &batch, "skip", json!(2)).await.expect(200)["counts"]["skipped"], 1);
+    }
+    assert_eq!(work(&client, "d", &json!({})).await["dependsOn"][0]["skipped"], true);
+    until("the batch succeeds", || show(&client, &batch, ""), |shown| shown["state"] == "SUCCEEDED").await;
+    repair(&client, &batch, "rerun", json!("a")).await.problem(409, "batch_sealed");
+    server.stop().await;
+}
+
+/// Goal: a rerun that lacks the record of a task changes nothing.
+#[tokio::test]
+async fn a_rerun_needs_the_records_of_its_tasks() {
+    let settings = settings();
+    let (clock, retention) = (settings.node.clock.clone(), settings.policy.retention.completed);
+    let server = Running::start(settings).await;
+    let client = server.client();
+    let batch = client.post("/batches", json!({"tasks": [step("a", &[]), step("b", &[])]})).await.expect(201);
+    let path = format!("/v1/codeq/tasks/{}", text(&work(&client, "a", &json!({})).await, "id"));
+    clock.advance(Millis(2 * retention.0));
+    client.create(task("other")).await;
+    until("the task is deleted", async || client.get(&path).await.status, |status| *status == 404).await;
+    repair(&client, &batch, "rerun", json!("a")).await.problem(404, "task_not_found");
+    assert_eq!(show(&client, &batch, "").await["counts"]["completed"], 1);
+    server.stop().await;
+}

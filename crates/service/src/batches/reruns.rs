@@ -1,0 +1,189 @@
+//! Runs a task of a batch again, or skips it.
+//!
+//! A batch forgets the definitions of most tasks when they start, so a rerun first returns them from the records of the
+//! tasks. Only its last operation changes what runs.
+
+use std::time::Duration;
+
+use api::v1::resources::Batch;
+use api::v1::{PartChoice, PartChoiceBody};
+use api::{ApiResult, Code, Problem};
+use base::Position;
+use cluster::{Freshness, Unavailable};
+use queue::State;
+use queue::admission::Demand;
+use queue::batches::{BatchOf, BatchOp, BatchState, BatchView, PartRun, PartView, Rerun, RerunPlan, Standing};
+use queue::version::V0_5;
+
+use crate::batches::changes::Change;
+use crate::batches::items::{Definition, Item};
+use crate::batches::reads::{CONCURRENT_READS, read_up_to};
+use crate::batches::resources::batch_to_api;
+use crate::batches::service::Batches;
+use crate::batches::stored::{self, TASKS_PER_READ, not_found};
+use crate::caller::Caller;
+use crate::checks::no_unknown_field;
+use crate::error::{MapField, invalid_body, unavailable};
+
+/// Size of the payloads after which an operation takes no further definition, in bytes.
+const DEFINITIONS_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum number of passes over a batch whose tasks keep starting, and the pause between two.
+const PASSES_MAX: usize = 20;
+const PASS_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The task that a request has chosen, in its batch at `position`.
+struct Chosen {
+    position: Position,
+    batch: BatchView,
+    part: PartView,
+}
+
+impl Batches {
+    /// Discards the run of an ended task and all that follows from it, and runs these tasks again.
+    pub async fn rerun(&self, caller: Caller<'_>, id: &str, body: &PartChoiceBody<'_>) -> ApiResult<(Position, Batch)> {
+        let change = Change { shards: &self.shards, tenant: caller.tenant(), id: self.read_id(id)? };
+        let Chosen { batch, part, .. } = choose(&change, caller, body).await?;
+        check_unsettled(&batch)?;
+        if part.child.is_some() {
+            return Err(of_task(Code::InvalidField, "this is a child batch; name the task that has added it"));
+        } else if part.state.is_none() {
+            return Err(of_task(Code::NotFinished, "the task has not ended; wait for it, or cancel it"));
+        } else if part.standing == Standing::Blocked {
+            let detail = "ifFailed has cancelled the task; redrive, rerun or skip the one that has failed";
+            return Err(of_task(Code::InvalidDependency, detail));
+        }
+        self.shards.admit(Demand::AddsToBatch)?;
+        let (own, _) = definition(Item { shards: &self.shards, batch: &batch, part: &part }).await?;
+        // From now on, the tasks that start after this one keep their definitions.
+        submit(&change, &[own], None).await?;
+        let mut plan = RerunPlan::new(&part);
+        for _ in 0..PASSES_MAX {
+            let has_changed = self.return_definitions(&change, &mut plan).await?;
+            if !plan.needs_pass() && !has_changed {
+                let position = submit(&change, &[], Some(PartRun { number: part.number, run: part.run })).await?;
+                return Ok((position, batch_to_api(&change.delivered(position, false).await?.1)));
+            }
+            tokio::time::sleep(PASS_INTERVAL).await;
+        }
+        Err(unavailable(Unavailable::Overloaded))
+    }
+
+    /// Gives a batch the definitions that it lacks for a rerun. Returns whether it lacked any.
+    async fn return_definitions(&self, change: &Change<'_>, plan: &mut RerunPlan) -> ApiResult<bool> {
+        let (mut from, mut has_lacked) = (0, false);
+        loop {
+            let (_, mut batch) = read_from(change, from).await?;
+            let Some(last) = batch.tasks.last() else { return Ok(has_lacked) };
+            from = last.number + 1;
+            if batch.tasks.iter().any(|part| part.has_unknown_parent) {
+                let detail = "tasks of this batch have added others before version 0.5, and a rerun would double \
+                              them; redrive or skip the task, or create another batch";
+                return Err(Box::new(Problem::new(Code::BatchSealed, detail)));
+            }
+            batch.tasks.retain(|part| plan.visit(part));
+            while !batch.tasks.is_empty() {
+                let reads: Vec<_> = self.items(&batch).map(definition).collect();
+                let (definitions, _) = read_up_to(reads, DEFINITIONS_BYTES_MAX, CONCURRENT_READS).await?;
+                submit(change, &definitions, None).await?;
+                batch.tasks = batch.tasks.split_off(definitions.len());
+                has_lacked = true;
+            }
+        }
+    }
+
+    /// Lets a batch continue without a task that waits or has ended without completing.
+    pub async fn skip(&self, caller: Caller<'_>, id: &str, body: &PartChoiceBody<'_>) -> ApiResult<(Position, Batch)> {
+        let change = Change { shards: &self.shards, tenant: caller.tenant(), id: self.read_id(id)? };
+        let Chosen { position, batch, part } = choose(&change, caller, body).await?;
+        if part.standing == Standing::Skipped {
+            return Ok((position, batch_to_api(&batch)));
+        }
+        check_unsettled(&batch)?;
+        if part.state == Some(State::Completed) {
+            return Err(of_task(Code::AlreadyFinished, "the task has completed, so there is nothing to skip"));
+        } else if part.state.is_none() && part.has_started {
+            return Err(of_task(Code::NotFinished, "the task has started; cancel it first"));
+        }
+        let position =
+            change.repair(BatchOp::Skip { tenant: change.tenant, id: change.id, number: part.number }).await?;
+        Ok((position, batch_to_api(&change.delivered(position, false).await?.1)))
+    }
+}
+
+fn of_task(code: Code, detail: &str) -> Box<Problem> {
+    Box::new(Problem::new(code, detail).field("task"))
+}
+
+fn check_unsettled(batch: &BatchView) -> ApiResult<()> {
+    let detail = match batch.state {
+        BatchState::Succeeded => "the batch has succeeded, so it cannot change; create another one",
+        BatchState::Cancelled => "the batch is cancelled, so it cannot change; create another one",
+        BatchState::Open | BatchState::Running | BatchState::Failed => return Ok(()),
+    };
+    Err(Box::new(Problem::new(Code::BatchSealed, detail)))
+}
+
+async fn read_from(change: &Change<'_>, from: u32) -> ApiResult<(Position, BatchView)> {
+    let of = BatchOf { id: change.id, from, limit: TASKS_PER_READ };
+    let (position, found) = stored::find(change.shards, &of, Freshness::Linearizable, None).await?;
+    let batch = stored::view(change.shards, &found.ok_or_else(not_found)?, &of).await?;
+    if batch.tenant == *change.tenant { Ok((position, batch)) } else { Err(not_found()) }
+}
+
+/// Checks a request, and finds its task. Of several with the name, only that of the producer can be meant.
+async fn choose(change: &Change<'_>, caller: Caller<'_>, body: &PartChoiceBody<'_>) -> ApiResult<Chosen> {
+    caller.principal.check_all(caller.action)?;
+    no_unknown_field(body.unknown.as_deref())?;
+    let choice = body.task.and_then(|json| serde_json::from_str::<PartChoice>(json.get()).ok());
+    let invalid = || invalid_body("task must be the name or the number of a task of the batch").map_field("task");
+    let choice = choice.ok_or_else(invalid)?;
+    change.shards.check_running()?;
+    change.shards.versions().require(V0_5)?;
+    let number = if let PartChoice::Number(number) = choice { Some(number) } else { None };
+    let (mut next, mut chosen, mut matches) = (Some(number.unwrap_or(0)), None, 0);
+    while let Some(from) = next {
+        let (position, mut batch) = read_from(change, from).await?;
+        next = batch.tasks.last().map(|last| last.number + 1).filter(|_| number.is_none());
+        for part in std::mem::take(&mut batch.tasks) {
+            let is_it = match &choice {
+                PartChoice::Name(name) => !name.is_empty() && *part.name == **name,
+                PartChoice::Number(number) => part.number == *number,
+            };
+            if is_it && part.standing != Standing::Superseded {
+                if part.parent.is_none() {
+                    return Ok(Chosen { position, batch, part });
+                }
+                matches += 1;
+                chosen.get_or_insert_with(|| Chosen { position, batch: batch.clone(), part });
+            }
+        }
+    }
+    if matches > 1 {
+        return Err(of_task(Code::InvalidField, &format!("{matches} tasks have this name; use the number of one")));
+    }
+    chosen.ok_or_else(|| of_task(Code::TaskNotFound, "the batch has no such task; `codeq batch tasks` lists them"))
+}
+
+/// Returns the number and the definition of a task, with its size. A task on its way to its queue has none yet.
+async fn definition(item: Item<'_>) -> ApiResult<((u32, Option<Definition>), usize)> {
+    let (number, found) = (item.part.number, item.definition().await?);
+    if found.is_none() && item.part.state.is_some() {
+        let detail = format!(
+            "task {number} of the batch would run again, but it was purged or its retention time is over; skip the \
+             failed tasks, or create another batch"
+        );
+        return Err(of_task(Code::TaskNotFound, &detail));
+    }
+    let bytes = found.as_ref().and_then(Definition::creation).map_or(0, |task| task.payload.len());
+    Ok(((number, found), bytes))
+}
+
+async fn submit(
+    change: &Change<'_>,
+    found: &[(u32, Option<Definition>)],
+    from: Option<PartRun>,
+) -> ApiResult<Position> {
+    let definitions = found.iter().filter_map(|(number, found)| Some((*number, found.as_ref()?.creation()?))).collect();
+    change.repair(BatchOp::Rerun(Rerun { tenant: change.tenant, id: change.id, definitions, from })).await
+}
