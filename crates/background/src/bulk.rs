@@ -12,6 +12,7 @@ use queue::TaskView;
 use queue::bulk::steps::Ahead;
 use queue::bulk::{BulkId, BulkState, Operation};
 use queue::listing::{Listing, Place, Reached};
+use service::batches::bars::redrive_bars;
 use service::bulk::request::plan_of;
 use service::operations::{self, Proposal};
 use service::queries;
@@ -30,6 +31,8 @@ const SHOW_MAX: Millis = Millis(2_000);
 struct BulkRun {
     due: Instant,
     ahead: Ahead,
+    /// When the last step was proposed, and the number of processed tasks before it.
+    last_step: Option<(Instant, u64)>,
     /// Position that the readers must have reached: the state when this node started to run the operation.
     needs: Position,
 }
@@ -91,7 +94,7 @@ impl BulkSteps {
         self.runs.retain(|key, _| known.contains(key));
         for (applied, operation) in &running {
             let key = (applied.shard, operation.id);
-            let begin = |due| BulkRun { due, ahead: Ahead::default(), needs: *applied };
+            let begin = |due| BulkRun { due, ahead: Ahead::default(), last_step: None, needs: *applied };
             let run = self.runs.entry(key).or_insert_with(|| begin(Instant::now()));
             if run.due > Instant::now() {
                 continue;
@@ -123,12 +126,31 @@ impl BulkSteps {
             }
         };
         let Some(run) = self.runs.get_mut(&key) else { return false };
+        if let Some((at, before)) = run.last_step.take().filter(|_| operation.readmits()) {
+            // A step with ordering keys can be longer than the rate allows. Its pause is then longer too.
+            let (limit, pace) = plan.pace(plan.shards(self.shards.count()).len());
+            run.due = at + pace.mul_f64(operation.processed.saturating_sub(before) as f64 / limit as f64);
+            if run.due > Instant::now() {
+                return true;
+            }
+        }
         let (listing, pace) = run.ahead.search(&plan, operation, self.shards.count());
         let Some((found, places, reached)) = self.find(shard, listing).await else { return false };
         let Some(run) = self.runs.get_mut(&key) else { return false };
-        let Some(page) = run.ahead.page(operation, found, places, &reached) else { return true };
+        let Some(mut page) = run.ahead.page(operation, found, places, &reached) else { return true };
         run.due = Instant::now() + pace;
-        self.propose(shard, &operations::prepared(&plan.step(operation, &page))).await
+        run.last_step = Some((Instant::now(), operation.processed));
+        if operation.readmits() {
+            let Ok(bars) = redrive_bars(&self.shards, &page.tasks).await else { return false };
+            page.barred = bars.into_keys().collect();
+        }
+        if self.propose(shard, &operations::prepared(&plan.step(operation, &page))).await {
+            return true;
+        }
+        // The shard refuses the steps of a held operation until there is room. That needs no newer checkpoint.
+        let Some(run) = self.runs.get_mut(&key).filter(|_| !operation.held_by().is_empty()) else { return false };
+        run.due = Instant::now() + AGAIN;
+        true
     }
 
     async fn propose(&self, shard: ShardId, proposal: &Proposal<'_, ()>) -> bool {

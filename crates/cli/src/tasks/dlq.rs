@@ -59,10 +59,26 @@ pub(crate) struct RedriveArgs {
     options: RedriveOptions,
 }
 
+impl RedriveArgs {
+    /// Runs the redrive of the route `path`.
+    pub(crate) fn run(&self, path: &str) -> ExitCode {
+        call(&self.options.bulk.call.endpoint, |client| async move {
+            self.options.run(&client, path, &self.filter.conditions(&client).await?).await
+        })
+    }
+}
+
 /// How tasks are redriven.
 #[derive(Args)]
 pub(crate) struct RedriveOptions {
-    /// Reset or keep the number of attempts.
+    /// Take tasks in this state instead of the default ones; can be repeated.
+    #[arg(long = "state", value_name = "STATE", ignore_case = true)]
+    #[arg(value_parser = ["DEAD", "FAILED", "CANCELLED", "DELAYED"])]
+    states: Vec<String>,
+    /// Keep or clear the saved steps. Default: keep.
+    #[arg(long, value_name = "CHOICE", value_parser = ["keep", "clear"])]
+    saved_state: Option<String>,
+    /// Reset or keep the number of attempts. A delayed task always keeps it.
     #[arg(long, value_enum, default_value_t = Attempts::Reset)]
     attempts: Attempts,
     /// New priority, 0 to 9.
@@ -84,7 +100,10 @@ impl RedriveOptions {
         filter: &[(&'static str, String)],
     ) -> Result<(), CommandError> {
         let attempts = if self.attempts == Attempts::Keep { "keep" } else { "reset" };
+        let states = self.states.iter().map(|state| state.to_ascii_uppercase());
         let more = [
+            ("states", if self.states.is_empty() { Value::Null } else { states.collect() }),
+            ("savedState", self.saved_state.as_deref().into()),
             ("attempts", attempts.into()),
             ("priority", self.priority.map_or(Value::Null, Value::from)),
             ("delaySeconds", self.delay.map_or(Value::Null, |delay| seconds(delay).into())),
@@ -151,11 +170,7 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             }
             Ok(())
         }),
-        DlqCommand::Redrive(RedriveArgs { filter, options }) => {
-            call(&options.bulk.call.endpoint, |client| async move {
-                options.run(&client, "/v1/codeq/dlq/redrive", &filter.conditions(&client).await?).await
-            })
-        }
+        DlqCommand::Redrive(args) => args.run("/v1/codeq/dlq/redrive"),
         DlqCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
             let confirm = if args.yes { "purge".into() } else { Value::Null };
             let filter = args.filter.conditions(&client).await?;

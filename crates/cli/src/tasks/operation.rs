@@ -9,11 +9,12 @@ use client::{Answer, AnyRequest, Client, Repeat, path_segment};
 use serde_json::{Map, Value};
 
 use crate::interrupt::Notice;
+use crate::output;
 use crate::output::escape::escaped_line;
 use crate::output::progress::Progress;
 use crate::output::record::Record;
 use crate::output::table::{cell, cells};
-use crate::tasks::call::{CallArgs, CommandError, call};
+use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
 use crate::tasks::filter::as_object;
 use crate::tasks::list::{List, PageArgs};
 
@@ -124,13 +125,16 @@ pub(crate) async fn run_bulk(
     if args.detach {
         return print(&args.call, &begun);
     }
+    print_warnings(&begun);
     follow(client, &begun.json::<Operation<String>>()?.operation_id, &args.call, true).await
 }
 
 /// Starts a bulk operation and waits for its end, without printing it.
 pub(crate) async fn run_to_end(client: &Client, path: &str, body: &Value) -> Result<(), CommandError> {
     let begun: Operation<String> = start(client, path, body).await?.json()?;
-    check_state(&wait_for_end(client, &begun.operation_id).await?.json()?, true)
+    let ended: Operation<String> = wait_for_end(client, &begun.operation_id).await?.json()?;
+    notes(&ended).iter().for_each(|note| output::note(note));
+    check_state(&ended, true)
 }
 
 async fn start(client: &Client, path: &str, body: &Value) -> Result<Answer, CommandError> {
@@ -153,8 +157,38 @@ fn print(args: &CallArgs, answer: &Answer) -> Result<(), CommandError> {
         if let Some((name, _)) = record.field("changed").filter(|_| operation.dry_run) {
             *name = "wouldChange".into();
         }
+        record.remove("skippedBy");
+        if let Some((_, text)) = record.field("heldBy") {
+            let holds = operation.held_by.iter().map(|hold| format!("{} (queue {})", hold.limit, hold.command));
+            *text = holds.collect::<Vec<_>>().join(", ");
+        }
         record.to_text()
-    })
+    })?;
+    notes(&answer.json()?).iter().for_each(|note| output::note(note));
+    Ok(())
+}
+
+/// Returns what the counters of an operation do not show: why it has skipped tasks, and its effect on batches.
+fn notes(operation: &Operation<String>) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (reason, count) in &operation.skipped_by {
+        let reason = match reason.as_str() {
+            "stateChanged" => "their state has changed meanwhile",
+            "uniqueKey" => "another task holds their unique key",
+            "batch" => "their batch is cancelled, or has continued without them",
+            "payloadTooLarge" => "their payload exceeds the limit of their queue",
+            "tooManyQueues" => "their queue was deleted, and the shard has its maximum number of queues",
+            other => other,
+        };
+        notes.push(format!("note: tasks skipped because {}: {count}", escaped_line(reason)));
+    }
+    if let Some(count) = operation.in_batches.filter(|_| operation.kind.ends_with(".purge")) {
+        notes.push(format!(
+            "warning: the purge includes tasks of batches: {count}; tasks that depend on them cannot start until you \
+             run codeq batch skip. To find the batches, run codeq batch list --state FAILED"
+        ));
+    }
+    notes
 }
 
 /// Returns an operation when it no longer runs, and shows its progress until then.
@@ -162,11 +196,17 @@ async fn wait_for_end(client: &Client, id: &str) -> Result<Answer, CommandError>
     let _notice =
         Notice::new(format!("the operation continues on the server; to stop it, run codeq operation stop {id}"));
     let mut line = Progress::new();
+    let mut has_waited = false;
     loop {
         let answer = client.send(AnyRequest::get(&path_of(id))).await?;
         let operation: Operation<String> = answer.json()?;
         if operation.state != "RUNNING" {
             return Ok(answer);
+        }
+        if let Some(hold) = operation.held_by.first().filter(|_| !has_waited) {
+            let (queue, limit) = (cell(&hold.command), cell(&hold.limit));
+            output::note(&format!("note: queue {queue} has reached {limit}; the redrive continues as room appears"));
+            has_waited = true;
         }
         line.show(&progress(&operation));
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -220,6 +260,14 @@ fn progress(operation: &Operation<String>) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn notes_name_skipped_tasks_and_purged_batches() {
+        let notes = |json: &Value| notes(&serde_json::from_value(json.clone()).unwrap());
+        let redrive = json!({"kind": "dlq.redrive", "skippedBy": {"uniqueKey": 3}, "inBatches": 2});
+        assert_eq!(notes(&redrive), ["note: tasks skipped because another task holds their unique key: 3"]);
+        assert!(notes(&json!({"kind": "dlq.purge", "inBatches": 2}))[0].contains("tasks of batches: 2"));
+    }
 
     #[test]
     fn progress_is_a_line() {

@@ -6,7 +6,7 @@ use auth::Action;
 use auth::rate_limits::Quota;
 use hyper::Method;
 use queue::bulk::{BulkKind, BulkState};
-use service::bulk::request::redrive_of_batch;
+use service::bulk::request::{redrive_of_batch, redrive_of_tasks};
 use service::bulk::{Bulk, NewOperation, OperationFilter};
 use service::filter::{bad, unknown_parameter};
 
@@ -26,6 +26,14 @@ pub(crate) fn routes() -> Vec<Route> {
         .audited("tasks")
         .quota(Quota::BulkOperation)
         .takes::<CancelMany<'_>>()
+        .returns::<Operation>(202),
+        Route::new(Method::POST, "/v1/codeq/tasks/retry", Action::Administer, |ctx, call, _| {
+            Box::pin(retry(ctx, call))
+        })
+        .named("retryTasks", "Redrive many ended tasks, or run delayed ones now")
+        .audited("tasks")
+        .quota(Quota::BulkOperation)
+        .may_take::<RedriveMany<'_>>()
         .returns::<Operation>(202),
         Route::new(Method::POST, "/v1/codeq/dlq/redrive", Action::Administer, |ctx, call, _| {
             Box::pin(start(ctx, call, BulkKind::DeadRedrive, None))
@@ -88,6 +96,11 @@ pub(crate) fn routes() -> Vec<Route> {
 
 async fn start(ctx: &Context, call: &Call, kind: BulkKind, command: Option<&str>) -> ApiResult<Reply> {
     run(ctx, call, ctx.service.bulk.check_start(call.caller(), kind, command, &call.body)?).await
+}
+
+async fn retry(ctx: &Context, call: &Call) -> ApiResult<Reply> {
+    let request = redrive_of_tasks(&call.body)?;
+    run(ctx, call, ctx.service.bulk.check_start(call.caller(), BulkKind::DeadRedrive, None, &request)?).await
 }
 
 async fn redrive_batch(ctx: &Context, call: &Call, id: &str) -> ApiResult<Reply> {

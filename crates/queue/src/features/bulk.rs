@@ -3,7 +3,7 @@
 //! The state machine stores the record of each operation and applies its steps. The leader of the shard finds the next
 //! tasks in a checkpoint. Each step names the number of steps before it, so that a step proposed twice, or by two
 //! leaders, is applied once. An operation affects only tasks that existed when it began. A task that was already
-//! changed no longer matches.
+//! changed no longer matches. A step of a checked redrive ends before the first task for which there is no room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,9 +17,14 @@ use crate::format::fields::put_or_delete;
 use crate::format::shard_row::ShardRow;
 use crate::format::tables::OPERATIONS;
 use crate::format::{bulk, codec};
+use crate::rules::redrive::limit_of;
 use crate::state::ids::TaskIds;
 use crate::task::context::{Context, TaskObserver};
-use crate::types::bulk::{BulkId, BulkKind, BulkStart, BulkState, BulkStep, OPERATIONS_MAX, Operation, SAMPLES_MAX};
+use crate::types::bulk::{
+    BulkDetails, BulkId, BulkKind, BulkStart, BulkState, BulkStep, Hold, OPERATIONS_MAX, Operation, SAMPLES_MAX,
+};
+use crate::types::id::TaskKey;
+use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
 use crate::types::stats::Depth;
@@ -117,6 +122,7 @@ impl BulkOperations {
             updated_at: now,
             finished_at: None,
             error: Arc::default(),
+            details: start.is_checked.then(Box::default),
         };
         tasks.events().started(&operation);
         self.insert(number, operation);
@@ -131,6 +137,14 @@ impl BulkOperations {
         }
     }
 
+    /// Refuses an encoded step that would only find the limit for which its operation waits, to spare the log.
+    pub(crate) fn refusal(&self, bytes: &[u8], hold_of: impl Fn(TaskKey) -> Option<Hold>) -> Option<Rejection> {
+        let step = codec::decode_step_with_notes(bytes)?;
+        let operation = &self.all[&self.find(step.tenant, &step.id).ok()?];
+        let Ok(Op::Readmit(first)) = codec::decode(step.items.first()?) else { return None };
+        operation.held_by().contains(&hold_of(first.task)?).then_some(Rejection::OperationState)
+    }
+
     /// Applies the next step of an operation. A step with a different number has no effect.
     pub(crate) fn step(
         &mut self,
@@ -143,19 +157,16 @@ impl BulkOperations {
             return Err(Rejection::OperationState);
         }
         tasks.act_for_bulk(step.id);
-        let mut changed = 0;
-        let mut skipped = 0;
-        for item in &step.items {
-            if codec::decode(item).is_ok_and(|op| tasks.change(&op)) {
-                changed += 1;
-            } else {
-                skipped += 1;
-            }
-        }
+        let Applied { changed, details, rest } = apply_items(step, tasks);
+        let skipped: u64 = details.skipped_by.values().sum();
         let now = tasks.context().clocks.schedule;
         let operation = self.all.get_mut(&number).expect("it was found");
         operation.steps += 1;
-        operation.cursor = step.cursor.into();
+        operation.cursor = rest.unwrap_or(step.cursor).into();
+        if let Some(sum) = &mut operation.details {
+            sum.held_by.clear();
+            sum.merge(details);
+        }
         operation.changed += changed + step.counted;
         operation.skipped += skipped;
         operation.processed += changed + skipped + step.counted;
@@ -163,7 +174,7 @@ impl BulkOperations {
         operation.samples.extend(step.samples.iter().take(room));
         let is_same_second = operation.updated_at.0 / 1_000 == now.0 / 1_000;
         operation.updated_at = now;
-        if step.is_last {
+        if step.is_last && rest.is_none() {
             operation.state = BulkState::Succeeded;
             operation.finished_at = Some(now);
             tasks.events().ended(operation);
@@ -214,6 +225,56 @@ impl BulkOperations {
         self.ended.extend(operation.finished_at.map(|end| (end, number)));
         self.changed.insert(number);
         Ok(Outcome::Done)
+    }
+}
+
+/// The effect of the items of a step.
+#[derive(Default)]
+struct Applied<'a> {
+    changed: u64,
+    details: BulkDetails,
+    /// The position before the first task for which there was no room.
+    rest: Option<&'a [u8]>,
+}
+
+fn apply_items<'a>(step: &BulkStep<'a>, tasks: &mut TaskControl<'_, impl TaskObserver>) -> Applied<'a> {
+    let mut applied = Applied::default();
+    for (place, item) in step.items.iter().enumerate() {
+        let note = step.notes.get(place).copied().unwrap_or_default();
+        let result = match codec::decode(item) {
+            _ if note.is_barred => Err("batch"),
+            _ if item.is_empty() && !step.notes.is_empty() => Ok(()),
+            Err(_) => Err(STATE_CHANGED),
+            Ok(op) => match (tasks.change(&op), &op) {
+                (Err(rejection), Op::Readmit(redrive)) if limit_of(rejection).is_some() => {
+                    applied.details.held_by.extend(tasks.hold_of(redrive.task));
+                    applied.rest = Some(note.cursor);
+                    break;
+                }
+                (result, _) => result.map(drop).map_err(skip_reason),
+            },
+        };
+        match result {
+            Ok(()) => {
+                applied.changed += 1;
+                applied.details.in_batches += u64::from(note.is_in_batch);
+            }
+            Err(reason) => *applied.details.skipped_by.entry(reason.into()).or_default() += 1,
+        }
+    }
+    applied
+}
+
+/// The reason for a task that has changed since the leader found it.
+const STATE_CHANGED: &str = "stateChanged";
+
+/// Returns the name under which an operation counts a rejected task.
+fn skip_reason(rejection: Rejection) -> &'static str {
+    match rejection {
+        Rejection::KeyConflict { .. } => "uniqueKey",
+        Rejection::PayloadTooLarge { .. } => "payloadTooLarge",
+        Rejection::TooManyQueues => "tooManyQueues",
+        _ => STATE_CHANGED,
     }
 }
 
@@ -274,8 +335,9 @@ mod tests {
             let kind = BulkKind::QueuePurge;
             let id = id(number);
             let commands = vec!["a"];
+            let (tenant, by, is_checked) = ("acme", "ann", true);
             let start =
-                BulkStart { tenant: "acme", id, kind, commands, request: b"{}", dry_run, takes_all: false, by: "ann" };
+                BulkStart { tenant, id, kind, commands, request: b"{}", dry_run, takes_all: false, by, is_checked };
             operations.start(&start, &mut tasks).expect("there is room");
             operations.set_state("acme", &id, BulkState::Failed, "", &mut tasks).expect("it is under way");
         };

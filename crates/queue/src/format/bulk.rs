@@ -8,7 +8,7 @@ use base::{Index, ScheduleTime};
 
 use crate::format::fields;
 use crate::format::fields::{flag, id, put_id};
-use crate::types::bulk::{BulkKind, BulkStart, BulkState, BulkStep, Operation};
+use crate::types::bulk::{BulkKind, BulkStart, BulkState, BulkStep, ItemNote, Operation};
 use crate::types::id::{TaskId, TaskKey};
 
 pub(crate) fn put_start(start: &BulkStart<'_>, bytes: &mut Vec<u8>) {
@@ -33,6 +33,7 @@ pub(crate) fn start<'a>(r: &mut Reader<'a>) -> Result<BulkStart<'a>, Malformed> 
         dry_run: flag(r)?,
         takes_all: flag(r)?,
         by: r.text()?,
+        is_checked: false,
     })
 }
 
@@ -47,6 +48,10 @@ pub(crate) fn put_step(step: &BulkStep<'_>, bytes: &mut Vec<u8>) {
     bytes.put_varint(step.counted);
     bytes.put_varint(step.samples.len() as u64);
     step.samples.iter().for_each(|id| put_id(id, bytes));
+    for note in &step.notes {
+        bytes.put_bytes(note.cursor);
+        bytes.extend([u8::from(note.is_in_batch), u8::from(note.is_barred)]);
+    }
 }
 
 pub(crate) fn step<'a>(r: &mut Reader<'a>) -> Result<BulkStep<'a>, Malformed> {
@@ -59,7 +64,17 @@ pub(crate) fn step<'a>(r: &mut Reader<'a>) -> Result<BulkStep<'a>, Malformed> {
         items: (0..r.varint()?).map(|_| r.bytes()).collect::<Result<_, _>>()?,
         counted: r.varint()?,
         samples: (0..r.varint()?).map(|_| id(r)).collect::<Result<_, _>>()?,
+        notes: Vec::new(),
     })
+}
+
+/// Reads a step that has items, and a note for each.
+pub(crate) fn step_with_notes<'a>(r: &mut Reader<'a>) -> Result<BulkStep<'a>, Malformed> {
+    let mut step = step(r)?;
+    for _ in &step.items {
+        step.notes.push(ItemNote { cursor: r.bytes()?, is_in_batch: flag(r)?, is_barred: flag(r)? });
+    }
+    if step.notes.is_empty() { Err(Malformed) } else { Ok(step) }
 }
 
 /// Appends the columns of an operation to a row.
@@ -88,6 +103,8 @@ pub(crate) fn put(operation: &Operation, row: &mut RowWriter<'_>) {
     row.number(operation.updated_at.0);
     row.maybe_number(operation.finished_at.map(|time| time.0));
     row.maybe_text(&operation.error);
+    let details = operation.details.as_deref().map(serde_json::to_string).transpose().expect("details are JSON values");
+    row.added_text(&details.unwrap_or_default());
 }
 
 /// Reads the columns written by [`put`].
@@ -133,5 +150,9 @@ pub(crate) fn read(shard: base::ShardId, r: &mut RowReader<'_>) -> Result<Operat
         updated_at: ScheduleTime(r.number()?),
         finished_at: r.maybe_number()?.map(ScheduleTime),
         error: r.text()?.into(),
+        details: match r.added_text()? {
+            "" => None,
+            json => Some(serde_json::from_str(json).map_err(|_| Malformed)?),
+        },
     })
 }

@@ -1,5 +1,8 @@
 //! Creates the steps of bulk operations. The leader of a shard finds the next tasks in a checkpoint and proposes a
 //! change for each. The state machine stores the progress, so that a new leader continues with the same plan.
+//!
+//! A step of a redrive does not end between two tasks with the same ordering key, because a newer task of that key
+//! could start before the next step. For this, the leader looks as far ahead as a step can be long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,10 +13,12 @@ use crate::format::{codec, record};
 use crate::read::filter::Filter;
 use crate::read::listing::{Listing, Reached};
 use crate::read::order::{Order, Place, Search, decode_places, encode_places};
-use crate::types::bulk::{BulkId, BulkKind, BulkStart, BulkStep, Operation, SAMPLES_MAX};
-use crate::types::id::shard_of;
+use crate::types::bulk::{BulkId, BulkKind, BulkStart, BulkStep, ItemNote, Operation, SAMPLES_MAX};
+use crate::types::create::ReadyAt;
+use crate::types::id::{TaskId, shard_of};
 use crate::types::idempotency;
-use crate::types::op::{Delete, Op, Redrive};
+use crate::types::op::{Delete, Edit, Op, Redrive};
+use crate::types::options::TaskMetadata;
 use crate::types::task::TaskView;
 
 /// Maximum number of tasks in a step, and in a step of a dry run.
@@ -32,6 +37,8 @@ pub struct Plan {
     pub filter: Filter,
     /// Whether redriven tasks keep their number of attempts.
     pub keep_attempts: bool,
+    /// Whether redriven tasks lose their saved state.
+    pub clears_saved: bool,
     /// The new priority of redriven tasks, if it changes.
     pub priority: Option<u8>,
     /// Delay until redriven tasks are ready.
@@ -44,6 +51,8 @@ pub struct Plan {
     pub rate: u64,
     /// Counts the tasks without changing them.
     pub dry_run: bool,
+    /// See [`BulkStart::is_checked`].
+    pub is_checked: bool,
 }
 
 /// The next tasks of a bulk operation.
@@ -55,22 +64,32 @@ pub struct Page {
     pub places: BTreeMap<ShardId, Place>,
     /// Whether this is the last page.
     pub is_last: bool,
+    /// The tasks whose batches do not allow a redrive. The leader adds them if the operation readmits tasks.
+    pub barred: BTreeSet<TaskId>,
 }
 
-/// The positions up to which the leader found no matching tasks since the last step.
+/// What the leader knows beyond the last step.
 #[derive(Clone, Debug, Default)]
-pub struct Ahead(Option<(u64, BTreeMap<ShardId, Place>)>);
+pub struct Ahead {
+    /// A number of steps, and the positions up to which no task matched after them.
+    searched: Option<(u64, BTreeMap<ShardId, Place>)>,
+    /// The number of tasks that the rate allows in a step.
+    limit: usize,
+    /// The last search began with tasks that have an ordering key.
+    is_ordered: bool,
+}
 
 impl Ahead {
     /// Creates the search for the next tasks of an operation, and returns the minimum time from its step to the next
     /// one. `shards`: the number of shards.
     pub fn search(&mut self, plan: &Plan, operation: &Operation, shards: u16) -> (Listing, Duration) {
         let (limit, pace) = plan.pace(plan.shards(shards).len());
+        self.limit = limit;
+        let limit = if self.is_ordered { STEP_MAX } else { limit };
         (plan.listing(limit, self.places(operation.steps, &operation.cursor)), pace)
     }
 
-    /// Creates the page for the next step from the result of a search. Returns `None` if there are no matching tasks up
-    /// to `places`: the next search continues there.
+    /// Creates the page for the next step from the result of a search. Returns `None` if it needs another search.
     pub fn page(
         &mut self,
         operation: &Operation,
@@ -78,23 +97,32 @@ impl Ahead {
         places: BTreeMap<ShardId, Place>,
         reached: &Reached,
     ) -> Option<Page> {
-        let page = Page::of(operation, found, places, reached);
+        let mut page = Page::of(operation, found, places, reached);
         if page.tasks.is_empty() && !page.is_last {
             self.found_nothing(operation.steps, page.places);
             return None;
+        }
+        if operation.readmits() && self.limit < STEP_MAX {
+            let has_looked_ahead = self.is_ordered;
+            self.is_ordered = page.tasks.iter().take(self.limit).any(|task| ordering_key(task).is_some());
+            if self.is_ordered && !has_looked_ahead && !page.is_last {
+                self.found_nothing(operation.steps, places_before(&page.tasks[0]));
+                return None;
+            }
+            page.shorten(self.limit);
         }
         Some(page)
     }
 
     /// Records that a search after step number `steps` found no tasks up to `places`.
     fn found_nothing(&mut self, steps: u64, places: BTreeMap<ShardId, Place>) {
-        self.0 = Some((steps, places));
+        self.searched = Some((steps, places));
     }
 
     /// Returns the positions at which an operation with `steps` steps continues: the end of the last search, or
     /// `cursor` if another leader has applied steps since then.
     fn places(&mut self, steps: u64, cursor: &[u8]) -> BTreeMap<ShardId, Place> {
-        match self.0.take() {
+        match self.searched.take() {
             Some((before, places)) if before == steps => places,
             _ => decode_places(cursor).unwrap_or_default(),
         }
@@ -113,6 +141,7 @@ impl Plan {
             dry_run: self.dry_run,
             takes_all,
             by,
+            is_checked: self.is_checked,
         }
     }
 
@@ -142,6 +171,7 @@ impl Plan {
     /// Creates a list of the next tasks, at most `limit`, from `places`.
     pub fn listing(&self, limit: usize, places: BTreeMap<ShardId, Place>) -> Listing {
         let order = match self.kind {
+            BulkKind::DeadRedrive if self.is_checked => Order::Created { descending: false },
             BulkKind::DeadRedrive | BulkKind::DeadPurge => Order::Finished { descending: false },
             BulkKind::QueuePurge | BulkKind::Cancel => Order::Created { descending: false },
         };
@@ -151,18 +181,33 @@ impl Plan {
 
     /// Encodes the step that applies `operation` to a page of tasks.
     pub fn step(&self, operation: &Operation, page: &Page) -> Vec<u8> {
-        let items: Vec<Vec<u8>> =
-            if self.dry_run { Vec::new() } else { page.tasks.iter().filter_map(|task| self.item(task)).collect() };
-        let samples = page.tasks.iter().map(|task| task.id).take(if self.dry_run { SAMPLES_MAX } else { 0 });
+        // Before version 0.5, the steps of a dry run have only a number.
+        let counted = if self.dry_run && !self.is_checked { page.tasks.len() } else { 0 };
+        let mut items: Vec<(Vec<u8>, Vec<u8>, &TaskView)> = Vec::new();
+        for task in &page.tasks[counted..] {
+            if self.dry_run || page.barred.contains(&task.id) {
+                items.push((Vec::new(), Vec::new(), task));
+            } else if let Some(item) = self.item(task) {
+                let cursor = if operation.readmits() { encode_places(&places_before(task)) } else { Vec::new() };
+                items.push((item, cursor, task));
+            }
+        }
+        let notes = items.iter().map(|(_, cursor, task)| ItemNote {
+            cursor,
+            is_in_batch: task.options.as_ref().is_some_and(|options| options.batch.is_some()),
+            is_barred: page.barred.contains(&task.id),
+        });
+        let samples = page.tasks.iter().map(|task| task.id).filter(|id| !page.barred.contains(id));
         let step = BulkStep {
             tenant: &operation.tenant,
             id: operation.id,
             after: operation.steps,
             cursor: &encode_places(&page.places),
             is_last: page.is_last,
-            items: items.iter().map(Vec::as_slice).collect(),
-            counted: if self.dry_run { page.tasks.len() as u64 } else { 0 },
-            samples: samples.collect(),
+            items: items.iter().map(|(item, ..)| item.as_slice()).collect(),
+            counted: counted as u64,
+            samples: samples.take(if self.dry_run { SAMPLES_MAX } else { 0 }).collect(),
+            notes: if self.is_checked { notes.collect() } else { Vec::new() },
         };
         let mut bytes = Vec::new();
         codec::encode(&Op::BulkStep(step), &mut bytes);
@@ -176,9 +221,25 @@ impl Plan {
         let key = task.id.key;
         let scope = || idempotency::scope_digest(tenant, &task.command, &task.idempotency_key);
         match self.kind {
+            BulkKind::DeadRedrive if task.ended_at.is_none() => {
+                let edit = Edit {
+                    tenant,
+                    task: key,
+                    priority: self.priority,
+                    schedule: Some(ReadyAt::After(self.delay)),
+                    payload: None,
+                    max_attempts: None,
+                    webhook: None,
+                };
+                let op = if self.clears_saved { Op::Rewrite(edit) } else { Op::Edit(edit) };
+                codec::encode(&op, &mut bytes);
+            }
             BulkKind::DeadRedrive => {
-                let mut row = Vec::new();
-                record::encode(task, &mut base::rows::RowWriter::new(&mut row));
+                let mut task = task.clone();
+                if self.clears_saved {
+                    TaskMetadata::forget_saved(&mut task.options);
+                }
+                let row = record::encoded(&task);
                 let redrive = Redrive {
                     tenant,
                     task: key,
@@ -188,7 +249,8 @@ impl Plan {
                     delay: self.delay,
                     priority: self.priority,
                 };
-                codec::encode(&Op::Redrive(redrive), &mut bytes);
+                let op = if self.is_checked { Op::Readmit(redrive) } else { Op::Redrive(redrive) };
+                codec::encode(&op, &mut bytes);
             }
             BulkKind::DeadPurge | BulkKind::QueuePurge => {
                 let key_scope = (!task.idempotency_key.is_empty()).then(scope);
@@ -216,13 +278,35 @@ impl Page {
         // The list is ordered by time, so all tasks after the first newer one are newer, too.
         let since = |task: &TaskView| task.ended_at.unwrap_or_else(|| task.id.key.index());
         let came_later = |task: &TaskView| match task.ended_at {
-            Some(_) => task.finished_at.is_some_and(|time| time > operation.started_at),
-            None => !operation.was_there(since(task)),
+            Some(_) if !operation.readmits() => task.finished_at.is_some_and(|time| time > operation.started_at),
+            _ => !operation.was_there(task.id.key.index()),
         };
         let is_last = *reached == Reached::End || tasks.last().is_some_and(came_later);
         tasks.retain(|task| operation.was_there(since(task)));
-        Page { tasks, places, is_last }
+        Page { tasks, places, is_last, barred: BTreeSet::new() }
     }
+
+    /// Keeps `limit` tasks, and as many more as it takes to keep those of each ordering key together.
+    fn shorten(&mut self, limit: usize) {
+        let keys = || self.tasks.iter().enumerate().filter_map(|(place, task)| Some((ordering_key(task)?, place)));
+        let last: BTreeMap<(&str, &str), usize> = keys().collect();
+        let end = keys().fold(limit, |end, (key, place)| if place < end { end.max(last[&key] + 1) } else { end });
+        if let Some(next) = self.tasks.get(end) {
+            self.places = places_before(next);
+            self.is_last = false;
+        }
+        self.tasks.truncate(end);
+    }
+}
+
+/// Returns the queue and the ordering key of a task that has one.
+fn ordering_key(task: &TaskView) -> Option<(&str, &str)> {
+    Some((&*task.command, task.options.as_ref()?.ordering_key.as_deref()?))
+}
+
+/// Returns the position from which a list in the order of creation begins with this task.
+fn places_before(task: &TaskView) -> BTreeMap<ShardId, Place> {
+    BTreeMap::from([(task.id.shard, Place { order: task.created_at.0 as i64, key: task.id.key.0 as i64 - 1 })])
 }
 
 #[cfg(test)]
@@ -248,12 +332,14 @@ mod tests {
             kind: BulkKind::DeadRedrive,
             filter,
             keep_attempts: false,
+            clears_saved: false,
             priority: None,
             delay: Millis(0),
             reason: String::new(),
             force: false,
             rate: 1,
             dry_run: false,
+            is_checked: true,
         };
         for (rate, shards, tasks, ms) in [(100, 1, 10, 100), (100, 4, 2, 80), (1, 1, 1, 1_000), (1, 4, 1, 4_000)] {
             let plan = Plan { rate, ..plan.clone() };

@@ -17,8 +17,15 @@ use crate::types::policy::ATTEMPTS_MAX;
 use crate::types::rejection::Rejection;
 use crate::types::task_state::State;
 
+/// What an edit does with the values that the task's attempts have saved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Saved {
+    Keep,
+    Clear,
+}
+
 /// Edits a delayed or ready task. A new priority or start time moves the task to the end of its list, like a new task.
-pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>) -> Result<Outcome, Rejection> {
+pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>, saved: Saved) -> Result<Outcome, Rejection> {
     let slot = store.live(edit.tenant, edit.task).ok_or(Rejection::NotLive)?;
     if matches!(store.tasks().get(slot).stage, Stage::Leased(_)) {
         return Err(Rejection::IsLeased);
@@ -41,6 +48,9 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>) -> Result<Outcome, Re
     if let Some(payload) = edit.payload {
         store.replace_payload(slot, payload);
     }
+    if saved == Saved::Clear && store.tasks().get(slot).reports().is_some() {
+        store.change_extras(slot, |extras| extras.change_reports(|reports| reports.saved.clear()));
+    }
     let before = store.tasks().get(slot).priority;
     let priority = edit.priority.map_or(before, |priority| priority.min(9));
     if priority == before && edit.schedule.is_none() {
@@ -56,6 +66,14 @@ pub(crate) fn edit(store: &mut TaskStore, edit: &Edit<'_>) -> Result<Outcome, Re
     store.reschedule(slot, priority, due);
     note_edit(store, slot, from);
     Ok(Outcome::Edited(Box::new(store.view(store.tasks().get(slot)))))
+}
+
+/// Edits a task that a bulk operation has found delayed, unless it has become ready since.
+pub(crate) fn edit_delayed(store: &mut TaskStore, change: &Edit<'_>, saved: Saved) -> Result<Outcome, Rejection> {
+    match store.live(change.tenant, change.task).map(|slot| store.tasks().get(slot).state()) {
+        Some(State::Delayed) => edit(store, change, saved),
+        _ => Err(Rejection::RecordChanged),
+    }
 }
 
 fn note_edit(store: &mut TaskStore, slot: Slot, from: State) {

@@ -4,29 +4,97 @@ use base::Millis;
 
 use crate::format::history::History;
 use crate::format::record;
-use crate::rules::create::UNPLACED;
+use crate::rules::create::{UNPLACED, admit};
 use crate::rules::limits::check_limits;
 use crate::state::dirty::SaveState;
+use crate::state::ended::Redrivable;
 use crate::state::extras::Extras;
 use crate::state::packed::Field;
-use crate::state::task::{Due, Task};
+use crate::state::task::{Due, Slot, Task};
 use crate::task::context::TaskObserver;
 use crate::task::events::HistoryNote;
+use crate::task::idempotency::Duplicate;
 use crate::task::store::TaskStore;
+use crate::types::batches::RoomLimit;
+use crate::types::bulk::Hold;
+use crate::types::create::Create;
 use crate::types::failure::live_stack_bytes_max;
 use crate::types::history::HistoryKind;
+use crate::types::id::TaskKey;
 use crate::types::op::Redrive;
 use crate::types::options::TaskMetadata;
 use crate::types::outcome::Outcome;
 use crate::types::rejection::Rejection;
+use crate::types::task::{Payload, TaskView};
 
-/// Redrives a dead, failed or cancelled task under the same id. If its attempts are kept and used up, the task gets one
-/// more. The raised maximum remains, even if a later redrive resets the attempts.
+/// A task that can be redriven.
+struct EndedTask {
+    record: TaskView,
+    history: History,
+    place: Redrivable,
+    queue: u32,
+}
+
+/// Redrives a dead, failed or cancelled task under the rules for new tasks. It takes its unique key again, and its
+/// place among the tasks of its ordering key.
+pub(crate) fn readmit(
+    store: &mut TaskStore,
+    redrive: &Redrive<'_>,
+    observer: &mut impl TaskObserver,
+) -> Result<Outcome, Rejection> {
+    let ended = find_ended(store, redrive)?;
+    let (record, queue) = (&ended.record, ended.queue);
+    let Payload::Resident(payload) = &record.payload else { return Err(Rejection::RecordChanged) };
+    let plain = Create::new(&record.tenant, &record.command, payload);
+    let create = Create { priority: record.priority, webhook: &record.webhook, ..plain };
+    // A key without a mode stays bound for its window, whether or not its task has ended.
+    let mode = record.options.as_ref().and_then(|options| options.idempotency_mode);
+    let is_unique = mode.is_some() && !record.idempotency_key.is_empty();
+    let key = is_unique.then(|| create.ordinary_key(&record.idempotency_key));
+    let replaced = match key.map_or(Duplicate::None, |key| store.find_rival(queue, &key, mode, redrive.task.0)) {
+        Duplicate::Answer(answer) => return answer,
+        Duplicate::None => None,
+        Duplicate::Replace(slot) => Some(slot),
+    };
+    admit(store, queue, &create, replaced, observer)?;
+    if let Some(key) = &key {
+        store.bind_again(queue, key, redrive.task.0);
+    }
+    let (slot, view) = revive(store, redrive, ended, observer);
+    store.reclaim_turn(slot);
+    Ok(Outcome::Redriven(view))
+}
+
+/// Redrives a task as version 0.4 does: it only needs room.
 pub(crate) fn redrive(
     store: &mut TaskStore,
     redrive: &Redrive<'_>,
     observer: &mut impl TaskObserver,
 ) -> Result<Outcome, Rejection> {
+    let ended = find_ended(store, redrive)?;
+    check_limits(store, ended.queue)?;
+    Ok(Outcome::Redriven(revive(store, redrive, ended, observer).1))
+}
+
+/// Returns the limit that keeps an ended task out of its queue now.
+pub(crate) fn hold_of(store: &TaskStore, task: TaskKey) -> Option<Hold> {
+    let name = &store.ended().redrivable.get(&task.0)?.queue;
+    let rejection = check_limits(store, store.queue_id(&name.tenant, &name.command)?).err()?;
+    Some(Hold { command: name.command.to_string(), limit: limit_of(rejection)?.name().into() })
+}
+
+/// Returns the limit, if a task was rejected for lack of room.
+pub(crate) fn limit_of(rejection: Rejection) -> Option<RoomLimit> {
+    match rejection {
+        Rejection::QueueFull => Some(RoomLimit::Pending),
+        Rejection::TaskQuota { .. } => Some(RoomLimit::Tasks),
+        Rejection::ByteQuota { .. } => Some(RoomLimit::Bytes),
+        _ => None,
+    }
+}
+
+/// Checks that the record of a redrive is current, and opens the task's queue.
+fn find_ended(store: &mut TaskStore, redrive: &Redrive<'_>) -> Result<EndedTask, Rejection> {
     let key = redrive.task.0;
     if store.live(redrive.tenant, redrive.task).is_some() {
         return Err(Rejection::NotEnded);
@@ -44,7 +112,18 @@ pub(crate) fn redrive(
         return Err(Rejection::RecordChanged);
     }
     let queue = store.open_queue(&record.tenant, &record.command).ok_or(Rejection::TooManyQueues)?;
-    check_limits(store, queue)?;
+    Ok(EndedTask { record, history, place, queue })
+}
+
+/// Makes a task live under the same id. If its attempts are kept and used up, the task gets one more. The raised
+/// maximum remains, even if a later redrive resets the attempts.
+fn revive(
+    store: &mut TaskStore,
+    redrive: &Redrive<'_>,
+    EndedTask { record, history, place, queue }: EndedTask,
+    observer: &mut impl TaskObserver,
+) -> (Slot, Box<TaskView>) {
+    let key = redrive.task.0;
     store.forget_ended(key, &place);
     // The next result has its own artifacts.
     let mut options = TaskMetadata { artifacts: Vec::new(), ..record.options.as_deref().cloned().unwrap_or_default() };
@@ -84,7 +163,7 @@ pub(crate) fn redrive(
     );
     let view = store.view(store.tasks().get(slot));
     observer.on_redriven(&view, &mut store.context());
-    Ok(Outcome::Redriven(Box::new(view)))
+    (slot, Box::new(view))
 }
 
 /// Returns the options of a redriven task: without the label of a dead letter, and without an expiry in the past.

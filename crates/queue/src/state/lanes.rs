@@ -35,6 +35,7 @@ impl KeyedTasks {
     /// Returns the held tasks.
     pub(crate) fn held_tasks(&self) -> impl Iterator<Item = u64> {
         let waiting = self.turns.values().flat_map(|turn| turn.waiting.iter().copied());
+        let waiting = waiting.filter(|key| self.held_keys.contains(key));
         waiting.chain(self.lanes.values().flat_map(|lane| lane.held.iter().map(|(_, key)| *key)))
     }
 }
@@ -44,6 +45,7 @@ impl KeyedTasks {
 pub(crate) struct Turn {
     /// The task that has the turn.
     pub(crate) of: u64,
+    /// The held tasks, and delayed ones from which a redriven task has taken the turn. Those are newer than `of`.
     pub(crate) waiting: BTreeSet<u64>,
 }
 

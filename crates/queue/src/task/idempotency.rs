@@ -113,6 +113,28 @@ impl TaskStore {
         }
     }
 
+    /// Returns the effect of its unique key on the redrive of `task`. It replaces only a task that is older.
+    pub(crate) fn find_rival(
+        &self,
+        queue: u32,
+        key: &IdempotencyKey<'_>,
+        mode: Option<IdempotencyMode>,
+        task: u64,
+    ) -> Duplicate {
+        let first = match self.find_bound(queue, key, mode) {
+            Duplicate::Answer(Ok(Outcome::Replayed(first))) => first,
+            Duplicate::Replace(slot) if self.tasks.get(slot).key > task => self.id(self.tasks.get(slot).key),
+            other => return other,
+        };
+        Duplicate::Answer(Err(Rejection::KeyConflict { first }))
+    }
+
+    /// Binds its unique key to a task that is redriven.
+    pub(crate) fn bind_again(&mut self, queue: u32, key: &IdempotencyKey<'_>, task: u64) {
+        self.bind(queue, key, task, Some(IdempotencyMode::UntilEnded));
+        self.saves.rebound_keys.insert(task);
+    }
+
     /// Frees the idempotency key of a task that leaves memory, if it is bound until then.
     pub(crate) fn release_key(&mut self, task: &Task) {
         if task.has(Field::IdempotencyMode) {
@@ -127,6 +149,7 @@ impl TaskStore {
     pub(crate) fn free_key(&mut self, task: u64, scope: Option<[u8; 16]>) {
         if scope.is_some_and(|scope| self.bindings.unbind(&scope, task)) {
             self.saves.freed_keys.push(task);
+            self.saves.rebound_keys.remove(&task);
         }
     }
 }

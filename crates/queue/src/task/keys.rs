@@ -5,6 +5,7 @@
 //!
 //! - Tasks with the same ordering key run one after the other. The first one that becomes ready gets the *turn* of the
 //!   key. It keeps the turn until it has ended, also between its attempts. Then the oldest one that is ready gets it.
+//!   A redriven task takes the turn from a newer one that is not leased. That one keeps its place, even if delayed.
 //! - Tasks with the same fairness key share a *lane*. The list of a priority contains the oldest one of each lane, or
 //!   as many as the weight of the key. When a worker claims it, the next task of the lane joins the end of the list, so
 //!   the lanes take turns. A lane that has reached its limit of leased tasks, or the limit of its rate, has no task in
@@ -203,10 +204,36 @@ impl TaskStore {
         self.balance(queue, &name);
     }
 
-    /// Gives the turn of an ordering key to the next task, if `task` has it.
+    /// Takes the turn from a newer task that is not leased, if a task that has just been redriven waits for it.
+    pub(crate) fn reclaim_turn(&mut self, slot: Slot) {
+        let task = self.tasks.get(slot);
+        let (queue, key) = (task.queue, task.key);
+        let Some(name) = task.ordering_key().filter(|_| matches!(task.stage, Stage::Held)) else { return };
+        let holder = self.keyed(queue).turns[&name].of;
+        let other = self.tasks.find(holder).expect("what has a turn is live");
+        if holder <= key || self.tasks.get(other).lease().is_some() {
+            return;
+        }
+        self.save(other);
+        if matches!(self.tasks.get(other).stage, Stage::Ready { .. }) {
+            self.unlink_ready(other);
+        }
+        if !matches!(self.tasks.get(other).stage, Stage::Delayed(_)) {
+            self.leave_keys(other);
+            self.hold(other);
+        }
+        self.keyed(queue).turns.get_mut(&name).expect("it was found").waiting.insert(holder);
+        self.pass_turn(queue, holder, &name);
+    }
+
+    /// Removes a task from its ordering key. If it has the turn, the next task gets it.
     pub(super) fn pass_turn(&mut self, queue: u32, key: u64, name: &str) {
         let turns = &mut self.keyed(queue).turns;
-        let Some(turn) = turns.get_mut(name).filter(|turn| turn.of == key) else { return };
+        let Some(turn) = turns.get_mut(name) else { return };
+        if turn.of != key {
+            turn.waiting.remove(&key);
+            return;
+        }
         let Some(next) = turn.waiting.first().copied() else {
             turns.remove(name);
             return;
@@ -217,19 +244,22 @@ impl TaskStore {
         let turn = self.keyed(queue).turns.get_mut(name).expect("it was found");
         turn.waiting.remove(&next);
         turn.of = next;
-        self.end_hold(slot);
-        self.enter_lane(slot);
-        self.tasks.opened.push(queue);
+        if matches!(self.tasks.get(slot).stage, Stage::Held) {
+            self.end_hold(slot);
+            self.enter_lane(slot);
+            self.tasks.opened.push(queue);
+        }
     }
 
-    /// Returns whether a task has the turn of its ordering key.
+    /// Returns whether a task has the turn of its ordering key, or is delayed and will get it back.
     pub(super) fn has_turn(&self, task: &Task) -> bool {
         let keyed = self.tasks.queues[task.queue as usize].keyed.as_ref();
         let turn = task.ordering_key().and_then(|name| keyed?.turns.get(&name));
-        turn.is_some_and(|turn| turn.of == task.key)
+        let is_delayed = matches!(task.stage, Stage::Delayed(_));
+        turn.is_some_and(|turn| turn.of == task.key || (is_delayed && turn.waiting.contains(&task.key)))
     }
 
-    /// Adds a restored task to the indexes of its keys.
+    /// Adds a restored task to the indexes of its keys. Tasks are restored oldest first.
     pub(super) fn restore_keys(&mut self, slot: Slot, has_turn: bool) {
         let task = self.tasks.get(slot);
         let queue = task.queue;
@@ -245,7 +275,7 @@ impl TaskStore {
         }
         if let Some(name) = ordering.filter(|_| has_turn || is_held) {
             let turn = self.keyed(queue).turns.entry(name).or_default();
-            if !has_turn {
+            if !has_turn || (is_delayed && turn.of != 0) {
                 turn.waiting.insert(key);
                 return;
             }

@@ -1,8 +1,10 @@
 //! Bulk operations, which change many tasks in steps: their requests and their progress.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Index, ScheduleTime};
+use serde::{Deserialize, Serialize};
 
 use crate::types::id::TaskId;
 use crate::types::task_state::State;
@@ -24,7 +26,7 @@ pub fn operation_text(id: &BulkId) -> String {
 /// The kind of a bulk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BulkKind {
-    /// Redrives dead tasks.
+    /// Redrives ended tasks, and makes delayed ones ready.
     DeadRedrive,
     /// Deletes dead tasks.
     DeadPurge,
@@ -53,7 +55,7 @@ impl BulkKind {
         Self::NAMES.iter().find(|(_, known)| *known == name).map(|(kind, _)| *kind)
     }
 
-    /// Returns the states in which it can change a task.
+    /// Returns the states of the tasks that it changes, unless the request names others.
     pub fn states(self) -> &'static [State] {
         match self {
             BulkKind::DeadRedrive | BulkKind::DeadPurge => &[State::Dead],
@@ -126,7 +128,7 @@ pub struct Operation {
     pub processed: u64,
     /// The number of tasks changed, or that a dry run would change.
     pub changed: u64,
-    /// The number of tasks that no longer matched when they were processed.
+    /// The number of tasks that could not be changed.
     pub skipped: u64,
     /// The estimated number of tasks, if known.
     pub estimated_total: Option<u64>,
@@ -140,9 +142,54 @@ pub struct Operation {
     pub finished_at: Option<ScheduleTime>,
     /// The reason of a failure. May be empty.
     pub error: Arc<str>,
+    /// `None` unless the operation is [checked](BulkStart::is_checked).
+    pub details: Option<Box<BulkDetails>>,
+}
+
+/// What a checked operation records beyond its counters. Checkpoints contain it as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct BulkDetails {
+    /// The number of skipped tasks, by the name of the reason in the API.
+    pub skipped_by: BTreeMap<String, u64>,
+    /// The number of changed tasks that belong to a batch.
+    pub in_batches: u64,
+    /// What the next task waits for: at most one limit in each shard.
+    pub held_by: Vec<Hold>,
+}
+
+/// A limit that leaves no room for the next task of a redrive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Hold {
+    /// The queue of the task.
+    pub command: String,
+    /// The name of the limit in the API.
+    pub limit: String,
+}
+
+impl BulkDetails {
+    /// Adds the details of a further step, or of another shard.
+    pub fn merge(&mut self, other: BulkDetails) {
+        for (reason, count) in other.skipped_by {
+            *self.skipped_by.entry(reason).or_default() += count;
+        }
+        self.in_batches += other.in_batches;
+        self.held_by.extend(other.held_by);
+    }
 }
 
 impl Operation {
+    /// Returns whether it redrives tasks under the rules for new ones, in the order of their creation.
+    pub fn readmits(&self) -> bool {
+        self.kind == BulkKind::DeadRedrive && self.details.is_some()
+    }
+
+    /// Returns the limits for which it waits.
+    pub fn held_by(&self) -> &[Hold] {
+        self.details.as_deref().map(|details| details.held_by.as_slice()).unwrap_or_default()
+    }
+
     /// Returns true if a task was in its current state when the operation began. `since` is the entry that put the task
     /// into that state.
     pub fn was_there(&self, since: Index) -> bool {
@@ -180,6 +227,9 @@ pub struct BulkStart<'a> {
     pub takes_all: bool,
     /// The name of the client that requested it.
     pub by: &'a str,
+    /// The operation follows the rules of version 0.5 until its end: its steps have notes, it records details, and a
+    /// redrive [readmits](Operation::readmits) tasks.
+    pub is_checked: bool,
 }
 
 /// A step of a bulk operation.
@@ -195,10 +245,24 @@ pub struct BulkStep<'a> {
     pub cursor: &'a [u8],
     /// Whether this is the last step.
     pub is_last: bool,
-    /// The changes, encoded by `codec::encode`: redrives, deletions or cancellations.
+    /// The changes, encoded by `codec::encode`: redrives, edits of delayed tasks, deletions or cancellations. A checked
+    /// operation has an empty item for each task that it only counts.
     pub items: Vec<&'a [u8]>,
-    /// The number of tasks that a dry run would change.
+    /// The number of tasks without an item that a dry run would change.
     pub counted: u64,
-    /// Examples of those tasks.
+    /// Examples of the tasks that a dry run would change.
     pub samples: Vec<TaskId>,
+    /// A note for each item, if the operation is checked.
+    pub notes: Vec<ItemNote<'a>>,
+}
+
+/// What the leader knows about the task of an item.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ItemNote<'a> {
+    /// The position at which the operation continues if there is no room for the task. Only redrives have one.
+    pub cursor: &'a [u8],
+    /// The task belongs to a batch.
+    pub is_in_batch: bool,
+    /// Its batch does not allow it to run again.
+    pub is_barred: bool,
 }

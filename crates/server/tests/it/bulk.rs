@@ -8,7 +8,7 @@ use crate::client::{Client, text};
 use crate::server::{Running, settings, settings_in, settings_with_tokens};
 use crate::webhooks::{Receiver, with_loopback};
 
-async fn claim(client: &Client, command: &str) -> Option<Value> {
+pub(crate) async fn claim(client: &Client, command: &str) -> Option<Value> {
     let answer = client.post("/tasks/claim", json!({"commands": [command]})).await;
     (answer.status == 200).then(|| answer.expect(200))
 }
@@ -28,13 +28,13 @@ async fn dead(client: &Client, command: &str, count: usize) -> Vec<String> {
 }
 
 /// Waits until an operation has ended, and returns it.
-async fn ended(client: &Client, operation: &Value) -> Value {
+pub(crate) async fn ended(client: &Client, operation: &Value) -> Value {
     let path = format!("/v1/codeq/operations/{}", text(operation, "operationId"));
     let shown = async || client.get(&path).await.expect(200);
     until("the operation ends", shown, |operation| operation["finishedAt"].is_string()).await
 }
 
-fn numbers(operation: &Value) -> [u64; 3] {
+pub(crate) fn numbers(operation: &Value) -> [u64; 3] {
     ["processed", "changed", "skipped"].map(|name| operation[name].as_u64().expect("a number"))
 }
 

@@ -8,7 +8,7 @@ use api::v1::resources;
 use auth::{Action, Principal};
 use base::ShardId;
 use cluster::Freshness;
-use queue::bulk::{BulkId, BulkState, Operation, SAMPLES_MAX, operation_text};
+use queue::bulk::{BulkDetails, BulkId, BulkState, Hold, Operation, SAMPLES_MAX, operation_text};
 use serde_json::value::to_raw_value;
 use serde_json::{Map, Value};
 
@@ -53,6 +53,9 @@ impl Whole {
         sum.processed += part.processed;
         sum.changed += part.changed;
         sum.skipped += part.skipped;
+        if let Some(details) = part.details {
+            sum.details.get_or_insert_default().merge(*details);
+        }
         sum.estimated_total = sum.estimated_total.zip(part.estimated_total).map(|(one, other)| one + other);
         let room = SAMPLES_MAX.saturating_sub(sum.samples.len());
         sum.samples.extend(part.samples.into_iter().take(room));
@@ -74,6 +77,8 @@ pub fn operation_to_api(operation: &Operation, principal: &Principal) -> resourc
     };
     // The request was valid JSON when it arrived, or it was empty.
     let request = request.or_else(|_| serde_json::from_str("{}"));
+    let BulkDetails { skipped_by, in_batches, held_by } = operation.details.as_deref().cloned().unwrap_or_default();
+    let held_by = held_by.into_iter().filter(|_| operation.state == BulkState::Running);
     resources::Operation {
         operation_id: operation_text(&operation.id),
         kind: operation.kind.name(),
@@ -83,6 +88,9 @@ pub fn operation_to_api(operation: &Operation, principal: &Principal) -> resourc
         processed: operation.processed,
         changed: operation.changed,
         skipped: operation.skipped,
+        skipped_by,
+        in_batches: (in_batches > 0).then_some(in_batches),
+        held_by: held_by.map(|Hold { command, limit }| resources::OperationHold { command, limit }).collect(),
         estimated_total: operation.estimated_total,
         sample_ids: operation.dry_run.then(|| operation.samples.iter().map(ToString::to_string).collect()),
         started_at: wire::time(operation.started_at),

@@ -12,13 +12,13 @@ use config::settings::Names;
 use queue::bulk::steps::Plan;
 use queue::bulk::{BulkKind, Operation};
 use queue::outcome::State;
-use queue::version::{ALWAYS, Version, WIDE_FILTER_SINCE};
+use queue::version::{ALWAYS, V0_5, Version, WIDE_FILTER_SINCE};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::error::invalid_body;
 use crate::filter::FilterBuilder;
-use crate::tasks::keeps_attempts;
+use crate::tasks::{clears_saved, keeps_attempts};
 
 /// Default rate of redrives and cancellations, in tasks per second. They cause work for workers and webhooks. A purge
 /// causes none, so it runs at the maximum rate.
@@ -26,6 +26,9 @@ const RATE_DEFAULT: u64 = 100;
 
 /// Maximum size of a request in bytes. Limited because the request is stored with the operation.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
+
+/// The states of the tasks that a redrive can take.
+const REDRIVE_STATES: [State; 4] = [State::Dead, State::Failed, State::Cancelled, State::Delayed];
 
 /// A parsed request.
 #[derive(Debug)]
@@ -60,7 +63,8 @@ pub fn plan_of(operation: &Operation, rate_max: u64) -> ApiResult<Plan> {
     let command = commands.first().filter(|_| *kind == BulkKind::QueuePurge).map(|command| &**command);
     let bounds =
         Bounds { names: Names::Any, rate_max: u64::MAX, default_rate_max: rate_max, delay_max: Millis(u64::MAX) };
-    Ok(Request::read(*kind, tenant, command, request, &bounds)?.plan)
+    let plan = Request::read(*kind, tenant, command, request, &bounds)?.plan;
+    Ok(Plan { is_checked: operation.details.is_some(), ..plan })
 }
 
 impl Request {
@@ -98,11 +102,16 @@ impl Scope<'_> {
         check_names(&body, body.unknown.as_ref())?;
         let mut request = self.request(body.filter, body.rate, body.dry_run)?;
         if let Some(Lenient(names)) = body.states {
-            let states = states_of(names, &[State::Dead, State::Failed]);
-            request.plan.filter.states =
-                states.ok_or_else(|| bad("states", "states must be a list of DEAD, FAILED or both"))?;
+            let detail = "states must be one or more of DEAD, FAILED, CANCELLED and DELAYED";
+            let states = states_of(names, &REDRIVE_STATES).ok_or_else(|| bad("states", detail))?;
+            let is_new = states.contains(&State::Cancelled) || states.contains(&State::Delayed);
+            request.since = request.since.max(if is_new { V0_5 } else { WIDE_FILTER_SINCE });
+            request.plan.filter.states = states;
             request.takes_all = false;
-            request.since = WIDE_FILTER_SINCE;
+        }
+        if let Some(clears) = clears_saved(text("savedState", body.saved_state)?.as_deref())? {
+            request.plan.clears_saved = clears;
+            request.since = request.since.max(V0_5);
         }
         request.plan.keep_attempts = keeps_attempts(text("attempts", body.attempts)?.as_deref())?;
         if let Some(Lenient(seconds)) = body.delay {
@@ -160,12 +169,14 @@ impl Scope<'_> {
             kind: self.kind,
             filter,
             keep_attempts: false,
+            clears_saved: false,
             priority: None,
             delay: Millis(0),
             reason: String::new(),
             force: false,
             rate: rate.unwrap_or(self.default_rate()),
             dry_run,
+            is_checked: true,
         };
         Ok(Request { plan, takes_all: conditions.iter().all(|(name, _)| name == "command"), since })
     }
@@ -212,10 +223,37 @@ pub fn redrive_of_batch(id: &str, json: &[u8]) -> ApiResult<Vec<u8>> {
         return Err(bad("filter", "filter must be an object without batchId, which the path contains"));
     }
     filter["batchId"] = id.into();
+    Ok(with_states(request))
+}
+
+/// Returns the request that redrives tasks of any state. The conditions of `json` on the state become `states`.
+///
+/// # Errors
+/// `json` is not an object, or its conditions on the state are invalid.
+pub fn redrive_of_tasks(json: &[u8]) -> ApiResult<Vec<u8>> {
+    let mut request = parse_object(json)?;
+    let take = |name: &str| request.get_mut("filter")?.as_object_mut()?.remove_entry(name);
+    let conditions = conditions_of(["state", "status"].into_iter().filter_map(take).collect())?;
+    if !conditions.is_empty() {
+        if !request["states"].is_null() {
+            return Err(bad("states", "filter already selects states; remove states"));
+        }
+        let mut filter = FilterBuilder::new(&Arc::default(), Names::Any);
+        conditions.iter().try_for_each(|(name, value)| filter.add(name, value))?;
+        // The status PENDING includes ready tasks, which need no retry.
+        let names_state = conditions.iter().any(|(name, _)| name == "state");
+        let states = filter.finish()?.states.into_iter().filter(|state| names_state || *state != State::Ready);
+        request["states"] = states.map(State::name).collect();
+    }
+    Ok(with_states(request))
+}
+
+/// Encodes a redrive that takes dead and failed tasks, unless it names other states.
+fn with_states(mut request: Value) -> Vec<u8> {
     if request["states"].is_null() {
         request["states"] = ["DEAD", "FAILED"].as_slice().into();
     }
-    Ok(request.to_string().into_bytes())
+    request.to_string().into_bytes()
 }
 
 /// Parses a JSON object. An empty text and `null` count as an object without fields.
@@ -331,6 +369,30 @@ mod tests {
         let request = r#"{"filter": {"command": "a", "state": "LEASED"}}"#;
         let Request { plan, .. } = read(BulkKind::Cancel, None, request).expect("it is one");
         assert_eq!(plan.filter.states, [State::Leased].into());
+    }
+
+    /// Goal: a retry takes its states from its filter, and needs version 0.5 for what a leader of 0.4 cannot read.
+    #[test]
+    fn a_retry_is_a_redrive_with_states() {
+        use State::{Cancelled, Dead, Delayed, Failed};
+        let retry = |json: &str| {
+            let json = String::from_utf8(redrive_of_tasks(json.as_bytes()).ok()?).ok()?;
+            let Request { plan, since, .. } = read(BulkKind::DeadRedrive, None, &json).ok()?;
+            Some((Vec::from_iter(plan.filter.states), since))
+        };
+        for (json, expected) in [
+            ("", Some((vec![Failed, Dead], WIDE_FILTER_SINCE))),
+            (r#"{"savedState": "keep"}"#, Some((vec![Failed, Dead], V0_5))),
+            (r#"{"filter": {"state": ["CANCELLED", "DEAD"]}}"#, Some((vec![Dead, Cancelled], V0_5))),
+            (r#"{"filter": {"status": "PENDING"}}"#, Some((vec![Delayed], V0_5))),
+            (r#"{"filter": {"state": ["READY", "DEAD"]}}"#, None),
+            (r#"{"filter": {"state": "DEAD"}, "states": ["FAILED"]}"#, None),
+            (r#"{"states": ["COMPLETED"]}"#, None),
+            (r#"{"savedState": "drop"}"#, None),
+            (r#"{"filter": 7}"#, None),
+        ] {
+            assert_eq!(retry(json), expected, "{json}");
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use base::{Position, ShardId};
 use cluster::Freshness;
 use queue::Rejection;
 use queue::bulk::{BulkId, BulkKind, BulkState, Operation, operation_text};
-use queue::op::BulkStart;
+use queue::version::V0_5;
 use tokio::sync::Notify;
 
 use crate::bulk::cleanup;
@@ -23,6 +23,7 @@ use crate::cursor::PageRequest;
 use crate::reading::{Consistency, Observed, ReadOptions};
 use crate::shards::Shards;
 use crate::shared_state::SharedState;
+use crate::tasks::warn_of_old_redrive;
 use crate::writing::{apply, refusal};
 use crate::{ids, operations};
 
@@ -86,9 +87,15 @@ impl Bulk {
         json: &'a [u8],
     ) -> ApiResult<NewOperation<'a>> {
         let command = command.map(|command| self.bounds.names.check(command)).transpose()?;
-        let request = Request::read(kind, caller.tenant(), command, json, &self.bounds)?;
+        let mut request = Request::read(kind, caller.tenant(), command, json, &self.bounds)?;
         self.shards.check_running()?;
         self.shards.versions().require(request.since)?;
+        if let Some(member) = self.shards.node().behind(V0_5).filter(|_| request.since < V0_5) {
+            request.plan.is_checked = false;
+            if kind == BulkKind::DeadRedrive {
+                warn_of_old_redrive("filter", &member, caller.warnings);
+            }
+        }
         Ok(NewOperation { shards: request.plan.shards(self.shards.count()), request, json })
     }
 
@@ -107,16 +114,7 @@ impl Bulk {
             return Err(refusal(&Rejection::OperationConflict { with: other.sum.id }));
         }
         let id = ids::random();
-        let start = operations::bulk_start(BulkStart {
-            tenant,
-            id,
-            kind: plan.kind,
-            commands,
-            request: new.json,
-            dry_run: plan.dry_run,
-            takes_all: *takes_all,
-            by: &caller.principal.subject,
-        });
+        let start = operations::bulk_start(plan.begin(id, new.json, *takes_all, &caller.principal.subject));
         let mut positions = Vec::new();
         for shard in &new.shards {
             match apply(&self.shards, *shard, &start).await {

@@ -4,22 +4,26 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use api::json::{Int, Seconds};
-use api::v1::{CancelBody, EditBody, RedriveBody};
+use api::v1::{CancelBody, EditBody, RedriveBody, SavedStateChoice};
 use api::{ApiResult, Code, Problem};
 use base::Position;
-use base::rows::RowWriter;
 use cluster::Freshness;
 use queue::admission::{Demand, Pressure};
+use queue::idempotency::without_space;
 use queue::op::{Amend, Edit, Redrive};
+use queue::options::TaskMetadata;
 use queue::policy::ATTEMPTS_MAX;
+use queue::version::V0_5;
 use queue::{Payload, Rejection, State, TaskId, TaskView, record};
 
 use crate::admission::Refusal;
+use crate::batches::bars::redrive_bars;
 use crate::caller::Caller;
 use crate::checks::{self, RequestedTime};
 use crate::error::{LegacyErrorText, after_effect, task_not_found};
 use crate::operations::{self, Cancellation};
 use crate::tasks::service::Tasks;
+use crate::warnings::Warnings;
 use crate::wire::has_ended;
 use crate::writing::refusal;
 use crate::{find, queries};
@@ -62,6 +66,7 @@ impl Tasks {
     ) -> ApiResult<(Position, Arc<TaskView>)> {
         let limits = &self.settings.limits;
         let keep_attempts = keeps_attempts(body.attempts.as_deref())?;
+        let clears = clears_saved(body.saved_state.as_deref())?;
         let delay = checks::delay(body.delay, limits)?;
         let payload = body.payload.map(|payload| checks::payload(payload.get(), limits)).transpose()?;
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
@@ -76,22 +81,44 @@ impl Tasks {
             }
             self.shards.check_running()?;
             self.admit_payload(&task, payload).await?;
+            let older_member = self.shards.node().behind(V0_5);
+            match &older_member {
+                None => self.check_batch(&task).await?,
+                Some(member) if task.options.as_deref().is_some_and(has_redrive_rules) => {
+                    warn_of_old_redrive("id", member, caller.warnings);
+                }
+                Some(_) => {}
+            }
+            let saved = SavedChange::of(&task, payload, clears);
             let redrive = Redrive {
                 tenant: caller.tenant(),
                 task: id.key,
                 ended_at: task.ended_at.unwrap_or_default(),
-                record: &changed_record(&task, payload, None),
+                record: &changed_record(&task, payload, None, saved),
                 keep_attempts,
                 delay,
                 priority,
             };
-            match self.shards.submit(id.shard, &operations::redrive(redrive)).await? {
-                (position, Ok(task)) => return Ok((position, task)),
+            let op = if older_member.is_some() { operations::redrive(redrive) } else { operations::readmit(redrive) };
+            match self.shards.submit(id.shard, &op).await? {
+                (position, Ok(task)) => {
+                    saved.warn(caller.warnings);
+                    return Ok((position, task));
+                }
+                (_, Err(Rejection::KeyConflict { first })) => return Err(key_taken(first)),
                 (_, Err(Rejection::RecordChanged | Rejection::NotLive)) => {}
                 (_, Err(rejection)) => return Err(refusal(&rejection)),
             }
         }
         Err(refusal(&Rejection::RecordChanged))
+    }
+
+    /// Refuses a task whose batch does not allow its redrive.
+    async fn check_batch(&self, task: &TaskView) -> ApiResult<()> {
+        match redrive_bars(&self.shards, std::slice::from_ref(task)).await?.get(&task.id) {
+            Some(bar) => Err(Box::new(Problem::new(Code::BatchSealed, bar.reason()))),
+            None => Ok(()),
+        }
     }
 
     /// Edits a task that is not leased, or a dead task before its redrive.
@@ -103,19 +130,35 @@ impl Tasks {
     ) -> ApiResult<(Position, Arc<TaskView>)> {
         let id = self.shards.task_id(id, LegacyErrorText::Tasks)?;
         let edit = self.check_edit(caller, id, body)?;
+        let clears = clears_saved(body.saved_state.as_deref())?;
         if edit.webhook.is_some_and(|url| !url.is_empty()) {
             self.webhooks.prepare(id.shard).await;
         }
         self.shards.check_running()?;
-        match self.shards.submit(id.shard, &operations::edit(edit.clone())).await? {
+        // The shard cannot compare payloads: the former one may be only in the checkpoint.
+        let saved = match (clears, edit.payload) {
+            (None, Some(_)) => SavedChange::of(&self.current(caller, id).await?.1, edit.payload, None),
+            _ => SavedChange { clears: clears == Some(true), is_unasked: false },
+        };
+        let older_member = self.shards.node().behind(V0_5).filter(|_| clears.is_none());
+        let rewrites = saved.clears && older_member.is_none();
+        let op = if rewrites { operations::rewrite(edit.clone()) } else { operations::edit(edit.clone()) };
+        match self.shards.submit(id.shard, &op).await? {
             (position, Ok(task)) => {
+                match older_member.filter(|_| saved.is_unasked) {
+                    Some(member) => caller.warnings.add(
+                        "savedState",
+                        format!("the task keeps the saved steps of its former payload, because {member}"),
+                    ),
+                    None => saved.warn(caller.warnings),
+                }
                 if let Some(requested) = edit.max_attempts {
                     let rule = "a waiting task has at least one more attempt";
                     caller.warnings.changed("maxAttempts", requested, task.max_attempts, rule);
                 }
                 Ok((position, self.with_payload(position, task, "the task was edited").await?))
             }
-            (_, Err(Rejection::NotLive)) => self.amend(caller, id, &edit).await,
+            (_, Err(Rejection::NotLive)) => self.amend(caller, id, &edit, clears).await,
             (_, Err(rejection)) => Err(refusal(&rejection)),
         }
     }
@@ -145,7 +188,13 @@ impl Tasks {
     }
 
     /// Changes the record of a dead task. The changes take effect when the task is redriven.
-    async fn amend(&self, caller: Caller<'_>, id: TaskId, edit: &Edit<'_>) -> ApiResult<(Position, Arc<TaskView>)> {
+    async fn amend(
+        &self,
+        caller: Caller<'_>,
+        id: TaskId,
+        edit: &Edit<'_>,
+        clears: Option<bool>,
+    ) -> ApiResult<(Position, Arc<TaskView>)> {
         for _ in 0..RECORD_TRIES {
             let (_, task) = self.current(caller, id).await?;
             if task.state != State::Dead {
@@ -155,15 +204,20 @@ impl Tasks {
             }
             if edit.priority.is_some() || edit.schedule.is_some() || edit.webhook.is_some() {
                 return Err(already_finished(
-                    "only payload and maxAttempts of a dead task can be edited; a redrive sets priority and delay",
+                    "only payload, savedState and maxAttempts of a dead task can be edited; a redrive sets priority \
+                     and delay",
                 ));
             }
             self.admit_payload(&task, edit.payload).await?;
-            let record = &changed_record(&task, edit.payload, edit.max_attempts);
+            let saved = SavedChange::of(&task, edit.payload, clears);
+            let record = &changed_record(&task, edit.payload, edit.max_attempts, saved);
             let amend =
                 Amend { tenant: edit.tenant, task: id.key, ended_at: task.ended_at.unwrap_or_default(), record };
             match self.shards.submit(id.shard, &operations::amend(amend)).await? {
-                (position, Ok(task)) => return Ok((position, task)),
+                (position, Ok(task)) => {
+                    saved.warn(caller.warnings);
+                    return Ok((position, task));
+                }
                 (_, Err(Rejection::RecordChanged | Rejection::NotLive | Rejection::NotEnded)) => {}
                 (_, Err(rejection)) => return Err(refusal(&rejection)),
             }
@@ -202,16 +256,69 @@ pub(crate) fn keeps_attempts(attempts: Option<&str>) -> ApiResult<bool> {
     }
 }
 
+/// Reads the field `savedState` of an edit or a redrive.
+pub(crate) fn clears_saved(choice: Option<&str>) -> ApiResult<Option<bool>> {
+    let Some(name) = choice else { return Ok(None) };
+    match SavedStateChoice::from_name(name) {
+        Some(choice) => Ok(Some(choice == SavedStateChoice::Clear)),
+        None => Err(Box::new(Problem::new(Code::InvalidField, "savedState must be keep or clear").field("savedState"))),
+    }
+}
+
+/// What a request does with the saved state of its task.
+#[derive(Clone, Copy)]
+struct SavedChange {
+    clears: bool,
+    /// The task loses values, and the request has not asked for that.
+    is_unasked: bool,
+}
+
+impl SavedChange {
+    /// Unless the request has `asked` to keep or clear it, the state is cleared if the payload changes.
+    fn of(task: &TaskView, payload: Option<&[u8]>, asked: Option<bool>) -> SavedChange {
+        let is_same =
+            |new: &[u8]| matches!(&task.payload, Payload::Resident(old) if without_space(old) == without_space(new));
+        let clears = asked.unwrap_or_else(|| !payload.is_none_or(is_same));
+        let has_values = task.options.as_ref().is_some_and(|options| !options.saved.is_empty());
+        SavedChange { clears, is_unasked: clears && has_values && asked.is_none() }
+    }
+
+    fn warn(self, warnings: &Warnings) {
+        if self.is_unasked {
+            let detail = "the saved steps were cleared and will run again, because the payload has changed and \
+                          savedState is not keep";
+            warnings.add("savedState", detail);
+        }
+    }
+}
+
+/// Returns whether a task has an option that the redrive of version 0.4 ignores.
+fn has_redrive_rules(options: &TaskMetadata) -> bool {
+    options.idempotency_mode.is_some() || options.ordering_key.is_some() || options.batch.is_some()
+}
+
+/// Warns that a redrive has the effect of version 0.4, because of `member`.
+pub(crate) fn warn_of_old_redrive(field: &'static str, member: &str, warnings: &Warnings) {
+    let ignored = "unique keys, the order of tasks and the cancellation of batches";
+    warnings.add(field, format!("the redrive ignores {ignored}, because {member}"));
+}
+
+fn key_taken(holder: TaskId) -> Box<Problem> {
+    let detail = format!("task {holder} holds the unique key of this task; wait until it has ended, or cancel it");
+    Box::new(Problem { detail, ..*refusal(&Rejection::KeyConflict { first: holder }) })
+}
+
 /// Returns the record of an ended task, with the given fields replaced.
-fn changed_record(task: &TaskView, payload: Option<&[u8]>, max_attempts: Option<u32>) -> Vec<u8> {
+fn changed_record(task: &TaskView, payload: Option<&[u8]>, max_attempts: Option<u32>, saved: SavedChange) -> Vec<u8> {
     let mut task = task.clone();
     if let Some(payload) = payload {
         task.payload = Payload::Resident(payload.into());
     }
     task.max_attempts = max_attempts.unwrap_or(task.max_attempts);
-    let mut row = Vec::new();
-    record::encode(&task, &mut RowWriter::new(&mut row));
-    row
+    if saved.clears {
+        TaskMetadata::forget_saved(&mut task.options);
+    }
+    record::encoded(&task)
 }
 
 fn in_range(field: &str, value: Option<Int>, range: RangeInclusive<i64>) -> ApiResult<Option<i64>> {

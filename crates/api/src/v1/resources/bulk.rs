@@ -1,6 +1,7 @@
 //! Operations on many tasks, and the requests that start them.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use crate::json::Member;
 use crate::json_object;
 use crate::time::Time;
 use crate::v1::limits::PRIORITY_MAX;
-use crate::v1::requests::RedriveAttempts;
+use crate::v1::requests::{RedriveAttempts, SavedStateChoice};
 
 /// An operation on many tasks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -21,7 +22,7 @@ use crate::v1::requests::RedriveAttempts;
 pub struct Operation<Name: Default = &'static str> {
     /// The id of the operation.
     pub operation_id: String,
-    /// What it does.
+    /// What it does. Every redrive or retry of many tasks is a `dlq.redrive`.
     #[schemars(extend("enum" = ["dlq.redrive", "dlq.purge", "queue.purge", "tasks.cancel"]))]
     pub kind: Name,
     /// Its state.
@@ -38,6 +39,15 @@ pub struct Operation<Name: Default = &'static str> {
     pub changed: u64,
     /// The number of tasks that it could not change.
     pub skipped: u64,
+    /// The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `payloadTooLarge` or `tooManyQueues`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub skipped_by: BTreeMap<String, u64>,
+    /// The number of changed tasks that belong to a batch, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_batches: Option<u64>,
+    /// The limits at which a running redrive waits for room.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held_by: Vec<OperationHold>,
     /// The expected number of tasks, if it is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimated_total: Option<u64>,
@@ -56,6 +66,16 @@ pub struct Operation<Name: Default = &'static str> {
     /// Why it has failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
+}
+
+/// A limit that leaves no room for the next task of a redrive.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct OperationHold {
+    /// The queue of the task.
+    pub command: String,
+    /// `maxPending` of the queue, or `maxTasks` or `maxBytes` of the tenant.
+    pub limit: String,
 }
 
 /// A page of operations.
@@ -96,22 +116,27 @@ impl<T: JsonSchema> JsonSchema for Lenient<T> {
 }
 
 json_object! {
-    /// The redrive of many dead letters.
+    /// The redrive or retry of many tasks.
     #[schemars(deny_unknown_fields)]
     pub struct RedriveMany<'a> {
-        /// Selects the tasks by the parameters of `GET /dlq`. A list stands for a repeated parameter.
+        /// Selects the tasks by the parameters of `GET /tasks`. A list stands for a repeated parameter. Only
+        /// `POST /tasks/retry` accepts `state` and `status`, in place of `states`.
         filter: Lenient<Map<String, Value>> = "filter",
-        /// The states of the tasks: `DEAD`, `FAILED` or both. The default is `DEAD`, and for a batch both.
-        #[schemars(length(min = 1), extend("items" = {"type": "string", "enum": ["DEAD", "FAILED"]}))]
+        /// The states of the tasks. The default is `DEAD` for dead letters, and otherwise `DEAD` and `FAILED`.
+        #[schemars(length(min = 1))]
+        #[schemars(extend("items" = {"type": "string", "enum": ["DEAD", "FAILED", "CANCELLED", "DELAYED"]}))]
         states: Lenient<Vec<String>> = "states",
         /// The maximum number of tasks per second. The default is 100.
         #[schemars(range(min = 1))]
         rate: Lenient<u64> = "ratePerSecond",
         /// Whether only to count the tasks.
         dry_run: Lenient<bool> = "dryRun",
-        /// Whether to `reset` or `keep` the number of attempts.
+        /// Whether to `reset` or `keep` the number of attempts. A delayed task always keeps it.
         #[schemars(with = "Option<RedriveAttempts>")]
         attempts: Lenient<String> = "attempts",
+        /// Whether to `keep` or `clear` the saved state. The default is `keep`.
+        #[schemars(with = "Option<SavedStateChoice>")]
+        saved_state: Lenient<String> = "savedState",
         /// The delay until the tasks become ready.
         #[schemars(range(min = 0))]
         delay: Lenient<f64> = "delaySeconds",

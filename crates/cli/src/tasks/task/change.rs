@@ -1,11 +1,11 @@
-//! `codeq task edit|cancel|cancel-many`.
+//! `codeq task edit|redrive|cancel|cancel-many`.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use api::json::{Int, Seconds, Text};
-use api::v1::EditBody;
+use api::v1::{EditBody, RedriveBody};
 use clap::Args;
 use client::{AnyRequest, Client, Repeat};
 
@@ -15,7 +15,7 @@ use crate::tasks::call::CommandError;
 use crate::tasks::filter::{SelectionArgs, StateArgs};
 use crate::tasks::input::read_json;
 use crate::tasks::operation::{BulkArgs, run_bulk};
-use crate::tasks::task::target::TaskArgs;
+use crate::tasks::task::target::{TaskArgs, post};
 
 #[derive(Args)]
 pub(crate) struct EditArgs {
@@ -28,9 +28,8 @@ pub(crate) struct EditArgs {
     /// Time at which the task becomes ready (RFC 3339).
     #[arg(long, value_name = "TIME")]
     run_at: Option<String>,
-    /// Payload: any JSON value except null, or `-` for standard input.
-    #[arg(long, value_name = "JSON")]
-    payload: Option<String>,
+    #[command(flatten)]
+    input: InputArgs,
     /// Maximum number of attempts.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     max_attempts: Option<u32>,
@@ -39,6 +38,25 @@ pub(crate) struct EditArgs {
     webhook: Option<String>,
     #[command(flatten)]
     task: TaskArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct RedriveOneArgs {
+    #[command(flatten)]
+    input: InputArgs,
+    #[command(flatten)]
+    task: TaskArgs,
+}
+
+/// What the next attempt receives.
+#[derive(Args)]
+struct InputArgs {
+    /// New payload: any JSON value except null, or `-` for standard input.
+    #[arg(long, value_name = "JSON")]
+    payload: Option<String>,
+    /// Keep or clear the saved steps. Default: clear them if the payload changes.
+    #[arg(long, value_name = "CHOICE", value_parser = ["keep", "clear"])]
+    saved_state: Option<String>,
 }
 
 #[derive(Args)]
@@ -76,6 +94,16 @@ pub(super) async fn cancel_many(client: Client, args: &CancelManyArgs) -> Result
     run_bulk(&client, "/v1/codeq/tasks/cancel", &args.bulk, &filter, &options).await
 }
 
+pub(super) fn redrive(RedriveOneArgs { input, task }: &RedriveOneArgs) -> ExitCode {
+    let payload = match input.payload.as_deref().map(read_json).transpose() {
+        Ok(payload) => payload,
+        Err(error) => return failed(&format!("{error:#}")),
+    };
+    let saved_state = input.saved_state.as_deref().map(Text::from);
+    let body = RedriveBody { payload: payload.as_deref(), saved_state, ..RedriveBody::default() };
+    post(Side::Producer, task, "/redrive", &body, Repeat::IfDefinite)
+}
+
 pub(super) fn edit(args: &EditArgs) -> ExitCode {
     let body = match changes(args) {
         Ok(body) => body,
@@ -89,7 +117,7 @@ pub(super) fn edit(args: &EditArgs) -> ExitCode {
 
 /// The body of an edit.
 fn changes(args: &EditArgs) -> Result<String> {
-    let payload = args.payload.as_deref().map(read_json).transpose()?;
+    let payload = args.input.payload.as_deref().map(read_json).transpose()?;
     let body = serde_json::to_string(&EditBody {
         priority: args.priority.map(|priority| Int(priority.into())),
         delay: args.delay.map(Seconds::from),
@@ -97,6 +125,7 @@ fn changes(args: &EditArgs) -> Result<String> {
         max_attempts: args.max_attempts.map(|attempts| Int(attempts.into())),
         webhook: args.webhook.as_deref().map(Text::from),
         payload: payload.as_deref(),
+        saved_state: args.input.saved_state.as_deref().map(Text::from),
         ..EditBody::default()
     })?;
     if body == "{}" {

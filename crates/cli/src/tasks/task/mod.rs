@@ -16,7 +16,7 @@ mod watch;
 use std::cell::Cell;
 use std::process::ExitCode;
 
-use api::v1::{CancelBody, RedriveBody};
+use api::v1::CancelBody;
 use clap::Subcommand;
 use client::Repeat;
 
@@ -24,7 +24,8 @@ use crate::exit::usage_error;
 use crate::headings::Headings;
 use crate::remote::tokens::Side;
 use crate::tasks::call::{call, call_as};
-use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, cancel_many, edit};
+use crate::tasks::dlq::RedriveArgs;
+use crate::tasks::task::change::{CancelArgs, CancelManyArgs, EditArgs, RedriveOneArgs, cancel_many, edit, redrive};
 use crate::tasks::task::cleanup::{CleanupArgs, clean_up};
 use crate::tasks::task::create::{CreateArgs, create};
 use crate::tasks::task::get::get;
@@ -40,7 +41,7 @@ use crate::tasks::task::watch::{WatchArgs, fail_unless, watch};
 
 pub(crate) const HEADINGS: Headings = &[
     ("Create and inspect", &["create", "list", "get", "logs", "history", "watch"]),
-    ("Change", &["edit", "cancel", "cancel-many", "redrive", "cleanup"]),
+    ("Change", &["edit", "cancel", "cancel-many", "redrive", "retry-many", "cleanup"]),
     ("Act as a worker", &["claim", "heartbeat", "complete", "fail", "nack", "abandon", "save", "step", "spawn"]),
 ];
 
@@ -90,7 +91,12 @@ pub(crate) enum TaskCommand {
     Cancel(CancelArgs),
     /// Run a failed, dead or cancelled task again.
     #[command(alias = "retry", after_help = "Example:\n  codeq task redrive 0198c4a2-…")]
-    Redrive(TaskArgs),
+    Redrive(RedriveOneArgs),
+    /// Redrive all dead and failed tasks that match a filter, or run delayed ones now.
+    #[command(after_help = "Examples:\n  \
+        codeq task retry-many pay --error-contains timeout\n  \
+        codeq task retry-many mail --state DELAYED --attempts-are 1-100")]
+    RetryMany(RedriveArgs),
     /// Delete the completed, failed and cancelled tasks of a tenant before their retention time is over.
     ///
     /// The command asks for no confirmation. It can send many requests, and --timeout limits each of them.
@@ -153,9 +159,8 @@ pub(crate) fn run(command: TaskCommand) -> ExitCode {
             let body = CancelBody { reason: Some(reason.as_str().into()), force: Some(force), ..CancelBody::default() };
             post(Side::Producer, &task, "/cancel", &body, Repeat::Always)
         }
-        TaskCommand::Redrive(task) => {
-            post(Side::Producer, &task, "/redrive", &RedriveBody::default(), Repeat::IfDefinite)
-        }
+        TaskCommand::Redrive(args) => redrive(&args),
+        TaskCommand::RetryMany(args) => args.run("/v1/codeq/tasks/retry"),
         TaskCommand::Cleanup(args) => call(&args.call.endpoint, |client| clean_up(client, &args)),
         TaskCommand::Delete(_) => usage_error(
             "to stop a task, run codeq task cancel ID; to delete it permanently, run codeq queue purge QUEUE --id ID \

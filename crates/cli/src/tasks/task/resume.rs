@@ -13,6 +13,7 @@ use client::{AnyRequest, Client, Repeat};
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::exit::usage_error;
+use crate::output;
 use crate::remote::tokens::Side;
 use crate::tasks::call::CommandError;
 use crate::tasks::input::read_json;
@@ -20,6 +21,7 @@ use crate::tasks::pages::parse;
 use crate::tasks::received::Members;
 use crate::tasks::task::lease::LeaseArgs;
 use crate::tasks::task::target::Target;
+use crate::tasks::used_steps::UsedSteps;
 
 #[derive(Args)]
 pub(crate) struct SpawnArgs {
@@ -43,7 +45,7 @@ pub(crate) struct SaveArgs {
 pub(crate) struct StepArgs {
     #[command(flatten)]
     lease: LeaseArgs,
-    /// Name of the step, unique within the task.
+    /// Name of the step, unique within the task. A second step with this name in one attempt is an error.
     #[arg(long, value_parser = step_name)]
     name: String,
     /// Program to run, with its arguments.
@@ -105,6 +107,14 @@ async fn run_step(
 ) -> Result<Option<ExitCode>, CommandError> {
     let members: Members = client.send(AnyRequest::get(&task.path(""))).await?.json()?;
     let saved: Members = parse(members.get("savedState").map_or("{}", |saved| saved.get()))?;
+    let used = lease.lease_token.as_deref().map(UsedSteps::of);
+    match &used {
+        Some(used) => used.check(name)?,
+        None if saved.contains_key(name) => {
+            output::note(&format!("warning: step {name:?} has run before; to detect a loop, set --lease-token"));
+        }
+        None => {}
+    }
     let printed = match saved.get(name) {
         Some(value) => serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()),
         None => {
@@ -126,6 +136,9 @@ async fn run_step(
             text
         }
     };
+    if let Some(used) = &used {
+        used.add(name)?;
+    }
     print(printed.as_bytes())?;
     Ok(None)
 }
