@@ -161,7 +161,8 @@ codes! {
     NotInProgress "not_in_progress" 409 "task not in progress";
     /// The lease has expired, or the lease token is not the current one. Stop work on the task.
     LeaseLost "lease_lost" 409 "lease lost";
-    /// The idempotency key was already used with a different body.
+    /// The idempotency key was already used with a different body, or another task holds the unique key of a redriven
+    /// one.
     IdempotencyConflict "idempotency_conflict" 409 "idempotency key conflict";
     /// The session key is a late duplicate: its producer has settled the sequence. No task was created.
     SequenceSettled "sequence_settled" 409 "sequence settled";

@@ -59,7 +59,7 @@ impl NewSchedule {
     }
 
     /// Creates `task` at the multiples of `interval` since the Unix epoch: an interval of 15 minutes runs at each
-    /// quarter of an hour.
+    /// quarter of an hour. With [`NewSchedule::start_at`], the interval counts from that time.
     pub fn every(name: &str, interval: Duration, task: NewTask) -> NewSchedule {
         NewSchedule::new(name, None, Some(seconds(interval)), task)
     }

@@ -17,6 +17,7 @@
 //! | `rules` | one function for each operation on tasks: what it checks, and which transitions it makes |
 //! | `features` | bulk operations, callbacks, subscriptions, schedules, batches, the outbox; each has its own state |
 //! | `read` | answers to queries, and lists of tasks from a checkpoint |
+//! | `arrival` | creates or holds the tasks that batches send, which involves a rule and two features |
 //! | `machine` | [`QueueMachine`]: the order of an entry, and the dispatch of operations |
 //!
 //! The layers are private. The public modules below group their items by subject.
@@ -24,7 +25,7 @@
 //! # One entry
 //!
 //! 1. `begin_entry` adopts the entry's clocks. Delays and leases whose time has come end, and then each feature removes
-//!    what has outlived its time.
+//!    what has outlived its time. Held tasks enter the queues that have room.
 //! 2. `apply` decodes one [`Op`] and passes it to its rule or its feature. The result is an [`Outcome`].
 //! 3. When a task ends, the store calls a `TaskObserver` at once. The features implement it, so that the same entry
 //!    records the task's callback and reports to its batch.
@@ -53,6 +54,8 @@ mod rules;
 mod features;
 
 mod read;
+
+mod arrival;
 
 mod machine;
 
@@ -159,7 +162,10 @@ pub mod schedules {
 
 /// Tasks that belong together or wait for each other.
 pub mod batches {
+    pub use crate::features::batches::bars::{RedriveBar, redrive_bar};
+    pub use crate::features::batches::plan::{RerunPlan, definition_of};
     pub use crate::features::batches::{listing, record};
+    pub use crate::types::batch_children::*;
     pub use crate::types::batch_limits::*;
     pub use crate::types::batches::*;
 }
@@ -177,13 +183,16 @@ pub mod checkpoint {
 /// Lists of tasks, read from checkpoints.
 pub mod listing {
     pub use crate::read::checkpoint::Unlisted;
-    pub use crate::read::listing::{Listing, PAGE_BYTES_MAX, Reached};
+    pub use crate::read::family::Family;
+    pub use crate::read::listing::{Listing, PAGE_BYTES_MAX, Reached, WaitingTasks};
     pub use crate::read::order::{Order, Place, Search, decode_places, encode_places};
+    pub use crate::read::waiting_list::WaitingPlace;
+    pub use crate::read::waiting_task::{Reference, Surroundings, WaitingTask};
 }
 
 /// The conditions for the tasks of a list.
 pub mod search {
+    pub use crate::read::coarse_fingerprint::fingerprint;
     pub use crate::read::filter::{ALL_TENANTS, Filter};
-    pub use crate::read::fingerprint::fingerprint;
     pub use crate::read::payload_filter::{PayloadField, PayloadFilter};
 }

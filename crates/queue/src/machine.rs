@@ -8,8 +8,8 @@ use base::machine::{
 use base::rows::{Changes, RowSource, Schema, Unreadable};
 use base::{Incarnation, Index, Millis, ShardId, Stamps};
 
-use crate::features::access::{TaskControl, TaskRecords};
-use crate::features::batches::update::batch_of;
+use crate::arrival::Arrival;
+use crate::features::access::{QueueRoom, TaskControl, TaskRecords};
 use crate::features::feature::Feature;
 use crate::features::list::Features;
 use crate::features::outbox;
@@ -26,6 +26,7 @@ use crate::task::restore;
 use crate::task::store::TaskStore;
 use crate::types::admission::Footprint;
 use crate::types::batch_limits::BatchLimits;
+use crate::types::batches::BatchOp;
 use crate::types::op::Op;
 use crate::types::outcome::Outcome;
 use crate::types::policy::Policy;
@@ -117,7 +118,7 @@ impl QueueMachine {
     /// Passes an operation to its rule or to its feature.
     fn apply_op(&mut self, op: &Op<'_>) -> Result<Outcome, Rejection> {
         let store = &mut self.store;
-        let Features { bulk, subscriptions, schedules, owners, observers } = &mut self.features;
+        let Features { bulk, subscriptions, schedules, owners, held, observers } = &mut self.features;
         match op {
             Op::Create(op) => create::create(store, op, observers),
             Op::Claim(op) => Ok(Outcome::Claimed(claim::grants(store, op, observers))),
@@ -132,7 +133,9 @@ impl QueueMachine {
                 cancel::cancel(store, tenant, *task, reason, *force, observers)
             }
             Op::Redrive(op) => redrive::redrive(store, op, observers),
-            Op::Edit(op) => edit::edit(store, op),
+            Op::Readmit(op) => redrive::readmit(store, op, observers),
+            Op::Edit(op) => edit::edit(store, op, edit::Saved::Keep),
+            Op::Rewrite(op) => edit::edit(store, op, edit::Saved::Clear),
             Op::Amend(op) => edit::amend(store, op),
             Op::Delete(op) => delete::delete(store, op, observers),
             Op::Discard(op) => delete::discard(store, op, observers),
@@ -141,11 +144,17 @@ impl QueueMachine {
             Op::Resume { tenant, command } => Ok(store.resume(tenant, command)),
             Op::SetPolicy(op) => policy::set_policy(store, op),
             Op::LimitTenant { tenant, limits } => store.limit_tenant(tenant, *limits),
-            Op::SetQuota { tenant, quota } => store.set_quota(tenant, *quota),
+            Op::SetQuota { tenant, quota } => {
+                held.on_quota_changed();
+                store.set_quota(tenant, *quota)
+            }
             Op::DeleteQueue { tenant, command, .. } if schedules.has_any(tenant, command) => {
                 Err(Rejection::QueueHasSchedules)
             }
-            Op::DeleteQueue { tenant, command, by } => store.delete_queue(tenant, command, by),
+            Op::DeleteQueue { tenant, command, by } => match store.queue_id(tenant, command) {
+                Some(queue) if held.has_any(queue) => Err(Rejection::QueueHasTasks),
+                _ => store.delete_queue(tenant, command, by),
+            },
             Op::Configure(policy) => {
                 store.configure(*policy);
                 Ok(Outcome::Configured)
@@ -181,6 +190,10 @@ impl QueueMachine {
             Op::Schedule(op) => schedules.apply(op, &mut TaskControl::new(store, observers)),
             Op::Declare(op) => owners.declare(op, store.entry().term, store.clocks().lease),
             Op::SetOwned(op) => schedules.set_owned(op, &mut store.context()),
+            Op::Batch(BatchOp::Withdraw { id, number }) => {
+                Arrival { store, held, observers }.withdraw(*id, *number);
+                Ok(Outcome::Done)
+            }
             Op::Batch(op) => observers.update_batches(&store.context()).apply(op),
             Op::Outbox(op) => {
                 let delivered = observers.outbox.apply(op, &mut store.context())?;
@@ -194,10 +207,8 @@ impl QueueMachine {
     fn apply_delivered(&mut self, operation: &[u8]) {
         match codec::decode(operation) {
             Ok(Op::Create(create)) => {
-                let Some((id, part)) = batch_of(create.options.as_deref()) else { return };
-                let observers = &mut self.features.observers;
-                let outcome = create::create(&mut self.store, &create, observers);
-                observers.update_batches(&self.store.context()).report_creation(id, part.number, &outcome);
+                let Features { held, observers, .. } = &mut self.features;
+                Arrival { store: &mut self.store, held, observers }.receive(&create, operation);
             }
             Ok(op @ (Op::Cancel { .. } | Op::Batch(_))) => {
                 // The task may have ended, and the batch may be forgotten.
@@ -261,6 +272,7 @@ impl StateMachine for QueueMachine {
             features.begin_entry(previous, &mut store.context());
             store.apply_due(&mut features.observers);
             features.tidy(&mut store.context());
+            Arrival { store, held: &mut features.held, observers: &mut features.observers }.release();
         });
     }
 
@@ -334,8 +346,10 @@ impl StateMachine for QueueMachine {
         }
         let refusal = if is_creation(operation) && self.store.tasks().has_policies() {
             plain_creation(operation).ok().and_then(|create| queue_refusal(&self.store, &create))
+        } else if let Some(task) = self.features.schedules.task_of_step(operation) {
+            self.capacity().refusal_of_run(&task)
         } else {
-            self.features.schedules.task_of_step(operation).and_then(|task| self.capacity().refusal_of_run(&task))
+            self.features.bulk.refusal(operation, |task| redrive::hold_of(&self.store, task))
         };
         refusal.map_or(Admission::Propose, |rejection| Admission::Refuse(Outcome::Rejected(rejection)))
     }
@@ -357,7 +371,8 @@ impl StateMachine for QueueMachine {
     }
 
     fn next_due(&self) -> NextDue {
-        earliest(self.store.next_due(&self.features.observers), self.features.next_due(self.store.clocks()))
+        let due = earliest(self.store.next_due(&self.features.observers), self.features.next_due(self.store.clocks()));
+        NextDue { overdue: due.overdue || self.features.held.is_due(QueueRoom::new(&self.store)), ..due }
     }
 
     fn is_untouched(&self) -> bool {
@@ -369,7 +384,8 @@ impl StateMachine for QueueMachine {
     }
 
     fn wants_save(&self) -> bool {
-        self.store.is_worth_saving() || self.features.observers.batches.is_worth_saving()
+        let Features { held, observers, .. } = &self.features;
+        self.store.is_worth_saving() || observers.batches.is_worth_saving() || held.is_worth_saving()
     }
 
     fn is_save_overdue(&self) -> bool {

@@ -807,6 +807,8 @@ impl World {
                     force: is_set(4),
                     rate: 100,
                     dry_run: *flags >= 14,
+                    clears_saved: false,
+                    is_checked: false,
                 };
                 let mut id = BulkId::default();
                 id[0] = self.many.len() as u8;
@@ -972,7 +974,7 @@ impl World {
                     let (state, _) = State::NAMES[usize::from(*state) % State::NAMES.len()];
                     let state = Some(state).filter(|state| started && *state > State::Leased);
                     let task = Some(TaskId::new(INFO.incarnation, ShardId(1), TaskKey(7)));
-                    Op::Batch(BatchOp::Report(Report { id, number, task, state, result: None }))
+                    Op::Batch(BatchOp::Report(Report { id, number, task, state, ..Report::default() }))
                 } else {
                     let id = batch_text(&new_id(ShardId(1), [*which; 16])).into();
                     let part = BatchPart { id, number, ..BatchPart::default() };

@@ -139,7 +139,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
             Problem::new(Code::StateTooLarge, detail).field("state")
         }
         Rejection::UnknownDependency { place } => {
-            let detail = "dependsOn must name tasks before this one; list the tasks in an order in which they can run";
+            let detail = "dependsOn must name tasks before this one; list the tasks in an order in which they can run. \
+                          Of several with the name, one must be a sibling of this task or of its parents";
             Problem::new(Code::InvalidDependency, detail).field(format!("tasks[{place}].dependsOn"))
         }
         Rejection::DuplicateName { place } => {
@@ -172,7 +173,8 @@ pub fn rejected(rejection: &Rejection, words: LegacyErrorText, ended: Option<End
         }
         Rejection::QueueHasTasks => Problem::new(
             Code::QueueNotEmpty,
-            "the queue has live tasks or dead letters; purge them, and wait for leased tasks or cancel them",
+            "the queue has live tasks or dead letters; purge them, and wait for leased tasks or cancel them. If tasks \
+             of batches wait for room in it, cancel those batches",
         ),
         Rejection::QueueHasSchedules => Problem::new(Code::QueueNotEmpty, "the queue has schedules; delete them first"),
         Rejection::TaskQuota { most } => quota_exceeded(&format!("{most} live tasks (maxTasks)")),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Index, Millis, ScheduleTime};
 use cluster::Unavailable;
 use queue::artifacts::Artifact;
-use queue::batches::BatchOp;
+use queue::batches::{AddTasks, Addition, BatchOp};
 use queue::bulk::{BulkId, BulkState};
 use queue::op::{Amend, BulkStart, Claim, Create, Delete, Discard, Edit, End, LeaseRef, Redrive, SetPolicy};
 use queue::outcome::{Created, Grant};
@@ -230,7 +230,12 @@ pub fn cancel<'a>(tenant: &'a str, task: TaskKey, reason: &'a str, force: bool) 
     })
 }
 
-/// Returns an ended task to its queue.
+/// Returns an ended task to its queue, under the rules for new tasks.
+pub fn readmit(redrive: Redrive<'_>) -> Proposal<'_, Arc<TaskView>> {
+    Proposal::new(Op::Readmit(redrive), changed_task)
+}
+
+/// Returns an ended task to its queue, as version 0.4 does.
 pub fn redrive(redrive: Redrive<'_>) -> Proposal<'_, Arc<TaskView>> {
     Proposal::new(Op::Redrive(redrive), changed_task)
 }
@@ -238,6 +243,11 @@ pub fn redrive(redrive: Redrive<'_>) -> Proposal<'_, Arc<TaskView>> {
 /// Changes a delayed or ready task.
 pub fn edit(edit: Edit<'_>) -> Proposal<'_, Arc<TaskView>> {
     Proposal::new(Op::Edit(edit), changed_task)
+}
+
+/// Changes a delayed or ready task, and clears its saved state.
+pub fn rewrite(edit: Edit<'_>) -> Proposal<'_, Arc<TaskView>> {
+    Proposal::new(Op::Rewrite(edit), changed_task)
 }
 
 /// Changes the record of a dead task.
@@ -376,6 +386,15 @@ pub fn set_owned(owned: SetOwned<'_>) -> Proposal<'_, ()> {
 /// Forgets producer sessions that have created no task after the entry `idle_since`, until `keep` sessions are left.
 pub fn forget_sessions(idle_since: Index, keep: u64) -> Proposal<'static, ()> {
     Proposal::new(Op::ForgetSessions { idle_since, keep }, done)
+}
+
+/// Creates a batch, or adds to it. Only a request with [`AddTasks::recognition`] has an outcome.
+pub fn add_to_batch(request: AddTasks<'_>) -> Proposal<'_, Option<Addition>> {
+    Proposal::new(Op::Batch(BatchOp::Add(request)), |outcome| match outcome {
+        Outcome::Done => Some(None),
+        Outcome::Added(addition) => Some(Some(addition)),
+        _ => None,
+    })
 }
 
 /// Changes a batch.

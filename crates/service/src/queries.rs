@@ -205,6 +205,14 @@ pub fn batch(of: BatchOf) -> Question<Located> {
     })
 }
 
+/// Reads the encoded creation of a task that waits for room, in the shard of its queue.
+pub fn held_task(batch: BatchId, number: u32) -> Question<Option<Arc<[u8]>>> {
+    Question::new(Query::HeldTask(batch, number), |answer| match answer {
+        Answer::HeldTask(creation) => Some(creation),
+        _ => None,
+    })
+}
+
 /// Reads a row of a batch, if the checkpoint may not have it yet.
 pub fn batch_row(row: BatchRow) -> Question<Option<Arc<[u8]>>> {
     Question::new(Query::BatchRow(row), |answer| match answer {

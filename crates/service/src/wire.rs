@@ -18,7 +18,7 @@ use queue::{BackoffPolicy, Payload, TaskView};
 /// Returns a task, with its payload if that was read.
 pub fn task(view: &TaskView) -> Task<'_> {
     let new = TaskBasics {
-        id: Id(view.id.text()),
+        id: Id::new(view.id.text()),
         tenant: &view.tenant,
         command: &view.command,
         state: view.state,
@@ -101,7 +101,7 @@ pub(crate) fn error_summary(kind: &str, message: &str) -> Option<Box<str>> {
 /// Returns a new task. The outcome contains only the fields that the log decides; the others come from the operation.
 pub fn created<'a>(create: &'a Create<'_>, created: &Created) -> Task<'a> {
     let new = TaskBasics {
-        id: Id(created.id.text()),
+        id: Id::new(created.id.text()),
         tenant: create.tenant,
         command: create.command,
         state: if created.run_at.is_some() { State::Delayed } else { State::Ready },
@@ -185,6 +185,8 @@ impl<'a> TaskBasics<'a> {
 pub fn options(metadata: &TaskMetadata, created_at: ScheduleTime) -> TaskOptions<'_> {
     TaskOptions {
         batch_id: metadata.batch.as_ref().map(|batch| &*batch.id),
+        parent_task_id: metadata.batch.as_ref().and_then(|batch| batch.parent.as_deref()),
+        waiting: None,
         retry: metadata.retry.as_ref().map(backoff),
         expires_at: metadata.expires_in.map(|length| created_at + length).or(metadata.expires_at).map(time),
         attempt_timeout_seconds: metadata.attempt_timeout.map(seconds),
@@ -229,10 +231,17 @@ fn backoff(backoff: &OwnBackoff) -> api_task::Backoff {
 fn dependencies(metadata: &TaskMetadata) -> Vec<api_task::Dependency<'_>> {
     let depends_on = metadata.batch.iter().flat_map(|batch| &batch.depends_on);
     let converted = depends_on.map(|on| {
-        let result = on.loaded.as_deref().or(on.result.as_deref()).map(|result| RawJson(result.as_bytes()));
-        let state = on.failure.as_deref();
-        let result_omitted = result.is_none() && state.is_none();
-        api_task::Dependency { name: &on.name, task_id: &on.task_id, state, result, result_omitted }
+        let (state, output) = (on.failure.as_deref(), on.loaded.as_deref().or(on.result.as_deref()));
+        api_task::Dependency {
+            name: &on.name,
+            task_id: &on.task_id,
+            state,
+            result: output.filter(|_| state.is_none()).map(|result| RawJson(result.as_bytes())),
+            result_omitted: output.is_none() && state.is_none(),
+            error: state.and(output),
+            skipped: on.is_skipped,
+            child_batch_id: on.child.as_deref(),
+        }
     });
     converted.collect()
 }
@@ -240,7 +249,7 @@ fn dependencies(metadata: &TaskMetadata) -> Vec<api_task::Dependency<'_>> {
 /// Returns the result of an ended task.
 pub fn result(view: &TaskView) -> ResultRecord<'_> {
     ResultRecord {
-        task_id: Id(view.id.text()),
+        task_id: Id::new(view.id.text()),
         status: if view.state == State::Completed { ResultStatus::Completed } else { ResultStatus::Failed },
         result: view.result.as_deref().map(RawJson),
         error: &view.error,

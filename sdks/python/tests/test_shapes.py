@@ -26,15 +26,19 @@ SCHEMAS = {
 """The records whose schema has another name."""
 OMITTED = {
     "AttemptLog": "position",
-    "Batch": "updatedAt",
-    "DeadGroup": "errorSummary tenantId",
+    "Batch": "callbacks finalTask finishedAt heldBy updatedAt",
+    "BatchCounts": "skipped",
+    "BatchMember": "command error finishedAt heldBy outdated parent payload payloadOmitted reruns skipped startedAt",
+    "BatchResult": "error noResult skipped",
+    "Dependency": "childBatchId error skipped",
+    "DeadGroup": "errorSummary location otherCount tenantId title variants",
     "Delivery": "webhookId",
     "HistoryEntry": "delayMs leaseMs position",
-    "Operation": "request startedBy updatedAt",
+    "Operation": "heldBy inBatches request skippedBy startedBy updatedAt",
     "Queue": "claimedTotal inPerSecond nextDueAt outPerSecond pausedBy readyAges readyAgesEstimated readyByPriority series shard "
     "tenantId updatedAt waiters",
     "Run": "local",
-    "Schedule": "createdAt lastSkipped updatedAt",
+    "Schedule": "countsFromStart createdAt lastSkipped updatedAt",
     "StoredPolicy": "createdAt tenantId topicId",
     "Task": "deadLetterTopic errorSummary idempotencyMode lastKnownLocation leaseUntil payloadBytes payloadEncoding "
     "payloadPreview resultKey retry savedStateOmitted status tenantId updatedAt",

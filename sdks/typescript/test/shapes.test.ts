@@ -38,12 +38,19 @@ const SCHEMAS = {
 
 /** The members of the document that the types do not name. */
 const OMITTED = {
-  DeadGroup: ["errorSummary", "tenantId"],
+  Batch: ["callbacks", "finalTask", "finishedAt", "heldBy"],
+  "Batch.counts": ["skipped"],
+  BatchMember: [
+    "command", "error", "finishedAt", "heldBy", "outdated", "parent", "payload", "payloadOmitted", "reruns", "skipped", "startedAt",
+  ],
+  BatchResult: ["error", "noResult", "skipped"],
+  DeadGroup: ["errorSummary", "location", "otherCount", "tenantId", "title", "variants"],
   HistoryEntry: ["position"],
-  Operation: ["request"],
+  Operation: ["heldBy", "inBatches", "request", "skippedBy"],
   Problem: ["leader", "leaderId", "numbers", "operation", "retryAfterSeconds", "scope", "title", "type"],
   QueueStats: ["readyAges", "readyAgesEstimated", "series", "shard", "tenantId", "updatedAt", "waiters"],
   "TaskLogs.logs": ["position"],
+  "TaskRecord.dependsOn": ["childBatchId", "error", "skipped"],
   TaskRecord: [
     "cancelRequested", "deadLetterTopic", "errorSummary", "idempotencyKey", "idempotencyMode", "lastKnownLocation",
     "leaseUntil", "payloadBytes", "payloadEncoding", "payloadPreview", "result", "resultKey", "retry",

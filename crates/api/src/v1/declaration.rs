@@ -45,7 +45,7 @@ json_object! {
         /// What happens to a run while the task of the last one has not ended.
         #[schemars(with = "Option<OverlappingRuns>")]
         overlap: Text<'a> = "overlap",
-        /// No run is earlier.
+        /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",
         /// No run is later.

@@ -22,7 +22,8 @@ pub mod task;
 mod topic;
 
 pub use batch_requests::{
-    AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildrenBody, DependencyBody, DependsOn, IfFailed, PartBody,
+    AddTasksBody, BatchBody, BatchTask, CallbacksBody, ChildBody, ChildrenBody, DependencyBody, DependsOn, IfFailed,
+    PartBody, PartChoice, PartChoiceBody,
 };
 pub use declaration::{DeclarationBody, DeclaredSchedule, ScheduleDeclaration};
 pub use misplaced::Misplaced;
@@ -31,7 +32,7 @@ pub use requests::{
     ArtifactBody, CallbackTask, CancelBody, ClaimBatchBody, ClaimBody, ClaimOrder, CleanupBody, CreateBatchBody,
     CreateBody, DeliveryMode, EditBody, HeartbeatBatchBody, HeartbeatBody, HeartbeatItem, LogBody, MissedRuns,
     NackBody, NoBody, OverlappingRuns, PauseBody, RedriveAttempts, RedriveBody, ReleaseBody, RenewBody,
-    ResultBatchBody, ResultBody, ResultItem, SaveBody, ScheduleBody, ScheduledTask, SignInBody, SsoFinishBody,
-    SsoStartBody, SubscribeBody,
+    ResultBatchBody, ResultBody, ResultItem, SaveBody, SavedStateChoice, ScheduleBody, ScheduledTask, SignInBody,
+    SsoFinishBody, SsoStartBody, SubscribeBody,
 };
 pub use topic::{Limits, TenantLimits, Topic, TopicBackoff, TopicLease, TopicLimits, TopicPolicy, TopicRetention};

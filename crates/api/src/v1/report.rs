@@ -221,7 +221,7 @@ mod tests {
     /// Goal: the writer of results gives the bytes that their schema describes.
     #[test]
     fn written_results_equal_derived_ones() {
-        let task_id = Id([b'7'; 36]);
+        let task_id = Id::new([b'7'; 36]);
         let record = ResultRecord {
             task_id,
             status: ResultStatus::Completed,

@@ -291,6 +291,9 @@ json_object! {
         priority: Int = "priority",
         /// New payload: any JSON value except `null`.
         payload: &'a RawValue = "payload",
+        /// Whether to `keep` or `clear` the saved state. By default, it is cleared if the payload changes.
+        #[schemars(with = "Option<SavedStateChoice>")]
+        saved_state: Text<'a> = "savedState",
         ..unknown
     }
 }
@@ -346,6 +349,9 @@ json_object! {
         max_attempts: Int = "maxAttempts",
         /// URL to notify when the task finishes.
         webhook: Text<'a> = "webhook",
+        /// Whether to `keep` or `clear` the saved state. By default, it is cleared if the payload changes.
+        #[schemars(with = "Option<SavedStateChoice>")]
+        saved_state: Text<'a> = "savedState",
         ..unknown
     }
 }
@@ -389,7 +395,7 @@ json_object! {
         /// What happens to a run while the task of the last one has not ended.
         #[schemars(with = "Option<OverlappingRuns>")]
         overlap: Text<'a> = "overlap",
-        /// No run is earlier.
+        /// No run is earlier. The interval of a new schedule counts from this time.
         #[schemars(with = "Option<Time>")]
         start_at: Text<'a> = "startAt",
         /// No run is later.
@@ -502,6 +508,16 @@ json_enum! {
         Reset = "reset",
         /// The earlier attempts still count.
         Keep = "keep",
+    }
+}
+
+json_enum! {
+    /// What an edit or a redrive does with the saved state of a task.
+    pub enum SavedStateChoice {
+        /// The next attempt receives it.
+        Keep = "keep",
+        /// All steps run again.
+        Clear = "clear",
     }
 }
 

@@ -66,7 +66,7 @@ const POLICY: [FieldFlag; 30] = [
 ];
 
 /// Other fields.
-const OPTIONS: [FieldFlag; 21] = [
+const OPTIONS: [FieldFlag; 22] = [
     ("tenant", "--tenant", ""),
     ("instance", "--instance", ""),
     ("priority", "--priority", ""),
@@ -82,6 +82,7 @@ const OPTIONS: [FieldFlag; 21] = [
     ("maxAttempts", "--max-attempts", ""),
     ("idempotencyKey", "--idempotency-key", ""),
     ("ratePerSecond", "--rate", ""),
+    ("savedState", "--saved-state", ""),
     ("delaySeconds", "--delay", " in seconds"),
     ("durationSeconds", "--for", " in seconds"),
     ("extendSeconds", "--extend", " in seconds"),

@@ -163,8 +163,8 @@ pub(crate) fn run(command: &BatchCommand) -> ExitCode {
             let batch: Batch<String> = batch.ok().and_then(|answer| answer.json().ok()).unwrap_or_default();
             if batch.state == "FAILED" && batch.counts.cancelled > 0 {
                 output::note(&format!(
-                    "note: cancelled and expired tasks are not included; find them with codeq task list --batch {id} \
-                     --state CANCELLED, and run codeq task redrive for each"
+                    "note: cancelled and expired tasks are not included; for them, run codeq batch redrive {id} \
+                     --state CANCELLED"
                 ));
             }
             Ok(())
@@ -220,7 +220,7 @@ async fn list(client: Client, args: &ListArgs) -> Result<(), CommandError> {
     let others = [("name", &args.name), ("search", &args.search), ("parentId", &args.parent)];
     let others = others.into_iter().filter_map(|(name, value)| Some((name, value.clone()?)));
     let row = |batch: &Batch<String>| {
-        let BatchCounts { waiting, active, completed, failed, dead, cancelled } = batch.counts;
+        let BatchCounts { waiting, active, completed, failed, dead, cancelled, .. } = batch.counts;
         let all = waiting + active + completed + failed + dead + cancelled;
         cells![batch.batch_id, batch.name, batch.state, format!("{completed}/{all}"), failed + dead, batch.created_at]
     };

@@ -4,19 +4,16 @@ use std::num::NonZero;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use api::v1::resources::{DeadGroup, DeadGroups};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use serde_json::Value;
 
 use crate::duration::seconds;
-use crate::output;
-use crate::output::fields::items;
-use crate::output::record::Format;
-use crate::output::table::{cells, error_cell};
-use crate::tasks::call::{CallArgs, CommandError, call, print_warnings};
+use crate::output::table::cells;
+use crate::tasks::call::{CallArgs, CommandError, call};
 use crate::tasks::filter::SelectionArgs;
-use crate::tasks::list::{List, PageArgs, Row, Table, get_latest, included};
+use crate::tasks::groups::{GroupsArgs, groups};
+use crate::tasks::list::{List, PageArgs, included};
 use crate::tasks::operation::{BulkArgs, run_bulk};
 use crate::tasks::received::ReceivedTask;
 
@@ -25,9 +22,11 @@ pub(crate) enum DlqCommand {
     /// List dead letters, most recent first.
     #[command(after_help = "Example:\n  codeq dlq list mail --error-contains timeout")]
     List(ListArgs),
-    /// Group dead letters by error, most frequent first.
-    #[command(after_help = "Example:\n  codeq dlq groups mail")]
-    Groups(ListArgs),
+    /// Group dead letters or failed tasks by error, most frequent first.
+    ///
+    /// If the messages of a group differ, indented rows show its variants. Each has a fingerprint of its own.
+    #[command(after_help = "Examples:\n  codeq dlq groups mail\n  codeq dlq groups mail --state FAILED")]
+    Groups(GroupsArgs),
     /// Return dead letters to their queues, oldest first.
     #[command(
         alias = "retry",
@@ -144,32 +143,7 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             let list = List { path: "/v1/codeq/dlq", query, member: "tasks", header: &header, limit: args.page.limit };
             list.print(&client, args.call.format(), row).await
         }),
-        DlqCommand::Groups(args) => call(&args.call.endpoint, |client| async move {
-            let mut pairs = args.filter.conditions(&client).await?;
-            pairs.push(("limit", args.page.limit.min(200).to_string()));
-            let answer = get_latest(&client, "/v1/codeq/dlq/groups", &pairs, &mut true).await?;
-            if args.call.format() == Format::Json {
-                args.call.print(&answer);
-                return Ok(());
-            }
-            print_warnings(&answer);
-            let body: DeadGroups = answer.json()?;
-            if let Format::Fields(fields) = args.call.format() {
-                fields.print(&items(&String::from_utf8_lossy(&answer.body), "groups"));
-            } else {
-                let mut table = Table::new(&["FINGERPRINT", "COUNT", "QUEUE", "LAST", "ERROR"]);
-                table
-                    .lines(body.groups.iter().map(group_row).collect(), true)
-                    .iter()
-                    .for_each(|line| output::data(line));
-            }
-            if body.partial {
-                output::note(
-                    "the list is incomplete: the time limit was reached; narrow the filter, for example with --queue",
-                );
-            }
-            Ok(())
-        }),
+        DlqCommand::Groups(args) => call(&args.call.endpoint, |client| groups(client, args)),
         DlqCommand::Redrive(args) => args.run("/v1/codeq/dlq/redrive"),
         DlqCommand::Purge(args) => call(&args.bulk.call.endpoint, |client| async move {
             let confirm = if args.yes { "purge".into() } else { Value::Null };
@@ -177,10 +151,4 @@ pub(crate) fn run(command: &DlqCommand) -> ExitCode {
             run_bulk(&client, "/v1/codeq/dlq/purge", &args.bulk, &filter, &[("confirm", confirm)]).await
         }),
     }
-}
-
-fn group_row(group: &DeadGroup) -> Row {
-    let error = error_cell(&[group.error_summary.as_deref().unwrap_or_default(), &group.error]);
-    let cells = cells![group.fingerprint, group.count, group.command, group.last_at, error];
-    Row { tenant: Some(group.tenant_id.clone()), cells }
 }

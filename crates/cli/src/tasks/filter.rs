@@ -85,7 +85,7 @@ pub(crate) struct FilterArgs {
     /// Text in the error message, case-insensitive.
     #[arg(help_heading = HEADING, long, value_name = "TEXT")]
     error_contains: Option<String>,
-    /// Fingerprint of the error, as shown by `codeq dlq groups`.
+    /// Fingerprint of the error's group or variant, as shown by `codeq dlq groups`.
     #[arg(help_heading = HEADING, long, value_name = "HEX")]
     fingerprint: Option<String>,
     /// Label of dead letters, from the policy of their queue.

@@ -13,15 +13,17 @@
 //! | `short_id` | finds the task that a short ID means |
 //! | `spelling` | warns about mistyped queues |
 //! | `rate` | the options that limit how fast tasks start |
+//! | `used_steps` | detects a repeated step in an attempt |
 //!
 //! `operation` also starts the bulk operations of `task`, `queue` and `dlq`. `moving` has `export` and `import`,
-//! and `policy` has `queue policy`.
+//! `groups` has `dlq groups`, and `policy` has `queue policy`.
 
 pub(crate) mod batch;
 mod call;
 pub(crate) mod dlq;
 pub(crate) mod events;
 pub(crate) mod filter;
+mod groups;
 mod input;
 mod limit;
 mod list;
@@ -39,5 +41,6 @@ mod spelling;
 pub(crate) mod task;
 pub(crate) mod tenant;
 pub(crate) mod top;
+mod used_steps;
 pub(crate) mod webhook;
 pub(crate) mod worker;

@@ -65,7 +65,11 @@ fn a_failed_order_is_found_explained_and_redriven() {
     assert!(logs.contains(r"charging order 100015 \u{1b}[2J"), "{logs}");
 
     let groups = server.line("dlq groups pay");
-    assert_eq!(groups.lines().count(), 1 + 4, "{groups}");
+    assert_eq!(groups.lines().filter(|line| !line.starts_with(' ')).count(), 1 + 4, "{groups}");
+    for text in ["charge (charge.js)", "no answer for order <*>", "no answer for order 100016"] {
+        assert!(groups.contains(text), "{groups}");
+    }
+    assert_eq!(server.line("dlq groups pay --state failed --field count"), "3\n");
     let fingerprint = server.line(&format!("dlq groups --id {} --field fingerprint", short(id)));
     let same_error =
         [100_005, 100_015, 100_025].map(|order| ids(&format!("dlq list --payload-field order.id:{order}")));

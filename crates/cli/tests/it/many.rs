@@ -99,7 +99,7 @@ fn dead_letters_are_looked_through_redriven_and_purged() {
     assert!(one.output.contains("--limit"), "{one:?}");
     let groups = server.run(&["dlq", "groups"]);
     let fingerprints = first_cells(&groups.output);
-    assert_eq!(fingerprints.len(), 2, "{groups:?}");
+    assert_eq!(fingerprints.len(), (1 + 3) + (1 + 2), "two groups with their variants: {groups:?}");
     let counted = server.json(&["dlq", "redrive", "--dry-run"]);
     assert_eq!((&counted["changed"], &counted["state"]), (&5.into(), &"SUCCEEDED".into()));
     let back = server.json(&["dlq", "redrive", "--fingerprint", fingerprints[0], "--priority", "9"]);

@@ -77,7 +77,7 @@ fn a_rate_can_be_slower_than_one_a_minute() {
     server.stop();
 }
 
-/// Goal: with its key, a list that a full queue has interrupted continues, and adds no task twice. All results are
+/// Goal: with its key, a list that a limit has interrupted continues, and adds no task twice. All results are
 /// listed, not only a first page.
 #[test]
 fn a_key_continues_an_interrupted_list() {
@@ -86,12 +86,13 @@ fn a_key_continues_an_interrupted_list() {
     let batch = server.json(&create);
     let id = batch["batchId"].as_str().unwrap();
     assert_eq!(server.json(&create)["batchId"], id);
-    server.json(&["queue", "policy", "set", "rows", "--max-pending", "45"]);
-    let lines = "{\"command\": \"rows\", \"payload\": 1}\n".repeat(60);
+    server.json(&["queue", "policy", "set", "rows", "--max-payload-bytes", "2000"]);
+    let line = |bytes| format!("{}\n", json!({"command": "rows", "payload": "x".repeat(bytes)}));
+    let lines = [line(1).repeat(59), line(3_000)].concat();
     let add = ["batch", "add", id, "--lines", "--part-size", "20", "--idempotency-key", "rows"];
     let full = server.with_input(&add, lines.as_str());
     assert!(String::from_utf8_lossy(&full.stderr).contains("before line 41 "), "{full:?}");
-    server.json(&["queue", "policy", "set", "rows", "--max-pending", "60"]);
+    server.json(&["queue", "policy", "set", "rows", "--max-payload-bytes", "4000"]);
     assert!(server.with_input(&add, lines.as_str()).status.success());
     assert_eq!(server.json(&["batch", "cancel", id])["counts"]["cancelled"], 60);
     assert_eq!(server.run(&["batch", "results", id, "--field", "state"]).output.matches("CANCELLED").count(), 60);
@@ -112,5 +113,35 @@ fn a_step_needs_a_lease_and_a_valid_name() {
     assert!(!mark.exists());
     assert_eq!(step("first"), Some(0));
     assert!(mark.exists());
+    server.stop();
+}
+
+/// Goal: a second step with the same name fails, also if the first one was saved by an earlier attempt. A step that has
+/// failed can be tried again, and a redrive can clear the steps.
+#[test]
+fn a_repeated_step_is_an_error() {
+    let server = MemoryServer::start(&[]);
+    let id = server.line("task create long 1 --field id");
+    let id = id.trim();
+    for (word, printed, redrive) in [
+        ("one", "one", "dlq redrive --state failed".to_owned()),
+        ("two", "one", "task retry-many long --saved-state clear".to_owned()),
+        ("three", "three", format!("task redrive {id} --payload 2")),
+        ("four", "four", format!("task redrive {id}")),
+    ] {
+        let token = server.line("task claim long --field leaseToken");
+        let lease = format!("{id} --lease-token={}", token.trim());
+        let step = |program: &str| {
+            server.run(&format!("task step {lease} --name page -- {program}").split(' ').collect::<Vec<_>>())
+        };
+        if word == printed {
+            assert_eq!(step("false").status, Some(1));
+        }
+        assert_eq!(step(&format!("echo {word}")).output.trim(), printed);
+        let again = step("echo again");
+        assert!(again.status == Some(1) && again.output.contains("already has a step"), "{again:?}");
+        server.line(&format!("task fail {lease} --error no"));
+        server.line(&redrive);
+    }
     server.stop();
 }

@@ -55,13 +55,21 @@ async fn answers_have_the_names_of_the_openapi_document() {
     };
     check(fields::<sdk::Artifact>(), "Artifact", "");
     check(fields::<sdk::AttemptLog>(), "AttemptLog", "position");
-    check(fields::<sdk::Batch>(), "Batch", "called createdAt labels name parentId state updatedAt");
-    check(fields::<sdk::BatchCounts>(), "BatchCounts", "");
-    check(fields::<sdk::BatchDetails>(), "Batch", "called cancelled sealed");
-    check(fields::<sdk::BatchMember>(), "BatchMember", "");
-    check(fields::<sdk::BatchResult>(), "BatchResult", "resultOmitted");
-    check(fields::<sdk::DeadLetterGroup>(), "DeadGroup", "errorSummary tenantId");
-    check(fields::<sdk::Dependency>(), "Dependency", "resultOmitted state");
+    check(
+        fields::<sdk::Batch>(),
+        "Batch",
+        "callbacks called createdAt finalTask finishedAt heldBy labels name parentId state updatedAt",
+    );
+    check(fields::<sdk::BatchCounts>(), "BatchCounts", "skipped");
+    check(fields::<sdk::BatchDetails>(), "Batch", "callbacks called cancelled finalTask finishedAt heldBy sealed");
+    check(
+        fields::<sdk::BatchMember>(),
+        "BatchMember",
+        "command error finishedAt heldBy outdated parent payload payloadOmitted reruns skipped startedAt",
+    );
+    check(fields::<sdk::BatchResult>(), "BatchResult", "error noResult resultOmitted skipped");
+    check(fields::<sdk::DeadLetterGroup>(), "DeadGroup", "errorSummary location otherCount tenantId title variants");
+    check(fields::<sdk::Dependency>(), "Dependency", "childBatchId error resultOmitted skipped state");
     check(
         fields::<sdk::Event>(),
         "TaskEvent",
@@ -70,7 +78,11 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(fields::<sdk::Extended>(), "Extended", "leaseUntil ok");
     check(fields::<sdk::Finished>(), "TaskAndResult", "");
     check(fields::<sdk::HistoryEntry>(), "HistoryEntry", "delayMs leaseMs position");
-    check(fields::<sdk::Operation>(), "Operation", "estimatedTotal finishedAt request startedAt startedBy updatedAt");
+    check(
+        fields::<sdk::Operation>(),
+        "Operation",
+        "estimatedTotal finishedAt heldBy inBatches request skippedBy startedAt startedBy updatedAt",
+    );
     check(fields::<sdk::PendingWebhook>(), "Callback", "endedAt webhookId");
     check(fields::<sdk::Problem>(), "Problem", "leader leaderId numbers operation retryAfterSeconds scope title type");
     check(fields::<sdk::QueueCounts>(), "Depths", "");
@@ -79,7 +91,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(
         fields::<sdk::Schedule>(),
         "Schedule",
-        "blocked createdAt endAt lastSkipped overlap owner startAt task updatedAt",
+        "blocked countsFromStart createdAt endAt lastSkipped overlap owner startAt task updatedAt",
     );
     check(
         fields::<sdk::Task>(),
@@ -87,7 +99,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
         "attemptTimeoutSeconds deadLetterTopic errorStack errorSummary errorType fairnessKey hasLogs \
          idempotencyMode instance lastKnownLocation leaseUntil orderingKey payloadBytes payloadEncoding \
          payloadPreview redacted result resultKey retry savedState savedStateOmitted status traceState updatedAt \
-         webhook",
+         parentTaskId waiting webhook",
     );
     check(fields::<sdk::TaskLogs>(), "TaskLogs", "");
     check(fields::<sdk::TenantLimits>(), "TenantLimits", "claimIntervalSeconds");

@@ -7,6 +7,7 @@ use api::v1::task::{State, Status};
 use observe::live::queues::Order;
 use queue::batches::BatchState;
 use serde_json::{Value, json};
+use service::batches::MemberQuery;
 
 use crate::route::Route;
 
@@ -14,6 +15,8 @@ const POSITIONS: &str = "^[0-9]+:[0-9]+:[0-9]+(,[0-9]+:[0-9]+:[0-9]+)*$";
 const DURATION: &str = "^[0-9]{1,4}(ms|s|m|h)$";
 const BATCH_ID: &str = "^bat-[0-9a-f]{32}$";
 const TASK_ID: &str = "^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$";
+const TASK_ID_OR_REFERENCE: &str =
+    "^([0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|bat-[0-9a-f]{32}[.][0-9]{1,10})$";
 const TENANT: &str = "^[a-z][a-z0-9-]{1,62}$";
 const LABEL: &str = "^[A-Za-z0-9._/-]{1,128}:.{1,128}$";
 const RANGE: &str = "^[0-9]+(-[0-9]+)?$";
@@ -33,6 +36,7 @@ fn of_path(path: &str, name: &str) -> Value {
     match (subject, name) {
         (_, "command" | "owner") | (Some("schedules"), "name") => pattern(QUEUE_NAME_PATTERN),
         (_, "tenant") => pattern(TENANT),
+        (Some("tasks"), "id") if path.ends_with("{id}") || path.ends_with("/result") => pattern(TASK_ID_OR_REFERENCE),
         (Some("tasks"), "id") => pattern(TASK_ID),
         (Some("batches"), "id") => pattern(BATCH_ID),
         _ => json!({"type": "string", "minLength": 1}),
@@ -80,7 +84,7 @@ fn named(key: &str) -> Vec<Value> {
             query("runBefore", time(), "Only tasks that become ready before this time."),
             query("idempotencyKey", text(), "Only tasks with this key."),
             query("errorContains", json!({"type": "string", "minLength": 2, "maxLength": 100}), "A text in the error."),
-            query("fingerprint", pattern("^[0-9a-f]{16}$"), "Only the dead letters of this group."),
+            query("fingerprint", pattern("^[0-9a-f]{16}$"), "Only tasks whose error is of this group or variant."),
             query("topic", text(), "Only dead letters with this `deadLetterTopic`."),
             query("label", list(pattern(LABEL)), "Labels, as name:value."),
         ],
@@ -90,9 +94,19 @@ fn named(key: &str) -> Vec<Value> {
             query("search", text(), "Only batches whose name contains this text, in any letter case."),
             query("label", list(pattern(LABEL)), "Labels, as name:value."),
             query("parentId", pattern(BATCH_ID), "Only the child batches of this batch."),
+            query("outermost", flag(), "Only batches without a parent, or only child batches."),
+        ],
+        "batchResults" => vec![query(
+            "include",
+            choice(&["children", "final", "children,final"]),
+            "Adds the results of child batches, or the tasks that wait for all.",
+        )],
+        "batchTasks" => vec![
+            query("state", list(choice(&MemberQuery::STATES)), "Only the batch's tasks in these states."),
+            query("include", choice(&["payload"]), "Adds the payload of each task."),
         ],
         "states" => vec![
-            query("state", list(choice(State::NAMES)), "Only tasks in these states."),
+            query("state", list(choice(State::NAMES)), "Only tasks in these states. By default all except WAITING."),
             query("status", list(choice(Status::NAMES)), "The same in codeQ's terms."),
         ],
         "order" => {
@@ -108,6 +122,7 @@ fn named(key: &str) -> Vec<Value> {
             vec![query("waitSeconds", json!({"type": "number", "minimum": 0, "maximum": 60}), "Maximum time to wait.")]
         }
         "waitFor" => vec![query("waitFor", choice(&["finished", "change"]), "What to wait for.")],
+        "groupStates" => vec![query("state", list(choice(&["DEAD", "FAILED"])), "The states. By default DEAD.")],
         "groupLimit" => vec![query("limit", integer(1, 200), "Maximum number of groups.")],
         "events" => vec![
             query("command", list(pattern(QUEUE_NAME_PATTERN)), "Only these queues."),

@@ -54,7 +54,7 @@ struct Echo<'a> {
 
 impl Echo<'_> {
     fn submitted(&self, end: AttemptEnd) -> Submitted<'_> {
-        let task_id = Id(self.id.text());
+        let task_id = Id::new(self.id.text());
         let AttemptEnd::Finished { at, attempt } = end else {
             return Submitted::Nacked(Nacked { task_id: Some(task_id), ..nacked(end) });
         };

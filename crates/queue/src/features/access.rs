@@ -1,13 +1,18 @@
-//! The two ways in which a feature reaches tasks. Neither gives it the [`TaskStore`] or another feature.
+//! The ways in which a feature reaches tasks. None gives it the [`TaskStore`] or another feature.
 
-use base::ScheduleTime;
+use std::sync::Arc;
+
+use base::{Index, ScheduleTime};
 
 use crate::format::events::EventBuffer;
 use crate::rules::annotate::Annotation;
+use crate::rules::edit::{Saved, edit_delayed};
+use crate::rules::limits::{check_limits, is_full};
 use crate::rules::{annotate, cancel, create, delete, redrive};
 use crate::task::context::{Context, TaskObserver};
 use crate::task::store::TaskStore;
-use crate::types::bulk::BulkId;
+use crate::types::batches::RoomLimit;
+use crate::types::bulk::{BulkId, Hold};
 use crate::types::create::Create;
 use crate::types::id::TaskKey;
 use crate::types::op::Op;
@@ -42,16 +47,24 @@ impl<'a, O: TaskObserver> TaskControl<'a, O> {
         self.store.live(tenant, task).is_some()
     }
 
-    /// Redrives, cancels or deletes one task. Returns false if `op` is rejected, or is another operation.
-    pub(super) fn change(&mut self, op: &Op<'_>) -> bool {
+    /// Redrives, cancels or deletes one task, or edits a delayed one. Rejects other operations.
+    pub(super) fn change(&mut self, op: &Op<'_>) -> Result<Outcome, Rejection> {
         match op {
-            Op::Redrive(op) => redrive::redrive(self.store, op, self.observer).is_ok(),
+            Op::Readmit(op) => redrive::readmit(self.store, op, self.observer),
+            Op::Redrive(op) => redrive::redrive(self.store, op, self.observer),
+            Op::Edit(op) => edit_delayed(self.store, op, Saved::Keep),
+            Op::Rewrite(op) => edit_delayed(self.store, op, Saved::Clear),
             Op::Cancel { tenant, task, reason, force } => {
-                cancel::cancel(self.store, tenant, *task, reason, *force, self.observer).is_ok()
+                cancel::cancel(self.store, tenant, *task, reason, *force, self.observer)
             }
-            Op::Delete(op) => delete::delete(self.store, op, self.observer).is_ok(),
-            _ => false,
+            Op::Delete(op) => delete::delete(self.store, op, self.observer),
+            _ => Err(Rejection::OperationState),
         }
+    }
+
+    /// Returns the limit that keeps an ended task out of its queue now.
+    pub(super) fn hold_of(&self, task: TaskKey) -> Option<Hold> {
+        redrive::hold_of(self.store, task)
     }
 
     /// Names a bulk operation as the reason in the histories of the tasks that the current operation changes.
@@ -107,5 +120,48 @@ impl<'a> TaskRecords<'a> {
 
     pub(super) fn annotate(&mut self, annotation: &Annotation<'_>) -> Result<(), Rejection> {
         annotate::annotate(self.store, annotation)
+    }
+}
+
+/// Shows which queues can take a task. It changes nothing.
+#[derive(Clone, Copy)]
+pub(crate) struct QueueRoom<'a> {
+    store: &'a TaskStore,
+}
+
+impl<'a> QueueRoom<'a> {
+    pub(crate) fn new(store: &'a TaskStore) -> QueueRoom<'a> {
+        QueueRoom { store }
+    }
+
+    pub(super) fn tenant(self, queue: u32) -> &'a Arc<str> {
+        &self.store.tasks().queue(queue).tenant
+    }
+
+    /// Returns the limit that refuses a new task of a queue.
+    pub(super) fn reached_limit(self, queue: u32) -> Option<RoomLimit> {
+        check_limits(self.store, queue).err().map(|rejection| match rejection {
+            Rejection::TaskQuota { .. } => RoomLimit::Tasks,
+            Rejection::ByteQuota { .. } => RoomLimit::Bytes,
+            _ => RoomLimit::Pending,
+        })
+    }
+
+    pub(super) fn is_full(self, queue: u32) -> bool {
+        is_full(self.store, queue)
+    }
+
+    pub(super) fn is_below_quota(self, tenant: &str) -> bool {
+        self.store.quota(tenant).check_task().is_ok()
+    }
+
+    pub(super) fn live_tasks(self, queue: u32) -> u64 {
+        let depth = self.store.tasks().queue(queue).depth();
+        depth.ready_total() + depth.delayed + depth.leased
+    }
+
+    /// Returns the queues whose tasks or policies have changed after an entry. `None` if this replica does not know.
+    pub(super) fn changed_after(self, entry: Index) -> Option<impl Iterator<Item = u32>> {
+        Some(self.store.queue_changes().later(entry)?.map(|(_, queue)| queue as u32))
     }
 }

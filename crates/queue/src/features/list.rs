@@ -9,6 +9,7 @@ use crate::features::batches::update::{BatchUpdate, next_step};
 use crate::features::bulk::BulkOperations;
 use crate::features::callbacks::Callbacks;
 use crate::features::feature::Feature;
+use crate::features::held::HeldTasks;
 use crate::features::outbox::Outbox;
 use crate::features::owners::Owners;
 use crate::features::schedules::Schedules;
@@ -30,6 +31,7 @@ pub(crate) struct Features {
     pub(crate) subscriptions: Subscriptions,
     pub(crate) schedules: Schedules,
     pub(crate) owners: Owners,
+    pub(crate) held: HeldTasks,
     pub(crate) observers: Observers,
 }
 
@@ -46,9 +48,9 @@ pub(crate) struct Observers {
 /// dynamic dispatch. The pattern names every field, so a new feature does not compile until it is listed here.
 macro_rules! for_each_feature {
     ($features:expr, |$feature:ident| $body:expr) => {
-        let Features { bulk, subscriptions, schedules, owners, observers: Observers { callbacks, batches, outbox } } =
-            $features;
-        for_each_feature!([bulk, callbacks, subscriptions, schedules, batches, outbox, owners] $feature $body);
+        let Features { bulk, subscriptions, schedules, owners, held, observers } = $features;
+        let Observers { callbacks, batches, outbox } = observers;
+        for_each_feature!([bulk, callbacks, subscriptions, schedules, batches, outbox, owners, held] $feature $body);
     };
     ([$($each:ident),*] $feature:ident $body:expr) => {
         $(let $feature = $each; $body;)*

@@ -9,6 +9,7 @@
 //! | `owners` | the term and the lease clock |
 //! | `subscriptions`, `outbox` | the `Context` of the entry |
 //! | `batches` | the `Context` and the outbox |
+//! | `held` | [`access::QueueRoom`], to see which queues can take a task |
 //! | `callbacks` | [`access::TaskRecords`], to add to the history of an ended task |
 //! | `schedules`, `bulk` | [`access::TaskControl`], to create, redrive, cancel and delete tasks |
 
@@ -17,6 +18,7 @@ pub(crate) mod batches;
 pub(crate) mod bulk;
 pub(crate) mod callbacks;
 pub(crate) mod feature;
+pub(crate) mod held;
 pub(crate) mod list;
 pub(crate) mod outbox;
 pub(crate) mod owners;

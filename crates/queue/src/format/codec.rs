@@ -8,11 +8,11 @@ use base::{Index, Millis, ScheduleTime};
 
 use crate::format::attempt::{WITH_ARTIFACTS, WITH_DETAILS, ends_attempt, lease, put_end, put_lease, read_end};
 use crate::format::batches::list;
-use crate::format::bulk::{put_start, put_step, start, step};
+use crate::format::bulk::{put_start, put_step, start, step, step_with_notes};
 use crate::format::create::{CREATE, CREATE_WITH_OPTIONS, encode_creation, put_ready_at, read_creation, ready_at};
 use crate::format::fields::{flag, millis, put_millis};
 use crate::types::batches::BatchOp;
-use crate::types::bulk::BulkState;
+use crate::types::bulk::{BulkStart, BulkState, BulkStep};
 use crate::types::callbacks::CallbackOp;
 use crate::types::id::TaskKey;
 use crate::types::op::{Amend, Claim, ClaimOrder, Delete, Discard, Edit, Op, Redrive, SetPolicy};
@@ -63,6 +63,10 @@ const SET_STORAGE_QUOTA: u8 = 46;
 const DECLARE: u8 = 47;
 const SET_OWNED: u8 = 48;
 const FORGET_SESSIONS: u8 = 49;
+const READMIT: u8 = 56;
+const REWRITE: u8 = 57;
+const CHECKED_BULK_START: u8 = 58;
+const BULK_STEP_WITH_NOTES: u8 = 59;
 
 /// Appends the encoded `op` to `bytes`.
 pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
@@ -119,8 +123,8 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_bytes(reason.as_bytes());
             bytes.put_u8(u8::from(*force));
         }
-        Op::Redrive(redrive) => {
-            bytes.put_u8(REDRIVE);
+        Op::Redrive(redrive) | Op::Readmit(redrive) => {
+            bytes.put_u8(if matches!(op, Op::Readmit(_)) { READMIT } else { REDRIVE });
             bytes.put_bytes(redrive.tenant.as_bytes());
             bytes.put_varint(redrive.task.0);
             bytes.put_varint(redrive.ended_at.0);
@@ -142,8 +146,8 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             bytes.put_bytes(tenant.as_bytes());
             bytes.put_bytes(command.as_bytes());
         }
-        Op::Edit(edit) => {
-            bytes.put_u8(EDIT);
+        Op::Edit(edit) | Op::Rewrite(edit) => {
+            bytes.put_u8(if matches!(op, Op::Rewrite(_)) { REWRITE } else { EDIT });
             put_edit(edit, bytes);
         }
         Op::Amend(Amend { tenant, task, ended_at, record }) => {
@@ -170,11 +174,11 @@ pub fn encode(op: &Op<'_>, bytes: &mut Vec<u8>) {
             key.iter().for_each(|key| bytes.extend_from_slice(key));
         }
         Op::BulkStart(start) => {
-            bytes.put_u8(BULK_START);
+            bytes.put_u8(if start.is_checked { CHECKED_BULK_START } else { BULK_START });
             put_start(start, bytes);
         }
         Op::BulkStep(step) => {
-            bytes.put_u8(BULK_STEP);
+            bytes.put_u8(if step.notes.is_empty() { BULK_STEP } else { BULK_STEP_WITH_NOTES });
             put_step(step, bytes);
         }
         Op::BulkSetState { tenant, id, to, error } => {
@@ -292,21 +296,15 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         PROGRESS => Op::Progress { lease: lease(r)?, length: millis(r)?, percent: r.u8()?, text: r.text()? },
         kind if ends_attempt(kind) => read_end(kind, r).map(|(lease, end)| Op::EndAttempt { lease, end })?,
         CANCEL => Op::Cancel { tenant: r.text()?, task: TaskKey(r.varint()?), reason: r.text()?, force: flag(r)? },
-        REDRIVE => Op::Redrive(Redrive {
-            tenant: r.text()?,
-            task: TaskKey(r.varint()?),
-            ended_at: Index(r.varint()?),
-            record: r.bytes()?,
-            keep_attempts: flag(r)?,
-            delay: Millis(r.varint()?),
-            priority: r.option()?.map(u8::try_from).transpose().map_err(|_| Malformed)?,
-        }),
+        REDRIVE => Op::Redrive(redrive(r)?),
+        READMIT => Op::Readmit(redrive(r)?),
         PAUSE => {
             let (tenant, command) = (r.text()?, r.text()?);
             Op::Pause { tenant, command, length: millis(r)?, reason: r.text()?, by: r.text()? }
         }
         RESUME => Op::Resume { tenant: r.text()?, command: r.text()? },
         EDIT => Op::Edit(edit(r)?),
+        REWRITE => Op::Rewrite(edit(r)?),
         AMEND => Op::Amend(Amend {
             tenant: r.text()?,
             task: TaskKey(r.varint()?),
@@ -327,6 +325,8 @@ pub fn decode(bytes: &[u8]) -> Result<Op<'_>, Malformed> {
         }),
         BULK_START => Op::BulkStart(start(r)?),
         BULK_STEP => Op::BulkStep(step(r)?),
+        CHECKED_BULK_START => Op::BulkStart(BulkStart { is_checked: true, ..start(r)? }),
+        BULK_STEP_WITH_NOTES => Op::BulkStep(step_with_notes(r)?),
         BULK_SET_STATE => {
             let tenant = r.text()?;
             let id = r.array()?;
@@ -391,6 +391,12 @@ pub(crate) fn decode_schedule_op(bytes: &[u8]) -> Option<ScheduleOp<'_>> {
     Some(op)
 }
 
+/// Like [`decode_claim`], for a step of a checked bulk operation.
+pub(crate) fn decode_step_with_notes(bytes: &[u8]) -> Option<BulkStep<'_>> {
+    let Op::BulkStep(step) = decode_kinds(bytes, &[BULK_STEP_WITH_NOTES])? else { return None };
+    Some(step)
+}
+
 fn decode_kinds<'a>(bytes: &'a [u8], kinds: &[u8]) -> Option<Op<'a>> {
     if kinds.contains(bytes.first()?) { decode(bytes).ok() } else { None }
 }
@@ -417,6 +423,18 @@ pub(crate) fn tenant(bytes: &[u8]) -> Option<&str> {
         _ => {}
     }
     r.text().ok()
+}
+
+fn redrive<'a>(r: &mut Reader<'a>) -> Result<Redrive<'a>, Malformed> {
+    Ok(Redrive {
+        tenant: r.text()?,
+        task: TaskKey(r.varint()?),
+        ended_at: Index(r.varint()?),
+        record: r.bytes()?,
+        keep_attempts: flag(r)?,
+        delay: Millis(r.varint()?),
+        priority: r.option()?.map(u8::try_from).transpose().map_err(|_| Malformed)?,
+    })
 }
 
 fn put_edit(edit: &Edit<'_>, bytes: &mut Vec<u8>) {

@@ -11,6 +11,7 @@ use base::{Index, Millis, ScheduleTime};
 
 use crate::format::fields::{flag, id, put_id, put_token, token};
 use crate::types::batch_limits::BatchLimit;
+use crate::types::batches::Addition;
 use crate::types::options::TaskMetadata;
 use crate::types::outcome::{Created, Grant, Outcome};
 use crate::types::queue_policy::{PolicyView, QueuePolicy};
@@ -36,6 +37,7 @@ const EDITED: u8 = 15;
 /// A created task whose priority has changed.
 const CREATED_WITH_PRIORITY: u8 = 16;
 const POLICY_SET: u8 = 17;
+const ADDED: u8 = 18;
 const NOT_LIVE: u8 = 1;
 const NOT_LEASED: u8 = 2;
 const NOT_OWNER: u8 = 3;
@@ -148,6 +150,10 @@ pub(crate) fn encode(outcome: &Outcome, bytes: &mut Vec<u8>) {
             bytes.put_u8(u8::from(*created));
         }
         Outcome::Configured => bytes.put_u8(CONFIGURED),
+        Outcome::Added(addition) => {
+            bytes.put_u8(ADDED);
+            addition.encode(bytes);
+        }
         Outcome::Done => bytes.put_u8(DONE),
         Outcome::Rejected(rejection) => {
             bytes.put_u8(REJECTED);
@@ -199,6 +205,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Outcome, Malformed> {
         EDITED => Outcome::Edited(Box::new(tasks.read(r)?)),
         DONE => Outcome::Done,
         CONFIGURED => Outcome::Configured,
+        ADDED => Outcome::Added(Addition::decode(r)?),
         REJECTED => Outcome::Rejected(rejection(r)?),
         _ => return Err(Malformed),
     };

@@ -40,6 +40,7 @@ pub(crate) const SESSIONS: TableId = 24;
 pub(crate) const BATCH_PAGES: TableId = 25;
 pub(crate) const USAGE: TableId = 27;
 pub(crate) const SCHEDULE_OWNERS: TableId = 28;
+pub(crate) const HELD_TASKS: TableId = 29;
 
 /// The columns of a table. `NULL` behind the type marks a column that was added in a later version.
 macro_rules! columns {
@@ -57,15 +58,23 @@ const BY_KEY: RowIndex = RowIndex {
     order: None,
     present: Some("idempotency_key"),
 };
+/// The ids of a task's batch and of the outermost batch around that. Texts of clients cannot contain these markers,
+/// because JSON escapes their quotes.
+const BATCH: &str = r#"options: 36 after "batch":{"id":""#;
+const OUTERMOST: &str = r#"options: 36 after "ancestors":[""#;
+const BY_BATCH: RowIndex = RowIndex { name: "batch", group: &[BATCH], order: None, present: Some(BATCH) };
+const BY_OUTERMOST: RowIndex =
+    RowIndex { name: "outermost", group: &[OUTERMOST], order: None, present: Some(OUTERMOST) };
 const STATE_OF_QUEUE: &[&str] = &["tenant", "command", "state"];
-const OF_ENDED: &[RowIndex] =
-    &[BY_QUEUE, BY_KEY, RowIndex { name: "finished", group: &[], order: Some("finished_at"), present: None }];
+const BY_END: RowIndex = RowIndex { name: "finished", group: &[], order: Some("finished_at"), present: None };
+const OF_ENDED: &[RowIndex] = &[BY_QUEUE, BY_KEY, BY_END, BY_BATCH, BY_OUTERMOST];
 const STORED_BATCH: &[Column] = columns! {
     id BLOB NULL, tenant TEXT NULL, updated_at INTEGER NULL, record BLOB NULL, created_at INTEGER NULL, name TEXT NULL,
     state TEXT NULL, summary BLOB NULL,
 };
-const OF_BATCHES: &[RowIndex] =
-    &[RowIndex { name: "tenant", group: &["tenant"], order: Some("created_at"), present: Some("summary") }];
+const BY_TENANT: RowIndex =
+    RowIndex { name: "tenant", group: &["tenant"], order: Some("created_at"), present: Some("summary") };
+const OF_BATCHES: &[RowIndex] = &[BY_TENANT, RowIndex { name: "created", group: &[], ..BY_TENANT }];
 pub(crate) const TABLES: &[Table] = &[
     Table {
         name: "live",
@@ -93,6 +102,8 @@ pub(crate) const TABLES: &[Table] = &[
                 order: Some("due_schedule"),
                 present: Some("due_schedule"),
             },
+            BY_BATCH,
+            BY_OUTERMOST,
         ],
     },
     Table { name: "payloads", sliced: false, columns: columns! { payload TEXT }, indexes: &[] },
@@ -152,7 +163,7 @@ pub(crate) const TABLES: &[Table] = &[
             tenant TEXT, id BLOB, kind TEXT, state TEXT, queues BLOB, request TEXT, dry_run INTEGER, subject TEXT,
             begun INTEGER, position BLOB, steps INTEGER, processed INTEGER, changed INTEGER, skipped INTEGER,
             estimated_total INTEGER, samples BLOB, started_at INTEGER, updated_at INTEGER, finished_at INTEGER,
-            error TEXT,
+            error TEXT, details TEXT NULL,
         },
         indexes: &[],
     },
@@ -207,7 +218,7 @@ pub(crate) const TABLES: &[Table] = &[
         indexes: &[],
     },
     Table { name: "dormant_batches", sliced: false, columns: STORED_BATCH, indexes: OF_BATCHES },
-    Table { name: "closed_batches", sliced: true, columns: STORED_BATCH, indexes: OF_BATCHES },
+    Table { name: "closed_batches", sliced: true, columns: STORED_BATCH, indexes: &[BY_TENANT] },
     Table {
         name: "batch_results",
         sliced: false,
@@ -244,6 +255,14 @@ pub(crate) const TABLES: &[Table] = &[
             tenant TEXT NULL, owner TEXT NULL, term INTEGER NULL, renewed INTEGER NULL, lists BLOB NULL,
         },
         indexes: &[],
+    },
+    Table {
+        name: "held_tasks",
+        sliced: false,
+        columns: columns! {
+            queue INTEGER NULL, batch BLOB NULL, number INTEGER NULL, held_by TEXT NULL, task BLOB NULL,
+        },
+        indexes: &[RowIndex { name: "part", group: &["batch", "number"], order: None, present: None }],
     },
 ];
 

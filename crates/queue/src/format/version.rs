@@ -8,7 +8,7 @@ use base::Index;
 
 use crate::format::codec::decode;
 use crate::types::backoff::RetryDelay;
-use crate::types::batches::BatchOp;
+use crate::types::batches::{BatchOp, Report};
 use crate::types::callbacks::CallbackOp;
 use crate::types::create::{Create, CreationKey};
 use crate::types::op::{Claim, End, Op};
@@ -61,8 +61,6 @@ impl Op<'_> {
             | Op::Edit(_)
             | Op::Amend(_)
             | Op::Delete(_)
-            | Op::BulkStart(_)
-            | Op::BulkStep(_)
             | Op::BulkSetState { .. }
             | Op::Pause { .. }
             | Op::Resume { .. }
@@ -76,9 +74,13 @@ impl Op<'_> {
             | Op::Conserve(_)
             | Op::SetStorageQuota { .. }
             | Op::Declare(_)
+            | Op::Readmit(_)
+            | Op::Rewrite(_)
             | Op::ForgetSessions { .. } => V0_5,
             Op::SetOwned(owned) => owned.schedules.iter().map(|(_, set)| set.task.since()).fold(V0_5, Version::max),
             Op::Create(create) => create.since(),
+            Op::BulkStart(start) => latest([(start.is_checked, V0_5)]),
+            Op::BulkStep(step) => latest([(!step.notes.is_empty(), V0_5)]),
             Op::EndAttempt { end, .. } => end.since(),
             Op::Claim(claim) => claim.since(),
             Op::SetPolicy(set) => set.policy.as_deref().map_or(ALWAYS, QueuePolicy::since),
@@ -154,15 +156,33 @@ impl TaskMetadata {
 
 impl BatchPart {
     fn since(&self) -> Version {
-        let BatchPart { id: _, number: _, has_name: _, is_admitted, reports_result, depends_on, ancestors } = self;
-        let is_new = |Dependency { name: _, task_id: _, failure, result: _, stored, loaded: _ }: &Dependency| {
-            stored.is_some() || failure.is_some()
-        };
-        if *is_admitted || *reports_result || !ancestors.is_empty() || depends_on.iter().any(is_new) {
-            V0_4
-        } else {
-            ALWAYS
-        }
+        let BatchPart {
+            id: _,
+            number: _,
+            has_name: _,
+            is_admitted,
+            reports_result,
+            depends_on,
+            ancestors,
+            waits_for_room,
+            run,
+            parent,
+        } = self;
+        let own = latest([
+            (*is_admitted || *reports_result || !ancestors.is_empty(), V0_4),
+            (*waits_for_room || *run > 0 || parent.is_some(), V0_5),
+        ]);
+        depends_on.iter().map(Dependency::since).fold(own, Version::max)
+    }
+}
+
+impl Dependency {
+    fn since(&self) -> Version {
+        let Dependency { name: _, task_id: _, failure, is_skipped, child, result: _, stored, loaded: _ } = self;
+        latest([
+            (stored.is_some() || failure.is_some(), V0_4),
+            (*is_skipped || child.is_some() || (stored.is_some() && failure.is_some()), V0_5),
+        ])
     }
 }
 
@@ -251,9 +271,15 @@ impl OutboxOp<'_> {
 impl BatchOp<'_> {
     fn since(&self) -> Version {
         match self {
+            BatchOp::Add(add) if add.recognition.is_some() => V0_5,
             BatchOp::Add(add) if add.absent_at > Index(0) || add.is_extended() => V0_4,
             BatchOp::Add(add) => add.tasks.iter().map(|new| new.task.since()).fold(ALWAYS, Version::max),
-            BatchOp::Cancel { .. } | BatchOp::Report(_) => ALWAYS,
+            BatchOp::Cancel { .. } => ALWAYS,
+            BatchOp::Report(Report { id: _, number, task: _, state: _, result: _, run, tenant }) => {
+                latest([(*number == Report::OF_PARENT || *run > 0 || tenant.is_some(), V0_5)])
+            }
+            BatchOp::AdoptReruns | BatchOp::Held(_) | BatchOp::Withdraw { .. } | BatchOp::Skip { .. } => V0_5,
+            BatchOp::Rerun(rerun) => rerun.definitions.iter().map(|(_, task)| task.since()).fold(V0_5, Version::max),
             BatchOp::Adopt | BatchOp::Wake { .. } | BatchOp::Expire { .. } => V0_4,
         }
     }

@@ -60,7 +60,9 @@ impl Capacity<'_> {
     fn pressure(&self, tenant: Option<&str>) -> Pressure {
         let is_reached = |used: u64, most: u64| most > 0 && used >= most;
         let batches = self.features.observers.batches.usage();
-        let waiting_bytes = batches.bytes as u64 + batches.waiting as u64 * WAITING_TASK_BYTES;
+        let held = self.features.held.usage();
+        let waiting_bytes =
+            batches.bytes as u64 + held.bytes + (batches.waiting as u64 + held.tasks) * WAITING_TASK_BYTES;
         Pressure {
             has_most_tasks: is_reached(self.store.tasks().len() as u64, self.limits.live_tasks),
             has_most_waiting: is_reached(waiting_bytes, self.limits.batch_bytes),
@@ -78,7 +80,7 @@ impl Capacity<'_> {
                 self.features.schedules.adds_nothing(set)
             }
             Op::SetOwned(owned) => owned.schedules.iter().all(|(_, set)| self.features.schedules.adds_nothing(set)),
-            Op::Edit(edit) => self.store.live(edit.tenant, edit.task).is_none_or(|slot| {
+            Op::Edit(edit) | Op::Rewrite(edit) => self.store.live(edit.tenant, edit.task).is_none_or(|slot| {
                 edit.payload.unwrap_or_default().len() <= self.store.tasks().get(slot).payload.len()
             }),
             Op::Save { lease, values } => leased_slot(self.store, lease).ok().is_none_or(|slot| {
@@ -100,7 +102,10 @@ impl Capacity<'_> {
         let (stored, batches) = (self.store.stored(tenant), self.features.observers.batches.usage_of(tenant));
         let bytes = batches.bytes + self.features.observers.batches.dormant_bytes().get(tenant).unwrap_or(&0);
         let bytes = bytes + self.features.schedules.bytes_of(tenant);
-        Storage { live: stored.live + bytes as u64 + batches.waiting as u64 * TASK_BYTES, ..stored }
+        let ended = stored.ended + self.features.observers.batches.copied_bytes_of(tenant);
+        let held = self.features.held.usage_of(tenant);
+        let held = held.bytes + held.tasks * TASK_BYTES;
+        Storage { live: stored.live + held + bytes as u64 + batches.waiting as u64 * TASK_BYTES, ended, ..stored }
     }
 
     pub(crate) fn usage(&self) -> ShardUsage {
@@ -108,8 +113,10 @@ impl Capacity<'_> {
         let [completed, failed, dead] = self.store.ended().ledger.totals();
         let live = tasks.len() as u64 * TASK_BYTES + tasks.sizes.extras;
         let sessions = self.store.session_usage();
-        let resident = batches.bytes as u64 + batches.tasks as u64 * TASK_BYTES;
+        let held = self.features.held.usage();
+        let resident = batches.bytes as u64 + held.bytes + (batches.tasks as u64 + held.tasks) * TASK_BYTES;
         let dormant = self.features.observers.batches.dormant_bytes().values().sum::<usize>() as u64;
+        let copied = self.features.observers.batches.copied_bytes();
         let both = |bytes| Footprint { memory: bytes, disk: bytes };
         ShardUsage {
             occupants: vec![
@@ -122,15 +129,15 @@ impl Capacity<'_> {
                     Footprint { memory: failed.tasks * REDRIVABLE_BYTES, disk: completed.bytes + failed.bytes },
                 ),
                 (Occupant::DeadLetters, Footprint { memory: dead.tasks * REDRIVABLE_BYTES, disk: dead.bytes }),
-                (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant }),
+                (Occupant::Batches, Footprint { memory: resident, disk: resident + dormant + copied }),
                 (Occupant::Keys, both(self.store.key_count() as u64 * KEY_BYTES)),
                 (Occupant::Schedules, both(self.features.schedules.bytes() as u64)),
                 (Occupant::Sessions, both(sessions.count * SESSION_BYTES)),
             ],
             live_tasks: tasks.len() as u64,
             retried_tasks: tasks.sizes.errors,
-            waiting_tasks: batches.waiting as u64,
-            unstarted_bytes: (batches.bytes + self.features.observers.outbox.bytes) as u64 + dormant,
+            waiting_tasks: batches.waiting as u64 + held.tasks,
+            unstarted_bytes: (batches.bytes + self.features.observers.outbox.bytes) as u64 + held.bytes + dormant,
             is_conserving: self.store.is_conserving(),
             sessions,
         }

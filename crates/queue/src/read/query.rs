@@ -28,8 +28,8 @@ pub(crate) fn answer(
     capacity: &Capacity<'_>,
     query: &Query,
 ) -> (Answer, Option<WaitKey>) {
-    let Features { bulk, subscriptions, schedules, owners, observers: Observers { callbacks, batches, outbox } } =
-        features;
+    let Features { bulk, subscriptions, schedules, owners, held, observers } = features;
+    let Observers { callbacks, batches, outbox } = observers;
     let now = store.clocks().schedule;
     match query {
         Query::Task { tenant, id, until_ended } => {
@@ -115,6 +115,7 @@ pub(crate) fn answer(
             let (located, wait) = batches.locate(of);
             (Answer::Batch(located), wait)
         }
+        Query::HeldTask(batch, number) => (Answer::HeldTask(held.creation(*batch, *number)), None),
         Query::BatchRow(row) => (Answer::BatchRow(batches.unsaved(*row)), None),
         Query::BatchRequest(id, key) => (Answer::BatchRequest(batches.has_request(id, key)), None),
         Query::BatchDuties => (Answer::BatchDuties(batches.duties(store.entry().index, now)), None),

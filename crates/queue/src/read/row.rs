@@ -118,11 +118,6 @@ impl<'a> ScannedTask<'a> {
         Ok(task_row)
     }
 
-    /// Returns the type of the error. May be empty.
-    pub(super) fn error_type(&self) -> &str {
-        TaskMetadata::error_details(self.options.as_deref()).kind
-    }
-
     /// Returns the label of a dead letter.
     pub(super) fn label(&self) -> Option<&str> {
         self.options.as_ref()?.dead_letter_topic.as_deref()

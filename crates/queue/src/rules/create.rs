@@ -32,24 +32,12 @@ pub(crate) fn create(
     let queue = store.open_queue(create.tenant, create.command).ok_or(Rejection::TooManyQueues)?;
     let mode = create.options.as_ref().and_then(|options| options.idempotency_mode);
     let creation_key = store.effective_key(create);
-    match creation_key.map_or(Duplicate::None, |key| store.find_duplicate(queue, create, &key, mode)) {
+    let replaced = match creation_key.map_or(Duplicate::None, |key| store.find_duplicate(queue, create, &key, mode)) {
         Duplicate::Answer(answer) => return answer,
-        Duplicate::None => {
-            // The limits of the queue were checked with the request that added the task to its batch.
-            let part = create.options.as_ref().and_then(|options| options.batch.as_ref());
-            if part.is_none_or(|part| !part.is_admitted) {
-                check_payload(store, queue, create.payload)?;
-            }
-            if part.is_none() {
-                check_limits(store, queue)?;
-            }
-        }
-        Duplicate::Replace(slot) => {
-            check_payload(store, queue, create.payload)?;
-            store.check_growth(slot, create.payload)?;
-            store.finish(slot, &Ending::Cancelled { reason: REPLACED }, observer);
-        }
-    }
+        Duplicate::None => None,
+        Duplicate::Replace(slot) => Some(slot),
+    };
+    admit(store, queue, create, replaced, observer)?;
     let own = store.queue_policy(queue);
     let asked = create.priority.min(9);
     let priority = own.map_or(asked, |own| own.priority(asked));
@@ -94,6 +82,29 @@ pub(crate) fn create(
     let id = store.id(key.0);
     let priority = Some(priority).filter(|priority| *priority != asked);
     Ok(Outcome::Created(Created { id, at, run_at: due.map(|due| store.estimate(due)), max_attempts, priority }))
+}
+
+/// Checks that a new or redriven task may enter its queue, and ends the task that it replaces.
+#[inline]
+pub(super) fn admit(
+    store: &mut TaskStore,
+    queue: u32,
+    create: &Create<'_>,
+    replaced: Option<Slot>,
+    observer: &mut impl TaskObserver,
+) -> Result<(), Rejection> {
+    if let Some(slot) = replaced {
+        check_payload(store, queue, create.payload)?;
+        store.check_growth(slot, create.payload)?;
+        store.finish(slot, &Ending::Cancelled { reason: REPLACED }, observer);
+        return Ok(());
+    }
+    // A new task of a batch has met the limits of its queue before its creation.
+    let part = create.options.as_ref().and_then(|options| options.batch.as_ref());
+    if part.is_none_or(|part| !part.is_admitted) {
+        check_payload(store, queue, create.payload)?;
+    }
+    if part.is_none() { check_limits(store, queue) } else { Ok(()) }
 }
 
 /// Returns the options of a new task. The time until it expires begins now.

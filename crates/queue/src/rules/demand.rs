@@ -13,7 +13,12 @@ impl Op<'_> {
     pub fn can_repeat(&self) -> bool {
         match self {
             Op::Create(create) => create.key.is_some(),
-            Op::SetOwned(_) | Op::Edit(_) | Op::Save { .. } | Op::Log { .. } | Op::EndAttempt { .. } => true,
+            Op::SetOwned(_)
+            | Op::Edit(_)
+            | Op::Rewrite(_)
+            | Op::Save { .. }
+            | Op::Log { .. }
+            | Op::EndAttempt { .. } => true,
             op => matches!(op, Op::Batch(_) | Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_))),
         }
     }
@@ -25,14 +30,16 @@ impl Op<'_> {
             Op::Create(_) => Demand::AddsTasks,
             Op::Schedule(ScheduleOp::Step(step)) if step.run.is_some() => Demand::AddsTasks,
             Op::Batch(BatchOp::Add(added)) if !added.tasks.is_empty() => Demand::AddsToBatch,
+            Op::Batch(BatchOp::Rerun(rerun)) if !rerun.definitions.is_empty() => Demand::AddsToBatch,
             Op::Outbox(OutboxOp::Deliver(delivery)) if delivery.operations.iter().any(|op| is_creation(op)) => {
                 Demand::StartsTasks
             }
             // Only its sender knows the former payload of an ended task, and demands the growth.
-            Op::Redrive(_) => Demand::ReturnsTasks,
-            // All items of a step are of one kind.
+            Op::Redrive(_) | Op::Readmit(_) => Demand::ReturnsTasks,
+            // Among the items of a step, only redrives demand something.
             Op::BulkStep(step) => {
-                step.items.first().and_then(|item| codec::decode(item).ok()).map_or(Demand::Nothing, |op| op.demand())
+                let mut demands = step.items.iter().filter_map(|item| codec::decode(item).ok()).map(|op| op.demand());
+                demands.find(|demand| *demand != Demand::Nothing).unwrap_or(Demand::Nothing)
             }
             Op::Log { .. } => Demand::Stores,
             Op::Schedule(ScheduleOp::Set(_) | ScheduleOp::SetAmongMany(_)) => Demand::GrowsPayload,
@@ -40,7 +47,7 @@ impl Op<'_> {
             Op::Save { values, .. } => {
                 Demand::GrowsTask(values.iter().map(|(name, value)| name.len() + value.len()).sum())
             }
-            Op::Edit(edit) => edit.payload.map_or(Demand::Nothing, |_| Demand::GrowsPayload),
+            Op::Edit(edit) | Op::Rewrite(edit) => edit.payload.map_or(Demand::Nothing, |_| Demand::GrowsPayload),
             Op::Amend(amend) => Demand::EndsTask(amend.record.len()),
             Op::EndAttempt { end, .. } => {
                 let (bytes, artifacts) = match end {

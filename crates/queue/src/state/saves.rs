@@ -26,6 +26,8 @@ pub(crate) struct PendingRows {
     /// New idempotency keys, with the window of their queue if it has one of its own.
     pub(crate) keys: Vec<([u8; 16], Binding, Option<Millis>)>,
     pub(crate) freed_keys: Vec<u64>,
+    /// Redriven tasks that hold their key again, although `freed_keys` may list them.
+    pub(crate) rebound_keys: BTreeSet<u64>,
     pub(crate) slices: bool,
     pub(crate) dropped: Vec<(TableId, u32)>,
     /// The same for the save in progress.

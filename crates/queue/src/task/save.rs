@@ -71,6 +71,8 @@ impl TaskStore {
         let saves = &mut self.saves;
         // Appending to a table is faster than inserting into it.
         saves.ended.sort();
+        let rebound = std::mem::take(&mut saves.rebound_keys);
+        saves.freed_keys.retain(|task| !rebound.contains(task));
         let mut frozen = FrozenRows {
             returned: std::mem::take(&mut saves.returned).into_iter(),
             ended: std::mem::take(&mut saves.ended).into_iter(),
@@ -145,7 +147,7 @@ impl TaskStore {
             }
         }
         changes.append(payloads);
-        // A task uses at most one idempotency key, so a deleted key is not inserted again.
+        // The deletions follow, and name only keys that were free at the freeze.
         while part.has_room(&[changes])
             && let Some((scope, binding, window)) = frozen.keys.next()
         {

@@ -63,7 +63,7 @@ pub(crate) struct TaskStore {
     pub(super) cache: PayloadCache,
     /// The recently changed tasks, by key.
     pub(super) changes: RecentChanges,
-    /// The recently changed queues, by number.
+    /// The recently changed queues, by number. The release of held tasks relies on every change being here.
     pub(super) queue_changes: RecentChanges,
 }
 

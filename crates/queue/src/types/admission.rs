@@ -154,7 +154,7 @@ pub enum Occupant {
     EndedTasks,
     /// Dead letters.
     DeadLetters,
-    /// The batches in memory, and the waiting tasks of all.
+    /// The batches in memory, and the waiting tasks and the copied results of all.
     Batches,
     /// Bound idempotency keys.
     Keys,
@@ -199,7 +199,7 @@ impl ShardUsage {
 pub struct Storage {
     /// Live tasks, batches and schedules.
     pub live: u64,
-    /// Ended tasks with their results and artifacts, including dead letters.
+    /// Ended tasks with their results and artifacts, including dead letters, and the copies in batches.
     pub ended: u64,
     /// The quota that was set for the tenant.
     pub own_max: Option<u64>,

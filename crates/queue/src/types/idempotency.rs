@@ -95,7 +95,7 @@ fn digest(parts: &[&[u8]]) -> [u8; 16] {
 }
 
 /// Removes white space outside strings from JSON.
-fn without_space(json: &[u8]) -> Cow<'_, [u8]> {
+pub fn without_space(json: &[u8]) -> Cow<'_, [u8]> {
     // Without an early exit, the processor compares many bytes at once.
     if json.iter().fold(true, |is_dense, byte| is_dense & (*byte > b' ')) {
         return json.into();

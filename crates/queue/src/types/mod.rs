@@ -6,6 +6,7 @@
 pub(crate) mod admission;
 pub(crate) mod artifacts;
 pub(crate) mod backoff;
+pub(crate) mod batch_children;
 pub(crate) mod batch_limits;
 pub(crate) mod batches;
 pub(crate) mod bulk;

@@ -79,10 +79,14 @@ pub enum Op<'a> {
         /// Cancels a leased task immediately, which ends its lease.
         force: bool,
     },
-    /// Returns a dead, failed or cancelled task to its queue.
+    /// Returns a dead, failed or cancelled task to its queue, under the rules for new tasks.
+    Readmit(Redrive<'a>),
+    /// The redrive of version 0.4, which ignores unique keys, the size of the payload and the order of tasks.
     Redrive(Redrive<'a>),
     /// Changes a delayed or ready task.
     Edit(Edit<'a>),
+    /// Changes a delayed or ready task, and clears its saved state.
+    Rewrite(Edit<'a>),
     /// Changes the record of a dead task without redriving it.
     Amend(Amend<'a>),
     /// Deletes a delayed, ready or dead task.
@@ -438,9 +442,13 @@ impl Originator {
     /// Returns the actor that can request this operation.
     pub(crate) fn of(op: &Op<'_>) -> Originator {
         let actor = match op {
-            Op::Create(_) | Op::Cancel { .. } | Op::Edit(_) | Op::Amend(_) | Op::Declare(_) | Op::SetOwned(_) => {
-                Actor::Producer
-            }
+            Op::Create(_)
+            | Op::Cancel { .. }
+            | Op::Edit(_)
+            | Op::Rewrite(_)
+            | Op::Amend(_)
+            | Op::Declare(_)
+            | Op::SetOwned(_) => Actor::Producer,
             Op::Claim(_)
             | Op::Extend { .. }
             | Op::Progress { .. }
@@ -449,6 +457,7 @@ impl Originator {
             | Op::EndAttempt { .. }
             | Op::Subscription(_) => Actor::Worker,
             Op::Redrive(_)
+            | Op::Readmit(_)
             | Op::Delete(_)
             | Op::Discard(_)
             | Op::BulkStart(_)

@@ -260,7 +260,7 @@ impl TaskMetadata {
     }
 
     /// Removes the saved state from the stored options of a task.
-    pub(crate) fn forget_saved(options: &mut Option<Arc<TaskMetadata>>) {
+    pub fn forget_saved(options: &mut Option<Arc<TaskMetadata>>) {
         if let Some(others) = options.take_if(|options| !options.saved.is_empty()) {
             *options = TaskMetadata { saved: BTreeMap::new(), ..Arc::unwrap_or_clone(others) }.stored();
         }

@@ -2,6 +2,7 @@
 
 use base::{Millis, ScheduleTime};
 
+use crate::types::batches::Addition;
 use crate::types::id::{LeaseToken, TaskId};
 use crate::types::queue_policy::PolicyView;
 use crate::types::rejection::Rejection;
@@ -65,6 +66,8 @@ pub enum Outcome {
     },
     /// The settings are in force.
     Configured,
+    /// What has become of the children of a running task.
+    Added(Addition),
     /// The operation was rejected. It changed nothing, except that the task's history records a refused result.
     Rejected(Rejection),
 }

@@ -167,6 +167,8 @@ pub enum Query {
     Batch(BatchOf),
     /// Returns a row of a batch, if the checkpoint may not contain it yet.
     BatchRow(BatchRow),
+    /// Returns the task with this number in its batch, if it waits for room in a queue of this shard.
+    HeldTask(BatchId, u32),
     /// Returns whether a batch in memory has received tasks from the request with this key.
     BatchRequest(BatchId, [u8; 16]),
     /// Returns what the leader must do for the shard's batches.
@@ -274,6 +276,8 @@ pub enum Answer {
     Batch(Located),
     /// The row of a result.
     BatchRow(Option<Arc<[u8]>>),
+    /// The encoded creation of a held task.
+    HeldTask(Option<Arc<[u8]>>),
     /// Whether a batch knows a request.
     BatchRequest(bool),
     /// What the leader must do for batches.

@@ -10,8 +10,11 @@ use base::machine::StateMachine;
 use base::rows::RowSource;
 use base::{Index, Millis, ScheduleTime, ShardId};
 use queue::artifacts::Artifact;
-use queue::batches::{AddTasks, BatchLimit, BatchOp, Description, IfFailed, NewPart, Parent, Report, When, new_id};
-use queue::bulk::{BulkKind, BulkState};
+use queue::batches::{
+    AddTasks, Addition, BatchLimit, BatchOp, ChildMatch, Description, Held, Identity, IfFailed, NewPart, Parent,
+    PartRun, Recognition, Report, Rerun, RoomLimit, When, new_id,
+};
+use queue::bulk::{BulkKind, BulkState, ItemNote};
 use queue::failure::{ErrorDetails, Failure};
 use queue::idempotency::SessionKey;
 use queue::op::{
@@ -199,12 +202,22 @@ fn owned() -> SetOwned<'static> {
     SetOwned { tenant: "acme", owner: "shop", takes_over: true, schedules: vec![([8; 16], set)] }
 }
 
+/// Returns a request for a child batch that a later attempt can extend.
+fn recognised_batch() -> AddTasks<'static> {
+    let identity = |number: u8| Identity { key: [number; 16], content: 300 };
+    let batch = Some(ChildMatch::Content { frame: [3; 16], whole: identity(4) });
+    let known = Recognition { attempt: 7, tasks: vec![identity(1), identity(2)], batch, ..Recognition::default() };
+    AddTasks { recognition: Some(Box::new(known)), ..child_batch() }
+}
+
 /// Returns whether the server requests an operation for itself.
 fn is_the_servers(op: &Op<'_>) -> bool {
     match op {
         Op::Callback(op) => !matches!(op, CallbackOp::Resend(_)),
         Op::Schedule(op) => matches!(op, ScheduleOp::Step(_)),
-        Op::Batch(op) => !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. }),
+        Op::Batch(op) => {
+            !matches!(op, BatchOp::Add(_) | BatchOp::Cancel { .. } | BatchOp::Rerun(_) | BatchOp::Skip { .. })
+        }
         Op::ForgetSessions { .. } => true,
         _ => matches!(op, Op::Configure(_) | Op::Conserve(_) | Op::Outbox(_) | Op::PostponeDeletion(_) | Op::ResetTime),
     }
@@ -308,6 +321,7 @@ fn operations() {
             dry_run: true,
             takes_all: true,
             by: "ann",
+            is_checked: false,
         }),
         Op::BulkStep(BulkStep {
             tenant: "acme",
@@ -318,6 +332,7 @@ fn operations() {
             items: vec![b"one", b"two"],
             counted: 2,
             samples: vec![TaskId { incarnation: 1, shard: ShardId(2), key: TaskKey(300) }],
+            notes: Vec::new(),
         }),
         Op::BulkSetState { tenant: "acme", id: [7; 16], to: BulkState::Failed, error: "no" },
         Op::Amend(Amend { tenant: "acme", task: TaskKey(300), ended_at: Index(99), record: &[1, 0, 2] }),
@@ -406,8 +421,9 @@ fn operations() {
             task: Some(TaskId { incarnation: 1, shard: ShardId(2), key: TaskKey(300) }),
             state: Some(State::Completed),
             result: Some(b"{}".as_slice().into()),
+            ..Report::default()
         })),
-        Op::Batch(BatchOp::Report(Report { id: [7; 16], number: 300, task: None, state: None, result: None })),
+        Op::Batch(BatchOp::Report(Report { id: [7; 16], number: 300, ..Report::default() })),
         Op::Outbox(OutboxOp::Deliver(Delivery {
             from: ShardId(2),
             incarnation: 1,
@@ -447,6 +463,50 @@ fn operations() {
         Op::SetOwned(owned()),
         Op::SetOwned(SetOwned { takes_over: false, schedules: Vec::new(), ..owned() }),
         Op::ForgetSessions { idle_since: Index(300), keep: 7 },
+        Op::Readmit(redrive),
+        Op::Rewrite(Edit {
+            tenant: "acme",
+            task: TaskKey(300),
+            priority: None,
+            schedule: None,
+            payload: Some(b"2"),
+            max_attempts: None,
+            webhook: None,
+        }),
+        Op::BulkStart(BulkStart {
+            tenant: "acme",
+            id: [7; 16],
+            kind: BulkKind::DeadRedrive,
+            commands: Vec::new(),
+            request: b"{}",
+            dry_run: false,
+            takes_all: false,
+            by: "ann",
+            is_checked: true,
+        }),
+        Op::BulkStep(BulkStep {
+            tenant: "acme",
+            id: [7; 16],
+            after: 3,
+            cursor: b"there",
+            is_last: false,
+            items: vec![b"one"],
+            counted: 0,
+            samples: Vec::new(),
+            notes: vec![ItemNote { cursor: b"here", is_in_batch: true, is_barred: false }],
+        }),
+        Op::Batch(BatchOp::AdoptReruns),
+        Op::Batch(BatchOp::Add(recognised_batch())),
+        Op::Batch(BatchOp::Report(Report { id: [7; 16], run: 2, tenant: Some("acme".into()), ..Report::default() })),
+        Op::Batch(BatchOp::Held(Held { id: [7; 16], number: 300, limit: RoomLimit::Tasks, bytes: 20 })),
+        Op::Batch(BatchOp::Withdraw { id: [7; 16], number: 300 }),
+        Op::Batch(BatchOp::Rerun(Rerun {
+            tenant: "acme",
+            id: [7; 16],
+            definitions: vec![(300, mail())],
+            from: Some(PartRun { number: 300, run: 2 }),
+        })),
+        Op::Batch(BatchOp::Skip { tenant: "acme", id: [7; 16], number: 300 }),
     ];
     let (mut found, mut tenant) = (String::new(), None);
     for operation in &operations {
@@ -585,6 +645,7 @@ fn outcomes() -> Vec<Outcome> {
         .chain([Rejection::BatchDormant, Rejection::ParentEnded, Rejection::StateTooLarge].map(Outcome::Rejected))
         .chain(BatchLimit::ALL[5..].iter().map(of_limit))
         .chain([Outcome::Rejected(Rejection::StorageQuota { most: 300 })])
+        .chain([Addition::Done { id: [7; 16], has_discarded: true }, Addition::Dormant([7; 16])].map(Outcome::Added))
         .collect()
 }
 
@@ -716,7 +777,13 @@ fn the_rows_of_stored_batches_are_those_on_record() {
     let id = |number| new_id(ShardId(0), [number; 16]);
     let task = Some(TaskId { incarnation: 7, shard: ShardId(1), key: TaskKey(300) });
     let report = |state, result: Option<&[u8]>| {
-        Op::Batch(BatchOp::Report(Report { id: id(7), number: 0, task, state, result: result.map(Into::into) }))
+        Op::Batch(BatchOp::Report(Report {
+            id: id(7),
+            task,
+            state,
+            result: result.map(Into::into),
+            ..Report::default()
+        }))
     };
     let add = |number, count, is_sealed| {
         let tasks = add_tasks().tasks[..count].to_vec();
@@ -729,6 +796,24 @@ fn the_rows_of_stored_batches_are_those_on_record() {
     shard.apply(&report(None, None));
     shard.restart();
     compare("batches.txt", &printed(&shard, |table| table.contains("batch") || table == "shard"));
+}
+
+/// Goal: the same for the fields of version 0.5.
+#[test]
+fn the_rows_of_batches_with_runs_are_those_on_record() {
+    let mut shard = Shard::new(1_767_225_600_000);
+    let (id, child) = (new_id(ShardId(0), [9; 16]), recognised_batch());
+    let failure = Report { id: child.id, state: Some(State::Failed), ..Report::default() };
+    let operations = [
+        BatchOp::AdoptReruns,
+        BatchOp::Add(AddTasks { id, ..add_tasks() }),
+        BatchOp::Add(child),
+        BatchOp::Report(failure),
+        BatchOp::Held(Held { id, number: 0, limit: RoomLimit::Bytes, bytes: 300 }),
+    ];
+    shard.apply_all(&operations.map(Op::Batch));
+    shard.restart();
+    compare("batch_runs.txt", &printed(&shard, |table| table.contains("batch") || table == "shard"));
 }
 
 /// Goal: the row of a producer session keeps its bytes.

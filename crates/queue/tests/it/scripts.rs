@@ -91,6 +91,7 @@ impl Script {
             | Outcome::Cancelled(_)
             | Outcome::Redriven(_)
             | Outcome::Edited(_)
+            | Outcome::Added(_)
             | Outcome::Done
             | Outcome::Configured => String::new(),
         };
@@ -625,6 +626,7 @@ impl Script {
             items: items.iter().map(Vec::as_slice).collect(),
             counted: args.take_key("count").unwrap_or("0").parse()?,
             samples: Vec::new(),
+            notes: Vec::new(),
         };
         Ok(self.apply(&Op::BulkStep(step)) + &self.operations())
     }
@@ -811,6 +813,7 @@ impl goldenscript::Runner for Script {
                     dry_run: false,
                     takes_all,
                     by: "ann",
+                    is_checked: false,
                 };
                 self.apply(&Op::BulkStart(begin)) + &self.operations()
             }

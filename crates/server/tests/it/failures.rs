@@ -174,3 +174,28 @@ async fn a_refused_delay_keeps_the_error() {
     assert!(error.starts_with("invalid_delay: ") && error.ends_with("; the attempt had failed: no toner"), "{error}");
     server.stop().await;
 }
+
+/// Goal: failed tasks have groups too. A group shows its frame and its variants, whose fingerprints select their tasks.
+#[tokio::test]
+async fn failed_tasks_are_grouped_with_their_variants() {
+    let server = Running::open().await;
+    let client = server.client();
+    for error in ["HTTP 402 for 7", "HTTP 402 for 7", "HTTP 402 for 8", "HTTP 503 for 7"] {
+        let [id, _] = leased(&client, 1).await;
+        let body = with_details(json!({"status": "FAILED", "error": error}));
+        client.post(&format!("/tasks/{id}/result"), body).await.expect(200);
+    }
+    let answer = client.get("/v1/codeq/dlq/groups?state=FAILED&consistency=linearizable&wait=30s").await.expect(200);
+    let groups = answer["groups"].as_array().expect("a list");
+    let titles: Vec<&str> = groups.iter().map(|group| text(group, "title")).collect();
+    assert_eq!(titles, ["KeyError: HTTP 402 for <*>", "KeyError: HTTP 503 for 7"]);
+    assert_eq!((text(&groups[1], "location"), groups[1].get("variants")), ("run (job.py)", None));
+    for (shown, count) in [(&groups[0], 3_usize), (&groups[0]["variants"][0], 2), (&groups[0]["variants"][1], 1)] {
+        let path = format!("/v1/codeq/tasks?fingerprint={}", text(shown, "fingerprint"));
+        assert_eq!(client.get(&path).await.expect(200)["tasks"].as_array().map(Vec::len), Some(count));
+        assert_eq!(shown["count"], count);
+    }
+    assert_eq!(client.get("/v1/codeq/dlq/groups").await.expect(200)["groups"], json!([]));
+    client.get("/v1/codeq/dlq/groups?state=READY").await.problem(400, "invalid_filter");
+    server.stop().await;
+}

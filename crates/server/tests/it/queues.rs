@@ -103,7 +103,9 @@ async fn a_tenant_has_a_quota() {
     let first = client.create(keyed.clone()).await;
     let refused = client.post("/tasks", task.clone()).await.problem(429, "quota_exceeded");
     assert!(refused["definite"] == true && text(&refused, "detail").contains("maxTasks"), "{refused}");
-    client.post("/batches", json!({"tasks": [task]})).await.problem(429, "quota_exceeded");
+    let held = client.post("/batches", json!({"tasks": [task]})).await.expect(201);
+    assert_eq!(client.depths("mail").await, [2, 0, 0, 0]);
+    client.post(&format!("/batches/{}/cancel", text(&held, "batchId")), json!({})).await.expect(200);
     assert_eq!(client.create(keyed).await, first);
     let usage = client.get(QUOTA).await.expect(200);
     assert_eq!(["tasks", "maxTasks", "bytes", "maxBytes"].map(|name| usage[name].as_u64()), [2, 4, 4, 20].map(Some));

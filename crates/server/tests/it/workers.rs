@@ -29,6 +29,18 @@ async fn a_worker_is_listed_with_its_instances() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_worker_without_an_instance_is_found_by_an_earlier_queue() {
+    let server = Running::open().await;
+    let client = server.client();
+    for command in ["a", "b"] {
+        assert_eq!(client.post("/tasks/claim", json!({"commands": [command]})).await.status, 204);
+    }
+    let listed = client.get("/v1/codeq/workers?command=a").await.expect(200);
+    assert_eq!(listed["workers"][0]["commands"], json!(["a", "b"]));
+    server.stop().await;
+}
+
 /// Goal: the claim of a process waits outside the log.
 #[tokio::test]
 async fn an_idle_worker_writes_nothing() {

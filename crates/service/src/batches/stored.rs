@@ -63,7 +63,7 @@ pub async fn read(shards: &Shards, of: &BatchOf, freshness: Freshness) -> ApiRes
 }
 
 /// Returns a batch with the tasks that `of` selects, which can be in the pages of a closed batch.
-pub(super) async fn view(shards: &Shards, found: &Found, of: &BatchOf) -> ApiResult<BatchView> {
+pub(crate) async fn view(shards: &Shards, found: &Found, of: &BatchOf) -> ApiResult<BatchView> {
     let mut view = found.view(of);
     if let Found::Closed(stored) = found {
         for number in stored.pages(of.from) {

@@ -89,7 +89,7 @@ impl Bulk {
         let command = command.map(|command| self.bounds.names.check(command)).transpose()?;
         let mut request = Request::read(kind, caller.tenant(), command, json, &self.bounds)?;
         self.shards.check_running()?;
-        self.shards.versions().require(request.since)?;
+        self.shards.versions().require(request.since.max(request.plan.filter.fingerprint_since()))?;
         if let Some(member) = self.shards.node().behind(V0_5).filter(|_| request.since < V0_5) {
             request.plan.is_checked = false;
             if kind == BulkKind::DeadRedrive {

@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod family;
+mod groups;
 mod service;
 mod waiting;
 

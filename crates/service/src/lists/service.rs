@@ -1,12 +1,11 @@
-//! Pages of tasks, and groups of dead letters.
+//! Pages of tasks.
 
 use std::sync::Arc;
 
-use api::v1::resources::{DeadGroup, DeadGroups, TaskPage};
+use api::v1::resources::TaskPage;
 use api::{ApiResult, Code, Problem};
 use auth::Principal;
 use config::settings::Names;
-use queue::groups::Grouping;
 use queue::listing::{Listing, Order, Reached, Search, WaitingTask};
 use queue::search::Filter;
 use queue::{State, TaskView};
@@ -14,7 +13,7 @@ use queue::{State, TaskView};
 use crate::caller::Caller;
 use crate::cursor::PageRequest;
 use crate::filter::FilterBuilder;
-use crate::lists::checkpoints::{scan, search};
+use crate::lists::checkpoints::search;
 use crate::lists::family::family;
 use crate::lists::waiting::{Cursor, NamedStates, waiting_to_api};
 use crate::reading::{Consistency, Observed, ReadOptions};
@@ -23,16 +22,13 @@ use crate::shards::Shards;
 use crate::shared_state::SharedState;
 use crate::wire;
 
-/// Maximum number of groups in a response.
-const GROUPS_MAX: usize = 200;
-
 /// Length of the preview of a payload: in characters, and in bytes that certainly contain them.
 const PREVIEW_CHARS: usize = 120;
 const PREVIEW_BYTES: usize = 4 * PREVIEW_CHARS;
 
 /// Lists, searches and groups tasks.
 pub struct Lists {
-    shards: Shards,
+    pub(super) shards: Shards,
     names: Names,
     rooms: Arc<Rooms>,
 }
@@ -135,49 +131,6 @@ impl Lists {
                 is_partial: found.reached == Reached::OutOfTime,
                 scanned: found.scanned,
             }
-        }))
-    }
-
-    /// Groups dead letters by error, and returns the `limit` largest groups.
-    pub async fn dead_groups(
-        &self,
-        caller: Caller<'_>,
-        conditions: FilterBuilder,
-        limit: usize,
-        options: &ReadOptions,
-    ) -> ApiResult<Observed<DeadGroups>> {
-        let limit = limit.min(GROUPS_MAX);
-        let filter = conditions.visible_to(caller)?.finish_dead()?;
-        let reading = options.reading(&self.shards, Consistency::Stale)?;
-        let mut grouping = Grouping::new(filter.clone());
-        let found = scan(&self.shards, &reading, &filter, move |rows, time| {
-            let is_out_of_time = grouping.read(rows, &|| time.is_left())? == Reached::OutOfTime;
-            if is_out_of_time && !time.is_last() {
-                return Ok(None);
-            }
-            let (groups, is_partial) = grouping.most_frequent(limit + 1);
-            Ok(Some((groups, is_partial || is_out_of_time)))
-        });
-        Ok(found.await?.map(|(groups, partial)| {
-            if groups.len() > limit {
-                let detail = format!(
-                    "only the {limit} largest groups are listed; raise the limit up to {GROUPS_MAX}, or filter"
-                );
-                caller.warnings.add("limit", detail);
-            }
-            let groups = groups.into_iter().take(limit).map(|(fingerprint, group)| DeadGroup {
-                fingerprint: format!("{fingerprint:016x}"),
-                tenant_id: group.tenant.to_string(),
-                command: group.command.to_string(),
-                error: group.error.to_string(),
-                error_type: group.error_type.to_string(),
-                error_summary: wire::error_summary(&group.error_type, &group.error),
-                count: group.count,
-                first_at: wire::time(group.first_at),
-                last_at: wire::time(group.last_at),
-                sample_ids: group.samples.iter().map(ToString::to_string).collect(),
-            });
-            DeadGroups { groups: groups.collect(), partial }
         }))
     }
 }

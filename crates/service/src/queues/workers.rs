@@ -180,6 +180,7 @@ impl Activity {
 
     fn merge(&mut self, node: &str, mut worker: Worker) {
         self.commands.append(&mut worker.commands);
+        self.commands.extend(worker.other_commands.drain(..).map(|(command, _)| command));
         self.runs.extend(worker.runs().map(str::to_owned));
         self.seen_at = self.seen_at.max(worker.seen_at());
         self.claimed_at = self.claimed_at.max(worker.claimed_at);

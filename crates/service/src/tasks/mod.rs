@@ -2,8 +2,10 @@
 
 mod artifacts;
 mod changes;
+mod references;
 mod service;
 
 pub use artifacts::Download;
-pub(crate) use changes::keeps_attempts;
+pub(crate) use changes::{clears_saved, keeps_attempts, warn_of_old_redrive};
+pub use references::Referenced;
 pub use service::{Tasks, Wait, WaitFor};

@@ -24,7 +24,7 @@ use crate::wire::has_ended;
 use crate::{find, queries, sight};
 
 /// Maximum wait for a task to end or change.
-const WAIT_MAX: Millis = Millis(60_000);
+pub(super) const WAIT_MAX: Millis = Millis(60_000);
 
 /// Reads, cancels, edits and redrives single tasks.
 pub struct Tasks {
@@ -33,8 +33,8 @@ pub struct Tasks {
     pub(super) webhooks: WebhookGate,
     pub(super) rooms: Arc<Rooms>,
     pub(super) batch_queues: Arc<BatchQueues>,
-    waiting: Arc<Waiting>,
-    lifecycle: Arc<Lifecycle>,
+    pub(super) waiting: Arc<Waiting>,
+    pub(super) lifecycle: Arc<Lifecycle>,
 }
 
 /// How a read waits if the task has not ended.

@@ -46,6 +46,8 @@ export interface Schedule {
   missed: "once" | "all" | "skip";
   overlap?: "skip";
   startAt?: string;
+  /** Whether the interval counts from a `startAt` that is not one of its multiples since 1970. */
+  countsFromStart?: boolean;
   endAt?: string;
   paused: boolean;
   task: { payload: unknown } & Record<string, unknown>;

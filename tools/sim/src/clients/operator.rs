@@ -130,6 +130,8 @@ fn plan(world: &mut World, tenant: &str, command: &str, number: u64) -> BulkId {
         force: rng.one_in(3),
         rate: 20 + rng.below(480),
         dry_run: rng.one_in(5),
+        clears_saved: false,
+        is_checked: false,
     };
     let mut id = BulkId::default();
     id[..8].copy_from_slice(&rng.next_u64().to_le_bytes());

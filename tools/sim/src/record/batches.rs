@@ -80,6 +80,7 @@ impl Translate<judged::BatchCall> for BatchOp<'_> {
                 updated_at: updated_at.0,
                 has_record: !record.is_empty(),
             },
+            other => panic!("no client of the simulator causes {other:?}"),
         }
     }
 }

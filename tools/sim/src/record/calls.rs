@@ -160,6 +160,7 @@ pub fn call(names: &mut Names, shard: u16, op: &Op<'_>) -> Call {
             items: delivery.operations.iter().map(|item| call(names, shard, &decode(item))).collect(),
         },
         Op::Outbox(OutboxOp::Confirm { by, last }) => Call::Confirm { by: by.0, last: *last },
+        Op::Readmit(_) | Op::Rewrite(_) => panic!("the clients of the simulator redrive and edit as version 0.4 does"),
         Op::Subscription(_) => panic!("no client of the simulator subscribes"),
         Op::Declare(_) | Op::SetOwned(_) => panic!("no client of the simulator declares schedules"),
         Op::ForgetSessions { .. } => panic!("the simulator has too few sessions to forget one"),

@@ -52,7 +52,7 @@ impl Translate<judged::Answer> for Outcome {
         match self {
             Outcome::Released => judged::Answer::Released,
             Outcome::Configured => judged::Answer::Configured,
-            Outcome::Done => judged::Answer::Done,
+            Outcome::Done | Outcome::Added(_) => judged::Answer::Done,
             Outcome::Extended { remaining, cancel_requested, .. } => {
                 judged::Answer::Extended { remaining: remaining.translate(names), cancel_requested: *cancel_requested }
             }

@@ -17,12 +17,13 @@ pub use crate::v1::topic::{
     WINDOW_SECONDS_MAX,
 };
 pub use batches::{
-    Batch, BatchCallback, BatchCounts, BatchMember, BatchPage, BatchResult, BatchResultPage, BatchTaskPage,
+    Batch, BatchCallback, BatchCallbackState, BatchCounts, BatchHold, BatchMember, BatchPage, BatchResult,
+    BatchResultPage, BatchTaskPage,
 };
-pub use bulk::{CancelMany, Lenient, Operation, OperationPage, PurgeDead, PurgeQueue, RedriveMany};
+pub use bulk::{CancelMany, Lenient, Operation, OperationHold, OperationPage, PurgeDead, PurgeQueue, RedriveMany};
 pub use callbacks::{Callback, CallbackPage, RedeliverBody, Redelivered, WebhookSecret};
 pub use events::{Actor, Gap, History, HistoryEntry, QueueActor, QueueEvent, TaskEnd, TaskEvent};
-pub use lists::{CleanedUp, DeadGroup, DeadGroups, TaskAndResult, TaskPage};
+pub use lists::{CleanedUp, DeadGroup, DeadGroups, ErrorVariant, TaskAndResult, TaskPage};
 pub use logs::{AttemptLog, TaskLogs};
 pub use node::{Setting, Settings, TokenExplanation, TokenPermission, Whoami};
 pub use queues::{

@@ -40,6 +40,9 @@ pub struct Schedule<Name: Default = &'static str> {
     /// No run is later.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end_at: Option<Time>,
+    /// Whether the interval counts from a `startAt` that is not one of its multiples since 1970.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub counts_from_start: bool,
     /// Whether the schedule is paused.
     pub paused: bool,
     /// A `NewTask` without `command`, `runAt`, `delaySeconds`, `expiresAt` and `idempotencyKey`.

@@ -148,6 +148,15 @@ pub struct Dependency<'a> {
     /// The result is too large to be included. Read it from the task.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub result_omitted: bool,
+    /// Its error, unless it has completed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<&'a str>,
+    /// The batch continues without it. Its state is `CANCELLED`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skipped: bool,
+    /// The child batch whose failure has started the callback task `died`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub child_batch_id: Option<&'a str>,
 }
 
 json_enum! {

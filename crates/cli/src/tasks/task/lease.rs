@@ -19,6 +19,7 @@ use crate::tasks::call::{CallArgs, CommandError, print_warnings};
 use crate::tasks::input::read_json;
 use crate::tasks::spelling::warn_if_unknown;
 use crate::tasks::task::target::{TaskArgs, post};
+use crate::tasks::used_steps::UsedSteps;
 
 #[derive(Args)]
 pub(crate) struct ClaimArgs {
@@ -113,6 +114,14 @@ impl LeaseArgs {
         post(Side::Worker, &self.task, rest, body, Repeat::Always)
     }
 
+    /// Sends the request that ends the attempt.
+    fn end(&self, rest: &str, body: &impl Serialize) -> ExitCode {
+        if let Some(token) = &self.lease_token {
+            UsedSteps::of(token).forget();
+        }
+        self.send(rest, body)
+    }
+
     fn token(&self) -> Option<Text<'_>> {
         self.lease_token.as_deref().map(Text::from)
     }
@@ -155,22 +164,22 @@ pub(super) fn complete(CompleteArgs { lease, result }: &CompleteArgs) -> ExitCod
         Err(error) => return usage_error(&format!("{error:#}")),
     };
     let (status, result) = (Some(ResultStatus::Completed.name().into()), Some(&*result));
-    lease.send("/result", &ResultBody { status, result, lease_token: lease.token(), ..ResultBody::default() })
+    lease.end("/result", &ResultBody { status, result, lease_token: lease.token(), ..ResultBody::default() })
 }
 
 pub(super) fn fail(FailArgs { error, lease }: &FailArgs) -> ExitCode {
     let (status, error) = (Some(ResultStatus::Failed.name().into()), Some(error.as_str().into()));
-    lease.send("/result", &ResultBody { status, error, lease_token: lease.token(), ..ResultBody::default() })
+    lease.end("/result", &ResultBody { status, error, lease_token: lease.token(), ..ResultBody::default() })
 }
 
 pub(super) fn nack(NackArgs { reason, delay, lease }: &NackArgs) -> ExitCode {
     let (reason, delay) = (Some(reason.as_str().into()), delay.map(Seconds::from));
-    lease.send("/nack", &NackBody { reason, delay, lease_token: lease.token(), ..NackBody::default() })
+    lease.end("/nack", &NackBody { reason, delay, lease_token: lease.token(), ..NackBody::default() })
 }
 
 pub(super) fn abandon(AbandonArgs { delay, lease }: &AbandonArgs) -> ExitCode {
     let delay = delay.map(Seconds::from);
-    lease.send("/abandon", &ReleaseBody { delay, lease_token: lease.token(), ..ReleaseBody::default() })
+    lease.end("/abandon", &ReleaseBody { delay, lease_token: lease.token(), ..ReleaseBody::default() })
 }
 
 pub(super) fn heartbeat(args: &HeartbeatArgs) -> ExitCode {

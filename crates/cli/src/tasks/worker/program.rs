@@ -25,6 +25,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::tasks::used_steps::UsedSteps;
 use crate::tasks::worker::environment::TaskEnvironment;
 use crate::tasks::worker::guard::Guard;
 use crate::tasks::worker::result::Output;
@@ -103,6 +104,7 @@ impl Program {
         read_rest(&stdout, |piece| printed.add(piece));
         read_rest(&stderr, |piece| errors.add(piece, job));
         errors.end(job);
+        UsedSteps::of(&job.task().lease_token).forget();
         let status = status.map_err(|why| Failure::retry(format!("cannot wait for the program: {why}")))?;
         if status.success() {
             group.leave();

@@ -59,6 +59,7 @@ pub mod record;
 pub(crate) mod resident;
 pub(crate) mod rules;
 pub(crate) mod runs;
+pub(crate) mod saved;
 pub(crate) mod store;
 pub(crate) mod update;
 pub(crate) mod usage;

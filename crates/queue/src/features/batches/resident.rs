@@ -24,7 +24,7 @@ const NUMBER_BITS: u32 = 14;
 const LARGE_NUMBER_BITS: u32 = 24;
 const LARGE: u64 = 1 << 62;
 
-fn key_of_part(row: u64, number: u32) -> i64 {
+pub(super) fn key_of_part(row: u64, number: u32) -> i64 {
     let batch = if number >> NUMBER_BITS == 0 { row << NUMBER_BITS } else { LARGE | row << LARGE_NUMBER_BITS };
     (batch | u64::from(number)) as i64
 }
@@ -282,7 +282,7 @@ fn put_header(batch: &Batch, columns: &mut RowWriter<'_>) {
     }
 }
 
-fn read_header(r: &mut RowReader<'_>) -> Result<Header, Malformed> {
+pub(super) fn read_header(r: &mut RowReader<'_>) -> Result<Header, Malformed> {
     Ok(Header {
         id: r.maybe_array()?.ok_or(Malformed)?,
         tenant: r.text()?.into(),
