@@ -57,6 +57,11 @@ pub struct BatchTask {
     depends_on_all: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     if_failed: Option<IfFailed>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key: Option<String>,
+    /// The number of equal tasks before it in a list of children.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) occurrence: Option<u64>,
 }
 
 impl BatchTask {
@@ -67,8 +72,16 @@ impl BatchTask {
         self
     }
 
+    /// Identifies one of the [`Children`](crate::Children) of a task in all attempts, instead of its content. The
+    /// server refuses it in any other task, and before version 0.5.
+    #[must_use]
+    pub fn key(mut self, key: &str) -> BatchTask {
+        self.key = Some(key.into());
+        self
+    }
+
     /// Starts the task after the task `name` has completed. The worker finds its result in
-    /// [`Task::depends_on`](crate::Task::depends_on).
+    /// [`Job::dependencies`](crate::Job::dependencies).
     #[must_use]
     pub fn after(mut self, name: &str) -> BatchTask {
         self.depends_on.push(DependsOn::Name(name.into()));
@@ -100,7 +113,15 @@ impl BatchTask {
 
 impl From<NewTask> for BatchTask {
     fn from(task: NewTask) -> BatchTask {
-        BatchTask { task, name: String::new(), depends_on: Vec::new(), depends_on_all: false, if_failed: None }
+        BatchTask {
+            task,
+            name: String::new(),
+            depends_on: Vec::new(),
+            depends_on_all: false,
+            if_failed: None,
+            key: None,
+            occurrence: None,
+        }
     }
 }
 
@@ -144,14 +165,14 @@ impl NewBatch {
         self
     }
 
-    /// Creates `task` once, when no task of the batch runs or can start.
+    /// Creates `task` when no task of the batch runs or can start, and again if the batch continues and ends.
     #[must_use]
     pub fn when_ended(mut self, task: NewTask) -> NewBatch {
         self.callbacks.insert("ended", task);
         self
     }
 
-    /// Creates `task` once, when all tasks of the batch have completed.
+    /// Creates `task` when all tasks of the batch have completed or were skipped.
     #[must_use]
     pub fn when_succeeded(mut self, task: NewTask) -> NewBatch {
         self.callbacks.insert("succeeded", task);
@@ -190,7 +211,7 @@ pub struct Batch {
 /// The number of tasks of a batch by state, without callback tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct BatchCounts {
-    /// Tasks that wait for others.
+    /// Tasks that wait for others, or for room in their queues.
     pub waiting: u64,
     /// Tasks that have started and have not ended.
     pub active: u64,

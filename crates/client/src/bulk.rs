@@ -13,6 +13,7 @@ use crate::page::{Page, Paging};
 use crate::queues::queue_path;
 use crate::repeat::Repeat;
 use crate::request::{body, path_segment};
+use crate::routes::tasks::SavedState;
 
 const OPERATIONS: &str = "/v1/codeq/operations";
 
@@ -23,6 +24,7 @@ pub struct Bulk {
     filter: TaskFilter,
     is_dry_run: bool,
     rate_per_second: Option<u32>,
+    saved_state: Option<SavedState>,
 }
 
 impl Bulk {
@@ -40,6 +42,11 @@ impl Bulk {
     pub fn rate_per_second(self, tasks: u32) -> Bulk {
         Bulk { rate_per_second: Some(tasks), ..self }
     }
+
+    /// Makes a redrive or a retry keep or clear the saved state of its tasks. Default: keep.
+    pub fn saved_state(self, choice: SavedState) -> Bulk {
+        Bulk { saved_state: Some(choice), ..self }
+    }
 }
 
 /// An operation on many tasks.
@@ -49,7 +56,7 @@ impl Bulk {
 pub struct Operation {
     /// The id.
     pub operation_id: String,
-    /// `dlq.redrive`, `dlq.purge`, `queue.purge` or `tasks.cancel`.
+    /// `dlq.redrive` for any redrive or retry, `dlq.purge`, `queue.purge` or `tasks.cancel`.
     pub kind: String,
     /// The state.
     pub state: OperationState,
@@ -67,6 +74,25 @@ pub struct Operation {
     /// Why it has failed. Empty otherwise.
     #[serde(default)]
     pub error: String,
+    /// The skipped tasks by reason: `stateChanged`, `uniqueKey`, `batch`, `payloadTooLarge` or `tooManyQueues`.
+    #[serde(default)]
+    pub skipped_by: BTreeMap<String, u64>,
+    /// The number of changed tasks that belong to a batch.
+    #[serde(default)]
+    pub in_batches: u64,
+    /// The limits at which a running redrive waits for room.
+    #[serde(default)]
+    pub held_by: Vec<OperationHold>,
+}
+
+/// A limit that leaves no room for the next task of a redrive.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct OperationHold {
+    /// The queue of the task.
+    pub command: String,
+    /// `maxPending` of the queue, or `maxTasks` or `maxBytes` of the tenant.
+    pub limit: String,
 }
 
 /// The state of an [`Operation`].
@@ -96,6 +122,8 @@ struct BulkRequest<'a> {
     rate_per_second: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     confirm: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    saved_state: Option<SavedState>,
 }
 
 /// These calls require an administrator's token. Those that start an operation return before it has ended.
@@ -114,6 +142,15 @@ impl Client {
     /// See [`Error`].
     pub async fn redrive_dead_letters(&self, bulk: &Bulk) -> Result<Operation, Error> {
         self.start_operation("/v1/codeq/dlq/redrive", bulk, None).await
+    }
+
+    /// Starts to redrive dead and failed tasks, or those in the states of the filter. Delayed tasks become ready.
+    ///
+    /// # Errors
+    /// See [`Error`]. `invalid_field` for the states ready, leased and completed, `operation_conflict` while another
+    /// redrive runs.
+    pub async fn retry_tasks(&self, bulk: &Bulk) -> Result<Operation, Error> {
+        self.start_operation("/v1/codeq/tasks/retry", bulk, None).await
     }
 
     /// Starts to redrive the dead and failed tasks of a batch and of its child batches. `Bulk::default()` takes all.
@@ -177,7 +214,8 @@ impl Client {
         for (name, value) in bulk.filter.conditions()? {
             filter.entry(*name).or_default().push(value.as_str());
         }
-        let request = BulkRequest { filter, dry_run: bulk.is_dry_run, rate_per_second: bulk.rate_per_second, confirm };
+        let Bulk { is_dry_run: dry_run, rate_per_second, saved_state, .. } = *bulk;
+        let request = BulkRequest { filter, dry_run, rate_per_second, confirm, saved_state };
         self.ask(&self.post(path, body(&request), Repeat::IfDefinite)?).await
     }
 }

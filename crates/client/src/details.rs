@@ -10,6 +10,7 @@ use serde::de::{Deserializer, Error as _};
 use serde_json::value::RawValue;
 
 use crate::artifact::Artifact;
+use crate::batch_results::DependencyDetails;
 use crate::task::{ResultRecord, State, Task};
 
 /// A task with its options, and the type and the stack of its error. Texts that the task lacks are empty.
@@ -42,6 +43,28 @@ pub struct TaskDetails {
     pub redacted: bool,
     /// The states of the tasks in [`Task::depends_on`] that have ended without completing, by name.
     pub failed_dependencies: BTreeMap<String, State>,
+    /// The tasks in [`Task::depends_on`] with their states and errors.
+    pub dependencies: Vec<DependencyDetails>,
+    /// The task that has added this one to its batch.
+    pub parent_task_id: String,
+    /// What it waits for in its batch. Its state is then [`State::Other`], and its id is a reference: the id of the
+    /// batch, a dot and its number. The calls that read a task or wait for its result accept a reference.
+    pub waiting: Option<Waiting>,
+}
+
+/// What a task waits for in its batch. Texts that it lacks are empty.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Waiting {
+    /// The name of the task in its batch.
+    pub name: String,
+    /// The limit at which it waits for room: `maxPending`, `maxTasks` or `maxBytes`.
+    pub limit: String,
+    /// The references of the tasks on which it depends, including those that have ended.
+    pub depends_on: Vec<String>,
+    /// Whether it depends on all other tasks.
+    pub depends_on_all: bool,
 }
 
 /// A task that has ended, with its result.
@@ -76,13 +99,9 @@ struct More {
     instance: String,
     has_logs: bool,
     redacted: bool,
-    depends_on: Vec<DependencyState>,
-}
-
-#[derive(Deserialize)]
-struct DependencyState {
-    name: String,
-    state: Option<State>,
+    depends_on: Vec<DependencyDetails>,
+    parent_task_id: String,
+    waiting: Option<Waiting>,
 }
 
 /// Parses an object twice, because `serde(flatten)` cannot keep the bytes of a payload.
@@ -106,6 +125,8 @@ impl<'de> Deserialize<'de> for TaskDetails {
             has_logs,
             redacted,
             depends_on,
+            parent_task_id,
+            waiting,
             ..
         } = more;
         Ok(TaskDetails {
@@ -121,7 +142,10 @@ impl<'de> Deserialize<'de> for TaskDetails {
             instance,
             has_logs,
             redacted,
-            failed_dependencies: depends_on.into_iter().filter_map(|one| Some((one.name, one.state?))).collect(),
+            failed_dependencies: depends_on.iter().filter_map(|one| Some((one.name.clone(), one.state?))).collect(),
+            dependencies: depends_on,
+            parent_task_id,
+            waiting,
         })
     }
 }

@@ -31,6 +31,12 @@ impl TaskFilter {
         self.and("state", format!("{state:?}").to_uppercase())
     }
 
+    /// Only tasks that [wait in their batch](crate::TaskDetails::waiting), as a further [`state`](TaskFilter::state).
+    /// Lists have them only with this condition, and bulk operations refuse it.
+    pub fn waiting(self) -> TaskFilter {
+        self.and("state", "WAITING")
+    }
+
     /// Only the task with this id.
     pub fn id(self, id: &str) -> TaskFilter {
         self.and("ids", id)
@@ -87,7 +93,7 @@ impl TaskFilter {
         self.and("errorContains", text)
     }
 
-    /// Only the dead letters of a [`DeadLetterGroup`](crate::DeadLetterGroup).
+    /// Only the tasks of a [`DeadLetterGroup`](crate::DeadLetterGroup) or of one of its variants.
     pub fn fingerprint(self, fingerprint: &str) -> TaskFilter {
         self.and("fingerprint", fingerprint)
     }

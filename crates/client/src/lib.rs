@@ -40,7 +40,9 @@
 //! further feature has a module with its types and its methods of [`Client`].
 
 mod artifact;
+mod batch_details;
 mod batch_lists;
+mod batch_results;
 mod batches;
 mod builder;
 mod bulk;
@@ -86,19 +88,21 @@ pub use api::v1::{
     TenantLimits as TenantPolicy, TenantQuota, TopicBackoff, TopicLease, TopicLimits as QueueLimits, TopicRetention,
 };
 pub use artifact::{Artifact, NewArtifact};
-pub use batch_lists::{BatchDetails, BatchFilter, BatchMember, BatchResult, BatchState};
+pub use batch_details::{BatchCallback, BatchDetails, BatchHold, BatchState, NameOrNumber};
+pub use batch_lists::{BatchFilter, BatchMember};
+pub use batch_results::{BatchResult, DependencyDetails, ResultsOf};
 pub use batches::{Batch, BatchCounts, BatchTask, BatchTaskState, IfFailed, NewBatch};
 pub use builder::Builder;
-pub use bulk::{Bulk, Operation, OperationState};
+pub use bulk::{Bulk, Operation, OperationHold, OperationState};
 pub use children::Children;
 pub use client::Client;
 pub use connection::{Answer, Pieces, Upload};
-pub use details::{Ended, TaskDetails};
+pub use details::{Ended, TaskDetails, Waiting};
 pub use error::{Error, Problem};
 pub use events::{Event, EventFilter, Events};
 pub use filter::TaskFilter;
 pub use key::idempotency_key;
-pub use lists::{DeadLetterGroup, HistoryEntry, WorkerInfo};
+pub use lists::{DeadLetterGroup, ErrorVariant, HistoryEntry, WorkerInfo};
 pub use logs::{AttemptLog, TaskLogs};
 pub use outcome::{Extended, Outcome, RESULT_BYTES_MAX, Settled};
 pub use page::{Page, Paging};
@@ -109,7 +113,7 @@ pub use queues::{QueueCounts, QueueStats};
 pub use repeat::Repeat;
 pub use request::{AnyRequest, path_segment};
 pub use routes::leases::Claim;
-pub use routes::tasks::TaskEdit;
+pub use routes::tasks::{SavedState, TaskEdit};
 pub use schedules::{Declared, Missed, NewSchedule, Run, Schedule};
 pub use task::{Created, Dependency, Finished, IdempotencyMode, NewTask, ResultRecord, State, Task};
 /// The certificate authorities that a client trusts and the client certificate, both in PEM.

@@ -26,7 +26,7 @@ fn parameters_of(filter: &TaskFilter, paging: &Paging) -> Result<Vec<(&'static s
     Ok([filter.conditions()?, &[("consistency", "linearizable".into()), ("wait", "10s".into())]].concat())
 }
 
-/// Dead letters of one queue with similar errors.
+/// Dead letters or failed tasks of one queue with the same error.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -50,6 +50,30 @@ pub struct DeadLetterGroup {
     pub last_at: SystemTime,
     /// The ids of some of them.
     pub sample_ids: Vec<String>,
+    /// The type and the message in one line, with `<*>` where the messages differ. Empty before version 0.5.
+    #[serde(default)]
+    pub title: String,
+    /// The application's innermost frame. Empty if the error has no stack.
+    #[serde(default)]
+    pub location: String,
+    /// If the messages differ: the 10 most recent ones, the most frequent first.
+    #[serde(default)]
+    pub variants: Vec<ErrorVariant>,
+    /// The number of tasks with further messages.
+    #[serde(default)]
+    pub other_count: u64,
+}
+
+/// The tasks of a [`DeadLetterGroup`] that have the same message.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct ErrorVariant {
+    /// Selects them in [`TaskFilter::fingerprint`].
+    pub fingerprint: String,
+    /// The message in one line.
+    pub message: String,
+    /// The number of tasks.
+    pub count: u64,
 }
 
 /// A change of a task. Texts that it lacks are empty.
@@ -132,6 +156,7 @@ impl Client {
     }
 
     /// Groups dead letters by queue and error. The only page has the 200 largest groups, the largest first.
+    /// A filter with [`State::Failed`] groups failed tasks.
     ///
     /// # Errors
     /// See [`Error`].

@@ -278,7 +278,7 @@ pub enum State {
     Dead,
     /// Cancelled.
     Cancelled,
-    /// A state unknown to this version.
+    /// A state unknown to this version, or that of a task that [waits in its batch](crate::TaskDetails::waiting).
     #[default]
     #[serde(other)]
     Other,
@@ -385,7 +385,7 @@ pub struct Dependency {
     /// Its id.
     pub task_id: String,
     /// Its result. `None` if it is too large or the task has not completed; see
-    /// [`Client::finished`](crate::Client::finished).
+    /// [`Job::dependencies`](crate::Job::dependencies).
     #[serde(default)]
     pub result: Option<Box<RawValue>>,
 }

@@ -92,7 +92,7 @@ async fn crawl(folder: PathBuf, job: Job) -> Result<Size, Failure> {
     let (size, subfolders) = tokio::task::spawn_blocking(move || read(&folder)).await??;
     if !subfolders.is_empty() {
         let tasks: Result<Vec<NewTask>, _> = subfolders.iter().map(|folder| NewTask::new(FOLDERS, folder)).collect();
-        // If this attempt dies after the call, the next one adds the same tasks, and the server ignores them.
+        // If this attempt dies after the call, the next one adds only the subfolders that are new.
         job.add(Children::tasks(tasks?)).await?;
     }
     Ok(size)

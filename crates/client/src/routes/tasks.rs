@@ -33,6 +33,19 @@ pub struct TaskEdit {
     max_attempts: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    saved_state: Option<SavedState>,
+}
+
+/// What an edit or a redrive does with the steps and values that a task has saved. Servers before 0.5 refuse it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum SavedState {
+    /// The next attempt receives them.
+    Keep,
+    /// All steps run again.
+    Clear,
 }
 
 impl TaskEdit {
@@ -51,6 +64,12 @@ impl TaskEdit {
             return Err(Error::Unusable("an edit cannot set the payload to null".into()));
         }
         Ok(TaskEdit { payload: Some(payload), ..self })
+    }
+
+    /// Keeps or clears the saved state. By default, a changed payload clears it, with a warning.
+    #[must_use]
+    pub fn saved_state(self, choice: SavedState) -> TaskEdit {
+        TaskEdit { saved_state: Some(choice), ..self }
     }
 
     /// Sets the priority, 0 to 9.
@@ -116,10 +135,21 @@ impl Client {
     /// Returns a failed, dead or cancelled task to its queue and resets its attempts.
     ///
     /// # Errors
-    /// See [`Error`]. Requires an administrator's token. `not_finished` if the task has not ended.
+    /// See [`Error`]. Requires an administrator's token. `not_finished` if the task has not ended,
+    /// `idempotency_conflict` if another task holds its unique key, `batch_sealed` if its batch no longer takes it.
     pub async fn redrive(&self, id: &str) -> Result<Task, Error> {
         let path = format!("/v1/codeq/tasks/{}/redrive", path_segment(id));
         self.ask(&self.post(&path, Bytes::from_static(b"{}"), Repeat::IfDefinite)?).await
+    }
+
+    /// Like [`Client::redrive`], which keeps the saved state, with the choice to clear it.
+    ///
+    /// # Errors
+    /// As for [`Client::redrive`].
+    pub async fn redrive_with(&self, id: &str, saved_state: SavedState) -> Result<Task, Error> {
+        let path = format!("/v1/codeq/tasks/{}/redrive", path_segment(id));
+        let body = body(&serde_json::json!({"savedState": saved_state}));
+        self.ask(&self.post(&path, body, Repeat::IfDefinite)?).await
     }
 
     /// Changes a task that is ready, delayed or dead.

@@ -11,6 +11,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
 use crate::artifact::NewArtifact;
+use crate::batch_results::DependencyDetails;
 use crate::children::Children;
 use crate::client::Client;
 use crate::error::Error;
@@ -152,6 +153,23 @@ impl Job {
     /// See [`Client::add_children`].
     pub async fn add(&self, children: Children) -> Result<String, Error> {
         self.client().add_children(&self.task().id, &self.task().lease_token, children).await
+    }
+
+    /// Returns the tasks on which this one depends, or for the callback task `died` the one that has failed. Reads the
+    /// task again if one has no result, to learn the cause.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn dependencies(&self) -> Result<Vec<DependencyDetails>, Error> {
+        let mut all: Vec<_> = self.task().depends_on.iter().map(DependencyDetails::from).collect();
+        if all.iter().any(|one| one.result_omitted)
+            && let Some(task) = self.client().task_details(&self.task().id).await?
+        {
+            for (one, read) in all.iter_mut().zip(task.dependencies).filter(|(one, _)| one.result_omitted) {
+                *one = read;
+            }
+        }
+        Ok(all)
     }
 
     /// Adds a file to the result. The worker sends it if the task completes. The task fails if its files exceed the

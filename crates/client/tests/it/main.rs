@@ -9,6 +9,7 @@ mod investigation;
 mod limits;
 mod many;
 mod nodes;
+mod reruns;
 mod scripted;
 mod sessions;
 mod shapes;

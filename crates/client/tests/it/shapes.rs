@@ -60,16 +60,16 @@ async fn answers_have_the_names_of_the_openapi_document() {
         "Batch",
         "callbacks called createdAt finalTask finishedAt heldBy labels name parentId state updatedAt",
     );
+    check(fields::<sdk::BatchCallback>(), "BatchCallbackState", "");
     check(fields::<sdk::BatchCounts>(), "BatchCounts", "skipped");
-    check(fields::<sdk::BatchDetails>(), "Batch", "callbacks called cancelled finalTask finishedAt heldBy sealed");
-    check(
-        fields::<sdk::BatchMember>(),
-        "BatchMember",
-        "command error finishedAt heldBy outdated parent payload payloadOmitted reruns skipped startedAt",
-    );
-    check(fields::<sdk::BatchResult>(), "BatchResult", "error noResult resultOmitted skipped");
-    check(fields::<sdk::DeadLetterGroup>(), "DeadGroup", "errorSummary location otherCount tenantId title variants");
+    check(fields::<sdk::BatchDetails>(), "Batch", "called cancelled sealed");
+    check(fields::<sdk::BatchHold>(), "BatchHold", "");
+    check(fields::<sdk::BatchMember>(), "BatchMember", "payload payloadOmitted");
+    check(fields::<sdk::BatchResult>(), "BatchResult", "");
+    check(fields::<sdk::DeadLetterGroup>(), "DeadGroup", "errorSummary tenantId");
     check(fields::<sdk::Dependency>(), "Dependency", "childBatchId error resultOmitted skipped state");
+    check(fields::<sdk::DependencyDetails>(), "Dependency", "");
+    check(fields::<sdk::ErrorVariant>(), "ErrorVariant", "");
     check(
         fields::<sdk::Event>(),
         "TaskEvent",
@@ -78,11 +78,8 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(fields::<sdk::Extended>(), "Extended", "leaseUntil ok");
     check(fields::<sdk::Finished>(), "TaskAndResult", "");
     check(fields::<sdk::HistoryEntry>(), "HistoryEntry", "delayMs leaseMs position");
-    check(
-        fields::<sdk::Operation>(),
-        "Operation",
-        "estimatedTotal finishedAt heldBy inBatches request skippedBy startedAt startedBy updatedAt",
-    );
+    check(fields::<sdk::Operation>(), "Operation", "estimatedTotal finishedAt request startedAt startedBy updatedAt");
+    check(fields::<sdk::OperationHold>(), "OperationHold", "");
     check(fields::<sdk::PendingWebhook>(), "Callback", "endedAt webhookId");
     check(fields::<sdk::Problem>(), "Problem", "leader leaderId numbers operation retryAfterSeconds scope title type");
     check(fields::<sdk::QueueCounts>(), "Depths", "");
@@ -104,6 +101,7 @@ async fn answers_have_the_names_of_the_openapi_document() {
     check(fields::<sdk::TaskLogs>(), "TaskLogs", "");
     check(fields::<sdk::TenantLimits>(), "TenantLimits", "claimIntervalSeconds");
     check(fields::<sdk::TopicLimits>(), "TopicLimits", "claimIntervalSeconds claimIntervalSecondsPerKey");
+    check(fields::<sdk::Waiting>(), "Waiting", "");
     check(fields::<sdk::Warning>(), "Warning", "");
     check(fields::<sdk::WorkerInfo>(), "Worker", "lastExtendAt nodes");
     check(fields::<sdk::WorkerProcess>(), "WorkerInstance", "lastClaimAt");

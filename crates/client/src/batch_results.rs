@@ -1,0 +1,174 @@
+//! The results that the tasks of a batch read. A missing one is an error.
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, Error as _};
+use serde_json::value::RawValue;
+
+use crate::batches::batch_path;
+use crate::client::Client;
+use crate::error::Error;
+use crate::page::{Page, Paging};
+use crate::task::{Dependency, State, value_of};
+
+/// An ended task of a batch. Texts that it lacks are empty.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BatchResult {
+    /// Its number in the batch.
+    pub number: u32,
+    /// Its name.
+    #[serde(default)]
+    pub name: String,
+    /// The state in which it has ended.
+    pub state: State,
+    /// The id of the task.
+    #[serde(default)]
+    pub task_id: String,
+    /// The child batch for which it stands. Its result needs [`ResultsOf::Children`].
+    #[serde(default)]
+    pub child_batch_id: String,
+    /// The result of a completed task. Prefer [`value`](BatchResult::value), which reports a missing one.
+    #[serde(default)]
+    pub result: Option<Box<RawValue>>,
+    /// Whether the task has completed, but its result is no longer kept.
+    #[serde(default)]
+    pub result_omitted: bool,
+    /// Whether the child batch has succeeded without a task that depends on all.
+    #[serde(default)]
+    pub no_result: bool,
+    /// The error of a task that has not completed.
+    #[serde(default)]
+    pub error: String,
+    /// Whether the batch continues without it. Its state is then `Cancelled`.
+    #[serde(default)]
+    pub skipped: bool,
+}
+
+impl BatchResult {
+    /// Parses the value that the handler has returned, as [`ResultRecord::value`](crate::ResultRecord::value) does.
+    ///
+    /// # Errors
+    /// There is no result, or it does not match `T`. An `Option` is `None` for a task that has failed, is dead or was
+    /// cancelled, and for a child batch whose result was not requested. A skipped task is always an error.
+    pub fn value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        let because = |why: &str| Err(missing(&self.number.to_string(), why));
+        match value_of(self.result.as_deref()) {
+            _ if self.result_omitted => because("it is no longer kept"),
+            _ if self.skipped => because("it was skipped"),
+            _ if self.no_result => because("no task that depends on all has completed in this child batch"),
+            Err(_) if self.state != State::Completed => because("it has not completed"),
+            Err(_) if self.result.is_none() && !self.child_batch_id.is_empty() => {
+                because("it is a child batch; read it with ResultsOf::Children")
+            }
+            parsed => parsed,
+        }
+    }
+}
+
+/// Further results for [`Client::batch_results_with`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResultsOf {
+    /// The result of each child batch: that of its last task that depends on all.
+    Children,
+    /// The tasks that depend on all, and their dependents.
+    Final,
+}
+
+/// A [`Dependency`] that also says why it has no result. Texts that it lacks are empty.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct DependencyDetails {
+    /// Its name in the batch.
+    pub name: String,
+    /// Its id.
+    pub task_id: String,
+    /// The state in which it has ended, unless it has completed.
+    pub state: Option<State>,
+    /// Its result. Prefer [`value`](DependencyDetails::value).
+    pub result: Option<Box<RawValue>>,
+    /// Whether its result is not included, for example because of its size. See [`Client::batch_results`].
+    pub result_omitted: bool,
+    /// Its error, unless it has completed.
+    pub error: String,
+    /// Whether the batch continues without it.
+    pub skipped: bool,
+    /// The child batch whose failure has started the callback task `died`.
+    pub child_batch_id: String,
+}
+
+impl DependencyDetails {
+    /// Parses the value that the handler has returned, as [`ResultRecord::value`](crate::ResultRecord::value) does.
+    ///
+    /// # Errors
+    /// The task has not completed, or its result is omitted or does not match `T`.
+    pub fn value<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        match self.state {
+            _ if self.skipped => Err(missing(&self.name, "it was skipped")),
+            Some(_) => Err(missing(&self.name, "it has not completed")),
+            None if self.result_omitted => Err(missing(&self.name, "it is not included; read it with batch_results")),
+            None => value_of(self.result.as_deref()),
+        }
+    }
+}
+
+impl From<&Dependency> for DependencyDetails {
+    /// An absent result counts as omitted, because its cause is unknown.
+    fn from(dependency: &Dependency) -> DependencyDetails {
+        let Dependency { name, task_id, result } = dependency.clone();
+        DependencyDetails { name, task_id, result_omitted: result.is_none(), result, ..DependencyDetails::default() }
+    }
+}
+
+fn missing(task: &str, why: &str) -> serde_json::Error {
+    serde_json::Error::custom(format!("the result of task {task} of the batch is missing: {why}"))
+}
+
+impl Client {
+    /// Returns a page of the ended tasks of a batch with their results, without tasks that wait for all.
+    ///
+    /// # Errors
+    /// See [`Error`]. `batch_not_found` if the batch does not exist.
+    pub async fn batch_results(&self, id: &str, paging: &Paging) -> Result<Page<BatchResult>, Error> {
+        self.batch_results_with(id, &[], paging).await
+    }
+
+    /// Like [`Client::batch_results`], with further results.
+    ///
+    /// # Errors
+    /// See [`Error`]. `batch_not_found` if the batch does not exist, `invalid_filter` from a server before 0.5.
+    pub async fn batch_results_with(
+        &self,
+        id: &str,
+        further: &[ResultsOf],
+        paging: &Paging,
+    ) -> Result<Page<BatchResult>, Error> {
+        let names: Vec<String> = further.iter().map(|kind| format!("{kind:?}").to_lowercase()).collect();
+        self.page(&batch_path(id, "/results"), "results", &[("include", names.join(","))], paging).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Even a type that accepts `null` does not hide a missing result.
+    #[test]
+    fn a_missing_result_is_an_error() {
+        let value = |members: &str| {
+            let task: BatchResult = serde_json::from_str(&format!(r#"{{"number":3,{members}}}"#)).unwrap();
+            task.value::<Option<u32>>().ok()
+        };
+        assert_eq!(value(r#""state":"COMPLETED","result":{"value":7}"#), Some(Some(7)));
+        assert_eq!(value(r#""state":"COMPLETED","result":{}"#), Some(None));
+        assert_eq!(value(r#""state":"DEAD""#), Some(None));
+        assert_eq!(value(r#""state":"COMPLETED","resultOmitted":true"#), None);
+        assert_eq!(value(r#""state":"COMPLETED","noResult":true"#), None);
+        assert_eq!(value(r#""state":"CANCELLED","skipped":true"#), None);
+        for json in [r#"{"resultOmitted":true}"#, r#"{"state":"DEAD"}"#] {
+            assert!(serde_json::from_str::<DependencyDetails>(json).unwrap().value::<Option<u32>>().is_err());
+        }
+    }
+}
