@@ -113,12 +113,16 @@ impl OneQueueArgs {
     }
 }
 
+/// All states of a task.
+pub(crate) const STATES: [&str; 8] =
+    ["WAITING", "DELAYED", "READY", "LEASED", "COMPLETED", "FAILED", "DEAD", "CANCELLED"];
+
 /// A state of a task.
 #[derive(Args)]
 pub(crate) struct StateArgs {
-    /// Task state; can be repeated.
+    /// Task state; can be repeated. Only `codeq task list` accepts WAITING.
     #[arg(help_heading = HEADING, long = "state", value_name = "STATE", ignore_case = true)]
-    #[arg(value_parser = ["DELAYED", "READY", "LEASED", "COMPLETED", "FAILED", "DEAD", "CANCELLED"])]
+    #[arg(value_parser = STATES)]
     states: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
 //! Requests a list and prints it page by page.
 
 use clap::Args;
-use client::{Answer, AnyRequest, Client, Error};
+use client::{Answer, AnyRequest, Client, Code, Error};
 use serde::de::DeserializeOwned;
 
 use crate::interrupt::Notice;
@@ -70,6 +70,16 @@ pub(crate) struct List<'a> {
     pub(crate) limit: u32,
 }
 
+/// What only some lists need.
+#[derive(Default)]
+pub(crate) struct Extras<'a> {
+    /// Further parameters of a table, unless an older server refuses them. The formats for scripts keep the items that
+    /// earlier versions have printed.
+    pub(crate) of_table: Vec<(&'static str, String)>,
+    /// Receives each item before its page is printed. An error ends the list.
+    pub(crate) check: Option<&'a dyn Fn(&str) -> anyhow::Result<()>>,
+}
+
 impl List<'_> {
     /// Prints the list page by page. `row` returns the cells of an item. A search that needs several pages for its
     /// items shows its progress.
@@ -79,6 +89,18 @@ impl List<'_> {
         format: Format<'_>,
         row: impl Fn(&T) -> Vec<String>,
     ) -> Result<(), CommandError> {
+        self.print_with(client, format, Extras::default(), row).await
+    }
+
+    /// Like [`List::print`], with `extras`.
+    pub(crate) async fn print_with<T: DeserializeOwned>(
+        &self,
+        client: &Client,
+        format: Format<'_>,
+        extras: Extras<'_>,
+        row: impl Fn(&T) -> Vec<String>,
+    ) -> Result<(), CommandError> {
+        let mut optional = if format == Format::Table { extras.of_table } else { Vec::new() };
         let mut table = Table::new(self.header);
         let mut progress = Progress::new();
         let notice = Notice::new("the list is incomplete".into());
@@ -86,12 +108,21 @@ impl List<'_> {
         let mut cursor: Option<String> = None;
         let mut is_latest = true;
         loop {
-            let mut query = self.query.clone();
+            let mut query = [&self.query[..], &optional[..]].concat();
             query.push(("limit", (self.limit - found).min(PAGE_MAX).to_string()));
-            query.extend(cursor.take().map(|cursor| ("cursor", cursor)));
-            let answer = get_latest(client, self.path, &query, &mut is_latest).await?;
+            query.extend(cursor.clone().map(|cursor| ("cursor", cursor)));
+            let answer = match get_latest(client, self.path, &query, &mut is_latest).await {
+                Err(error) if error.is(Code::InvalidFilter) && cursor.is_none() && !optional.is_empty() => {
+                    optional.clear();
+                    continue;
+                }
+                answer => answer?,
+            };
             let text = String::from_utf8_lossy(&answer.body);
             let (page, items): (Page, _) = (answer.json()?, items(&text, self.member));
+            if let Some(check) = extras.check {
+                items.iter().copied().try_for_each(check)?;
+            }
             match format {
                 Format::Table => {
                     let tenant = |item| parse(find(item, "tenantId")?).ok();

@@ -5,7 +5,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `call` | runs a command with a client, and prints responses and errors |
-//! | `input` | reads JSON from an argument or from standard input |
+//! | `input` | reads JSON from an argument, a file or standard input |
 //! | `options` | the options of new tasks |
 //! | `filter`, `list` | select tasks, and print a list page by page |
 //! | `pages` | reads a whole list |

@@ -21,6 +21,14 @@ pub(super) struct ReceivedTask {
     scalars: Value,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct Waiting {
+    limit: Option<String>,
+    depends_on: Vec<String>,
+    depends_on_all: bool,
+}
+
 impl TryFrom<Members> for ReceivedTask {
     type Error = serde_json::Error;
 
@@ -41,6 +49,18 @@ impl ReceivedTask {
 
     pub(super) fn options(&self) -> TaskOptions<'_> {
         TaskOptions::deserialize(&self.scalars).expect("`try_from` has checked it")
+    }
+
+    /// Describes what the task waits for, if it waits in its batch.
+    pub(super) fn waits_for(&self) -> Option<String> {
+        let Waiting { limit, mut depends_on, depends_on_all } =
+            serde_json::from_str(self.members.get("waiting")?.get()).ok()?;
+        depends_on.extend(depends_on_all.then(|| "all other tasks of its batch".to_owned()));
+        Some(match limit {
+            Some(limit) => format!("room in its queue ({limit})"),
+            None if depends_on.is_empty() => "its batch".into(),
+            None => depends_on.join(", "),
+        })
     }
 
     /// Formats the error as one short line. A task that has not ended has only `last_error`.

@@ -3,6 +3,7 @@
 //! The server accepts any name, because a queue needs no declaration. The checks never fail a command: a token may lack
 //! the right to read queues, and a list also works without a leader.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::v1::resources::{Queue, QueuePage};
@@ -35,6 +36,17 @@ pub(super) async fn warn_if_similar(client: &Client, queue: &str) {
     }
 }
 
+/// The same for any number of queues.
+pub(super) async fn warn_if_any_similar(client: &Client, queues: &BTreeSet<String>) {
+    // One list saves a request for each queue.
+    let known = if queues.len() > 1 { Some(candidates(client).await) } else { None };
+    for queue in queues {
+        if known.as_ref().is_none_or(|known| known.iter().any(|name| is_typo(queue, name))) {
+            warn_if_similar(client, queue).await;
+        }
+    }
+}
+
 async fn is_unknown(client: &Client, queue: &str) -> bool {
     let stats = read(client, &format!("/v1/codeq/queues/{}", path_segment(queue))).await;
     // A policy or a pause sets `updatedAt`.
@@ -42,9 +54,13 @@ async fn is_unknown(client: &Client, queue: &str) -> bool {
 }
 
 async fn similar(client: &Client, queue: &str) -> Option<String> {
-    let page: QueuePage =
-        read(client, &format!("/v1/codeq/queues?limit={CANDIDATES_MAX}&consistency=linearizable")).await?;
-    page.queues.into_iter().map(|known| known.command).find(|name| is_typo(queue, name))
+    candidates(client).await.into_iter().find(|name| is_typo(queue, name))
+}
+
+async fn candidates(client: &Client) -> Vec<String> {
+    let page: Option<QueuePage> =
+        read(client, &format!("/v1/codeq/queues?limit={CANDIDATES_MAX}&consistency=linearizable")).await;
+    page.into_iter().flat_map(|page| page.queues).map(|known| known.command).collect()
 }
 
 async fn read<T: DeserializeOwned>(client: &Client, path: &str) -> Option<T> {

@@ -12,16 +12,23 @@ const AT: &str = "2026-11-21T09:00:00.000Z";
 
 /// Runs a command whose request gets this response.
 fn run_against(command: &str, status: &'static str, body: &Value) -> End {
+    run_against_all(command, vec![(status, body.to_string())])
+}
+
+/// Runs a command whose requests get these statuses and bodies in turn.
+fn run_against_all(command: &str, responses: Vec<(&'static str, String)>) -> End {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", listener.local_addr().expect("it listens"));
-    let body = body.to_string();
     std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept()?;
-        BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-        write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
-        stream.shutdown(Shutdown::Write)?;
-        // Closing with an unread body would reset the connection.
-        std::io::copy(&mut stream, &mut std::io::sink())
+        for (status, body) in responses {
+            let (mut stream, _) = listener.accept()?;
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
+            stream.shutdown(Shutdown::Write)?;
+            // Closing with an unread body would reset the connection.
+            std::io::copy(&mut stream, &mut std::io::sink())?;
+        }
+        std::io::Result::Ok(())
     });
     let args: Vec<&str> = command.split(' ').chain(["--timeout", "5m"]).collect();
     run(&args, &[("CODEQ_ENDPOINTS", &url)])
@@ -70,5 +77,34 @@ fn a_cleanup_fails_if_the_server_ignores_or_refuses_its_age() {
     for (status, body) in [("200 OK", ignored), ("400 Bad Request", refused)] {
         let end = run_against("task cleanup --older-than 0s", status, &body);
         assert!(end.status == Some(1) && end.output.contains("upgrade it to 0.5"), "{end:?}");
+    }
+}
+
+/// Goal: a table omits in silence what version 0.4 cannot list. An explicit option fails.
+#[test]
+fn tables_need_no_new_parameters() {
+    let refused = json!({"status": 400, "code": "invalid_filter", "definite": true});
+    for (command, status) in [("task list", 0), ("batch list", 0), ("batch results b", 0), ("task list --waiting", 1)] {
+        let end = run_against_all(command, vec![("400 Bad Request", refused.to_string()), ("200 OK", "{}".into())]);
+        assert_eq!((end.status, end.output.lines().count()), (Some(status), 1), "{command}: {end:?}");
+    }
+}
+
+/// Goal: a script gets no part of a page with a missing result, unless it accepts that or reads no results.
+#[test]
+fn a_missing_result_is_an_error() {
+    let page = json!({"results": [
+        {"number": 0, "state": "COMPLETED", "result": {"n": 4711}},
+        {"number": 1, "state": "COMPLETED", "resultOmitted": true},
+    ]});
+    for (options, status, has_result) in [
+        ("--field result.n", 1, false),
+        ("-o json", 1, false),
+        ("-o table", 1, true),
+        ("--field result.n --allow-missing", 0, true),
+        ("--field state", 0, false),
+    ] {
+        let end = run_against(&format!("batch results b {options}"), "200 OK", &page);
+        assert_eq!((end.status, end.output.contains("4711")), (Some(status), has_result), "{options}: {end:?}");
     }
 }

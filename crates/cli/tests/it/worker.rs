@@ -258,7 +258,7 @@ fn a_program_sees_that_a_dependency_has_failed() {
     server.line(&format!(r#"batch create {{"tasks":[{first},{last}]}}"#));
     assert_eq!(server.worker("first", &["--tasks", "1"], "exit 1").end().status, Some(0));
     let printed = server.worker("last", &["--tasks", "1"], "cat \"$CODEQ_TASK_DEPENDS_ON_FILE\" >&2").end().output;
-    assert!(printed.contains(r#""state":"DEAD""#), "{printed}");
+    assert!(printed.contains(r#""state":"DEAD","error":""#), "{printed}");
     server.stop();
 }
 

@@ -26,6 +26,11 @@ pub(super) async fn get(client: &Client, target: &Target, args: &CallArgs) -> Re
     };
     let received: ReceivedTask = answer.json()?;
     let (task, is_redacted) = (received.task(), received.options().redacted);
+    if target.is_waiting() {
+        explain_waiting(&received, &mut record);
+        output::data(&record.to_text());
+        return Ok(());
+    }
     join_progress(&mut record);
     if !task.result_key.is_empty() && !is_redacted {
         or_warn("result", add_result(client, target, &mut record).await)?;
@@ -45,6 +50,14 @@ pub(super) async fn get(client: &Client, target: &Target, args: &CallArgs) -> Re
     }
     output::data(&[vec![record.to_text()], attempts.paragraphs()].concat().join("\n\n"));
     Ok(())
+}
+
+fn explain_waiting(received: &ReceivedTask, record: &mut Record) {
+    let (Some(waiting), Some(cause)) = (record.remove("waiting"), received.waits_for()) else { return };
+    if let Some(name) = find(&waiting, "name").and_then(|name| serde_json::from_str::<String>(name).ok()) {
+        record.push("name", name);
+    }
+    record.push("waitsFor", cause);
 }
 
 fn is_trace(error: &str) -> bool {

@@ -71,7 +71,7 @@ pub(crate) enum TaskCommand {
     /// Show the history of a task.
     #[command(after_help = "Example:\n  codeq task history 0198c4a2-…\n  codeq task history 0198c4a2-… --field type")]
     History(HistoryArgs),
-    /// List tasks, newest first.
+    /// List tasks, newest first, and then those that wait in batches.
     #[command(after_help = "Examples:\n  \
         codeq task list mail --state LEASED\n  \
         codeq task list --payload-field order.id:100015 --created-after 1d\n  \
@@ -115,7 +115,10 @@ pub(crate) enum TaskCommand {
     /// Extend the lease of a claimed task.
     #[command(after_help = "Example:\n  codeq task heartbeat 0198c4a2-… --lease-token … --extend 1m")]
     Heartbeat(HeartbeatArgs),
-    /// Add tasks or a child batch to the batch of a claimed task. A later attempt does not add the same ones again.
+    /// Add tasks or a child batch to the batch of a claimed task. A later attempt adds only those that are new.
+    ///
+    /// The server recognises each child by its content. If that differs between attempts, give the task a `key`, or
+    /// the request for a child batch a `batchKey`.
     #[command(after_help = "Example:\n  \
         echo '{\"tasks\":[{\"command\":\"crawl\",\"payload\":\"/usr/share\"}]}' | codeq task spawn")]
     Spawn(SpawnArgs),

@@ -8,8 +8,8 @@ use client::Client;
 
 use crate::output::table::{cell, cells};
 use crate::tasks::call::{CallArgs, CommandError};
-use crate::tasks::filter::{SelectionArgs, StateArgs};
-use crate::tasks::list::{List, PageArgs, included};
+use crate::tasks::filter::{STATES, SelectionArgs, StateArgs};
+use crate::tasks::list::{Extras, List, PageArgs, included};
 use crate::tasks::received::ReceivedTask;
 use crate::tasks::task::target::{Target, TaskArgs};
 
@@ -24,6 +24,9 @@ pub(crate) struct HistoryArgs {
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
+    /// Include the tasks that wait in batches, as the table does by default.
+    #[arg(long, conflicts_with = "states")]
+    waiting: bool,
     #[command(flatten)]
     states: StateArgs,
     #[command(flatten)]
@@ -63,7 +66,13 @@ pub(super) async fn list(client: Client, args: &ListArgs) -> Result<(), CommandE
     };
     let mut pairs = args.filter.conditions(&client).await?;
     pairs.extend(args.states.pairs());
+    let (all_states, mut extras) = (STATES.map(|state| ("state", state.to_owned())), Extras::default());
+    if args.waiting {
+        pairs.extend(all_states);
+    } else if args.states.pairs().next().is_none() {
+        extras.of_table.extend(all_states);
+    }
     pairs.extend(included(args.call.format()));
     let list = List { path: "/v1/codeq/tasks", query: pairs, member: "tasks", header: &header, limit: args.page.limit };
-    list.print(&client, args.call.format(), row).await
+    list.print_with(&client, args.call.format(), extras, row).await
 }

@@ -15,8 +15,10 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::exit::usage_error;
 use crate::output;
 use crate::remote::tokens::Side;
+use crate::tasks::batch::definition::Queues;
+use crate::tasks::batch::show::print_batch;
 use crate::tasks::call::CommandError;
-use crate::tasks::input::read_json;
+use crate::tasks::input::{read_document, read_json};
 use crate::tasks::pages::parse;
 use crate::tasks::received::Members;
 use crate::tasks::task::lease::LeaseArgs;
@@ -27,8 +29,8 @@ use crate::tasks::used_steps::UsedSteps;
 pub(crate) struct SpawnArgs {
     #[command(flatten)]
     lease: LeaseArgs,
-    /// JSON object with `tasks` or `batch`, and optionally `key`, or `-` for standard input.
-    #[arg(value_name = "JSON", default_value = "-")]
+    /// JSON object with `tasks` or `batch`, a file that has it, or `-` for standard input.
+    #[arg(value_name = "JSON|FILE", default_value = "-")]
     children: String,
 }
 
@@ -59,22 +61,35 @@ fn step_name(name: &str) -> Result<String, String> {
 }
 
 pub(super) fn spawn(SpawnArgs { lease, children }: &SpawnArgs) -> ExitCode {
-    let members = read_json(children).and_then(|json| serde_json::from_str(json.get()).context("expected an object"));
-    send(lease, "/children", members)
+    let (members, queues) = match read_children(children) {
+        Ok(read) => read,
+        Err(error) => return usage_error(&format!("{error:#}")),
+    };
+    lease.task.run(Side::Worker, async |client, task| {
+        queues.check_spelling(client).await;
+        let answer = client.send(request(lease, task, "/children", members.clone())).await;
+        print_batch(&answer.map_err(CommandError::JsonRequest)?, &lease.task.call)
+    })
+}
+
+fn read_children(text: &str) -> anyhow::Result<(Members, Queues)> {
+    let (mut children, mut queues) = (read_document(text)?, Queues::default());
+    queues.read_batch(&mut children);
+    let mut members: Members = serde_json::from_str(children.get()).context("expected an object")?;
+    if let Some(batch) = members.get_mut("batch") {
+        queues.read_batch(batch);
+    }
+    Ok((members, queues))
 }
 
 pub(super) fn save(SaveArgs { lease, state }: &SaveArgs) -> ExitCode {
-    send(lease, "/save", read_json(state).map(|state| Members::from([("state".into(), state)])))
-}
-
-fn send(lease: &LeaseArgs, rest: &str, members: anyhow::Result<Members>) -> ExitCode {
-    let members = match members {
-        Ok(members) => members,
+    let members = match read_json(state) {
+        Ok(state) => Members::from([("state".into(), state)]),
         Err(error) => return usage_error(&format!("{error:#}")),
     };
     lease.task.run(Side::Worker, async |client, task| {
         let answer =
-            client.send(request(lease, task, rest, members.clone())).await.map_err(CommandError::JsonRequest)?;
+            client.send(request(lease, task, "/save", members.clone())).await.map_err(CommandError::JsonRequest)?;
         lease.task.call.print(&answer);
         Ok(())
     })

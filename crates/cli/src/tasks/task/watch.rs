@@ -119,6 +119,7 @@ pub(super) fn activity(received: &ReceivedTask) -> String {
     let (task, options) = (received.task(), received.options());
     let attempt = format!("attempt {} of {}", task.attempts, task.max_attempts);
     let activity = match cell(&task.state).as_str() {
+        "WAITING" => format!("waits for {}", cell(&received.waits_for())),
         "READY" => format!("waits for a worker of queue {}", cell(&task.command)),
         "DELAYED" if !task.last_error.is_empty() => format!("{attempt} failed; the next is at {}", cell(&task.run_at)),
         "DELAYED" => format!("delayed until {}", cell(&task.run_at)),

@@ -1,12 +1,11 @@
 //! What a program learns about its task besides the payload.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use client::Job;
+use client::{DependencyDetails, Job};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use tempfile::NamedTempFile;
@@ -23,13 +22,21 @@ pub(super) struct TaskEnvironment {
 /// An element of `dependsOn`, as the API shows it.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Dependency<'a> {
-    name: &'a str,
-    task_id: &'a str,
+pub(super) struct Dependency {
+    name: String,
+    task_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    result: Option<&'a RawValue>,
+    result: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    result_omitted: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    error: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    skipped: bool,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    child_batch_id: String,
 }
 
 impl TaskEnvironment {
@@ -72,29 +79,30 @@ pub(super) fn rfc3339(time: SystemTime) -> String {
     String::from_utf8_lossy(&api::time::format(u64::try_from(ms).unwrap_or(u64::MAX))).into_owned()
 }
 
-/// A claimed [`client::Task`] lacks the states, so they are read if a dependency has no result.
-pub(super) async fn dependencies(job: &Job) -> Result<Vec<Dependency<'_>>, client::Error> {
+pub(super) async fn dependencies(job: &Job) -> Result<Vec<Dependency>, client::Error> {
     let task = job.task();
-    let mut failed = BTreeMap::new();
-    if task.depends_on.iter().any(|dependency| dependency.result.is_none()) {
-        match job.client().task_details(&task.id).await {
-            // Another attempt would be refused too.
-            Err(why @ client::Error::Refused(_)) => {
-                output::note(&format!("warning: task {}: cannot read the states of its dependencies: {why}", task.id));
-            }
-            read => failed = read?.map(|task| task.failed_dependencies).unwrap_or_default(),
+    let all: Vec<DependencyDetails> = match job.dependencies().await {
+        // Another attempt would be refused too.
+        Err(why @ client::Error::Refused(_)) => {
+            output::note(&format!("warning: task {}: cannot read the states of its dependencies: {why}", task.id));
+            task.depends_on.iter().map(DependencyDetails::from).collect()
         }
-    }
-    let dependencies = task.depends_on.iter().map(|dependency| Dependency {
-        name: &dependency.name,
-        task_id: &dependency.task_id,
-        state: failed.get(&dependency.name).map(|state| format!("{state:?}").to_uppercase()),
-        result: dependency.result.as_deref(),
+        read => read?,
+    };
+    let dependencies = all.into_iter().map(|one| Dependency {
+        name: one.name,
+        task_id: one.task_id,
+        state: one.state.map(|state| format!("{state:?}").to_uppercase()),
+        result: one.result,
+        result_omitted: one.result_omitted,
+        error: one.error,
+        skipped: one.skipped,
+        child_batch_id: one.child_batch_id,
     });
     Ok(dependencies.collect())
 }
 
-fn write(dependencies: &[Dependency<'_>]) -> io::Result<NamedTempFile> {
+fn write(dependencies: &[Dependency]) -> io::Result<NamedTempFile> {
     let mut file = NamedTempFile::with_prefix("codeq-depends-on-")?;
     file.write_all(&serde_json::to_vec(dependencies)?)?;
     Ok(file)

@@ -24,7 +24,7 @@ pub(super) struct PostedTask<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     batch_id: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    depends_on: Vec<Dependency<'a>>,
+    depends_on: Vec<Dependency>,
     #[serde(skip_serializing_if = "str::is_empty")]
     schedule_id: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,7 +40,7 @@ pub(super) struct PostedTask<'a> {
 }
 
 impl<'a> PostedTask<'a> {
-    pub(super) fn of(task: &'a Task, payload: &'a RawValue, depends_on: Vec<Dependency<'a>>) -> PostedTask<'a> {
+    pub(super) fn of(task: &'a Task, payload: &'a RawValue, depends_on: Vec<Dependency>) -> PostedTask<'a> {
         PostedTask {
             id: &task.id,
             command: &task.command,
