@@ -30,7 +30,7 @@ pub(crate) struct ListArgs {
     #[arg(long, value_name = "ID")]
     parent: Option<String>,
     /// Include child batches.
-    #[arg(long)]
+    #[arg(long, visible_alias = "all")]
     children: bool,
     /// Omit child batches.
     #[arg(long, conflicts_with_all = ["children", "parent"])]
