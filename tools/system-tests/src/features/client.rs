@@ -81,6 +81,17 @@ impl Retrying {
         self.post(&format!("{}/{verb}", path_of(task)?), &body)
     }
 
+    /// Fails all attempts of the one task in `queue`, and returns the task.
+    pub(crate) fn exhaust(&self, queue: &str, reason: &str) -> Result<Value> {
+        loop {
+            let task = self.claim(queue)?;
+            self.report(&task, "nack", json!({ "delaySeconds": 0, "reason": reason }))?;
+            if task["attempts"] == task["maxAttempts"] {
+                return Ok(task);
+            }
+        }
+    }
+
     pub(crate) fn complete(&self, task: &Value, result: &Value) -> Result<()> {
         self.report(task, "result", json!({ "status": "COMPLETED", "result": result })).map(drop)
     }

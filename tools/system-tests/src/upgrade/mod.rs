@@ -4,13 +4,16 @@
 //! the replicas agree at the end. A timed run also checks that writes pause for less than a second.
 //!
 //! Reading order: `releases` (the old programs), `nodes` (the operator's commands), `requests` (what must keep
-//! working), `pause`.
+//! working), `workflow` (what must finish), `new_features` (what must wait), `pause`.
 
+mod new_features;
 mod nodes;
 mod pause;
 mod releases;
 mod requests;
+mod workflow;
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -25,8 +28,10 @@ use crate::features::batches::{Plan, StartedBatch};
 use crate::features::tasks::{self, Features};
 use crate::load::verdict::{judge, wait_until_drained};
 use crate::load::{self, Shared};
+use crate::upgrade::new_features::NewFeatures;
 use crate::upgrade::nodes::{Nodes, Programs, Version};
 pub use crate::upgrade::releases::{RELEASES, Release};
+use crate::upgrade::workflow::Workflow;
 use crate::variables;
 
 /// An upgrade scenario.
@@ -89,7 +94,13 @@ fn under_load(programs: &Programs, scenario: Scenario, name: &str) -> Result<Dur
     let servers = nodes.cluster.addrs();
     let shared = Shared::new(COMMANDS, &servers).in_own_queues();
     let (pause, ledger) = load::run(&shared, 1, CONNECTIONS, || {
-        let mut usage = Usage { release: programs.release, servers: servers.clone(), states: 0, open: Vec::new() };
+        let mut usage = Usage {
+            release: programs.release,
+            servers: servers.clone(),
+            states: 0,
+            open: Vec::new(),
+            workflows: VecDeque::new(),
+        };
         let pause = pause::longest_pause(&servers, || match scenario {
             Scenario::OldLeader => rolling(&mut nodes, &mut usage, NODES - 1),
             Scenario::NewLeader => rolling(&mut nodes, &mut usage, 0),
@@ -118,6 +129,8 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
     nodes.lead(leader)?;
     nodes.back_up()?;
     usage.check()?;
+    let has_workflows = usage.release.features >= Features::LongTasks;
+    let new_features = has_workflows.then(|| NewFeatures::prepare(&usage.servers)).transpose()?;
     for (place, name) in NAMES.iter().enumerate() {
         nodes.upgrade(place)?;
         nodes.lead(leader)?;
@@ -125,9 +138,10 @@ fn rolling(nodes: &mut Nodes<'_>, usage: &mut Usage, leader: usize) -> Result<()
         usage.check().with_context(|| format!("after the upgrade of {name}"))?;
         if place < NODES - 1 {
             requests::check_warnings(usage.release, usage.servers[place], &format!("warnings-{name}"))?;
+            new_features.iter().try_for_each(|features| features.check_mixed(usage.servers[place]))?;
         }
     }
-    Ok(())
+    new_features.iter().try_for_each(NewFeatures::check_upgraded)
 }
 
 /// An upgraded node takes snapshots from an old leader. The last old node takes them from an upgraded leader if it
@@ -189,6 +203,8 @@ struct Usage {
     states: usize,
     /// Batches that end after the last state.
     open: Vec<StartedBatch>,
+    /// Workflows that have begun, oldest first.
+    workflows: VecDeque<Workflow>,
 }
 
 impl Usage {
@@ -206,13 +222,29 @@ impl Usage {
                 requests::free_form_annotations(&clients)?;
             }
         }
+        if self.release.features >= Features::LongTasks {
+            self.rotate_workflows()?;
+        }
         println!("state {}: the release's features work ({:.1} s)", self.states, begun.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    /// Ends the oldest workflow, and keeps one for each node. So one of the first state ends after each upgrade.
+    fn rotate_workflows(&mut self) -> Result<()> {
+        if let Some(oldest) = self.workflows.pop_front() {
+            oldest.end(&Clients::new(&self.servers, self.states, String::new()))?;
+        }
+        for place in self.workflows.len()..NODES {
+            let clients = Clients::new(&self.servers, self.states + place, format!("{}-{place}", self.states));
+            self.workflows.push_back(Workflow::begin(&clients)?);
+        }
         Ok(())
     }
 
     /// Ends the batches of all states.
     fn end(&self) -> Result<()> {
         let clients = |number: usize| Clients::new(&self.servers, number, String::new());
+        self.workflows.iter().enumerate().try_for_each(|(number, workflow)| workflow.end(&clients(number)))?;
         self.open.iter().enumerate().try_for_each(|(number, batch)| batch.end(&clients(number / NODES + number)))
     }
 }
