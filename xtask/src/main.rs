@@ -34,6 +34,7 @@ mod systemd;
 mod tidy;
 mod tools;
 mod upgrade;
+mod workflows;
 
 use std::process::ExitCode;
 
@@ -72,6 +73,8 @@ enum Command {
     Full(full::FullArgs),
     /// Upgrade clusters of the released versions node by node under load, and return them to those versions.
     Upgrade(upgrade::UpgradeArgs),
+    /// Run random workflows with failures and repairs, and compare each with its sequential evaluation.
+    Workflows(workflows::WorkflowsArgs),
     /// Compare the public items of the released crates with the last release.
     Semver,
     /// Run three nodes with little memory and small disks for an hour, and check that they stay healthy.
@@ -128,6 +131,7 @@ fn main() -> ExitCode {
         Command::Faults(args) => faults::run(&args),
         Command::Full(args) => full::run(&args),
         Command::Upgrade(args) => upgrade::run(&args),
+        Command::Workflows(args) => workflows::run(&args),
         Command::Semver => semver::run(),
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz(args) => fuzz::run(&args),

@@ -5,6 +5,7 @@ mod folders;
 mod http;
 mod process;
 mod server;
+mod test_server;
 mod waiting;
 
 pub use commands::{ended, install, printed, require};
@@ -13,4 +14,5 @@ pub use http::{Answer, Client, Unknown, ask};
 pub use nix::sys::signal::Signal;
 pub use process::{End, Process, processor_seconds, status_bytes};
 pub use server::{Server, spawn, start};
+pub use test_server::TestServer;
 pub use waiting::{PATIENCE, TIMED, check_duration, eventually, eventually_async, free_addrs, is_timed, until};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -54,10 +54,21 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the program cannot be started or the file cannot be opened.
-    pub fn start(mut command: Command, file: Option<&Path>) -> Result<Process> {
+    pub fn start(command: Command, file: Option<&Path>) -> Result<Process> {
+        Process::spawn(command, Stdio::null(), file)
+    }
+
+    /// Starts a program, and returns it with its standard input.
+    pub(crate) fn with_input(command: Command) -> Result<(Process, ChildStdin)> {
+        let mut process = Process::spawn(command, Stdio::piped(), None)?;
+        let input = process.child.stdin.take().context("the process has no standard input")?;
+        Ok((process, input))
+    }
+
+    fn spawn(mut command: Command, input: Stdio, file: Option<&Path>) -> Result<Process> {
         let open = |path: &Path| File::options().create(true).append(true).open(path);
         let file = file.map(open).transpose().context("cannot open the file for the program's output")?;
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         let output = Arc::new(Output::default());
         let pipes: [Option<Box<dyn Read + Send>>; 2] = [

@@ -1,4 +1,4 @@
-//! Tests real clusters under load: [`faults`], [`full`], [`upgrade`] and [`soak`].
+//! Tests real clusters under load: [`faults`], [`full`], [`upgrade`] and [`soak`]. [`workflows`] is a property test.
 //! `docs/internals/faults.md` describes them.
 //!
 //! `tests/system.rs` has one test for each scenario, and cargo-nextest runs them. The benchmarks of xtask use the same
@@ -19,3 +19,4 @@ pub mod load;
 pub mod soak;
 pub mod upgrade;
 pub mod variables;
+pub mod workflows;
